@@ -1,6 +1,6 @@
 /** A queue with a fast `shift`. */
 export class Fifo<Item> {
-  #items: Item[] = [];
+  #items: (Item | undefined)[] = [];
   #head = 0;
 
   get size(): number {
@@ -22,7 +22,8 @@ export class Fifo<Item> {
   shift(): Item | undefined {
     const item = this.#items[this.#head];
     if (item === undefined) return undefined;
-    this.#head++;
+    // An item may hold a megabyte of records, which must be garbage from now on.
+    this.#items[this.#head++] = undefined;
     if (this.#head >= 64 && this.#head * 2 >= this.#items.length) {
       this.#items = this.#items.slice(this.#head);
       this.#head = 0;
@@ -32,7 +33,7 @@ export class Fifo<Item> {
 
   /** Removes and returns all items. */
   clear(): Item[] {
-    const items = this.#items.slice(this.#head);
+    const items = this.#items.filter((item) => item !== undefined);
     this.#items = [];
     this.#head = 0;
     return items;
