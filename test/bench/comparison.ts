@@ -7,6 +7,8 @@ import { at, median, output, rounded, type Figures } from './programs.ts';
 export type Run = (share: number) => Promise<Figures>;
 
 export interface Bar {
+  /** The system that is judged. Default: "Relevo". */
+  readonly system?: string;
   /** The other system. */
   readonly against: string;
   readonly figure: string;
@@ -115,12 +117,13 @@ function print(title: string, row: Judged, seen: Readonly<Record<string, Figures
 }
 
 function lineOf(row: Judged, bar: Bar, rounds: readonly Readonly<Record<string, Figures>>[]): Line {
-  const { against, figure } = bar;
+  const { system: judged, against, figure } = bar;
+  const name = judged === undefined ? row.name : `${row.name} (${judged})`;
   const of = (system: string): number[] => rounds.map((seen) => at(seen[system] ?? {}, figure));
-  const [relevo, other] = [of('Relevo'), of(against)];
+  const [relevo, other] = [of(judged ?? 'Relevo'), of(against)];
   const ratio = median(relevo.map((value, round) => value / (other[round] ?? NaN)));
   return {
-    ...{ row: row.name, figure, against, relevo, other, ratio },
+    ...{ row: name, figure, against, relevo, other, ratio },
     bar: `${bar.isMost ? '≤' : '≥'} ${bar.ratio}`,
     isMet: bar.isMost ? ratio <= bar.ratio : ratio >= bar.ratio,
   };

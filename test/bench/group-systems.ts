@@ -124,11 +124,7 @@ export class KafkaGroups {
     await kafka.start(3);
     const topics = { [TOPIC]: PARTITIONS, [COMMITTED_TOPIC]: COMMITTED_PARTITIONS };
     for (const [topic, partitions] of Object.entries(topics)) {
-      await kafka.tool(
-        'TopicCommand',
-        ...['--bootstrap-server', kafka.bootstrap, '--create', '--topic', topic],
-        ...['--partitions', String(partitions)],
-      );
+      await kafka.topicCommand(kafka.bootstrap, 'create', topic, partitions, 3);
     }
     return new KafkaGroups(kafka, ['-Xmx256m', '-cp', classPath]);
   }

@@ -8,18 +8,13 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { atExit } from '../lib/at-exit.ts';
+import { LineProcess } from '../lib/line-process.ts';
 import { output, type Figures } from './programs.ts';
-import {
-  KIB,
-  LATENCY_RECORD_BYTES,
-  PARTITIONS,
-  TOPIC_TO_READ,
-  type Load,
-  type System,
-} from './systems.ts';
+import { KIB, LATENCY_RECORD_BYTES, PARTITIONS, type Load, type System } from './systems.ts';
 
 /** The files of a deleted topic go at once, and not while another system is measured. */
 const BROKER_SETTINGS = ['log.segment.delete.delay.ms=1000'];
+const TOPIC_TO_READ = 'read-by-java';
 /** As many as `relevo bench` prepares. */
 const VALUES = 64;
 /** The latency tool prints whole milliseconds, rounded down. This is what it leaves out on average. */
@@ -31,6 +26,7 @@ export class KafkaCluster {
   /** For calling the script directly. */
   readonly environment: Readonly<Record<string, string>>;
   #bootstrap = '';
+  #topics: LineProcess | undefined;
   #forget = (): void => undefined;
 
   /** `settings`: lines for the configuration of the brokers. */
@@ -80,6 +76,7 @@ export class KafkaCluster {
   }
 
   stop(): void {
+    this.#topics?.signal('SIGKILL');
     this.#forget();
     this.#end();
   }
@@ -87,6 +84,16 @@ export class KafkaCluster {
   /** Runs one of Kafka's tools and returns what it printed. */
   tool(name: string, ...args: string[]): Promise<string> {
     return this.#run('tool', `org.apache.kafka.tools.${name}`, ...args);
+  }
+
+  /** Creates or deletes a topic: see `java/Topics.java`. */
+  async topicCommand(...words: readonly (string | number)[]): Promise<void> {
+    if (this.#topics === undefined) {
+      const classPath = await this.compile(join(import.meta.dirname, 'java', 'Topics.java'));
+      this.#topics = new LineProcess('java', ['-Xmx64m', '-cp', classPath, 'Topics']);
+    }
+    const answer = await this.#topics.ask(words.join(' '));
+    if (answer !== 'done') throw new Error(`${words.join(' ')}: Kafka's client printed ${answer}`);
   }
 
   #run(...args: string[]): Promise<string> {
@@ -185,20 +192,13 @@ export class KafkaTopics implements System {
     const topic = `bench-${randomBytes(4).toString('hex')}`;
     await this.#create(topic, replicas);
     const value = await use(topic);
-    await this.#topicCommand('--delete', '--topic', topic);
+    await this.#kafka.topicCommand(this.#bootstrap, 'delete', topic);
     return value;
   }
 
   async #create(topic: string, replicas: number): Promise<void> {
-    await this.#topicCommand(
-      ...['--create', '--topic', topic, '--partitions', String(PARTITIONS)],
-      ...['--replication-factor', String(replicas)],
-      ...this.#settings.flatMap((setting) => ['--config', setting]),
-    );
-  }
-
-  async #topicCommand(...args: string[]): Promise<void> {
-    await this.#kafka.tool('TopicCommand', '--bootstrap-server', this.#bootstrap, ...args);
+    const layout = [PARTITIONS, replicas, ...this.#settings];
+    await this.#kafka.topicCommand(this.#bootstrap, 'create', topic, ...layout);
   }
 }
 

@@ -4,8 +4,9 @@
  *
  * Compares Relevo with Apache Kafka in the same run. Each has three brokers on this machine. All of
  * them run all the time, but only one system has work, and the order changes from round to round.
- * Each is measured with its own client: `relevo bench`, and Kafka's performance tools; in the rows
- * `wire-…` both with Kafka's tools. "Kafka" is Kafka as shipped: it acknowledges records that are not
+ * Each is measured with its own client: `relevo bench`, and Kafka's performance tools. In "Relevo,
+ * Java" Kafka's tools run against Relevo, so that only the brokers differ.
+ * "Kafka" is Kafka as shipped: it acknowledges records that are not
  * on the disk yet. "Kafka with fsync" uses topics with `flush.messages=1`, which is what Relevo always
  * promises.
  *
@@ -22,7 +23,8 @@ import { parseArgs } from 'node:util';
 import { atExit } from '../lib/at-exit.ts';
 import { fileMbPerS } from './baseline-file.ts';
 import { sourceMbPerS } from './baseline.ts';
-import { atLeast, atMost, Comparison, tableOf, type Row, type Run } from './comparison.ts';
+import { atLeast, atMost, Comparison, tableOf } from './comparison.ts';
+import type { Bar, Row, Run } from './comparison.ts';
 import { KafkaTopics, installKafka } from './kafka.ts';
 import { buildCommit } from './other-commit.ts';
 import { at, output, source, type Figures } from './programs.ts';
@@ -47,11 +49,12 @@ const rounds = Number(values.rounds ?? (values.quick ? 1 : 4));
 const warmUps = values.quick ? 0 : 2;
 
 const FSYNC = 'Kafka with fsync';
+const JAVA = 'Relevo, Java';
 const STREAM = 'gRPC stream';
 const FILE = 'TCP to a file';
 
 type Plan<Systems> = Readonly<Record<string, (systems: Systems) => Omit<Row, 'name'>>>;
-type WithKafka = Readonly<Record<'Relevo' | 'Kafka' | typeof FSYNC, System>>;
+type WithKafka = Readonly<Record<'Relevo' | 'Kafka' | typeof JAVA | typeof FSYNC, System>>;
 interface WithBefore {
   readonly Relevo: RelevoSystem;
   readonly before: RelevoSystem;
@@ -59,25 +62,43 @@ interface WithBefore {
   readonly root: string;
 }
 
+const withJava = (...bars: Bar[]): Bar[] => bars.map((bar) => ({ ...bar, system: JAVA }));
+
 const AGAINST_KAFKA: Plan<WithKafka> = {
   'produce-1k-rf1': (systems) => ({
     runs: produce(systems, { records: 600_000, recordBytes: KIB, replicas: 1 }),
-    bars: [atLeast(2.8, 'recordsPerS', FSYNC), atLeast(1.8, 'recordsPerS', 'Kafka')],
+    bars: [
+      atLeast(2.8, 'recordsPerS', FSYNC),
+      atLeast(1.8, 'recordsPerS', 'Kafka'),
+      ...withJava(atLeast(2, 'recordsPerS', FSYNC), atLeast(1, 'recordsPerS', 'Kafka')),
+    ],
   }),
   'produce-1k-rf3': (systems) => ({
     runs: produce(systems, { records: 300_000, recordBytes: KIB, replicas: 3 }),
-    bars: [atLeast(2.2, 'recordsPerS', FSYNC), atLeast(1.2, 'recordsPerS', 'Kafka')],
+    bars: [
+      atLeast(2.2, 'recordsPerS', FSYNC),
+      atLeast(1.2, 'recordsPerS', 'Kafka'),
+      ...withJava(atLeast(2, 'recordsPerS', FSYNC), atLeast(1, 'recordsPerS', 'Kafka')),
+    ],
   }),
   'produce-100b-rf3': (systems) => ({
     runs: produce(systems, { records: 2_000_000, recordBytes: 100, replicas: 3 }),
-    bars: [atLeast(2.2, 'recordsPerS', FSYNC), atLeast(1.2, 'recordsPerS', 'Kafka')],
+    bars: [
+      atLeast(2.2, 'recordsPerS', FSYNC),
+      atLeast(1.2, 'recordsPerS', 'Kafka'),
+      ...withJava(atLeast(1.5, 'recordsPerS', FSYNC), atLeast(1, 'recordsPerS', 'Kafka')),
+    ],
   }),
-  consume: ({ Relevo, Kafka }) => ({
+  consume: ({ Relevo, Kafka, [JAVA]: java }) => ({
     runs: {
-      ...eachOf({ Relevo, Kafka }, (system) => system.consume(2_000_000 * size)),
+      ...eachOf({ Relevo, [JAVA]: java, Kafka }, (system) => system.consume(2_000_000 * size)),
       [STREAM]: async () => ({ mbPerS: await sourceMbPerS(KIB * KIB, values.quick ? 1 : 3) }),
     },
-    bars: [atLeast(1.2, 'recordsPerS', 'Kafka'), atLeast(0.75, 'mbPerS', STREAM)],
+    bars: [
+      atLeast(1.2, 'recordsPerS', 'Kafka'),
+      atLeast(0.75, 'mbPerS', STREAM),
+      ...withJava(atLeast(1, 'recordsPerS', 'Kafka')),
+    ],
   }),
   'end-to-end': (systems) => ({
     runs: eachOf(systems, (system, share) => system.endToEnd(Math.ceil(5000 * size * share))),
@@ -86,40 +107,15 @@ const AGAINST_KAFKA: Plan<WithKafka> = {
       atMost(0.5, 'p99Ms', 'Kafka'),
       atMost(0.5, 'p50Ms', FSYNC),
       atMost(0.5, 'p99Ms', FSYNC),
-    ],
-  }),
-};
-
-/** All with Kafka's own tools, so that only the brokers differ. */
-const OVER_KAFKA: Plan<WithKafka> = {
-  'wire-produce-1k-rf1': (systems) => ({
-    runs: produce(systems, { records: 600_000, recordBytes: KIB, replicas: 1 }),
-    bars: [atLeast(2, 'recordsPerS', FSYNC), atLeast(1, 'recordsPerS', 'Kafka')],
-  }),
-  'wire-produce-1k-rf3': (systems) => ({
-    runs: produce(systems, { records: 300_000, recordBytes: KIB, replicas: 3 }),
-    bars: [atLeast(2, 'recordsPerS', FSYNC), atLeast(1, 'recordsPerS', 'Kafka')],
-  }),
-  'wire-produce-100b-rf3': (systems) => ({
-    runs: produce(systems, { records: 2_000_000, recordBytes: 100, replicas: 3 }),
-    bars: [atLeast(1.5, 'recordsPerS', FSYNC), atLeast(1, 'recordsPerS', 'Kafka')],
-  }),
-  'wire-consume': ({ Relevo, Kafka }) => ({
-    runs: eachOf({ Relevo, Kafka }, (system) => system.consume(2_000_000 * size)),
-    bars: [atLeast(1, 'recordsPerS', 'Kafka')],
-  }),
-  'wire-end-to-end': (systems) => ({
-    runs: eachOf(systems, (system, share) => system.endToEnd(Math.ceil(5000 * size * share))),
-    bars: [
-      ...[atMost(0.5, 'p50Ms', FSYNC), atMost(0.5, 'p99Ms', FSYNC)],
-      ...[atMost(0.5, 'p50Ms', 'Kafka'), atMost(0.5, 'p99Ms', 'Kafka')],
+      ...withJava(atMost(0.5, 'p50Ms', FSYNC), atMost(0.5, 'p99Ms', FSYNC)),
+      ...withJava(atMost(0.5, 'p50Ms', 'Kafka'), atMost(0.5, 'p99Ms', 'Kafka')),
     ],
   }),
 };
 
 /** One broker, compared with a program that only writes what it receives to a file. */
 const ONE_BROKER: Plan<{ readonly Relevo: System }> = {
-  'wire-one-broker': ({ Relevo }) => ({
+  'one-broker': ({ Relevo }) => ({
     runs: {
       Relevo: async (share) => {
         const load = { records: 600_000 * size * share, recordBytes: KIB, replicas: 1 };
@@ -188,16 +184,14 @@ async function compareWithKafka(comparison: Comparison): Promise<boolean> {
   try {
     await kafka.start(3);
     const relevo = await RelevoSystem.start(ROOT);
-    const others = {
+    const rows = rowsOf(AGAINST_KAFKA, {
+      Relevo: relevo,
+      [JAVA]: new KafkaTopics(kafka, [], relevo.kafka),
       [FSYNC]: new KafkaTopics(kafka, ['flush.messages=1']),
       Kafka: new KafkaTopics(kafka, []),
-    };
-    const overKafka = { Relevo: new KafkaTopics(kafka, [], relevo.kafka), ...others };
-    const rows = [
-      ...rowsOf(AGAINST_KAFKA, { Relevo: relevo, ...others }),
-      ...rowsOf(OVER_KAFKA, overKafka),
-    ];
-    await comparison.measure(rows, { rounds, warmUps });
+    });
+    // One row after the other: during the other rows, the records to read would leave the page cache.
+    for (const row of rows) await comparison.measure([row], { rounds, warmUps });
     await relevo.stop();
     if (namesIn(ONE_BROKER).length > 0) {
       const one = await RelevoSystem.start(ROOT, 1);
@@ -221,7 +215,7 @@ async function compareWithCommit(commit: string, comparison: Comparison): Promis
 }
 
 async function main(): Promise<number> {
-  const withKafka = { ...AGAINST_KAFKA, ...OVER_KAFKA, ...ONE_BROKER };
+  const withKafka = { ...AGAINST_KAFKA, ...ONE_BROKER };
   const known = { ...withKafka, ...(values.before !== undefined && AGAINST_BEFORE) };
   const unknown = asked?.filter((name) => !(name in known)) ?? [];
   if (unknown.length > 0) {

@@ -9,7 +9,7 @@ export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 export const KIB = 1024;
 export const PARTITIONS = 6;
 export const LATENCY_RECORD_BYTES = 100;
-export const TOPIC_TO_READ = 'read';
+const TOPIC_TO_READ = 'read';
 
 export interface Load {
   readonly records: number;
