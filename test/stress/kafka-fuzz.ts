@@ -34,6 +34,8 @@ const HEALTHY = 'healthy';
 const AT_ONCE = 32;
 /** By then the broker has compiled its code, and has most topics and groups: only what it needs after that counts. */
 const WARM_UP_SHARE = 0.3;
+/** A long run prints a line after this many requests. */
+const PROGRESS_EVERY = 250_000;
 const VALID_MAX = 20;
 /** A valid request without an answer after this time counts as forgotten. */
 const ANSWER_WITHIN_MS = 20_000;
@@ -83,6 +85,10 @@ export async function fuzzKafka(
       seen.answered += answered;
       seen.undecodable += undecodable;
       seen[outcome] += 1;
+      if (seen.sent >= PROGRESS_EVERY && seen.sent % PROGRESS_EVERY < sent) {
+        const mib = (await residentBytes(cluster)).map((bytes) => Math.round(bytes / 2 ** 20));
+        console.log(`  ${seen.sent} requests; the brokers use ${mib.join(', ')} MiB`);
+      }
       if (seen.sent > wanted * WARM_UP_SHARE) before ??= await residentBytes(cluster);
     }
   };
@@ -110,11 +116,12 @@ export async function fuzzKafka(
     fuzzKafkaUndecodable: seen.undecodable,
     fuzzKafkaBrokersLost: lost.length,
     fuzzKafkaErrorLines: errorLines(cluster),
+    fuzzKafkaWarningsPerSecond: warningsAboutClients(cluster) / seconds,
     fuzzKafkaMemoryOverMiB: over / 2 ** 20,
     fuzzKafkaConnectionsLeft: open,
     fuzzKafkaHealthyAcked: acknowledgedMs.length,
     fuzzKafkaHealthyAckMsP99: percentile(acknowledgedMs, 0.99),
-    fuzzKafkaHealthyAckMsMax: Math.max(0, ...acknowledgedMs),
+    fuzzKafkaHealthyAckMsMax: acknowledgedMs.reduce((most, ms) => Math.max(most, ms), 0),
     fuzzKafkaHealthyFailed: failed,
     fuzzKafkaHealthyAnomalies: anomalies,
   };
@@ -126,6 +133,7 @@ export const FUZZ_KAFKA_BARS: Readonly<Record<string, number>> = {
   fuzzKafkaUndecodable: 0,
   fuzzKafkaBrokersLost: 0,
   fuzzKafkaErrorLines: 0,
+  fuzzKafkaWarningsPerSecond: 5,
   fuzzKafkaMemoryOverMiB: 64,
   fuzzKafkaConnectionsLeft: 0,
   fuzzKafkaHealthyFailed: 0,
@@ -143,6 +151,11 @@ function errorLines(cluster: TestCluster): number {
     console.log(`  ${JSON.stringify(line).slice(0, 1_500)}`);
   return errors.length;
 }
+
+const warningsAboutClients = ({ brokers }: TestCluster): number =>
+  brokers
+    .flatMap((broker) => broker.logLines())
+    .filter(({ level, event }) => level === 'warn' && event.includes('Kafka client')).length;
 
 async function connections(cluster: TestCluster): Promise<number> {
   const counts = await metric(cluster, 'relevo_client_connections');

@@ -1,8 +1,8 @@
 /**
  * `npm run stress -- [--only idle,idle-kafka,followers,fuzz,fuzz-open,fuzz-kafka] [--streams N]
- * [--followers N] [--connections N] [--messages N] [--seed S] [--quick] [--json FILE]`
+ * [--followers N] [--connections N] [--messages N] [--brokers N] [--seed S] [--quick] [--json FILE]`
  *
- * Runs three broker processes on this machine and a client that holds thousands of idle streams and
+ * Runs broker processes (default: three) and a client that holds thousands of idle streams and
  * connections, follows one topic hundreds of times, or sends invalid messages. No broker may be
  * fenced, brokers must stay ready, and memory must go down again.
  */
@@ -26,6 +26,7 @@ const { values } = parseArgs({
     connections: { type: 'string', default: '2000' },
     followers: { type: 'string', default: '500' },
     messages: { type: 'string', default: '100000' },
+    brokers: { type: 'string', default: '3' },
     seed: { type: 'string', default: '1' },
     quick: { type: 'boolean', default: false },
     json: { type: 'string' },
@@ -113,6 +114,7 @@ const SCENARIOS: Readonly<
  */
 const WITHOUT_SECRET: ReadonlySet<string> = new Set(['fuzz-open']);
 
+const brokers = Number(values.brokers);
 const all: Record<string, number> = {};
 let missed = 0;
 for (const name of values.only.split(',')) {
@@ -122,7 +124,11 @@ for (const name of values.only.split(',')) {
     process.exit(2);
   }
   console.log(`\n${name} …`);
-  const cluster = await TestCluster.start({ secret: !WITHOUT_SECRET.has(name) });
+  const cluster = await TestCluster.start({
+    brokers,
+    settings: { 'default.replication.factor': Math.min(3, brokers) },
+    secret: !WITHOUT_SECRET.has(name),
+  });
   let failed = false;
   try {
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });

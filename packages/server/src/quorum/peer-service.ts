@@ -17,7 +17,7 @@ import type {
 import type { Message } from '@relevo/raft/messages';
 import { RaftService, raftPeerReply } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftPeerReply } from '@relevo/rpc/gen/cluster/raft';
-import { RefusalLog } from '../security/refusal-log.ts';
+import { limitedLogger } from '../security/limited-logger.ts';
 import { nodeOf } from '../security/caller.ts';
 import { MalformedMessage, messageFromWire } from './quorum-messages.ts';
 import { SnapshotAssembler } from './snapshot-pieces.ts';
@@ -46,7 +46,7 @@ export interface PeerServiceEvents {
 
 export class PeerService {
   readonly #options: PeerServiceOptions;
-  readonly #refusals: RefusalLog;
+  readonly #refusals: Logger;
   readonly #events: PeerServiceEvents;
   readonly #streams = new Set<MessageStream<RaftPeerReply>>();
 
@@ -56,7 +56,7 @@ export class PeerService {
     events: PeerServiceEvents,
   ) {
     this.#options = options;
-    this.#refusals = new RefusalLog(deps);
+    this.#refusals = limitedLogger(deps);
     this.#events = events;
   }
 
@@ -146,7 +146,7 @@ export class PeerService {
 
   #refuse(stream: MessageStream<RaftPeerReply>, address: string, refusal: string): void {
     this.#streams.delete(stream);
-    this.#refusals.tell('refused a message to the quorum', { address, refusal });
+    this.#refusals.warn('refused a message to the quorum', { address, refusal });
     stream.send(raftPeerReply({ refusal }));
     stream.end();
   }

@@ -13,6 +13,7 @@ import type {
   CallOptions,
   Channel,
   HmacSha256,
+  Logger,
   MessageStream,
   Method,
   Random,
@@ -29,7 +30,6 @@ import { NONCE_BYTES, isProved, proofOf } from './handshake.ts';
 import type { Encounter } from './handshake.ts';
 import { memberPath, rawMethod } from './member-routes.ts';
 import type { MemberRoutesOptions } from './member-routes.ts';
-import type { RefusalLog } from './refusal-log.ts';
 import type { SecretTroubles } from './secret-troubles.ts';
 
 /** `send` returns false if more bytes than this wait for the proof of the listener. */
@@ -39,7 +39,7 @@ export interface MemberChannelDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly hmacSha256: HmacSha256;
-  readonly refusals: Pick<RefusalLog, 'tell'>;
+  readonly refusals: Pick<Logger, 'warn'>;
   /** Undefined: differing secrets are not recorded. */
   readonly troubles?: SecretTroubles;
 }
@@ -294,7 +294,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   #goOnUnproved(): void {
     const { kind, path } = this.#method;
     const { address } = this.#channel;
-    this.#deps.refusals.tell('a node of the cluster does not authenticate yet', { address });
+    this.#deps.refusals.warn('a node of the cluster does not authenticate yet', { address });
     if (kind === 'bidi') {
       this.#inner = this.#channel.open(rawMethod(path, 'bidi'), this.#received(false));
       this.#flush();
@@ -325,7 +325,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
 
   #unproved(why: string): RpcError {
     const { address } = this.#channel;
-    this.#deps.refusals.tell('a node could not prove that it belongs to this cluster', {
+    this.#deps.refusals.warn('a node could not prove that it belongs to this cluster', {
       address,
       why,
     });

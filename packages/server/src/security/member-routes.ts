@@ -31,7 +31,6 @@ import {
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { NONCE_BYTES, isProved, proofOf } from './handshake.ts';
 import type { Encounter } from './handshake.ts';
-import type { RefusalLog } from './refusal-log.ts';
 
 /** A caller that has not proved itself by then is disconnected. */
 const HANDSHAKE_MS = 5000;
@@ -77,7 +76,7 @@ export interface MemberRoutesDeps {
   readonly random: Random;
   readonly logger: Logger;
   readonly hmacSha256: HmacSha256;
-  readonly refusals: Pick<RefusalLog, 'tell'>;
+  readonly refusals: Pick<Logger, 'warn'>;
 }
 
 export interface MemberRoutesOptions {
@@ -121,7 +120,7 @@ export class MemberRoutes {
     const check = (caller: CallContext): void => {
       if (!this.#options.required() || isMutated('callers-prove-nothing')) return;
       const { address } = caller;
-      this.#deps.refusals.tell('refused an unauthenticated caller', {
+      this.#deps.refusals.warn('refused an unauthenticated caller', {
         address,
         method: method.path,
       });
@@ -184,7 +183,7 @@ export class MemberRoutes {
     };
     const refuse = (why: string): never => {
       settle('over');
-      this.#deps.refusals.tell('refused a caller that could not authenticate', {
+      this.#deps.refusals.warn('refused a caller that could not authenticate', {
         address: caller.address,
         method: served.method.path,
         why,

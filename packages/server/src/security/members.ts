@@ -23,7 +23,7 @@ import type {
 import { MembersService } from '@relevo/rpc/gen/cluster/membership';
 import { MemberChannel } from './member-channel.ts';
 import { MemberRoutes } from './member-routes.ts';
-import { RefusalLog } from './refusal-log.ts';
+import { limitedLogger } from './limited-logger.ts';
 import { SecretTroubles } from './secret-troubles.ts';
 
 /** How often the other nodes are polled while authentication is not required yet. */
@@ -68,7 +68,7 @@ export class Members {
     this.#required = options.required === true;
     this.#mode = options.required;
     const { transport } = deps;
-    const refusals = new RefusalLog(deps);
+    const refusals = limitedLogger(deps);
     const common = {
       ...options,
       nodeId: brokerId(options.nodeId),
@@ -80,7 +80,7 @@ export class Members {
     this.#strict = (address) =>
       new MemberChannel(
         transport.dial(address),
-        { ...deps, refusals: { tell: () => undefined } },
+        { ...deps, refusals: { warn: () => undefined } },
         { ...common, required: () => true },
       );
     this.transport = {

@@ -19,6 +19,7 @@ import { ImageCatalog } from '../../coordinators/image-catalog.ts';
 import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
 import type { PartitionIo } from '../../partitions/partition-io.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
+import { limitedLogger } from '../../security/limited-logger.ts';
 import type { Admin } from '../../services/admin.ts';
 import { AutoTopics } from '../../services/auto-topics.ts';
 import type { Fetches } from '../../services/fetches.ts';
@@ -90,7 +91,8 @@ export interface KafkaDoorDeps {
   readonly groups: GroupHost;
 }
 
-export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
+export function overKafka(config: NodeConfig, ofNode: KafkaDoorDeps): Component {
+  const deps = { ...ofNode, logger: limitedLogger(ofNode) };
   const apis = apisOf(config, deps);
   const forwarding = new Forwarding({ ...deps, apis });
   const id = brokerId(config['node.id']);
