@@ -52,12 +52,20 @@ interface Session {
 }
 
 export class BrokerSessions {
-  readonly #timeoutMs: number;
+  readonly #configuredMs: number;
+  readonly #stretch: (timeoutMs: number) => number;
   readonly #sessions = new Map<BrokerId, Session>();
   #lastTickMs: number | undefined;
 
-  constructor(options: SessionOptions) {
-    this.#timeoutMs = options.sessionTimeoutMs;
+  /** `stretch` may lengthen the timeout. It must not shorten it: leases last that long. */
+  constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
+    this.#configuredMs = options.sessionTimeoutMs;
+    this.#stretch = stretch;
+  }
+
+  /** The session timeout that applies now. */
+  get timeoutMs(): number {
+    return this.#stretch(this.#configuredMs);
   }
 
   /** Called on a new controller: gives every broker a full session from now. */
@@ -110,7 +118,7 @@ export class BrokerSessions {
       session.metadataIndex = heartbeat.metadataIndex;
     }
     const { diskSyncMs } = heartbeat;
-    return diskSyncMs < 0 || diskSyncMs > this.#timeoutMs ? 'diskFailed' : 'alive';
+    return diskSyncMs < 0 || diskSyncMs > this.timeoutMs ? 'diskFailed' : 'alive';
   }
 
   /** The broker's stream broke. */
@@ -140,7 +148,7 @@ export class BrokerSessions {
   isGone(brokerId: BrokerId, sameAddress: boolean, nowMs: number): boolean {
     const session = this.#sessions.get(brokerId);
     if (session === undefined) return true;
-    if (nowMs - session.lastHeardMs >= this.#timeoutMs) return true;
+    if (nowMs - session.lastHeardMs >= this.#configuredMs) return true;
     return !session.connected && sameAddress;
   }
 
@@ -154,8 +162,8 @@ export class BrokerSessions {
     this.#lastTickMs = nowMs;
     const found: BrokerId[] = [];
     for (const session of this.#sessions.values()) {
-      if (pauseMs > this.#timeoutMs / 2) session.lastHeardMs += pauseMs;
-      if (session.expired || nowMs - session.lastHeardMs < this.#timeoutMs) continue;
+      if (pauseMs > this.timeoutMs / 2) session.lastHeardMs += pauseMs;
+      if (session.expired || nowMs - session.lastHeardMs < this.timeoutMs) continue;
       session.expired = true;
       found.push(session.brokerId);
     }
@@ -167,7 +175,7 @@ export class BrokerSessions {
     let next: number | undefined;
     for (const session of this.#sessions.values()) {
       if (session.expired) continue;
-      const deadline = session.lastHeardMs + this.#timeoutMs;
+      const deadline = session.lastHeardMs + this.timeoutMs;
       if (next === undefined || deadline < next) next = deadline;
     }
     return next;

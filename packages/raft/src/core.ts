@@ -110,6 +110,8 @@ export class Core {
   electionDueMs: number;
   /** Drawn again for each leader and each election. */
   #electionTimeoutMs: number;
+  /** Multiplies the election timeout and `checkQuorumMs`. */
+  timeoutFactor = 1;
   /** Failed election attempts since a leader was last known. */
   electionAttempts = 0;
 
@@ -289,7 +291,7 @@ export class Core {
   /** Restarts the election timeout with a new random value. */
   resetElectionTimeout(nowMs: number): void {
     this.#electionTimeoutMs = drawWaitMs(this.options.election, this.random);
-    this.electionDueMs = nowMs + this.#electionTimeoutMs;
+    this.electionDueMs = nowMs + this.#electionTimeoutMs * this.timeoutFactor;
   }
 
   /** Waits only briefly, because no leader is known. */
@@ -299,7 +301,7 @@ export class Core {
 
   /** Restarts the election timeout with the same value. */
   waitForLeader(nowMs: number): void {
-    this.electionDueMs = nowMs + this.#electionTimeoutMs;
+    this.electionDueMs = nowMs + this.#electionTimeoutMs * this.timeoutFactor;
   }
 
   /** True if there may be a live leader, so we must not help to depose it. */

@@ -227,10 +227,13 @@ const quorumContactMs = (core: Core, role: LeaderRole): number =>
     id === core.self.id ? Infinity : (role.peers.get(id)?.lastContactMs ?? -Infinity),
   );
 
+const stepDownMs = (core: Core, role: LeaderRole): number =>
+  quorumContactMs(core, role) + core.options.checkQuorumMs * core.timeoutFactor;
+
 export function leaderDeadlineMs(core: Core, role: LeaderRole): number {
   let due = Math.min(
     role.heartbeatDueMs,
-    quorumContactMs(core, role) + core.options.checkQuorumMs,
+    stepDownMs(core, role),
     role.transfer?.deadlineMs ?? Infinity,
   );
   for (const progress of role.peers.values()) {
@@ -240,7 +243,7 @@ export function leaderDeadlineMs(core: Core, role: LeaderRole): number {
 }
 
 export function tickLeader(core: Core, role: LeaderRole, nowMs: number): void {
-  if (nowMs >= quorumContactMs(core, role) + core.options.checkQuorumMs) {
+  if (nowMs >= stepDownMs(core, role)) {
     // Another leader may have been elected without our knowledge (mistake 11).
     core.becomeFollower(core.term, undefined, nowMs);
     return;

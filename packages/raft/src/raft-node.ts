@@ -127,6 +127,12 @@ export class RaftNode {
     return core.electable ? core.electionDueMs : Infinity;
   }
 
+  /** From now on, waits `factor` times as long for a leader or a majority. Heartbeats stay. */
+  stretchTimeouts(factor: number): void {
+    assert(factor >= 1, 'timeouts are never shorter than configured', { factor });
+    this.#core.timeoutFactor = factor;
+  }
+
   /** May be called at any time. */
   tick(nowMs: number): void {
     const core = this.#core;

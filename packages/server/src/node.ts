@@ -26,6 +26,7 @@ import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycl
 import { DiskProof } from './lifecycle/disk-proof.ts';
 import { Standing } from './lifecycle/standing.ts';
 import { Listeners } from './listeners.ts';
+import { LocalHealth } from './local-health.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
 import { MetadataFollower } from './metadata/metadata-follower.ts';
 import { MetadataPublisher } from './metadata/metadata-publisher.ts';
@@ -137,24 +138,21 @@ class RelevoNode implements Node {
     const members = createMembers(config, this.#deps, publisher);
     const transport = members?.transport ?? this.#deps.transport;
     const supported = supportedFeatures(config, this.#options.features);
-    const deps = { ...this.#deps, transport, publisher, image, directory, onFatal, supported };
+    const ports = { ...this.#deps, transport, localHealth: new LocalHealth(this.#deps) };
+    const deps = { ...ports, publisher, image, directory, onFatal, supported };
+    const measured = { ...deps, timers: deps.localHealth.timers };
 
     // Cluster metadata and membership.
-    const client = new ControllerClient(deps, {
-      controllers,
-      sessionTimeoutMs: config['broker.session.timeout.ms'],
-    });
+    const sessionTimeoutMs = config['broker.session.timeout.ms'];
+    const client = new ControllerClient(deps, { controllers, sessionTimeoutMs });
     const diskProof = new DiskProof(deps, { directory: directory.root });
     const controller = config['process.roles'].includes('controller')
-      ? createController(config, deps, defaults, this.#options)
+      ? createController(config, measured, defaults, this.#options)
       : undefined;
+    const nodeId = brokerId(config['node.id']);
     const follower =
       controller === undefined
-        ? new MetadataFollower(deps, {
-            nodeId: brokerId(config['node.id']),
-            clusterId,
-            controllers,
-          })
+        ? new MetadataFollower(deps, { nodeId, clusterId, controllers })
         : undefined;
     const names = new QuorumNames(deps, {
       voters,
@@ -164,7 +162,7 @@ class RelevoNode implements Node {
     const refused = (error: ApiError): void =>
       onFatal(new StartError('configuration', error.message));
     const lifecycle = config['process.roles'].includes('broker')
-      ? createLifecycle(config, { ...deps, client, diskProof, onFatal: refused })
+      ? createLifecycle(config, { ...measured, client, diskProof, onFatal: refused })
       : undefined;
     const controllerAdmin = new ControllerAdminClient(client);
     const standing = new Standing({ ...deps, controller: controllerAdmin, lifecycle });
@@ -227,7 +225,10 @@ class RelevoNode implements Node {
         : [
             coordinators.component,
             groupsOverGrpc({ ...deps, groups: coordinators.groups }),
-            groupToolsOverGrpc(config, { ...deps, ...records, ...recordsDoor, ...coordinators }),
+            groupToolsOverGrpc(config, {
+              ...deps,
+              ...{ ...records, ...recordsDoor, ...coordinators, standing },
+            }),
             overKafka(config, { ...deps, ...records, ...coordinators, admin, standing, logs }),
           ]),
       metadataOverGrpc(config, {
@@ -241,10 +242,6 @@ class RelevoNode implements Node {
     publisher.subscribe((delta, changed) => {
       for (const component of components) component.imageChanged?.(delta, changed);
     });
-    return {
-      components,
-      health,
-      quorum: () => (controller === undefined ? undefined : quorumView(controller.quorum)),
-    };
+    return { components, health, quorum: () => controller && quorumView(controller.quorum) };
   }
 }

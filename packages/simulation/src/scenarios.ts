@@ -19,6 +19,7 @@ import { lostSectorsRun } from './scenarios/lost-sectors.ts';
 import { namesRun } from './scenarios/names.ts';
 import { numberedSendsRun } from './scenarios/numbered-sends.ts';
 import { olderDiskRun } from './scenarios/older-disk.ts';
+import { overloadRun } from './scenarios/overload.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
@@ -51,6 +52,7 @@ export type ScenarioName =
   | 'names'
   | 'numbered-sends'
   | 'older-disk'
+  | 'overload'
   | 'quiet-damage'
   | 'slow-groups'
   | 'stale-reads'
@@ -78,6 +80,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   names: namesRun,
   'numbered-sends': numberedSendsRun,
   'older-disk': olderDiskRun,
+  overload: overloadRun,
   'quiet-damage': quietDamageRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,

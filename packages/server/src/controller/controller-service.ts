@@ -51,6 +51,7 @@ import type {
   PartitionProposal as WireProposal,
   RegisterBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
+import type { LocalHealthDeps } from '../local-health.ts';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { encodeRecords } from '../metadata/record-codec.ts';
@@ -73,7 +74,7 @@ export interface Leadership {
   readonly leaderId: BrokerId | undefined;
 }
 
-export interface ControllerServiceDeps {
+export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;

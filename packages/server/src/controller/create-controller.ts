@@ -4,6 +4,7 @@ import type { Ports } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LocalHealthDeps } from '../local-health.ts';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -15,7 +16,7 @@ import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { ControllerService } from './controller-service.ts';
 
-export interface ControllerDeps extends Ports {
+export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly publisher: MetadataPublisher;
   readonly directory: LogDirectory;
   readonly supported: SupportedFeatures;

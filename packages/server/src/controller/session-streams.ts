@@ -34,6 +34,8 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import { BrokerSessions } from '@relevo/controller/sessions';
 import { heartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import type { EventLog } from './event-log.ts';
 import type { Proposals } from './proposals.ts';
 
@@ -52,7 +54,7 @@ const TICKS_PER_SESSION = 6;
 /** How many arrival times of heartbeats are kept until the broker acknowledges a reply. */
 const UNHEARD_MAX = 64;
 
-export interface SessionStreamsDeps {
+export interface SessionStreamsDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
@@ -121,7 +123,7 @@ export class SessionStreams {
   constructor(deps: SessionStreamsDeps, options: SessionStreamsOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#sessions = new BrokerSessions(options);
+    this.#sessions = new BrokerSessions(options, (ms) => stretched(deps, ms));
   }
 
   /** This node has become the active controller. */
@@ -137,7 +139,7 @@ export class SessionStreams {
   #takeStock(serving: readonly BrokerImage[]): void {
     const { timers } = this.#deps;
     const unheard = new Set(serving.map(({ id }) => id));
-    const withinMs = this.#options.sessionTimeoutMs / TAKING_STOCK_PART;
+    const withinMs = this.#sessions.timeoutMs / TAKING_STOCK_PART;
     const stock: Stock = {
       unheard,
       gone: [],
@@ -330,7 +332,7 @@ export class SessionStreams {
     for (const earlier of receivedMs.keys()) if (earlier < heard) receivedMs.delete(earlier);
     // Limits the map for a broker that never acknowledges a reply.
     if (receivedMs.size < UNHEARD_MAX) receivedMs.set(sequence, nowMs);
-    const counts = nowMs - heardMs <= this.#options.sessionTimeoutMs / 2;
+    const counts = nowMs - heardMs <= this.#sessions.timeoutMs / 2;
     if (counts) this.#count(connection, sequence);
     return counts;
   }
@@ -431,7 +433,7 @@ export class SessionStreams {
   async #probe(broker: BrokerImage): Promise<string | undefined> {
     const { clock, timers, transport, logger } = this.#deps;
     const { peerAddress } = broker;
-    const endMs = clock.monotonicMs() + this.#options.sessionTimeoutMs / SILENT_PART;
+    const endMs = clock.monotonicMs() + this.#sessions.timeoutMs / SILENT_PART;
     for (;;) {
       const result = await transport.probe(peerAddress, PROBE_TIMEOUT_MS);
       logger.debug('checked whether a broker still accepts connections', {
@@ -522,9 +524,8 @@ export class SessionStreams {
   }
 
   #tick(): void {
-    const { sessionTimeoutMs } = this.#options;
     const { brokers } = this.#deps.image();
-    const reason = `no heartbeat for ${sessionTimeoutMs} ms`;
+    const reason = `no heartbeat for ${Math.round(this.#sessions.timeoutMs)} ms`;
     const expired = this.#sessions.expired(this.#deps.clock.monotonicMs());
     this.#fence(
       expired.flatMap((id) => {

@@ -14,7 +14,7 @@
  * before t + session timeout, because it counts from the arrival, which is later. When the lease
  * has run out, the broker considers itself fenced and acknowledges nothing until it gets a reply
  * again. Epochs keep the data safe even without the lease; it keeps clients from talking to a
- * broker that the others have given up on.
+ * broker that the others have given up on. A broker that stalls extends it (partitions/lease.ts).
  *
  * Whether the broker may report the end offsets of its logs depends on `certain`, which is shorter:
  * a controller that sees a stream break and finds nobody at the address fences the broker before
@@ -44,6 +44,8 @@ import {
   registerBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { featuresToWire } from '../metadata/supported-features.ts';
 import { SILENT_PART } from '../controller/session-streams.ts';
@@ -77,7 +79,7 @@ const FATAL: readonly ErrorCode[] = [
 /** At most this many heartbeats are remembered while none of them has counted. */
 const UNCOUNTED_MAX = 64;
 
-export interface BrokerLifecycleDeps {
+export interface BrokerLifecycleDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -186,6 +188,12 @@ export class BrokerLifecycle {
    */
   get fenced(): boolean {
     return this.#fencedByController || this.#deps.clock.monotonicMs() >= this.#leaseEndMs;
+  }
+
+  /** Like `!fenced`, but never for longer than the configured session, even if this node stalls. */
+  get hasStrictLease(): boolean {
+    const endMs = (this.#counted?.atMs ?? -Infinity) + this.#options.sessionTimeoutMs;
+    return !this.fenced && this.#deps.clock.monotonicMs() < endMs;
   }
 
   /**
@@ -434,7 +442,7 @@ export class BrokerLifecycle {
     this.#tellFenced();
     const nowMs = clock.monotonicMs();
     const oldestMs = session.sent.get(session.heard + 1)?.atMs;
-    if (oldestMs !== undefined && nowMs - oldestMs > sessionTimeoutMs / 3) {
+    if (oldestMs !== undefined && nowMs - oldestMs > stretched(this.#deps, sessionTimeoutMs / 3)) {
       // The controller or the network hangs; the session is too short to wait for a connection
       // reset.
       this.#broken(session, new RpcError('DEADLINE_EXCEEDED', 'heartbeats are not answered'));
@@ -494,7 +502,7 @@ export class BrokerLifecycle {
       if (sequence > reply.counted) break;
       session.sent.delete(sequence);
       if (sending.atMs >= (this.#counted?.atMs ?? -Infinity)) this.#counted = sending;
-      const endMs = sending.atMs + this.#options.sessionTimeoutMs;
+      const endMs = sending.atMs + stretched(this.#deps, this.#options.sessionTimeoutMs);
       if (endMs > this.#leaseEndMs) this.#leaseEndMs = endMs;
     }
     this.#fencedByController = reply.fenced;

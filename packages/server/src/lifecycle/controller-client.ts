@@ -16,6 +16,8 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { ControllerLocator } from './controller-locator.ts';
 
@@ -24,7 +26,7 @@ const DEFAULT_DEADLINE = { deadlineMs: 5000 };
 /** At most this many hints are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
-export interface ControllerClientDeps {
+export interface ControllerClientDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -98,7 +100,7 @@ export class ControllerClient {
   async tryOnce<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    deadlineMs: number = this.#tryMs,
+    deadlineMs: number = stretched(this.#deps, this.#tryMs),
   ): Promise<Response> {
     const channel = this.channel();
     try {
@@ -132,7 +134,7 @@ export class ControllerClient {
     options: AttemptOptions,
   ): Promise<ControllerAnswer<Response>> {
     const { clock, timers, random } = this.#deps;
-    const { tryMs = this.#tryMs } = options;
+    const { tryMs = stretched(this.#deps, this.#tryMs) } = options;
     const endMs = clock.monotonicMs() + options.deadlineMs;
     let last = '';
     let hints = 0;

@@ -118,7 +118,8 @@ export class Standing {
   /** The lease of the broker on its session with the controller. */
   leaseOf(lifecycle: BrokerLifecycle): Lease {
     return {
-      isValid: () => !lifecycle.fenced,
+      isValid: () => lifecycle.hasStrictLease,
+      isValidOrExtended: () => !lifecycle.fenced,
       isCertain: () => lifecycle.certain,
       untilCertain: () => lifecycle.untilCertain(),
       outOfTouch: () => this.#outOfTouch(),

@@ -20,6 +20,8 @@ import type {
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ControllerService, followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import { startError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';
 import type { MetadataPublisher } from './metadata-publisher.ts';
@@ -28,7 +30,7 @@ import { imageOf } from './record-codec.ts';
 /** Another controller is followed after this much silence. */
 const SILENCE_MS = 1000;
 
-export interface MetadataFollowerDeps {
+export interface MetadataFollowerDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -141,8 +143,9 @@ export class MetadataFollower {
   #watch(): void {
     this.#watchdog = this.#deps.timers.after(SILENCE_MS / 4, () => {
       const nowMs = this.#deps.clock.monotonicMs();
-      if (nowMs - this.#lastPartMs > SILENCE_MS) this.#moveOn('it was silent');
-      else if (nowMs - this.#lastLeaderMs > SILENCE_MS) this.#moveOn('it knows no leader');
+      const silenceMs = stretched(this.#deps, SILENCE_MS);
+      if (nowMs - this.#lastPartMs > silenceMs) this.#moveOn('it was silent');
+      else if (nowMs - this.#lastLeaderMs > silenceMs) this.#moveOn('it knows no leader');
       else this.#watch();
     });
   }

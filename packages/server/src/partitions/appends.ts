@@ -172,15 +172,14 @@ export class Appends {
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
-  #led(at: PartitionAddress, { leaderEpoch }: AppendOptions): Partition {
+  #led(at: PartitionAddress, { leaderEpoch, acks }: AppendOptions): Partition {
     if (this.#stopping) {
       throw new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another broker');
     }
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const { lease, image } = this.#deps;
-    const refusal = lease.isValid()
-      ? refusalOf(image(), at, leaderEpoch, partition)
-      : outOfTouch(lease);
+    const hasLease = acks === -1 ? lease.isValidOrExtended() : lease.isValid();
+    const refusal = hasLease ? refusalOf(image(), at, leaderEpoch, partition) : outOfTouch(lease);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     return defined(partition, 'a partition that is not refused exists');
   }

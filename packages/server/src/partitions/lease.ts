@@ -4,6 +4,7 @@
  *
  *     up to 1/3 session   no controller can have fenced this broker: it knows where its logs end
  *     up to 1 session     it serves records that it knows to be committed
+ *     up to 8 sessions    only if it stalls repeatedly: committed records, and writes with acks=all
  *     later               another broker may lead already: it serves nothing
  *
  * A controller fences a silent broker a third of a session after its stream broke, at the earliest.
@@ -15,6 +16,8 @@ import type { Refusal } from './partition-io.ts';
 export interface Lease {
   /** Whether records may be served and acknowledged now. */
   isValid(): boolean;
+  /** Enough for what is safe even if another broker leads: reads of committed records, and acks=all. */
+  isValidOrExtended(): boolean;
   /** Whether this broker knows now where its logs end, and which offsets they do not have. */
   isCertain(): boolean;
   /** Asks the controller. Resolves when `isCertain`, or after a timeout. */

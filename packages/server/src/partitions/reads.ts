@@ -211,7 +211,7 @@ export class Reads {
     partition: Partition | undefined,
   ): Refusal | undefined {
     const { lease, image } = this.#deps;
-    if (!lease.isValid() && !isMutated('reads-without-lease')) return outOfTouch(lease);
+    if (!lease.isValidOrExtended() && !isMutated('reads-without-lease')) return outOfTouch(lease);
     return refusalOf(image(), at, leaderEpoch, partition);
   }
 

@@ -11,6 +11,8 @@ import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { Message } from '@relevo/raft/messages';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage } from '@relevo/rpc/gen/cluster/raft';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import { bodyToWire, envelopeToWire } from './quorum-messages.ts';
 import type { WholeBody } from './quorum-messages.ts';
 import { isSnapshot, piecesOf } from './snapshot-pieces.ts';
@@ -20,7 +22,7 @@ const QUEUE_BYTES_MAX = 32 * 2 ** 20;
 /** Reconnect if the peer has not answered our messages for this long. */
 const MUTE_MS = 1000;
 
-export interface PeerLinkDeps {
+export interface PeerLinkDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
@@ -62,7 +64,7 @@ export class PeerLink {
   send(message: Message): void {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#unansweredSinceMs ??= nowMs;
-    if (nowMs - this.#unansweredSinceMs > MUTE_MS) this.#giveUpMute(nowMs);
+    if (nowMs - this.#unansweredSinceMs > stretched(this.#deps, MUTE_MS)) this.#giveUpMute(nowMs);
     const stream = this.#stream ?? this.#connect(nowMs);
     if (stream === undefined) return;
     if (isSnapshot(message)) {

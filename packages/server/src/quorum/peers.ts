@@ -8,9 +8,10 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import type { Message } from '@relevo/raft/messages';
+import type { LocalHealthDeps } from '../local-health.ts';
 import { PeerLink } from './peer-link.ts';
 
-export interface PeersDeps {
+export interface PeersDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;

@@ -7,6 +7,7 @@ import type { Configuration } from '@relevo/raft/configuration';
 import type { RaftOptions } from '@relevo/raft/options';
 import type { PeerStatus } from '@relevo/raft/raft-node';
 import type { RoleName } from '@relevo/raft/ready';
+import type { LocalHealthDeps } from '../local-health.ts';
 import type { ContentChecks } from './content-check.ts';
 
 /** A committed entry for the state machine: `data` is empty for internal entries of Raft. */
@@ -29,7 +30,7 @@ export interface QuorumLeadership {
 /**
  * The ports, and the callbacks of the state machine. They may call the quorum; they must not throw.
  */
-export interface RaftDriverDeps extends ContentChecks, Omit<Ports, 'hmacSha256'> {
+export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Ports, 'hmacSha256'> {
   /** Applies entries, in order and without gaps. They must be applied when it returns. */
   readonly onCommitted: (entries: readonly AppliedEntry[]) => void;
   /** Replaces the state up to `index`. */

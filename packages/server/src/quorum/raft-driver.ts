@@ -18,6 +18,7 @@ import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftOptions } from '@relevo/raft/options';
 import { RaftNode } from '@relevo/raft/raft-node';
 import type { Ready, SoftState } from '@relevo/raft/ready';
+import { stretched } from '../local-health.ts';
 import { flawOfContent } from './content-check.ts';
 import { Introductions } from './introductions.ts';
 import { LeaderWatch } from './leader-watch.ts';
@@ -370,6 +371,7 @@ export class RaftDriver {
     const core = this.#core;
     if (core === undefined || this.#state !== 'running') return;
     try {
+      core.stretchTimeouts(this.#deps.localHealth?.timeoutFactor ?? 1);
       act(core, this.#nowMs());
     } catch (error) {
       this.#fail(error);
@@ -484,7 +486,7 @@ export class RaftDriver {
 
   #checkDisk(core: RaftNode, nowMs: number): void {
     const stalledMs = this.#writer?.stalledForMs() ?? 0;
-    if (stalledMs < DISK_STALL_MS || this.#soft?.role !== 'leader') return;
+    if (stalledMs < stretched(this.#deps, DISK_STALL_MS) || this.#soft?.role !== 'leader') return;
     const result = core.transferLeadership(undefined, nowMs);
     if (!result.ok || core.status().transferTo === undefined) return;
     this.#deps.logger.warn('the disk hangs: handing over leadership of the quorum', {

@@ -296,6 +296,7 @@ export class PartitionWorld {
           brokerEpoch: () => broker.epoch,
           lease: {
             isValid: () => broker.leaseValid,
+            isValidOrExtended: () => broker.leaseValid,
             isCertain: () => broker.leaseValid,
             untilCertain: () => Promise.resolve(),
             outOfTouch: () => 'the scenario has ended the lease of this broker',

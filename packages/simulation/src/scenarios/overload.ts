@@ -1,0 +1,77 @@
+/**
+ * An overloaded machine: every node stalls again and again, for hundreds of milliseconds or for
+ * seconds, and runs only briefly in between. Records must keep reaching a consumer. The checks of
+ * `failover` apply too.
+ */
+import { failoverRun } from '../failover-run.ts';
+import type { RunFigures, RunOptions, Stage } from '../failover-run.ts';
+import { drawPlan } from '../plan.ts';
+import type { SimulatedProcess } from '../simulated-process.ts';
+import { TOPIC } from '../workload.ts';
+import { World } from '../world.ts';
+
+const OVERLOAD_MS = 120_000;
+const PARTITIONS = 3;
+/** No partition may be without a new record for longer than this many of the longest stalls. */
+const GAP_STALLS_MAX = 10;
+
+export async function overloadRun(
+  seed: number | string,
+  options: RunOptions = {},
+): Promise<RunFigures> {
+  const drawn = drawPlan(new World({ seed }).prng.split('plan'));
+  const load = { partitions: PARTITIONS, producers: 1, sendEveryMs: 20, valueBytesMax: 20 };
+  let gapMs = 0;
+  const figures = await failoverRun(seed, {
+    ...options,
+    plan: { ...drawn, ...load, deliveryTimeoutMs: 2 * OVERLOAD_MS, rounds: [] },
+    companion: async (stage) => {
+      const stallMaxMs = stage.world.prng.split('overload').pick([1_000, 2_000, 3_000]);
+      gapMs = await longestGapMs(stage, stallMaxMs);
+      if (gapMs > GAP_STALLS_MAX * stallMaxMs) {
+        throw new Error(`a partition delivered no record for ${gapMs} ms`);
+      }
+      return { stop: () => Promise.resolve() };
+    },
+  });
+  return { ...figures, coverage: { 'longest time without a record, ms': gapMs } };
+}
+
+/** Stalls a process again and again, until `forMs` have passed. */
+export async function stallRepeatedly(
+  world: World,
+  process: SimulatedProcess,
+  { forMs, stallMaxMs }: { readonly forMs: number; readonly stallMaxMs: number },
+): Promise<void> {
+  const prng = world.prng.split(`stalls/${process.name}`);
+  const endMs = world.nowMs + forMs;
+  while (world.nowMs < endMs) {
+    process.pause();
+    await world.sleep(prng.between(100, prng.chance(0.3) ? stallMaxMs : stallMaxMs / 3));
+    process.resume();
+    await world.sleep(prng.between(5, 100));
+  }
+}
+
+async function longestGapMs(
+  { world, cluster, client }: Stage,
+  stallMaxMs: number,
+): Promise<number> {
+  const lastMs = Array.from({ length: PARTITIONS }, () => world.nowMs);
+  let gapMs = 0;
+  const measure = (): void => void (gapMs = Math.max(gapMs, world.nowMs - Math.min(...lastMs)));
+  const consumer = client.consumer({ topics: [TOPIC], from: 'earliest' });
+  const reading = (async (): Promise<void> => {
+    for await (const { partition } of consumer) {
+      measure();
+      lastMs[partition] = world.nowMs;
+    }
+  })();
+  await world.sleep(1_000);
+  const stalls = { forMs: OVERLOAD_MS, stallMaxMs };
+  await Promise.all(cluster.ids.map((id) => stallRepeatedly(world, cluster.process(id), stalls)));
+  measure();
+  await consumer.close();
+  await reading;
+  return Math.round(gapMs);
+}
