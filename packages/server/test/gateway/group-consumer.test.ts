@@ -3,7 +3,11 @@ import { ApiError } from '@relevo/base/errors';
 import type { MessageStream, Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
-import { groupSubscribe, groupSubscription } from '@relevo/rpc/gen/client/groups';
+import {
+  GroupAdminService,
+  groupSubscribe,
+  groupSubscription,
+} from '@relevo/rpc/gen/client/groups';
 import type { GroupConsumedRecords } from '@relevo/rpc/gen/client/groups';
 import { GroupConsumer } from '@relevo/server/doors/grpc/gateway/group-consumer';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
@@ -31,6 +35,7 @@ class Caller {
   join(ports: Ports): void {
     const deps = {
       ...ports,
+      currentTopics: () => undefined,
       coordinator: () => Promise.resolve(addressOf(0)),
       offsets: { find: () => new Promise<number>((resolve) => this.lookUps.push(resolve)) },
       consumer: ({ from }: ConsumeRequest) => {
@@ -116,5 +121,33 @@ test(
     await world.until('it reads', () => caller.starts.length >= 4, 30_000);
     expect(caller.starts.slice(0, 4)).toEqual([7, 7, 7, 7]);
     expect(await committed(client)).toEqual([7, 7, 7, 7]);
+  }),
+);
+
+test(
+  '"latest" skips the old records of a topic, but none of a topic that is created later',
+  scenario(async (world, _, client) => {
+    const producer = client.producer({ lingerMs: 0 });
+    await producer.send({ topic: 'orders', value: 'old' });
+    const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+    const read: string[] = [];
+    const stream = ports.transport.dial(addressOf(0)).open(GroupAdminService.consume, {
+      onMessage: ({ topic, records }) =>
+        read.push(...records.map(({ offset }) => `${topic} ${offset}`)),
+      onEnd: (error) => world.fail(error),
+    });
+    const subscription = groupSubscription({ topics: ['orders', 'refunds'] });
+    const value = groupSubscribe({
+      group: 'audit',
+      subscription,
+      start: 'latest',
+      maxUnprocessed: 9,
+    });
+    stream.send({ request: { case: 'subscribe', value } });
+    await world.sleep(2_000);
+    await client.admin.createTopic({ topic: 'refunds', partitions: 1 });
+    await producer.send({ topic: 'refunds', value: 'first' });
+    await world.until('a record arrives', () => read.length > 0, 20_000);
+    expect(read).toEqual(['refunds 0']);
   }),
 );

@@ -5,6 +5,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
 import type { NodeDeps } from '../../node-types.ts';
 import type { PartitionIo } from '../../partitions/partition-io.ts';
 import { BacklogServer } from '../../services/groups/backlog-server.ts';
@@ -23,6 +24,7 @@ export interface GroupToolsDeps extends Omit<NodeDeps, 'transport'> {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly groups: GroupHost;
+  readonly standing: Pick<Standing, 'isCurrent'>;
   readonly plain: PlainRecords;
 }
 
@@ -39,6 +41,7 @@ export function groupToolsOverGrpc(config: NodeConfig, deps: GroupToolsDeps): Co
   const consumers = new GroupConsumers({
     ...deps,
     offsets,
+    currentTopics: () => (deps.standing.isCurrent ? image().topicsById.values() : undefined),
     consumer: (request, stream) => plain.consumer(request, stream),
     coordinator: async (group) => {
       const { brokerId } = await groups.locate(group);

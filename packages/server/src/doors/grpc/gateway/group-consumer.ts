@@ -9,6 +9,7 @@ import { partitionName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Logger, MessageStream } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
+import type { TopicImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import {
   assignedTopic,
@@ -32,6 +33,8 @@ const NOTHING: GroupSubscription = { topics: [], topicPattern: '' };
 
 export interface GroupConsumerDeps extends GroupMemberDeps, GroupReaderDeps {
   readonly logger: Logger;
+  /** Undefined: this broker is starting, or may have missed changes. */
+  readonly currentTopics: () => Iterable<TopicImage> | undefined;
 }
 
 interface Delivery {
@@ -67,6 +70,8 @@ export class GroupConsumer {
   #lastNumber = 0;
   /** Processed and not committed, by partition name. */
   readonly #toCommit = new Map<string, CommittedOffset>();
+  /** Partitions of each topic when the call began, by topic id: a topic can be deleted and created again. */
+  #countsAtStart: ReadonlyMap<string, number> | undefined;
   #isCommitting = false;
   #isLookingUp = false;
   #isBlocked = false;
@@ -104,7 +109,19 @@ export class GroupConsumer {
   }
 
   start(): void {
+    this.#countPartitions();
     this.#member.start();
+  }
+
+  /** Once, as soon as this broker knows the topics. */
+  #countPartitions(): void {
+    if (this.#countsAtStart !== undefined) return;
+    const all = this.#deps.currentTopics();
+    if (all === undefined) return;
+    const { topics, topicPattern } = this.#subscribe.subscription ?? NOTHING;
+    const names = new Set(topics);
+    const wanted = [...all].filter(({ name }) => topicPattern !== '' || names.has(name));
+    this.#countsAtStart = new Map(wanted.map(({ id, partitions }) => [id, partitions.length]));
   }
 
   drained(): void {
@@ -161,6 +178,7 @@ export class GroupConsumer {
   }
 
   #goOn(): void {
+    this.#countPartitions();
     void this.#commit();
     void this.#startReaders();
     this.#deliver();
@@ -264,7 +282,10 @@ export class GroupConsumer {
       const message = `group "${group}" has no committed offset for ${name}: set one with relevo group reset-offsets`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    const at = start === 'earliest' ? EARLIEST : LATEST;
+    // A partition that is newer than this call is read from its beginning.
+    const counts = this.#countsAtStart;
+    const isNew = counts !== undefined && partition >= (counts.get(topicId) ?? 0);
+    const at = start === 'earliest' || isNew ? EARLIEST : LATEST;
     const offset = await this.#deps.offsets.find(topic, partition, at);
     // That can take seconds. Another member may have the partition by now, and have committed more.
     if (!this.#canStart(held)) return;
