@@ -20,3 +20,19 @@ export interface VersionedCodec<Message> {
 export class MalformedMessage extends Error {
   override readonly name = 'MalformedMessage';
 }
+
+export interface MessageCodec<Message> extends VersionedCodec<Message> {
+  /** The number of bytes that `encode` would allocate. */
+  sizeOf(message: Message, version: number): number;
+  /** Writes an int16 before the message, into the same allocation. */
+  encodeAfter(prefix: number, message: Message, version: number): Uint8Array;
+  /** Reads the message at `start`, and ignores what follows. `itemsMax`: of all lists together; default: no limit. */
+  decodeFrom(bytes: Uint8Array, start: number, version: number, itemsMax?: number): Message;
+  /** The first version with the flexible encoding; Infinity: none. */
+  readonly flexibleFrom: number;
+  /**
+   * Encodes the message in parts, in their order, so that records are not copied. The first part starts with `room`
+   * bytes for the caller. Throws a MalformedMessage, before it allocates, above `RESPONSE_BYTES_MAX`.
+   */
+  encodeParts(room: number, message: Message, version: number): readonly Uint8Array[];
+}

@@ -18,9 +18,10 @@
 import { allocateUnsafe } from '@relevo/base/allocation';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { base64UrlValue } from './base64-url.ts';
+import { checkResponseBytes } from './client-limits.ts';
 import { utf8Length, varintSize } from './sizes.ts';
 import { MalformedMessage } from './versioned.ts';
-import type { VersionedCodec } from './versioned.ts';
+import type { MessageCodec } from './versioned.ts';
 
 const TWO_32 = 2 ** 32;
 const INT16_MAX = 2 ** 15 - 1;
@@ -522,19 +523,7 @@ export interface MessageFormat<Message> {
   read(decoder: Decoder, version: number): Message;
 }
 
-export interface MessageCodec<Message> extends VersionedCodec<Message> {
-  /** Writes an int16 before the message, into the same allocation. */
-  encodeAfter(prefix: number, message: Message, version: number): Uint8Array;
-  /** Reads the message at `start`, and ignores what follows. `itemsMax`: of all lists together; default: no limit. */
-  decodeFrom(bytes: Uint8Array, start: number, version: number, itemsMax?: number): Message;
-  /** The first version with the flexible encoding; Infinity: none. */
-  readonly flexibleFrom: number;
-  /**
-   * Encodes the message in parts, in their order, so that records are not copied. The first part starts with `room`
-   * bytes for the caller.
-   */
-  encodeParts(room: number, message: Message, version: number): readonly Uint8Array[];
-}
+export type { MessageCodec };
 
 /** Encoding is synchronous and never nested, so one encoder is enough. */
 const encoder = new Encoder();
@@ -573,10 +562,15 @@ export function messageCodec<Message>(format: MessageFormat<Message>): MessageCo
   return {
     versions,
     flexibleFrom,
+    sizeOf: (message, version) => {
+      encoder.reset(version >= flexibleFrom, true);
+      return format.size(message, encoder, version);
+    },
     encodeParts: (room, message, version) => {
       assertKnown(version);
       encoder.reset(version >= flexibleFrom, false);
       const size = room + format.size(message, encoder, version);
+      checkResponseBytes(size - encoder.apartBytes);
       encoder.start(allocateUnsafe(size - encoder.apartBytes), room);
       format.write(message, encoder, version);
       return encoder.finishParts();

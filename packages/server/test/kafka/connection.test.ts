@@ -1,6 +1,12 @@
 /** The limits of connections of Kafka clients, on a socket that a test moves by hand. */
 import type { Socket } from '@relevo/base/ports';
 import { requestFrame } from '@relevo/kafka/frames';
+import {
+  DescribeGroupsResponseCodec,
+  describeGroupsResponse,
+  describedGroup,
+  describedGroupMember,
+} from '@relevo/kafka/gen/describe-groups-response';
 import { HeartbeatRequestCodec, heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
 import { HeartbeatResponseCodec, heartbeatResponse } from '@relevo/kafka/gen/heartbeat-response';
 import type { HeartbeatResponse } from '@relevo/kafka/gen/heartbeat-response';
@@ -74,7 +80,10 @@ class Door {
     });
   }
 
-  connect(): { readonly socket: HandSocket; readonly connection: Connection } {
+  connect(api: KafkaApi = this.#api): {
+    readonly socket: HandSocket;
+    readonly connection: Connection;
+  } {
     const socket = new HandSocket();
     const silent = (): void => undefined;
     const logger = {
@@ -93,7 +102,7 @@ class Door {
         memory: { take: (length) => new Uint8Array(length), give: silent },
         ...{ logger, arrivals: this.arrivals, slowReaders: this.slowReaders },
         metrics: { answered: silent },
-        apis: new Map([[12, this.#api]]),
+        apis: new Map([[12, api]]),
         requestBytesMax: 100 * MIB,
         onEnded: silent,
       },
@@ -251,6 +260,24 @@ test('only producers may send requests that do not fit into a message between br
   connection.onBytes(large);
   expect([door.running.length, socket.isOpen]).toEqual([0, false]);
   expect(door.warnings.join()).toContain('use several requests');
+});
+
+test.each([
+  [60, true],
+  [500, false],
+])('a small request for %i groups of 1 MiB is answered: %s', (count, isAnswered) => {
+  const members = [describedGroupMember({ memberMetadata: new Uint8Array(MIB) })];
+  const groups = Array.from({ length: count }, () => describedGroup({ members }));
+  const door = new Door();
+  const { socket, connection } = door.connect(
+    apiWithCallback({
+      ...{ key: 12, request: HeartbeatRequestCodec, response: DescribeGroupsResponseCodec },
+      serve: (_request, _call, respond) => respond(describeGroupsResponse({ groups })),
+    }),
+  );
+  connection.onBytes(frameOf(100));
+  expect([socket.sent.length > 0, socket.isOpen]).toEqual([isAnswered, isAnswered]);
+  expect(door.warnings.join().includes('ask for fewer')).toBe(!isAnswered);
 });
 
 test.each([

@@ -209,9 +209,12 @@ export class Forwarding {
       const onGone = (stop: () => void): void => void stops.set(id, stop);
       api.serve(request, { client, clientId, version, onGone }, (response, onSent) => {
         stops.delete(id);
-        const bytes = response === undefined ? undefined : api.response.encode(response, version);
+        const isTooLarge =
+          response !== undefined && api.response.sizeOf(response, version) > MESSAGE_BYTES_MAX;
+        const bytes =
+          response === undefined || isTooLarge ? undefined : api.response.encode(response, version);
         onSent?.();
-        if (bytes !== undefined && bytes.length > MESSAGE_BYTES_MAX) close();
+        if (isTooLarge) close();
         else stream.send(forwardedResponse({ id, message: bytes }));
       });
     } catch (thrown) {
