@@ -1,5 +1,6 @@
 import { GROUPS_TOPIC, groupPartition } from '@relevo/base/groups-topic';
-import { describe, expect, test } from 'vitest';
+import { CoordinatorLink } from '@relevo/client/group/coordinator-link';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { groupScenario, outcomeOf, upTo } from './group-world.ts';
 
 describe('consumers of a group', () => {
@@ -387,6 +388,37 @@ describe('offsets', () => {
       expect(outcomes).toEqual(['FENCED_MEMBER_EPOCH', 'ok']);
       await a.consumer.close();
       await reading;
+    }),
+  );
+
+  test(
+    'that are repeated after their partition has moved do not undo what its new owner has committed',
+    groupScenario(async (scene) => {
+      await scene.write(0, 40);
+      const a = await scene.instance('a', { autoCommit: false, rebalanceTimeoutMs: 1_000 });
+      void scene.readAll(a);
+      await scene.untilRead(40);
+      // Only this commit is lost, while heartbeats on the same stream arrive. No network fault does that.
+      const send = Reflect.get(CoordinatorLink.prototype, 'send');
+      const loss = vi.spyOn(CoordinatorLink.prototype, 'send');
+      onTestFinished(() => loss.mockRestore());
+      loss.mockImplementation(function (this: CoordinatorLink, request, onAnswer) {
+        if (request.case === 'commit' && request.value.offsets[0]?.offset === 1)
+          onAnswer(undefined);
+        else send.call(this, request, onAnswer);
+      });
+      const old = upTo(4).map((partition) => ({ topic: 'orders', partition, offset: 1 }));
+      const outcome = outcomeOf(a.consumer.commit(old));
+      const b = await scene.instance('b');
+      void scene.readAll(b);
+      await scene.world.until('b has read its part', () => scene.values('b').length === 20, 20_000);
+      await b.consumer.commit();
+      loss.mockRestore();
+      expect(await outcome).toBe('FENCED_MEMBER_EPOCH');
+      const { partitions } = await scene.admin.admin.describeGroup('billing');
+      for (const { partition, offset } of partitions) {
+        expect(offset).toBe(scene.owners.get(partition) === 'b' ? 10 : 1);
+      }
     }),
   );
 
