@@ -18,21 +18,25 @@ import { askAll } from './ask-all.ts';
 import type { AskAllDeps } from './ask-all.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
-import { leaderOf, splitTopics } from './leaders.ts';
+import { leaderOf, splitPartitions, splitTopics } from './leaders.ts';
 import type { LeadersDeps } from './leaders.ts';
 
 type Deps = LeadersDeps & AskAllDeps;
 
+interface WithTopics {
+  readonly topics: readonly unknown[];
+}
+
 export function byLeader(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | undefined {
-  const leader = (name: string, partition: number): BrokerId =>
-    leaderOf(deps, { name, topicId: '' }, partition);
-  /** `split` gives each leader its part of the request. */
-  const split = <Request, Response>(
-    parts: (request: Request) => ReadonlyMap<BrokerId, Request>,
-    join: (responses: readonly Response[]) => Response,
+  /** Gives each leader its part of the request, and joins the topics of the responses. */
+  const split = <Request extends WithTopics, Response extends WithTopics>(
+    parts: (topics: Request['topics']) => ReadonlyMap<BrokerId, Request['topics']>,
+    responseOf: (joined: { readonly topics: Response['topics'][number][] }) => Response,
   ): KafkaApi =>
     serving<Request, Response>(api, (request, call, respond) => {
-      const asked = parts(request);
+      const asked = new Map<BrokerId, Request>();
+      for (const [broker, topics] of parts(request.topics))
+        asked.set(broker, { ...request, topics });
       // Without partitions, this broker has the right answer.
       const all = asked.size > 0 ? asked : new Map([[deps.brokerId, request]]);
       const unreached: ConstructorParameters<typeof ApiError> = [
@@ -40,73 +44,43 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | undefi
         'the leader of the partition did not answer',
       ];
       askAll<Request, Response>({ api, ask, deps, unreached }, all, call, (answers) =>
-        respond(join(answers)),
+        respond(responseOf({ topics: answers.flatMap(({ topics }) => topics) })),
       );
     });
+
+  const leader = (name: string, partition: number): BrokerId =>
+    leaderOf(deps, { name, topicId: '' }, partition);
 
   switch (api.key) {
     case 2:
       return split<ListOffsetsRequest, ListOffsetsResponse>(
-        (request) =>
-          mapped(
-            splitTopics(
-              request.topics,
-              ({ partitions }) => partitions,
-              ({ name }, { partitionIndex }) => leader(name, partitionIndex),
-              (topic, partitions) => ({ ...topic, partitions }),
-            ),
-            (topics) => ({ ...request, topics }),
-          ),
-        (all) => listOffsetsResponse({ topics: all.flatMap(({ topics }) => topics) }),
+        (topics) =>
+          splitPartitions(topics, ({ name }, { partitionIndex }) => leader(name, partitionIndex)),
+        listOffsetsResponse,
       );
     case 21:
       return split<DeleteRecordsRequest, DeleteRecordsResponse>(
-        (request) =>
-          mapped(
-            splitTopics(
-              request.topics,
-              ({ partitions }) => partitions,
-              ({ name }, { partitionIndex }) => leader(name, partitionIndex),
-              (topic, partitions) => ({ ...topic, partitions }),
-            ),
-            (topics) => ({ ...request, topics }),
-          ),
-        (all) => deleteRecordsResponse({ topics: all.flatMap(({ topics }) => topics) }),
+        (topics) =>
+          splitPartitions(topics, ({ name }, { partitionIndex }) => leader(name, partitionIndex)),
+        deleteRecordsResponse,
       );
     case 23:
       return split<OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse>(
-        (request) =>
-          mapped(
-            splitTopics(
-              request.topics,
-              ({ partitions }) => partitions,
-              ({ topic }, { partition }) => leader(topic, partition),
-              (topic, partitions) => ({ ...topic, partitions }),
-            ),
-            (topics) => ({ ...request, topics }),
-          ),
-        (all) => offsetForLeaderEpochResponse({ topics: all.flatMap(({ topics }) => topics) }),
+        (topics) => splitPartitions(topics, ({ topic }, { partition }) => leader(topic, partition)),
+        offsetForLeaderEpochResponse,
       );
     case 61:
       return split<DescribeProducersRequest, DescribeProducersResponse>(
-        ({ topics: asked }) =>
-          mapped(
-            splitTopics(
-              asked,
-              ({ partitionIndexes }) => partitionIndexes,
-              ({ name }, partition) => leader(name, partition),
-              (topic, partitionIndexes) => ({ ...topic, partitionIndexes }),
-            ),
-            (topics) => ({ topics }),
+        (topics) =>
+          splitTopics(
+            topics,
+            ({ partitionIndexes }) => partitionIndexes,
+            ({ name }, partition) => leader(name, partition),
+            (topic, partitionIndexes) => ({ ...topic, partitionIndexes }),
           ),
-        (all) => describeProducersResponse({ topics: all.flatMap(({ topics }) => topics) }),
+        describeProducersResponse,
       );
     default:
       return undefined;
   }
 }
-
-const mapped = <From, To>(
-  map: ReadonlyMap<BrokerId, From>,
-  change: (value: From) => To,
-): ReadonlyMap<BrokerId, To> => new Map([...map].map(([broker, value]) => [broker, change(value)]));

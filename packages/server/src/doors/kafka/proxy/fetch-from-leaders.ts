@@ -26,7 +26,7 @@ import { joined } from '../joined.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
 import type { Answer } from './forwarding.ts';
-import { leaderOf, splitTopics } from './leaders.ts';
+import { leaderOf, splitPartitions } from './leaders.ts';
 import type { LeadersDeps } from './leaders.ts';
 
 const FETCH = 1;
@@ -79,12 +79,8 @@ class ProxiedFetch {
     this.#call = call;
     this.#respond = respond;
     this.#deadlineMs = parts.deps.clock.monotonicMs() + request.maxWaitMs;
-    this.#topics = splitTopics(
-      request.topics,
-      ({ partitions }) => partitions,
-      ({ topic: name, topicId }, { partition }) =>
-        leaderOf(parts.deps, { name, topicId }, partition),
-      (topic, partitions) => ({ ...topic, partitions }),
+    this.#topics = splitPartitions(request.topics, ({ topic: name, topicId }, { partition }) =>
+      leaderOf(parts.deps, { name, topicId }, partition),
     );
     // Each leader may use an equal share.
     const room = Math.min(request.maxBytes, RESPONSE_BYTES_MAX);

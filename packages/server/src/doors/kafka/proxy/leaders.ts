@@ -27,7 +27,19 @@ export function leaderOf(
   return leader === NO_BROKER ? brokerId : leader;
 }
 
-/** `with` makes a topic that has only some of its partitions. */
+/** `splitTopics` for topics that have a field `partitions`. */
+export const splitPartitions = <Topic extends { readonly partitions: readonly unknown[] }>(
+  topics: readonly Topic[],
+  brokerOf: (topic: Topic, partition: Topic['partitions'][number]) => BrokerId,
+): ReadonlyMap<BrokerId, readonly Topic[]> =>
+  splitTopics(
+    topics,
+    ({ partitions }) => partitions,
+    brokerOf,
+    (topic, partitions) => ({ ...topic, partitions }),
+  );
+
+/** `withOnly` makes a topic that has only some of its partitions. */
 export function splitTopics<Topic, Partition>(
   topics: readonly Topic[],
   partitionsOf: (topic: Topic) => readonly Partition[],
