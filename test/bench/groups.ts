@@ -1,5 +1,6 @@
 /**
- * `npm run bench:groups -- [--quick] [--only heartbeats,commits,failover,load] [--json FILE] [--profile DIR]`
+ * `npm run bench:groups -- [--quick] [--only heartbeats,commits,failover,load] [--json FILE] [--profile DIR]
+ * [--offsets-per-s N] [--offsets-partitions N]`
  *
  * What groups cost on three brokers on this machine. `--profile DIR` keeps their logs and CPU profiles.
  *
@@ -33,6 +34,8 @@ const { values } = parseArgs({
     profile: { type: 'string' },
     // More than the bar, so that the latency is that of a loaded cluster.
     'offsets-per-s': { type: 'string', default: '24000' },
+    // With fewer, more commits share a sync.
+    'offsets-partitions': { type: 'string', default: '50' },
   },
 });
 
@@ -46,6 +49,7 @@ const OFFSETS_PER_REQUEST = 20;
 /** Groups that commit. */
 const COMMITTERS = 100;
 const OFFERED_OFFSETS_PER_S = Number(values['offsets-per-s']);
+const COMMIT_SETTINGS = { 'offsets.topic.num.partitions': Number(values['offsets-partitions']) };
 /** Requests without an answer. */
 const WAITING_MAX = 2_000;
 /** Each has committed an offset for every partition. */
@@ -154,7 +158,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
     }),
 
   commits: () =>
-    onCluster({}, async ({ cluster, connections }) => {
+    onCluster(COMMIT_SETTINGS, async ({ cluster, connections }) => {
       const committers = new Committers(connections, 'bench');
       let failed = 0;
       const commit = async (number: number, dueMs: number): Promise<number> => {

@@ -127,7 +127,7 @@ export function longestPauseMs(
   return Math.max(0, ...steady.map(([, ms]) => ms));
 }
 
-/** The longest time in which an instance that was there all the time could commit nothing. */
+/** The longest time between two commits of an instance, also if it ends after the window. */
 export function longestUncommittedMs(
   events: readonly GroupEvent[],
   { fromMs, toMs }: { readonly fromMs: number; readonly toMs: number },
@@ -135,9 +135,11 @@ export function longestUncommittedMs(
   const last = new Map<string, number>();
   let longest = 0;
   for (const { what, atMs, instance } of events) {
-    if (what !== 'committed' || atMs > toMs) continue;
+    if (what !== 'committed') continue;
     const before = last.get(instance);
-    if (atMs >= fromMs && before !== undefined) longest = Math.max(longest, atMs - before);
+    if (atMs >= fromMs && before !== undefined && before <= toMs) {
+      longest = Math.max(longest, atMs - before);
+    }
     last.set(instance, atMs);
   }
   return longest;

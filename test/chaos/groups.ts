@@ -122,6 +122,12 @@ export async function groups(context: Context): Promise<Figures> {
   const uncommitted = coordinatorKills.map((atMs) =>
     longestUncommittedMs(others, { fromMs: atMs, toMs: atMs + 4_000 }),
   );
+  const loadsMs = cluster.brokers
+    .flatMap((broker) => broker.logLines())
+    .filter(({ event, records }) => event === 'a coordinator has loaded' && Number(records) > 0)
+    .map(({ tookMs }) => Number(tookMs));
+  say(`no commits at each kill of the coordinator: ${uncommitted.map(Math.round).join(' ')} ms`);
+  say(`coordinators loaded the group in: ${loadsMs.join(' ')} ms`);
   return {
     groupRecords: verdict.processed,
     groupFailedSends: failed,

@@ -33,8 +33,10 @@ import { Program } from './program.ts';
 import type { Gaps } from './program.ts';
 
 /** The clients join their groups within this time. */
-const BEFORE_MS = 9_000;
+const BEFORE_MS = 20_000;
 const AFTER_MS = 25_000;
+/** A client without news in this last part of the run has not recovered. */
+const END_MS = 3_000;
 /** Longer, because a client may wait for its last records. */
 const ANSWER_MS_MAX = 90_000;
 /** The leader of the topic, and the coordinator of the groups. */
@@ -111,7 +113,7 @@ async function interrupt(
   /** A client that fails has been interrupted for good. */
   const forGood = (error: unknown): Gaps => {
     console.log(String(error).slice(0, 300));
-    return { longestMs: Infinity, failed: 0 };
+    return { longestMs: Infinity, failed: 0, firstMs: 0, lastMs: 0 };
   };
   const working = commands.map(async (command, at): Promise<Interruption> => {
     const group = groups[at] ?? '';
@@ -122,11 +124,21 @@ async function interrupt(
     return { sends, reads };
   });
   await pause(BEFORE_MS);
+  const killedMs = Date.now();
   await system.kill(ROLES[role]);
   const found = await Promise.all(working);
   await Promise.all(programs.map((program) => program.kill()));
   await system.restart(ROLES[role]);
-  return found;
+  return found.map(({ sends, reads }) => ({
+    sends: aroundKill(sends, killedMs),
+    reads: aroundKill(reads, killedMs),
+  }));
+}
+
+/** A gap only counts if the client worked before the kill, and again at the end. */
+function aroundKill(gaps: Gaps, killedMs: number): Gaps {
+  if (gaps.firstMs > killedMs) return { ...gaps, longestMs: NaN };
+  return gaps.lastMs < killedMs + AFTER_MS - END_MS ? { ...gaps, longestMs: Infinity } : gaps;
 }
 
 /** Creates a topic, and finds names for groups, so that the leader and the coordinator are the wanted brokers. */
@@ -179,6 +191,7 @@ async function measure(systems: readonly System[]): Promise<void> {
     }
   }
   console.log(table.toString());
+  console.log('Infinity: the client did not recover. NaN: it began to work only after the kill.');
 }
 
 const only = values.only?.split(',');

@@ -48,6 +48,9 @@ interface Produce extends OfTopic {
 /** The longest time without an acknowledgement, or without a record. */
 export interface Gaps {
   readonly longestMs: number;
+  /** When the first and the last one arrived, in ms since 1970; 0: none did. */
+  readonly firstMs: number;
+  readonly lastMs: number;
   /** Sends that were given up. */
   readonly failed: number;
 }

@@ -263,12 +263,14 @@ class JavaClient {
   private static class Gaps {
     public double longestMs;
     public int failed;
-    private long lastNs;
+    public long firstMs;
+    public long lastMs;
 
     private synchronized void news() {
-      var nowNs = System.nanoTime();
-      if (lastNs != 0) longestMs = Math.max(longestMs, (nowNs - lastNs) / 1e6);
-      lastNs = nowNs;
+      var nowMs = System.currentTimeMillis();
+      if (firstMs == 0) firstMs = nowMs;
+      else longestMs = Math.max(longestMs, nowMs - lastMs);
+      lastMs = nowMs;
     }
   }
 

@@ -61,12 +61,14 @@ export class Inbox {
 export class Gaps {
   longestMs = 0;
   failed = 0;
-  #lastMs;
+  firstMs = 0;
+  lastMs = 0;
 
   news() {
-    const nowMs = performance.now();
-    this.longestMs = Math.max(this.longestMs, nowMs - (this.#lastMs ?? nowMs));
-    this.#lastMs = nowMs;
+    const nowMs = Date.now();
+    if (this.firstMs === 0) this.firstMs = nowMs;
+    else this.longestMs = Math.max(this.longestMs, nowMs - this.lastMs);
+    this.lastMs = nowMs;
   }
 
   /** Calls `send` every 10 ms, and returns when all are acknowledged or have failed. */

@@ -32,13 +32,17 @@ class Gaps:
     def __init__(self):
         self.longest_ms = 0
         self.failed = 0
-        self.last = None
+        self.first_ms = 0
+        self.last_ms = 0
 
     def news(self):
-        now = time.monotonic()
-        if self.last is not None:
-            self.longest_ms = max(self.longest_ms, (now - self.last) * 1000)
-        self.last = now
+        now_ms = time.time() * 1000
+        if self.first_ms == 0:
+            self.first_ms = now_ms
+        else:
+            self.longest_ms = max(self.longest_ms, now_ms - self.last_ms)
+        self.last_ms = now_ms
 
     def answer(self):
-        return {"longestMs": self.longest_ms, "failed": self.failed}
+        times = {"firstMs": self.first_ms, "lastMs": self.last_ms}
+        return {**times, "longestMs": self.longest_ms, "failed": self.failed}
