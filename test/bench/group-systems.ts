@@ -8,6 +8,7 @@ import { nowMs, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections } from '../lib/group-members.ts';
 import { LineProcess } from '../lib/line-process.ts';
 import { Committers } from './committers.ts';
+import { createTopic } from './kafka-admin.ts';
 import type { KafkaCluster } from './kafka.ts';
 import { MeasuredGroup, PARTITIONS } from './measured-group.ts';
 
@@ -124,7 +125,11 @@ export class KafkaGroups {
     await kafka.start(3);
     const topics = { [TOPIC]: PARTITIONS, [COMMITTED_TOPIC]: COMMITTED_PARTITIONS };
     for (const [topic, partitions] of Object.entries(topics)) {
-      await kafka.topicCommand(kafka.bootstrap, 'create', topic, partitions, 3);
+      await createTopic(kafka.bootstrap, {
+        name: topic,
+        numPartitions: partitions,
+        replicationFactor: 3,
+      });
     }
     return new KafkaGroups(kafka, ['-Xmx256m', '-cp', classPath]);
   }

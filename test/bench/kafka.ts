@@ -8,7 +8,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { atExit } from '../lib/at-exit.ts';
-import { LineProcess } from '../lib/line-process.ts';
+import { createTopic, deleteTopic } from './kafka-admin.ts';
 import { output, type Figures } from './programs.ts';
 import { KIB, LATENCY_RECORD_BYTES, PARTITIONS, type Load, type System } from './systems.ts';
 
@@ -26,7 +26,6 @@ export class KafkaCluster {
   /** For calling the script directly. */
   readonly environment: Readonly<Record<string, string>>;
   #bootstrap = '';
-  #topics: LineProcess | undefined;
   #forget = (): void => undefined;
 
   /** `settings`: lines for the configuration of the brokers. */
@@ -76,7 +75,6 @@ export class KafkaCluster {
   }
 
   stop(): void {
-    this.#topics?.signal('SIGKILL');
     this.#forget();
     this.#end();
   }
@@ -84,16 +82,6 @@ export class KafkaCluster {
   /** Runs one of Kafka's tools and returns what it printed. */
   tool(name: string, ...args: string[]): Promise<string> {
     return this.#run('tool', `org.apache.kafka.tools.${name}`, ...args);
-  }
-
-  /** Creates or deletes a topic: see `java/Topics.java`. */
-  async topicCommand(...words: readonly (string | number)[]): Promise<void> {
-    if (this.#topics === undefined) {
-      const classPath = await this.compile(join(import.meta.dirname, 'java', 'Topics.java'));
-      this.#topics = new LineProcess('java', ['-Xmx64m', '-cp', classPath, 'Topics']);
-    }
-    const answer = await this.#topics.ask(words.join(' '));
-    if (answer !== 'done') throw new Error(`${words.join(' ')}: Kafka's client printed ${answer}`);
   }
 
   #run(...args: string[]): Promise<string> {
@@ -121,15 +109,17 @@ export async function installKafka(script: string): Promise<KafkaCluster | undef
   }
 }
 
+type TopicSettings = Readonly<Record<string, string>>;
+
 /** Topics with these settings, in a running Kafka or in another system that speaks its protocol. */
 export class KafkaTopics implements System {
   readonly #kafka: KafkaCluster;
-  readonly #settings: readonly string[];
+  readonly #settings: TopicSettings;
   readonly #bootstrap: string;
   #isFilled = false;
 
   /** `kafka` has the tools. `bootstrap`: the brokers; default: those of `kafka`. */
-  constructor(kafka: KafkaCluster, settings: readonly string[], bootstrap = kafka.bootstrap) {
+  constructor(kafka: KafkaCluster, settings: TopicSettings, bootstrap = kafka.bootstrap) {
     this.#kafka = kafka;
     this.#settings = settings;
     this.#bootstrap = bootstrap;
@@ -192,13 +182,14 @@ export class KafkaTopics implements System {
     const topic = `bench-${randomBytes(4).toString('hex')}`;
     await this.#create(topic, replicas);
     const value = await use(topic);
-    await this.#kafka.topicCommand(this.#bootstrap, 'delete', topic);
+    await deleteTopic(this.#bootstrap, topic);
     return value;
   }
 
   async #create(topic: string, replicas: number): Promise<void> {
-    const layout = [PARTITIONS, replicas, ...this.#settings];
-    await this.#kafka.topicCommand(this.#bootstrap, 'create', topic, ...layout);
+    const layout = { numPartitions: PARTITIONS, replicationFactor: replicas };
+    const configs = Object.entries(this.#settings).map(([name, value]) => ({ name, value }));
+    await createTopic(this.#bootstrap, { name: topic, ...layout, configs });
   }
 }
 

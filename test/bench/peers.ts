@@ -186,16 +186,16 @@ async function compareWithKafka(comparison: Comparison): Promise<boolean> {
     const relevo = await RelevoSystem.start(ROOT);
     const rows = rowsOf(AGAINST_KAFKA, {
       Relevo: relevo,
-      [JAVA]: new KafkaTopics(kafka, [], relevo.kafka),
-      [FSYNC]: new KafkaTopics(kafka, ['flush.messages=1']),
-      Kafka: new KafkaTopics(kafka, []),
+      [JAVA]: new KafkaTopics(kafka, {}, relevo.kafka),
+      [FSYNC]: new KafkaTopics(kafka, { 'flush.messages': '1' }),
+      Kafka: new KafkaTopics(kafka, {}),
     });
     // One row after the other: during the other rows, the records to read would leave the page cache.
     for (const row of rows) await comparison.measure([row], { rounds, warmUps });
     await relevo.stop();
     if (namesIn(ONE_BROKER).length > 0) {
       const one = await RelevoSystem.start(ROOT, 1);
-      const alone = { Relevo: new KafkaTopics(kafka, [], one.kafka) };
+      const alone = { Relevo: new KafkaTopics(kafka, {}, one.kafka) };
       await comparison.measure(rowsOf(ONE_BROKER, alone), { rounds, warmUps });
       await one.stop();
     }

@@ -1,0 +1,27 @@
+/** Creates and deletes topics over the Kafka protocol. Kafka's own tool needs seconds to start. */
+import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
+import type { CreatableTopic } from '@relevo/kafka/gen/create-topics-request';
+import { deleteTopicState, deleteTopicsRequest } from '@relevo/kafka/gen/delete-topics-request';
+import { CREATE, DELETE } from '../lib/kafka-apis.ts';
+import { KafkaConnection } from '../lib/kafka-connection.ts';
+
+const timeoutMs = 60_000;
+
+export function createTopic(bootstrap: string, topic: Partial<CreatableTopic>): Promise<void> {
+  const request = createTopicsRequest({ topics: [creatableTopic(topic)], timeoutMs });
+  return change(bootstrap, async (broker) => (await broker.call(CREATE, request)).topics);
+}
+
+export function deleteTopic(bootstrap: string, name: string): Promise<void> {
+  const request = deleteTopicsRequest({ topics: [deleteTopicState({ name })], timeoutMs });
+  return change(bootstrap, async (broker) => (await broker.call(DELETE, request)).responses);
+}
+
+async function change(
+  bootstrap: string,
+  ask: (broker: KafkaConnection) => Promise<readonly { readonly errorCode: number }[]>,
+): Promise<void> {
+  const broker = await KafkaConnection.open(bootstrap.split(',')[0] ?? '');
+  const [result] = await ask(broker).finally(() => broker.close());
+  if (result?.errorCode !== 0) throw new Error(`the broker refused: ${JSON.stringify(result)}`);
+}
