@@ -1,7 +1,10 @@
 import type { Clock, Timers } from '@relevo/base/ports';
 
-/** Computing time for loading per event-loop turn. */
-const SLICE_MS = 4;
+/**
+ * Computing time for loading per event-loop turn. Other work takes 10 ms or more per turn after a
+ * failover, so shorter slices would keep the groups waiting several times as long.
+ */
+const SLICE_MS = 20;
 /** Records between two looks at the clock, and in a slice. */
 const RECORDS_PER_LOOK = 50;
 const RECORDS_PER_SLICE = 10_000;
