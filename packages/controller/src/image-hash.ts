@@ -1,113 +1,50 @@
 /**
- * A 53-bit hash of an image, to check that every node has the same image at the same log index
- * (K4). It does not depend on how the image was built. Topics and brokers are immutable, so each is
- * hashed only once; their hashes are summed, so their order does not matter.
+ * A hash of an image, to check that every node has the same image at the same log index (K4). It
+ * does not depend on how the image was built, and is never stored or sent.
+ *
+ * It walks the image itself, not its snapshot: so it covers new fields, and shows if a snapshot
+ * loses one. Images share immutable objects, so each object is hashed only once.
  */
-import type { DeletedTopics } from './deleted-topics.ts';
-import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
-
-/** How each field enters the hash, in this order. */
-const HASHED: Readonly<Record<keyof ClusterImage, (hash: Hash, image: ClusterImage) => void>> = {
-  index: (hash, { index }) => hash.number(index),
-  term: (hash, { term }) => hash.number(term),
-  clusterId: (hash, { clusterId }) => hash.text(clusterId ?? ''),
-  features: (hash, { features }) => {
-    hash.number(features.size);
-    for (const [name, level] of [...features].sort(([a], [b]) => (a < b ? -1 : 1))) {
-      hash.text(name);
-      hash.number(level);
-    }
-  },
-  nextBrokerEpoch: (hash, { nextBrokerEpoch }) => hash.number(nextBrokerEpoch),
-  nextProducerId: (hash, { nextProducerId }) => hash.number(nextProducerId),
-  brokers: (hash, { brokers }) => {
-    hash.number(brokers.size);
-    hash.number(sum(brokers.values(), brokerHash));
-  },
-  topicsById: (hash, { topicsById }) => {
-    hash.number(topicsById.size);
-    hash.number(sum(topicsById.values(), topicHash));
-  },
-  // The same topics as in topicsById.
-  topicsByName: () => undefined,
-  deletedTopics: (hash, { deletedTopics }) => hash.number(deletedHash(deletedTopics)),
-};
+import { assert } from '@relevo/base/assert';
+import type { ClusterImage } from './image.ts';
 
 /** 16 hex digits. Covers everything in the image, including its index and term. */
-export function imageHash(image: ClusterImage): string {
-  const hash = new Hash();
-  for (const add of Object.values(HASHED)) add(hash, image);
-  return hash.value().toString(16).padStart(16, '0');
-}
-
-/** Keeps the sum below 2^53, so that it is exact. */
-function sum<Item>(items: Iterable<Item>, hashOf: (item: Item) => number): number {
-  let total = 0;
-  for (const item of items) total = (total + hashOf(item)) % 2 ** 52;
-  return total;
-}
+export const imageHash = (image: ClusterImage): string =>
+  hashOf(image).toString(16).padStart(16, '0');
 
 const hashes = new WeakMap<object, number>();
 
-function once<Item extends object>(item: Item, compute: (hash: Hash) => void): number {
-  const known = hashes.get(item);
-  if (known !== undefined) return known;
-  const hash = new Hash();
-  compute(hash);
-  const value = hash.value() % 2 ** 52;
-  hashes.set(item, value);
-  return value;
+function hashOf(value: unknown): number {
+  if (typeof value !== 'object' || value === null) {
+    const hash = new Hash();
+    hash.text(JSON.stringify(value) ?? 'undefined');
+    return hash.value();
+  }
+  const hash = hashes.get(value) ?? hashOfObject(value);
+  hashes.set(value, hash);
+  return hash;
 }
 
-const brokerHash = (broker: BrokerImage): number =>
-  once(broker, (hash) => {
-    hash.number(broker.id);
-    hash.number(broker.epoch);
-    hash.text(broker.incarnationId);
-    hash.text(broker.directoryId);
-    hash.text(broker.clientAddress);
-    hash.text(broker.peerAddress);
-    hash.text(broker.rack);
-    hash.number(broker.listeners.length);
-    for (const { listener, address } of broker.listeners) {
-      hash.text(listener);
-      hash.text(address);
-    }
-    hash.number((broker.fenced ? 1 : 0) + (broker.shuttingDown ? 2 : 0));
-  });
+function hashOfObject(value: object): number {
+  if (value instanceof Map || value instanceof Set) return unordered(value.entries());
+  if (Symbol.iterator in value) return ordered(value as Iterable<unknown>);
+  // Private fields cannot be read from here.
+  assert(value.constructor === Object, 'a class in the image is iterable');
+  return unordered(Object.entries(value));
+}
 
-const deletedHash = (deleted: DeletedTopics): number =>
-  once(deleted, (hash) => {
-    hash.number(deleted.size);
-    for (const id of deleted) hash.text(id);
-  });
+function ordered(items: Iterable<unknown>): number {
+  const hash = new Hash();
+  for (const item of items) hash.number(hashOf(item));
+  return hash.value();
+}
 
-const topicHash = (topic: TopicImage): number =>
-  once(topic, (hash) => {
-    hash.text(topic.id);
-    hash.text(topic.name);
-    hash.number(topic.internal ? 1 : 0);
-    hash.number(topic.config.size);
-    for (const [name, value] of [...topic.config].sort(([a], [b]) => (a < b ? -1 : 1))) {
-      hash.text(name);
-      hash.text(value);
-    }
-    hash.number(topic.partitions.length);
-    for (const partition of topic.partitions) {
-      hash.number(partition.replicas.length);
-      for (const replica of partition.replicas) hash.number(replica);
-      hash.number(partition.isr.length);
-      for (const member of partition.isr) hash.number(member);
-      hash.number(partition.elr.length);
-      for (const member of partition.elr) hash.number(member);
-      hash.number(partition.offline.length);
-      for (const member of partition.offline) hash.number(member);
-      hash.number(partition.leader);
-      hash.number(partition.leaderEpoch);
-      hash.number(partition.partitionEpoch);
-      hash.number(partition.uncleanEpoch);
-    }
-  });
+/** Keeps the sum below 2^53, so that it is exact. */
+function unordered(entries: Iterable<readonly [unknown, unknown]>): number {
+  let sum = 0;
+  for (const entry of entries) sum = (sum + (ordered(entry) % 2 ** 52)) % 2 ** 52;
+  return sum;
+}
 
 /** Two 32-bit lanes of multiply and xor-shift, combined at the end (as in cyrb53). */
 class Hash {
