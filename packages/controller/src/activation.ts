@@ -11,7 +11,8 @@ import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import { levelRecords } from './feature-commands.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
-import type { MetadataRecord, PartitionChangeRecord } from './records.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
+import type { MetadataRecord } from './records.ts';
 
 export function decideActivation(
   image: ClusterImage,

@@ -52,7 +52,8 @@ import type { BrokerCondition, Conditions, PartitionChange } from './elections.t
 import { checkFeatures } from './feature-commands.ts';
 import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
-import type { BrokerStateRecord, PartitionChangeRecord } from './records.ts';
+import type { BrokerStateRecord } from './parts/brokers.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { withoutReplica } from './partition-commands.ts';
 import { topicSettings } from './topic-config.ts';
 

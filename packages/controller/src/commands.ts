@@ -13,7 +13,8 @@ import type {
   Uuid,
 } from '@relevo/base/ids';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
-import type { ListenerAddress, MetadataRecord } from './records.ts';
+import type { ListenerAddress } from './parts/brokers.ts';
+import type { MetadataRecord } from './records.ts';
 import type { TopicSettings } from './topic-config.ts';
 
 /** Defaults from the configuration of the node that decides. Used only while deciding. */

@@ -27,7 +27,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import { preferredLeader } from './image.ts';
-import type { PartitionChangeRecord } from './records.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { minInSync, topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 

@@ -5,7 +5,7 @@ import type { BrokerStateAnswer, Decision, FinalizeFeatures } from './commands.t
 import { UPGRADE_HINT, levelOf, unsupportedLevel } from './features.ts';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { ClusterImage } from './image.ts';
-import type { FeatureLevelRecord } from './records.ts';
+import type { FeatureLevelRecord } from './parts/cluster.ts';
 
 /** Throws UNSUPPORTED_VERSION if a broker cannot work with the finalized levels. */
 export function checkFeatures(

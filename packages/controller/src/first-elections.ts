@@ -12,7 +12,7 @@ import type { ClusterDefaults, Decision, ElectFirst, ElectFirstAnswer } from './
 import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage } from './image.ts';
-import type { PartitionChangeRecord } from './records.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
 
 /** Default of `firstElectionsPerEntry`. */
 export const FIRST_ELECTIONS_PER_ENTRY = 250;

@@ -15,7 +15,7 @@ import { changePartition, conditionsOf, isLedByPreferred, rulesOf } from './elec
 import type { Conditions } from './elections.ts';
 import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
 import { preferredLeader } from './image.ts';
-import type { PartitionChangeRecord } from './records.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
 
 export function decideElectPreferred(

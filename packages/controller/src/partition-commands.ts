@@ -37,7 +37,7 @@ import type {
 } from './commands.ts';
 import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
-import type { PartitionChangeRecord } from './records.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { checkBroker } from './refusals.ts';
 
 /** Maximum number of proposals in one request. */

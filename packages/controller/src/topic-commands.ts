@@ -9,7 +9,6 @@ import {
   partitionEpoch,
 } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { TOPIC_NAME_MAX, isTopicName } from '@relevo/base/topic-name';
 import { isMutated } from '@relevo/base/mutations';
 import type {
   AlterTopicConfig,
@@ -29,11 +28,8 @@ import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
 import { placeReplicas } from './placement.ts';
-import type {
-  MetadataRecord,
-  PartitionCreationRecord,
-  PartitionsCreationRecord,
-} from './records.ts';
+import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
+import type { MetadataRecord } from './records.ts';
 import { topicNamed } from './refusals.ts';
 import {
   CLEANUP_POLICY,
@@ -41,6 +37,7 @@ import {
   checkTopicSetting,
   checkTopicSettingName,
 } from './topic-config.ts';
+import { checkTopicName } from './topic-names.ts';
 
 /** A topic is created in one log entry, which must not exceed a few MiB. */
 export const PARTITIONS_PER_TOPIC_MAX = 10_000;
@@ -105,28 +102,6 @@ const alreadyCreated = (topic: TopicImage): Decision<CreateTopicAnswer> => ({
     replicationFactor: topic.partitions[0]?.replicas.length ?? 0,
   },
 });
-
-/** Throws INVALID_TOPIC_EXCEPTION for names that Kafka does not allow either. */
-export function checkTopicName(name: string): void {
-  const rule = `use 1 to ${TOPIC_NAME_MAX} characters of A-Z a-z 0-9 . _ - but not just . or ..`;
-  if (name.length > TOPIC_NAME_MAX) {
-    throw new ApiError(
-      'INVALID_TOPIC_EXCEPTION',
-      `the topic name "${name.slice(0, 40)}…" is too long (${name.length} characters): ${rule}`,
-    );
-  }
-  if (!isTopicName(name)) {
-    throw new ApiError('INVALID_TOPIC_EXCEPTION', `the topic name "${name}" is invalid: ${rule}`);
-  }
-}
-
-/**
- * Refuses a name that is too long before it appears in other messages. Throws like
- * `checkTopicName`.
- */
-export function checkNameLength(name: string): void {
-  if (name.length > TOPIC_NAME_MAX) checkTopicName(name);
-}
 
 const isReserved = (name: string): boolean =>
   RESERVED_NAMES.has(name) || name.startsWith(RESERVED_PREFIX);

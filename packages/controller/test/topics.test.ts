@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { QUORUM_LOG_ID, ZERO_UUID } from '@relevo/base/ids';
 import type { CreateTopic } from '@relevo/controller/commands';
 import { decide } from '@relevo/controller/decide';
-import { flawOfRecord } from '@relevo/controller/record-limits';
+import { flawOfRecord } from '@relevo/controller/records';
 import {
   TOPIC_DEFAULTS,
   TOPIC_SETTING_NAMES,

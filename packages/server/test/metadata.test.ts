@@ -25,9 +25,9 @@ import { describe, expect, test } from 'vitest';
 const TOPIC = 'tttttttttttttttttttttt' as Uuid;
 const ids = (...values: number[]): ReturnType<typeof brokerId>[] => values.map(brokerId);
 
-/** Records of every kind in the log, in an order that replays. Only snapshots have `deletedTopics`. */
+/** A log that replays. `test/metadata-records.test.ts` in the root checks the encoding of every kind. */
 const EXAMPLES: {
-  readonly [Kind in Exclude<MetadataRecord['kind'], 'deletedTopics'>]: readonly (MetadataRecord & {
+  readonly [Kind in MetadataRecord['kind']]?: readonly (MetadataRecord & {
     kind: Kind;
   })[];
 } = {

@@ -1,5 +1,5 @@
 /** The settings of the Kafka protocol. They have Kafka's names if Kafka has them. */
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { isWildcard, namedAddresses } from './listener-addresses.ts';
 import { MIB, boolean, integer, milliseconds } from './setting-types.ts';

@@ -1,6 +1,6 @@
 /** Settings that are addresses of listeners. */
 import { parseHostPort } from '@relevo/base/host-port';
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { list } from './setting-types.ts';
 

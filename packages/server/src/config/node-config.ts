@@ -13,7 +13,7 @@ import {
   levelOf,
 } from '@relevo/controller/features';
 import { nearest } from '@relevo/base/nearest';
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { YOUNG_BYTES_MAX } from '@relevo/log/young-logs';
 import { z } from 'zod';
 import { groupFields, groupMistakes } from './group-config.ts';

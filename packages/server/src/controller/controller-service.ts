@@ -36,7 +36,7 @@ import type {
 import { highestLevels } from '@relevo/controller/features';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/hand-back';
-import { flawOfRegistration } from '@relevo/controller/record-limits';
+import { flawOfRegistration } from '@relevo/controller/parts/brokers';
 import {
   ControllerService as methods,
   alterPartitionsResponse,

@@ -7,7 +7,8 @@ import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Counter, Logger, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isNeverLed, preferredLeader } from '@relevo/controller/image';
-import type { BrokerDelta, MetadataDelta, PartitionDelta } from '@relevo/controller/replay';
+import type { PartitionDelta } from '@relevo/controller/parts/topics';
+import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
 
 /** At most this many changes of one kind get lines of their own. */
 const LINES_MAX = 3;

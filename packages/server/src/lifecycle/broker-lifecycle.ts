@@ -37,7 +37,7 @@ import type {
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import {
   ControllerService as methods,
   brokerHeartbeat,

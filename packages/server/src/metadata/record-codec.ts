@@ -1,22 +1,17 @@
 /**
  * Encodes and decodes the controller's records, as entries of the metadata log and as snapshots.
+ *
+ * A record needs no code here if its protobuf message has the same name and the same fields. If they
+ * differ, the compiler reports it at the call of `asMessage` or `asRecord`.
  */
-import { assert, unreachable } from '@relevo/base/assert';
+import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
-import {
-  brokerEpoch,
-  brokerId,
-  leaderEpoch,
-  logIndex,
-  partitionEpoch,
-  producerId,
-  term,
-  uuid,
-} from '@relevo/base/ids';
+import { logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { flawOfRecord } from '@relevo/controller/record-limits';
-import type { DeletedTopicsRecord, MetadataRecord } from '@relevo/controller/records';
+import type { PlainFields } from '@relevo/controller/parts/part';
+import { definitionOf, flawOfRecord } from '@relevo/controller/records';
+import type { MetadataRecord, RecordKind, RecordOf } from '@relevo/controller/records';
 import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
 import {
   MetadataBatchCodec,
@@ -43,14 +38,16 @@ export const snapshotOf = (image: ClusterImage): MetadataSnapshot => ({
 });
 
 export const imageOf = (snapshot: MetadataSnapshot): ClusterImage => {
-  const deleted = valid({ kind: 'deletedTopics', topicIds: snapshot.deletedTopicIds.map(uuid) });
+  const deleted = valid(
+    definitionOf('deletedTopics').parse({ topicIds: snapshot.deletedTopicIds }),
+  );
   return imageFromRecords([...snapshot.records.map(validFromWire), deleted], {
     index: logIndex(snapshot.index),
     term: term(snapshot.term),
   });
 };
 
-type LogRecord = Exclude<MetadataRecord, DeletedTopicsRecord>;
+type LogRecord = Exclude<MetadataRecord, RecordOf<'deletedTopics'>>;
 
 const isOfLog = (record: MetadataRecord): record is LogRecord => record.kind !== 'deletedTopics';
 
@@ -100,34 +97,12 @@ function flawOf(read: () => unknown): string | undefined {
   }
 }
 
-function toWire(record: LogRecord): WireRecord {
+export function toWire(record: LogRecord): WireRecord {
   return { record: bodyOf(record) };
 }
 
 function bodyOf(record: LogRecord): WireBody {
   switch (record.kind) {
-    case 'clusterIdentity':
-      return { case: 'clusterIdentity', value: record };
-    case 'featureLevel':
-      return { case: 'featureLevel', value: record };
-    case 'brokerEpochs':
-      return { case: 'brokerEpochs', value: record };
-    case 'producerIds':
-      return { case: 'producerIds', value: record };
-    case 'brokerRegistration':
-      return { case: 'brokerRegistration', value: record };
-    case 'brokerState':
-      return { case: 'brokerState', value: record };
-    case 'brokerRemoval':
-      return { case: 'brokerRemoval', value: record };
-    case 'topicCreation':
-      return { case: 'topicCreation', value: record };
-    case 'topicRemoval':
-      return { case: 'topicRemoval', value: record };
-    case 'topicSetting':
-      return { case: 'topicSetting', value: record };
-    case 'partitionCreation':
-      return { case: 'partitionCreation', value: record };
     case 'partitionsCreation': {
       const { topicId, first, replicas } = record;
       const replicationFactor = replicas[0]?.length ?? 0;
@@ -148,7 +123,7 @@ function bodyOf(record: LogRecord): WireBody {
       return { case: 'partitionChange', value: { ...record, ...lists, epochStep } };
     }
     default:
-      return unreachable(record, 'an unknown metadata record');
+      return asMessage(record);
   }
 }
 
@@ -158,7 +133,7 @@ const listOf = (ids: readonly BrokerId[] | undefined): { ids: readonly BrokerId[
 /**
  * Splits the list into pieces of `each` replicas. Throws a RangeError if it cannot be split evenly.
  */
-function piecesOf(ids: readonly BrokerId[], each: number): readonly BrokerId[][] {
+function piecesOf(ids: readonly number[], each: number): readonly number[][] {
   if (each < 1 || ids.length === 0 || ids.length % each !== 0) {
     throw new RangeError(
       `${ids.length} replicas cannot be split into partitions with ${each} each`,
@@ -170,87 +145,24 @@ function piecesOf(ids: readonly BrokerId[], each: number): readonly BrokerId[][]
 }
 
 /** Throws if the record is well-formed, but not one that a controller writes. */
-function fromWire({ record }: WireRecord): MetadataRecord {
+export function fromWire({ record }: WireRecord): LogRecord {
   switch (record?.case) {
-    case 'clusterIdentity':
-      return { kind: 'clusterIdentity', clusterId: record.value.clusterId };
-    case 'featureLevel':
-      return { ...record.value, kind: 'featureLevel' };
-    case 'brokerEpochs':
-      return { kind: 'brokerEpochs', next: brokerEpoch(record.value.next) };
-    case 'producerIds':
-      return { kind: 'producerIds', next: producerId(record.value.next) };
-    case 'brokerRegistration':
-      return {
-        ...record.value,
-        kind: 'brokerRegistration',
-        brokerId: brokerId(record.value.brokerId),
-        brokerEpoch: brokerEpoch(record.value.brokerEpoch),
-      };
-    case 'brokerState':
-      return {
-        ...record.value,
-        kind: 'brokerState',
-        brokerId: brokerId(record.value.brokerId),
-        brokerEpoch: brokerEpoch(record.value.brokerEpoch),
-      };
-    case 'brokerRemoval':
-      return {
-        kind: 'brokerRemoval',
-        brokerId: brokerId(record.value.brokerId),
-        brokerEpoch: brokerEpoch(record.value.brokerEpoch),
-      };
-    case 'topicCreation':
-      return {
-        kind: 'topicCreation',
-        topicId: uuid(record.value.topicId),
-        name: record.value.name,
-        internal: record.value.internal,
-      };
-    case 'topicRemoval':
-      return { kind: 'topicRemoval', topicId: uuid(record.value.topicId) };
-    case 'topicSetting': {
-      const { topicId, name, value } = record.value;
-      return { kind: 'topicSetting', topicId: uuid(topicId), name, value };
-    }
-    case 'partitionCreation': {
-      const { topicId, partition, replicas, isr, elr, offline, leader, ...epochs } = record.value;
-      return {
-        kind: 'partitionCreation',
-        topicId: uuid(topicId),
-        partition,
-        replicas: replicas.map(brokerId),
-        isr: isr.map(brokerId),
-        elr: elr.map(brokerId),
-        offline: offline.map(brokerId),
-        leader: brokerId(leader),
-        leaderEpoch: leaderEpoch(epochs.leaderEpoch),
-        partitionEpoch: partitionEpoch(epochs.partitionEpoch),
-        uncleanEpoch: leaderEpoch(epochs.uncleanEpoch),
-      };
-    }
     case 'partitionsCreation': {
-      const { topicId, first, replicationFactor, replicas } = record.value;
-      return {
-        kind: 'partitionsCreation',
-        topicId: uuid(topicId),
-        first,
-        replicas: piecesOf(replicas.map(brokerId), replicationFactor),
-      };
+      const { replicationFactor, replicas, ...rest } = record.value;
+      return definitionOf(record.case).parse({
+        ...rest,
+        replicas: piecesOf(replicas, replicationFactor),
+      });
     }
     case 'partitionChange': {
-      const { topicId, partition, leader, isr, elr, offline, unclean, epochStep } = record.value;
-      return {
-        kind: 'partitionChange',
-        topicId: uuid(topicId),
-        partition,
-        leader: leader === undefined ? undefined : brokerId(leader),
-        isr: isr?.ids.map(brokerId),
-        elr: elr?.ids.map(brokerId),
-        offline: offline?.ids.map(brokerId),
-        unclean,
-        ...(epochStep > 0 && { epochStep }),
-      };
+      const { isr, elr, offline, epochStep } = record.value;
+      return definitionOf(record.case).parse({
+        ...record.value,
+        isr: isr?.ids,
+        elr: elr?.ids,
+        offline: offline?.ids,
+        epochStep: epochStep > 0 ? epochStep : undefined,
+      });
     }
     case undefined:
       throw new StartError(
@@ -258,6 +170,18 @@ function fromWire({ record }: WireRecord): MetadataRecord {
         'the metadata log contains a record that only newer versions of Relevo understand: start the version that the other nodes run',
       );
     default:
-      return unreachable(record, 'an unknown metadata record');
+      return asRecord<typeof record.case>(record);
   }
 }
+
+/** A protobuf message with the name and the fields of its record. */
+type MessageOf<Kind extends RecordKind> = {
+  [One in Kind]: { readonly case: One; readonly value: PlainFields<RecordOf<One>> };
+}[Kind];
+
+/** The compiler cannot see that `case` and `value` come from the same member of the union. */
+const asMessage = <Kind extends RecordKind>(record: { readonly kind: Kind }): MessageOf<Kind> =>
+  ({ case: record.kind, value: record as unknown }) as MessageOf<Kind>;
+
+const asRecord = <Kind extends RecordKind>(message: MessageOf<Kind>): RecordOf<Kind> =>
+  definitionOf<Kind>(message.case).parse(message.value);

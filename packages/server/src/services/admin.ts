@@ -17,11 +17,8 @@ import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/contro
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicNamed as knownTopic } from '@relevo/controller/refusals';
-import {
-  checkNameLength,
-  decideAlterTopicConfig,
-  decideCreatePartitions,
-} from '@relevo/controller/topic-commands';
+import { decideAlterTopicConfig, decideCreatePartitions } from '@relevo/controller/topic-commands';
+import { checkNameLength } from '@relevo/controller/topic-names';
 import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
 import type { ControllerAdminClient, TopicToCreate } from '../controller/admin-client.ts';

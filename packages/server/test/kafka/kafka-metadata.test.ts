@@ -1,5 +1,6 @@
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { EMPTY_IMAGE, neverLed } from '@relevo/controller/image';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import { neverLed } from '@relevo/controller/parts/partitions';
 import type { ClusterImage } from '@relevo/controller/image';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';

@@ -1,7 +1,8 @@
 /** What `kafka.proxy` asks of other brokers, and when. The other brokers answer when the test says so. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { EMPTY_IMAGE, neverLed } from '@relevo/controller/image';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import { neverLed } from '@relevo/controller/parts/partitions';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   FetchRequestCodec,

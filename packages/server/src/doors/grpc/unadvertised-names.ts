@@ -4,7 +4,7 @@
  * the setting to change.
  */
 import type { Logger, CallContext } from '@relevo/base/ports';
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 
 /** Limit of remembered names, so that made-up names cannot fill the memory or the log. */
 const NAMES_MAX = 64;

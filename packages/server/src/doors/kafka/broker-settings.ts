@@ -2,7 +2,7 @@
  * The settings of this broker, under Kafka's names where Kafka has them. Clients and tools read some of them, such as
  * `num.partitions` and `min.insync.replicas`.
  */
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { BROKER_SETTING_MEANINGS } from '../../config/setting-meanings.ts';
 import { registeredKafkaAddresses } from '../../config/kafka-config.ts';
 import { DEFAULT_LISTENER } from '../../config/listener-addresses.ts';

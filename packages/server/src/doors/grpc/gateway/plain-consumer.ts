@@ -8,7 +8,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Clock, MessageStream, Random, Timers } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import { checkNameLength } from '@relevo/controller/topic-commands';
+import { checkNameLength } from '@relevo/controller/topic-names';
 import {
   consumedRecords,
   fetchPartition,

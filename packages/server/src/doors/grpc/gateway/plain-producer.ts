@@ -8,7 +8,7 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Random, Timers, Transport } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import { checkNameLength } from '@relevo/controller/topic-commands';
+import { checkNameLength } from '@relevo/controller/topic-names';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { partitionForKey } from '@relevo/record/murmur2';

@@ -1,0 +1,206 @@
+/** The registered brokers. */
+import { assert } from '@relevo/base/assert';
+import { brokerEpoch, brokerId } from '@relevo/base/ids';
+import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
+import type { CountersState } from './counters.ts';
+import { COUNTER_MAX, flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
+
+const LISTENERS_MAX = 64;
+const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
+
+export interface BrokersState {
+  readonly brokers: ReadonlyMap<BrokerId, BrokerImage>;
+}
+
+export interface BrokerImage {
+  readonly id: BrokerId;
+  readonly epoch: BrokerEpoch;
+  readonly incarnationId: string;
+  readonly directoryId: string;
+  readonly clientAddress: string;
+  readonly peerAddress: string;
+  /** Empty if not set. */
+  readonly rack: string;
+  readonly listeners: readonly ListenerAddress[];
+  /**
+   * A fenced broker leads nothing. It is in an in-sync set only if it has registered and not served
+   * yet, or if it was the last member.
+   */
+  readonly fenced: boolean;
+  /** It still serves, but gets no new leaderships and joins no in-sync sets. */
+  readonly shuttingDown: boolean;
+}
+
+/** The address that a broker advertises to clients of one of its listeners. */
+export interface ListenerAddress {
+  /** The listener's name, which is the same on all brokers. */
+  readonly listener: string;
+  /** host:port. */
+  readonly address: string;
+}
+
+export type BrokerRecord = BrokerRegistrationRecord | BrokerStateRecord | BrokerRemovalRecord;
+
+/** A broker has started. It is fenced and has a new epoch. */
+export interface BrokerRegistrationRecord {
+  readonly kind: 'brokerRegistration';
+  readonly brokerId: BrokerId;
+  readonly brokerEpoch: BrokerEpoch;
+  /** Changes at each start of the process. */
+  readonly incarnationId: string;
+  /** The id of the data directory. A wiped or replaced disk has another one. */
+  readonly directoryId: string;
+  /** host:port of the first listener. */
+  readonly clientAddress: string;
+  /** host:port. */
+  readonly peerAddress: string;
+  /** Empty if not set. */
+  readonly rack: string;
+  readonly listeners: readonly ListenerAddress[];
+}
+
+export interface BrokerStateRecord {
+  readonly kind: 'brokerState';
+  readonly brokerId: BrokerId;
+  readonly brokerEpoch: BrokerEpoch;
+  readonly fenced: boolean;
+  readonly shuttingDown: boolean;
+}
+
+/** Forgets a fenced broker that has no replicas. Needs metadata.version 2. */
+export interface BrokerRemovalRecord {
+  readonly kind: 'brokerRemoval';
+  readonly brokerId: BrokerId;
+  readonly brokerEpoch: BrokerEpoch;
+}
+
+export const BROKER_FIELDS: FieldDefinitions<BrokersState, BrokerRecord> = {
+  brokers: {
+    empty: new Map(),
+    snapshot: ({ brokers }) => sortedByKey(brokers).flatMap(([, broker]) => brokerRecords(broker)),
+  },
+};
+
+interface BrokersDraft extends Draft<BrokersState & CountersState> {
+  readonly topics: { hasReplicas(id: BrokerId): boolean };
+}
+
+export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
+  brokerRegistration: {
+    parse: (fields) => ({ kind: 'brokerRegistration', ...fields, ...parseIds(fields) }),
+    flaw: (record) => flawOfIds(record) ?? flawOfRegistration(record),
+    replay(record, { state, writable }) {
+      const { kind: _, brokerId, brokerEpoch, ...rest } = record;
+      const known = state.brokers.get(brokerId);
+      assert(
+        brokerEpoch >= 1 && (known === undefined || brokerEpoch > known.epoch),
+        'a registration has a higher broker epoch than the last one',
+        {
+          broker: brokerId,
+          was: known?.epoch,
+          record: brokerEpoch,
+        },
+      );
+      state.brokers = writable(state.brokers).set(brokerId, {
+        id: brokerId,
+        epoch: brokerEpoch,
+        ...rest,
+        fenced: true,
+        shuttingDown: false,
+      });
+      if (brokerEpoch >= state.nextBrokerEpoch) {
+        state.nextBrokerEpoch = (brokerEpoch + 1) as typeof brokerEpoch;
+      }
+    },
+  },
+
+  brokerState: {
+    parse: (fields) => ({ kind: 'brokerState', ...fields, ...parseIds(fields) }),
+    flaw: flawOfIds,
+    replay(record, { state, writable }) {
+      const broker = state.brokers.get(record.brokerId);
+      assert(
+        broker?.epoch === record.brokerEpoch,
+        'a state record has the epoch of the registered broker',
+        {
+          broker: record.brokerId,
+          registered: broker?.epoch,
+          record: record.brokerEpoch,
+        },
+      );
+      const { fenced, shuttingDown } = record;
+      state.brokers = writable(state.brokers).set(broker.id, { ...broker, fenced, shuttingDown });
+    },
+  },
+
+  brokerRemoval: {
+    parse: (fields) => ({ kind: 'brokerRemoval', ...parseIds(fields) }),
+    flaw: flawOfIds,
+    replay({ brokerId, brokerEpoch }, { state, writable, topics }) {
+      const broker = state.brokers.get(brokerId);
+      const facts = { broker: brokerId, registered: broker?.epoch, record: brokerEpoch };
+      assert(
+        broker?.epoch === brokerEpoch && broker.fenced,
+        'a removed broker is registered with that epoch, and fenced',
+        facts,
+      );
+      assert(!topics.hasReplicas(brokerId), 'a removed broker has no replicas', facts);
+      const others = writable(state.brokers);
+      others.delete(brokerId);
+      state.brokers = others;
+    },
+  },
+};
+
+/** What is wrong with the data that a broker registers. */
+export function flawOfRegistration(
+  broker: Pick<
+    BrokerRegistrationRecord,
+    'incarnationId' | 'directoryId' | 'clientAddress' | 'peerAddress' | 'rack' | 'listeners'
+  >,
+): string | undefined {
+  if (broker.listeners.length > LISTENERS_MAX) {
+    return `it has ${broker.listeners.length} listeners; the limit is ${LISTENERS_MAX}`;
+  }
+  const names = broker.listeners.map(({ listener }) => listener);
+  if (new Set(names).size < names.length) return 'two of its listeners have the same name';
+  const flawOfName = names.map((name) => flawOfText('a listener name', name, 1)).find(Boolean);
+  return (
+    flawOfText('its incarnation id', broker.incarnationId, 1) ??
+    flawOfText('its directory id', broker.directoryId, 1) ??
+    flawOfText('its rack', broker.rack, 0) ??
+    flawOfName ??
+    [broker.clientAddress, broker.peerAddress, ...broker.listeners.map(({ address }) => address)]
+      .filter((address) => !ADDRESS.test(address))
+      .map((address) => `its address ${JSON.stringify(address.slice(0, 100))} is not host:port`)[0]
+  );
+}
+
+type BrokerIds = Pick<BrokerStateRecord, 'brokerId' | 'brokerEpoch'>;
+
+const parseIds = (fields: PlainFields<BrokerIds>): BrokerIds => ({
+  brokerId: brokerId(fields.brokerId),
+  brokerEpoch: brokerEpoch(fields.brokerEpoch),
+});
+
+function flawOfIds({ brokerId: id, brokerEpoch: epoch }: BrokerIds): string | undefined {
+  if (id < 0) return `${id} is not a valid broker id`;
+  return epoch >= 1 && epoch <= COUNTER_MAX
+    ? undefined
+    : `the broker epoch ${epoch} is out of range`;
+}
+
+function brokerRecords(broker: BrokerImage): BrokerRecord[] {
+  const { id: brokerId, epoch: brokerEpoch, fenced, shuttingDown, ...rest } = broker;
+  const registration: BrokerRecord = {
+    kind: 'brokerRegistration',
+    brokerId,
+    brokerEpoch,
+    ...rest,
+  };
+  // A registration record alone means that the broker is fenced.
+  if (fenced && !shuttingDown) return [registration];
+  return [registration, { kind: 'brokerState', brokerId, brokerEpoch, fenced, shuttingDown }];
+}

@@ -1,0 +1,71 @@
+/** The id of the cluster and its feature levels. */
+import { assert } from '@relevo/base/assert';
+import { levelOf } from '../features.ts';
+import type { FeatureLevels } from '../features.ts';
+import { flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+const LEVEL_MAX = 1_000_000;
+
+export interface ClusterState {
+  /** Undefined until the first active controller has set it. */
+  readonly clusterId: string | undefined;
+  /** The finalized feature levels; see `features.ts`. */
+  readonly features: FeatureLevels;
+}
+
+export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord;
+
+/** The first record of the log, from the first active controller. */
+export interface ClusterIdentityRecord {
+  readonly kind: 'clusterIdentity';
+  readonly clusterId: string;
+}
+
+/** The cluster uses this level of a feature from now on; see `features.ts`. */
+export interface FeatureLevelRecord {
+  readonly kind: 'featureLevel';
+  readonly name: string;
+  /** Higher than before; from 1. */
+  readonly level: number;
+}
+
+export const CLUSTER_FIELDS: FieldDefinitions<ClusterState, ClusterRecord> = {
+  clusterId: {
+    empty: undefined,
+    snapshot: ({ clusterId }) =>
+      clusterId === undefined ? [] : [{ kind: 'clusterIdentity', clusterId }],
+  },
+  features: {
+    empty: new Map(),
+    snapshot: ({ features }) =>
+      sortedByKey(features).map(([name, level]) => ({ kind: 'featureLevel', name, level })),
+  },
+};
+
+export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterState>> = {
+  clusterIdentity: {
+    parse: (fields) => ({ kind: 'clusterIdentity', ...fields }),
+    flaw: ({ clusterId }) => flawOfText('the cluster id', clusterId, 1),
+    replay({ clusterId }, { state }) {
+      const was = state.clusterId;
+      assert(was === undefined || was === clusterId, 'the cluster id never changes', {
+        was,
+        record: clusterId,
+      });
+      state.clusterId = clusterId;
+    },
+  },
+
+  featureLevel: {
+    parse: (fields) => ({ kind: 'featureLevel', ...fields }),
+    flaw: ({ name, level }) =>
+      flawOfText('the feature', name, 1) ??
+      (level >= 1 && level <= LEVEL_MAX ? undefined : `${level} is not a valid feature level`),
+    replay({ name, level }, { state, writable }) {
+      assert(level > levelOf(state.features, name), 'feature levels never fall', { name, level });
+      state.features = writable(state.features).set(name, level);
+    },
+  },
+};

@@ -1,0 +1,23 @@
+/**
+ * Limits for the content of metadata records. They are checked before a record is proposed, for
+ * each entry from another controller, and for stored entries at the start, so that a node can
+ * always read what it has stored. These limits are generous. The stricter ones for commands are
+ * checked when the command is decided.
+ */
+
+/** For ids, names and addresses. */
+const TEXT_MAX = 512;
+/** Leaves room for the counters to grow. */
+export const COUNTER_MAX: number = Number.MAX_SAFE_INTEGER - 2 ** 32;
+
+export function flawOfText(
+  what: string,
+  text: string,
+  least: number,
+  most: number = TEXT_MAX,
+): string | undefined {
+  if (text.length < least) return `${what} is empty`;
+  if (text.length > most) return `${what} has ${text.length} characters; the limit is ${most}`;
+  // Control characters would break log lines and terminals.
+  return /\p{Cc}/u.test(text) ? `${what} has a control character` : undefined;
+}

@@ -1,0 +1,53 @@
+/**
+ * The cluster metadata consists of parts: brokers, topics, and so on. Each file in this folder defines
+ * one part: its fields in the image, and the records that change them. `../records.ts` lists the parts.
+ * Replay, snapshots and the encoding work from these definitions.
+ */
+
+/** One definition for each field that a part adds to the image, in the order of the snapshot. */
+export type FieldDefinitions<State, Records> = {
+  readonly [Field in keyof State]-?: {
+    /** The value before the first record. */
+    readonly empty: State[Field];
+    /** The records that rebuild the field. Equal values must give equal records in the same order. */
+    readonly snapshot: (state: State) => readonly Records[];
+  };
+};
+
+/** One definition for each kind of record. */
+export type RecordDefinitions<Records extends { readonly kind: string }, Target> = {
+  readonly [Kind in Records['kind']]: RecordDefinition<Extract<Records, { kind: Kind }>, Target>;
+};
+
+export interface RecordDefinition<Record, Target> {
+  /** Makes the record from decoded fields. Throws a RangeError if an id is invalid. */
+  readonly parse: (fields: PlainFields<Record>) => Record;
+  /** What is wrong with the record on its own; undefined if nothing is. See `limits.ts`. */
+  readonly flaw: (record: Record) => string | undefined;
+  /** Applies the record. Asserts that it does not contradict the image. */
+  readonly replay: (record: Record, draft: Target) => void;
+}
+
+/** The next image, while records are applied to it. */
+export interface Draft<State> {
+  /** Assign to its fields. Their values are shared with older images, and must not be modified. */
+  readonly state: { -readonly [Field in keyof State]: State[Field] };
+  /** A copy of the map that may be modified. A map is copied only once per draft. */
+  readonly writable: <Key, Value>(map: ReadonlyMap<Key, Value>) => Map<Key, Value>;
+}
+
+/** All fields of a record, with plain numbers and strings instead of branded ids. */
+export type PlainFields<Record> = {
+  readonly [Field in Exclude<keyof Record, 'kind'>]: Plain<Record[Field]>;
+};
+
+type Plain<Value> = Value extends number
+  ? number
+  : Value extends string
+    ? string
+    : { readonly [Key in keyof Value]: Plain<Value[Key]> };
+
+/** The entries in a fixed order, for snapshots. */
+export const sortedByKey = <Key extends string | number, Value>(
+  map: ReadonlyMap<Key, Value>,
+): [Key, Value][] => [...map].sort(([a], [b]) => (a < b ? -1 : 1));

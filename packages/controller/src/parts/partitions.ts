@@ -1,0 +1,302 @@
+/** The partitions of a topic: replicas, leader and epochs. `topics.ts` holds them in the image. */
+import { assert } from '@relevo/base/assert';
+import {
+  NO_BROKER,
+  NO_LEADER_EPOCH,
+  brokerId,
+  leaderEpoch,
+  partitionEpoch,
+  uuid,
+} from '@relevo/base/ids';
+import type { BrokerId, LeaderEpoch, PartitionEpoch, Uuid } from '@relevo/base/ids';
+import type { BrokersState } from './brokers.ts';
+import type { Draft, RecordDefinitions } from './part.ts';
+
+const REPLICAS_MAX = 10_000;
+const PARTITIONS_MAX = 1_000_000;
+const EPOCH_MAX = 2 ** 31 - 1;
+
+export interface PartitionImage {
+  /** Never empty. The first one is the preferred leader. */
+  readonly replicas: readonly BrokerId[];
+  /**
+   * In-sync replicas, in the order of `replicas`. Empty only if the last member has lost its copy:
+   * it returned with another disk, or its log is damaged and replicas in `elr` have everything.
+   */
+  readonly isr: readonly BrokerId[];
+  /**
+   * Eligible leader replicas (KIP-966): they left the in-sync set when it fell below
+   * min.insync.replicas, or later. Nothing was acknowledged with acks=all since then, so they have
+   * all such records. While this is not empty, the leader acknowledges nothing. It is emptied when
+   * the in-sync set is large enough again.
+   */
+  readonly elr: readonly BrokerId[];
+  /**
+   * Replicas whose logs cannot be used, as reported by their brokers: the log is damaged, or its
+   * disk fails. Also replicas whose logs were cut at start-up while others may have more; those
+   * stay in `isr` and `elr` for a while. None of them can lead.
+   */
+  readonly offline: readonly BrokerId[];
+  /** A member of the in-sync set, or `NO_BROKER`. */
+  readonly leader: BrokerId;
+  readonly leaderEpoch: LeaderEpoch;
+  readonly partitionEpoch: PartitionEpoch;
+  /**
+   * The leader epoch of the last unclean election, or `NO_LEADER_EPOCH`. Only replicas that last
+   * followed an older epoch may have to truncate below their high watermark.
+   */
+  readonly uncleanEpoch: LeaderEpoch;
+}
+
+export type PartitionRecord =
+  PartitionCreationRecord | PartitionsCreationRecord | PartitionChangeRecord;
+
+export interface PartitionCreationRecord {
+  readonly kind: 'partitionCreation';
+  readonly topicId: Uuid;
+  /** Starts at 0, without gaps. */
+  readonly partition: number;
+  /** The first one is the preferred leader. */
+  readonly replicas: readonly BrokerId[];
+  readonly isr: readonly BrokerId[];
+  /** See `PartitionImage`; empty for a new partition. */
+  readonly elr: readonly BrokerId[];
+  readonly offline: readonly BrokerId[];
+  /** `NO_BROKER` if no leader could be elected. */
+  readonly leader: BrokerId;
+  readonly leaderEpoch: LeaderEpoch;
+  readonly partitionEpoch: PartitionEpoch;
+  /** The leader epoch of the last unclean election; `NO_LEADER_EPOCH` if there was none. */
+  readonly uncleanEpoch: LeaderEpoch;
+}
+
+/**
+ * Many new partitions without leaders; their first elections follow in later log entries
+ * (`first-elections.ts`). All replicas are in sync, because there are no records yet.
+ */
+export interface PartitionsCreationRecord {
+  readonly kind: 'partitionsCreation';
+  readonly topicId: Uuid;
+  /** Number of the first partition. The others follow without gaps. */
+  readonly first: number;
+  /**
+   * The replicas of each partition, the preferred leader first. All partitions have the same
+   * number.
+   */
+  readonly replicas: readonly (readonly BrokerId[])[];
+}
+
+/**
+ * Undefined fields do not change. Each change increments the partition epoch. If it sets a leader
+ * (or `NO_BROKER`), it also increments the leader epoch.
+ */
+export interface PartitionChangeRecord {
+  readonly kind: 'partitionChange';
+  readonly topicId: Uuid;
+  readonly partition: number;
+  readonly leader: BrokerId | undefined;
+  readonly isr: readonly BrokerId[] | undefined;
+  readonly elr: readonly BrokerId[] | undefined;
+  readonly offline: readonly BrokerId[] | undefined;
+  /** With a leader: how much the leader epoch grows. Default: 1. */
+  readonly epochStep?: number | undefined;
+  /**
+   * The new leader was not in sync, or crashed with unsynced records: acknowledged records may be
+   * lost.
+   */
+  readonly unclean: boolean;
+}
+
+/** The partitions of a topic that is being changed. */
+export interface EditedPartitions {
+  /** The name of the topic. */
+  readonly name: string;
+  readonly partitions: PartitionImage[];
+  /** Numbers of the changed and new partitions. */
+  readonly touched: Set<number>;
+}
+
+interface PartitionsDraft extends Draft<BrokersState> {
+  readonly topics: { edit(id: Uuid): EditedPartitions };
+}
+
+export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDraft> = {
+  partitionCreation: {
+    parse: (fields) => ({
+      kind: 'partitionCreation',
+      topicId: uuid(fields.topicId),
+      partition: fields.partition,
+      replicas: fields.replicas.map(brokerId),
+      isr: fields.isr.map(brokerId),
+      elr: fields.elr.map(brokerId),
+      offline: fields.offline.map(brokerId),
+      leader: brokerId(fields.leader),
+      leaderEpoch: leaderEpoch(fields.leaderEpoch),
+      partitionEpoch: partitionEpoch(fields.partitionEpoch),
+      uncleanEpoch: leaderEpoch(fields.uncleanEpoch),
+    }),
+    flaw: (record) =>
+      flawOfPartition(record.partition) ??
+      flawOfMembers(record.replicas, 1) ??
+      flawOfMembers(record.isr, 0) ??
+      flawOfMembers(record.elr, 0) ??
+      flawOfMembers(record.offline, 0) ??
+      (record.leaderEpoch < 0 || record.partitionEpoch < 0 ? 'an epoch is negative' : undefined),
+    replay(record, { state, topics }) {
+      const { kind: _, topicId, partition, ...image } = record;
+      const topic = topics.edit(topicId);
+      assert(partition === topic.partitions.length, 'partitions are numbered without gaps', {
+        topic: topic.name,
+        partition,
+        count: topic.partitions.length,
+      });
+      setPartition(state, topic, partition, image);
+    },
+  },
+
+  partitionsCreation: {
+    parse: ({ topicId, first, replicas }) => ({
+      kind: 'partitionsCreation',
+      topicId: uuid(topicId),
+      first,
+      replicas: replicas.map((ids) => ids.map(brokerId)),
+    }),
+    flaw: (record) =>
+      flawOfPartition(record.first) ??
+      flawOfPartition(record.first + record.replicas.length) ??
+      record.replicas.map((replicas) => flawOfMembers(replicas, 1)).find(Boolean),
+    replay({ topicId, first, replicas: assignment }, { state, topics }) {
+      const topic = topics.edit(topicId);
+      assert(first === topic.partitions.length, 'partitions are numbered without gaps', {
+        topic: topic.name,
+        first,
+        count: topic.partitions.length,
+      });
+      for (const replicas of assignment) {
+        const partition = topic.partitions.length;
+        const image = neverLed(replicas);
+        setPartition(state, topic, partition, image);
+      }
+    },
+  },
+
+  partitionChange: {
+    parse: ({ topicId, partition, leader, isr, elr, offline, unclean, epochStep }) => ({
+      kind: 'partitionChange',
+      topicId: uuid(topicId),
+      partition,
+      leader: leader === undefined ? undefined : brokerId(leader),
+      isr: isr?.map(brokerId),
+      elr: elr?.map(brokerId),
+      offline: offline?.map(brokerId),
+      unclean,
+      ...(epochStep !== undefined && { epochStep }),
+    }),
+    flaw: (record) =>
+      flawOfPartition(record.partition) ??
+      ((record.epochStep ?? 1) < 1 ? 'a leader epoch that does not grow' : undefined) ??
+      flawOfMembers(record.isr ?? [], 0) ??
+      flawOfMembers(record.elr ?? [], 0) ??
+      flawOfMembers(record.offline ?? [], 0),
+    replay(record, { state, topics }) {
+      const { partition, leader } = record;
+      const topic = topics.edit(record.topicId);
+      const before = topic.partitions[partition];
+      assert(before !== undefined, 'a changed partition exists', { topic: topic.name, partition });
+      const step = leader === undefined ? 0 : (record.epochStep ?? 1);
+      const leaderEpoch = (before.leaderEpoch + step) as LeaderEpoch;
+      const after: PartitionImage = {
+        replicas: before.replicas,
+        isr: record.isr ?? before.isr,
+        elr: record.elr ?? before.elr,
+        offline: record.offline ?? before.offline,
+        leader: leader ?? before.leader,
+        leaderEpoch,
+        partitionEpoch: (before.partitionEpoch + 1) as PartitionEpoch,
+        uncleanEpoch: record.unclean ? leaderEpoch : before.uncleanEpoch,
+      };
+      assert(
+        !record.unclean || (leader !== undefined && after.isr.length === 1),
+        'an unclean change sets the leader and leaves one in-sync replica',
+        { topic: topic.name, partition },
+      );
+      assert(
+        leaderEpoch <= EPOCH_MAX && after.partitionEpoch <= EPOCH_MAX,
+        'epochs fit into 32 bits',
+        { topic: topic.name, partition },
+      );
+      setPartition(state, topic, partition, after);
+    },
+  },
+};
+
+/** The records that rebuild the partitions of a topic. */
+export const partitionRecords = (
+  topicId: Uuid,
+  partitions: readonly PartitionImage[],
+): PartitionRecord[] =>
+  partitions.map((image, partition) => ({
+    kind: 'partitionCreation',
+    topicId,
+    partition,
+    ...image,
+  }));
+
+/** A partition that has not had a leader yet. It has no records, so every replica is in sync. */
+export const neverLed = (replicas: readonly BrokerId[]): PartitionImage => ({
+  replicas,
+  isr: replicas,
+  elr: [],
+  offline: [],
+  leader: NO_BROKER,
+  leaderEpoch: 0 as LeaderEpoch,
+  partitionEpoch: 0 as PartitionEpoch,
+  uncleanEpoch: NO_LEADER_EPOCH,
+});
+
+/**
+ * Asserts that the leader is in the in-sync set, registered and not fenced, and that the in-sync set
+ * is a subset of the replicas.
+ */
+function setPartition(
+  { brokers }: BrokersState,
+  topic: EditedPartitions,
+  partition: number,
+  after: PartitionImage,
+): void {
+  const { leader, isr, elr, offline, replicas } = after;
+  const holds =
+    replicas.length > 0 &&
+    isr.every((member) => replicas.includes(member)) &&
+    elr.every((member) => replicas.includes(member) && !isr.includes(member)) &&
+    !offline.includes(leader) &&
+    (leader === NO_BROKER || (isr.includes(leader) && brokers.get(leader)?.fenced === false)) &&
+    after.leaderEpoch > NO_LEADER_EPOCH;
+  assert(holds, 'the leader is live and in sync, and in-sync replicas are replicas', {
+    partition: `${topic.name}-${partition}`,
+    leader,
+    isr,
+    elr,
+    offline,
+    replicas,
+  });
+  topic.partitions[partition] = after;
+  topic.touched.add(partition);
+}
+
+const flawOfPartition = (partition: number): string | undefined =>
+  Number.isInteger(partition) && partition >= 0 && partition < PARTITIONS_MAX
+    ? undefined
+    : `${partition} is not a valid partition number`;
+
+function flawOfMembers(ids: readonly BrokerId[], least: number): string | undefined {
+  if (ids.length < least || ids.length > REPLICAS_MAX) return `it has ${ids.length} replicas`;
+  if (ids.some((id) => id < 0)) return 'a replica has an invalid broker id';
+  return hasDuplicates(ids) ? 'a broker appears twice in a list of replicas' : undefined;
+}
+
+/** Lists of replicas are usually short, so this avoids a set for them. */
+const hasDuplicates = (ids: readonly BrokerId[]): boolean =>
+  ids.length > 16
+    ? new Set(ids).size < ids.length
+    : ids.some((id, index) => ids.indexOf(id) !== index);
