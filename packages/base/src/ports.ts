@@ -381,10 +381,17 @@ export interface SocketEvents {
 /** Called for a new connection, before anything of it is read. */
 export type SocketHandler = (socket: Socket) => SocketEvents;
 
+/** Whether a connection that starts with these bytes uses a protocol. Undefined: more are needed. */
+export type ProtocolMatcher = (firstBytes: Uint8Array) => boolean | undefined;
+
 /** Connections of bytes, for protocols other than gRPC. */
 export interface Sockets {
-  /** Rejects with an Error that names the address if it cannot be used. Port 0 uses any free port. */
-  listen(address: string, accept: SocketHandler): Promise<Listener>;
+  /**
+   * Rejects with an Error that names the address if it cannot be used. Port 0 uses any free port.
+   * On a shared port (`listener.any`), `matches` selects the connections. Only Kafka's listener omits
+   * it: its requests have no fixed first bytes, so it gets the remaining connections.
+   */
+  listen(address: string, accept: SocketHandler, matches?: ProtocolMatcher): Promise<Listener>;
   /** Rejects with an Error that names the address if nobody accepts the connection in time. */
   connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void>;
 }

@@ -5,17 +5,20 @@
  *     GET, POST, PUT …     HTTP/1
  *     a small number       Kafka: the size of a request
  *
+ * Any other protocol brings its own `ProtocolMatcher`, which is asked first.
+ *
  * The connection is then handed to the server of that protocol, which reads it as if it had accepted it itself.
  */
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import type { Listener } from '@relevo/base/ports';
+import { assert } from '@relevo/base/assert';
+import type { Listener, ProtocolMatcher } from '@relevo/base/ports';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import { readProxyHeader } from './proxy-header.ts';
 import type { ToldAddresses } from './proxy-header.ts';
 
-export type Protocol = 'gRPC' | 'HTTP' | 'Kafka';
+export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
 
 /**
  * Gets a paused connection with everything that has arrived. `told`: the addresses in a header of the PROXY protocol,
@@ -42,6 +45,7 @@ export class SharedPort {
 
   /** Opens the port if nobody else has. Rejects with an Error that names the address if it cannot be used. */
   async serve(protocol: Protocol, take: TakeSocket): Promise<Listener> {
+    assert(!this.#takers.has(protocol), 'each protocol on a shared port has its own matcher');
     this.#takers.set(protocol, take);
     this.#server ??= this.#open();
     const taken = (await this.#server).address();
@@ -84,7 +88,7 @@ export class SharedPort {
     const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);
     const onBytes = (bytes: Buffer): void => {
       first = first.length === 0 ? bytes : Buffer.concat([first, bytes]);
-      const found = recognise(first);
+      const found = recognise(first, this.#takers.keys());
       if (found === undefined) return;
       socket.off('data', onBytes).off('close', leave).off('error', ignore);
       leave();
@@ -109,11 +113,14 @@ interface Recognised {
 }
 
 /** Undefined: more bytes are needed. */
-function recognise(bytes: Uint8Array): Recognised | 'broken' | undefined {
+function recognise(
+  bytes: Uint8Array,
+  served: Iterable<Protocol>,
+): Recognised | 'broken' | undefined {
   try {
     const header = readProxyHeader(bytes);
     if (header === undefined) return undefined;
-    const protocol = protocolOf(bytes.subarray(header.bytes));
+    const protocol = protocolOf(bytes.subarray(header.bytes), served);
     return protocol && { protocol, from: header.bytes, told: header.told };
   } catch {
     return 'broken';
@@ -121,9 +128,17 @@ function recognise(bytes: Uint8Array): Recognised | 'broken' | undefined {
 }
 
 /** Undefined: more bytes are needed. */
-export function protocolOf(bytes: Uint8Array): Protocol | undefined {
+export function protocolOf(
+  bytes: Uint8Array,
+  served: Iterable<Protocol> = [],
+): Protocol | undefined {
   const [first, second, third] = bytes;
   if (first === undefined) return undefined;
+  for (const protocol of served) {
+    const isMatch = typeof protocol === 'function' && protocol(bytes);
+    if (isMatch === undefined) return undefined;
+    if (isMatch) return protocol;
+  }
   const isLetter = first >= 0x41 && first <= 0x5a;
   if (!isLetter) return 'Kafka';
   if (first !== 0x50) return 'HTTP';

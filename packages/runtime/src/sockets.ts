@@ -1,7 +1,7 @@
 /** The `Sockets` port: TCP connections on Node.js. */
 import { connect, createServer } from 'node:net';
 import type { Server, Socket as NetSocket } from 'node:net';
-import type { Listener, Socket, SocketHandler, Sockets } from '@relevo/base/ports';
+import type { Listener, ProtocolMatcher, Socket, SocketHandler, Sockets } from '@relevo/base/ports';
 import type { ClientBook } from './client-limits.ts';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
@@ -27,7 +27,11 @@ export class NodeSockets implements Sockets {
     this.#shared = shared;
   }
 
-  async listen(address: string, accept: SocketHandler): Promise<Listener> {
+  async listen(
+    address: string,
+    accept: SocketHandler,
+    matches?: ProtocolMatcher,
+  ): Promise<Listener> {
     const { host, port } = splitAddress(address);
     const open = new Set<NetSocket>();
     const take = (socket: NetSocket, opening: Opening): void => {
@@ -43,7 +47,7 @@ export class NodeSockets implements Sockets {
       new Connection(socket, accept, opening);
     };
     if (address === this.#shared?.address) {
-      const listener = await this.#shared.serve('Kafka', (socket, told) => {
+      const listener = await this.#shared.serve(matches ?? 'Kafka', (socket, told) => {
         socket.setKeepAlive(true, KEEPALIVE_MS).resume();
         take(socket, told ?? 'none');
       });

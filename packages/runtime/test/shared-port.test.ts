@@ -92,3 +92,24 @@ test('the first bytes tell the protocol as soon as they can', () => {
   ]);
   expect(['\0', '\x06'].map(of)).toEqual(['Kafka', 'Kafka']);
 });
+
+test('another protocol joins with a matcher for its first bytes', async () => {
+  const sharedAddress = '127.0.0.1:0';
+  const { sockets } = createPorts({ sharedAddress, logger: { level: 'silent' } });
+  const saying = (name: string) => (socket: Socket) => ({
+    onBytes: () => void socket.send([Buffer.from(name)]),
+    onEnd: () => undefined,
+  });
+  const isAmqp = (bytes: Uint8Array): boolean | undefined =>
+    bytes.length < 4 ? undefined : text.decode(bytes).startsWith('AMQP');
+  const kafka = await sockets.listen(sharedAddress, saying('Kafka'));
+  const amqp = await sockets.listen(sharedAddress, saying('AMQP'), isAmqp);
+  closers.push(
+    () => kafka.close(0),
+    () => amqp.close(0),
+  );
+  expect(protocolOf(text.encode('AM'), [isAmqp])).toBeUndefined();
+  expect(await answerTo(dialled(amqp.address), 'AM', 'QP')).toBe('AMQP');
+  expect(await answerTo(dialled(amqp.address), '\0\0\0\x05hello')).toBe('Kafka');
+  await expect(sockets.listen(sharedAddress, saying('other'))).rejects.toThrow(/own matcher/);
+});

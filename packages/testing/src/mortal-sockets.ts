@@ -1,5 +1,12 @@
 /** The TCP connections of a broker that can be killed: they break, and nothing arrives any more. */
-import type { Listener, Socket, SocketEvents, SocketHandler, Sockets } from '@relevo/base/ports';
+import type {
+  Listener,
+  ProtocolMatcher,
+  Socket,
+  SocketEvents,
+  SocketHandler,
+  Sockets,
+} from '@relevo/base/ports';
 import type { Life } from './life.ts';
 
 export class MortalSockets implements Sockets {
@@ -15,8 +22,12 @@ export class MortalSockets implements Sockets {
     });
   }
 
-  async listen(address: string, accept: SocketHandler): Promise<Listener> {
-    const opening = this.#sockets.listen(address, this.#untilDeath(accept));
+  async listen(
+    address: string,
+    accept: SocketHandler,
+    matches?: ProtocolMatcher,
+  ): Promise<Listener> {
+    const opening = this.#sockets.listen(address, this.#untilDeath(accept), matches);
     this.#life.atEnd(() =>
       opening.then(
         (listener) => listener.close(0),
