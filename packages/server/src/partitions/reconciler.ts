@@ -547,8 +547,9 @@ function configure(partition: Partition, settings: TopicSettings): void {
   partition.sync();
 }
 
-const logConfigOf = (settings: TopicSettings): LogConfig => ({
-  ...DEFAULT_LOG_CONFIG,
+/** Names every field, so that the compiler reports a new setting that is missing here. */
+const logConfigOf = (settings: TopicSettings): Required<LogConfig> => ({
+  producerIdExpirationMs: DEFAULT_LOG_CONFIG.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,
   segmentMs: isCompacted(settings)
     ? Math.min(settings.segmentMs, settings.maxCompactionLagMs)
