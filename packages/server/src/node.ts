@@ -3,7 +3,6 @@
  * This file creates the parts and puts them in order; their folders say what they do.
  */
 import type { ApiError } from '@relevo/base/errors';
-import { brokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import type { Component } from './component.ts';
@@ -27,13 +26,13 @@ import { DiskProof } from './lifecycle/disk-proof.ts';
 import { Standing } from './lifecycle/standing.ts';
 import { Listeners } from './listeners.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
-import { MetadataFollower } from './metadata/metadata-follower.ts';
+import { createFollower } from './metadata/metadata-follower.ts';
 import { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import { featuresComponent, supportedFeatures } from './metadata/supported-features.ts';
 import { NodeHealth } from './node-health.ts';
 import type { Node, NodeDeps, StartOptions } from './node-types.ts';
 import { createPartitions, partitionsComponent } from './partitions/create-partitions.ts';
-import { QuorumNames } from './quorum/quorum-names.ts';
+import { createQuorumNames } from './quorum/quorum-names.ts';
 import { quorumView } from './quorum/quorum-view.ts';
 import { createMembers } from './security/create-members.ts';
 import { Admin } from './services/admin.ts';
@@ -148,19 +147,8 @@ class RelevoNode implements Node {
     const controller = config['process.roles'].includes('controller')
       ? createController(config, deps, defaults, this.#options)
       : undefined;
-    const follower =
-      controller === undefined
-        ? new MetadataFollower(deps, {
-            nodeId: brokerId(config['node.id']),
-            clusterId,
-            controllers,
-          })
-        : undefined;
-    const names = new QuorumNames(deps, {
-      voters,
-      timeoutMs: config['controller.quorum.resolve.timeout.ms'],
-      onUnknown: (reason) => onFatal(new StartError('failed', reason)),
-    });
+    const follower = controller === undefined ? createFollower(config, deps) : undefined;
+    const names = createQuorumNames(config, deps);
     const refused = (error: ApiError): void =>
       onFatal(new StartError('configuration', error.message));
     const lifecycle = config['process.roles'].includes('broker')

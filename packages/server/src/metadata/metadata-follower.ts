@@ -20,6 +20,7 @@ import type {
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ControllerService, followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
+import type { NodeConfig } from '../config/node-config.ts';
 import { startError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';
 import type { MetadataPublisher } from './metadata-publisher.ts';
@@ -45,6 +46,13 @@ export interface MetadataFollowerOptions {
   /** host:port of all controllers; at least one. */
   readonly controllers: readonly string[];
 }
+
+export const createFollower = (config: NodeConfig, deps: MetadataFollowerDeps): MetadataFollower =>
+  new MetadataFollower(deps, {
+    nodeId: brokerId(config['node.id']),
+    clusterId: config['cluster.id'],
+    controllers: config['controller.quorum.voters'].map(({ address }) => address),
+  });
 
 export class MetadataFollower {
   readonly #deps: MetadataFollowerDeps;

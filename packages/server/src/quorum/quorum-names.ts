@@ -5,7 +5,8 @@
  * and exits.
  */
 import type { Clock, Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
-import type { Voter } from '../config/node-config.ts';
+import type { NodeConfig, Voter } from '../config/node-config.ts';
+import { StartError } from '../start-error.ts';
 
 const ASK_AGAIN_MS = 1000;
 const ANSWER_TIMEOUT_MS = 2000;
@@ -24,6 +25,16 @@ export interface QuorumNamesOptions {
   /** Called once, with the reason and what to do. */
   readonly onUnknown: (reason: string) => void;
 }
+
+export const createQuorumNames = (
+  config: NodeConfig,
+  deps: QuorumNamesDeps & { readonly onFatal: (reason: StartError) => void },
+): QuorumNames =>
+  new QuorumNames(deps, {
+    voters: config['controller.quorum.voters'],
+    timeoutMs: config['controller.quorum.resolve.timeout.ms'],
+    onUnknown: (reason) => deps.onFatal(new StartError('failed', reason)),
+  });
 
 export class QuorumNames {
   readonly #deps: QuorumNamesDeps;
