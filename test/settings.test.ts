@@ -2,7 +2,7 @@
  * docs/settings.md lists all settings of brokers and topics. It is made from their declarations, and so are the texts
  * that clients of the Kafka protocol get: `RELEVO_REWRITE=1` writes both.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { ApiError } from '@relevo/base/errors';
 import { SETTINGS_WITHOUT_EFFECT } from '@relevo/controller/settings-without-effect';
@@ -104,7 +104,8 @@ const row = (...cells: readonly string[]): string =>
 
 const brokerComments = (): ReadonlyMap<string, Documented> =>
   commentsIn(
-    ['node-config.ts', 'group-config.ts', 'kafka-config.ts']
+    readdirSync(join(root, 'packages/server/src/config'))
+      .filter((name) => name.endsWith('-config.ts'))
       .map((name) => source(`server/src/config/${name}`))
       .join('\n'),
   );

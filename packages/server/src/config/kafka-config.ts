@@ -2,14 +2,14 @@
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { isWildcard, namedAddresses } from './listener-addresses.ts';
+import type { GrpcAddresses } from './listener-addresses.ts';
 import { MIB, boolean, integer, milliseconds } from './setting-types.ts';
-
-type Fields = { readonly [Key in keyof KafkaConfig]: z.ZodType<KafkaConfig[Key]> };
+import type { Fields } from './setting-types.ts';
 
 const none = z.literal('none').transform((): ListenerAddress[] => []);
 const ADDRESSES = 'must be host:port, for example 127.0.0.1:9092, a list of name://host:port';
 
-export const kafkaFields: Fields = {
+export const kafkaFields: Fields<KafkaConfig> = {
   'listener.kafka': z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
   'advertised.kafka': z
     .union([z.literal('auto'), namedAddresses], { error: `${ADDRESSES}, or auto` })
@@ -51,10 +51,6 @@ export interface KafkaConfig {
  * Brokers register their Kafka addresses among those of their listeners, under names that no gRPC listener can have.
  */
 export const kafkaListenerName = (listener: string): string => `kafka:${listener}`;
-
-type GrpcAddresses = Readonly<
-  Record<'advertised.grpc' | 'listener.grpc', readonly ListenerAddress[]>
->;
 
 /**
  * Whether clients of a listener, given by its registered name, tell better than the configuration how this host is

@@ -26,3 +26,8 @@ export const namedAddresses: z.ZodType<ListenerAddress[]> = list(
 
 /** Clients cannot connect to it. */
 export const isWildcard = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
+
+/** The gRPC settings from which other protocols derive their advertised addresses. */
+export type GrpcAddresses = Readonly<
+  Record<'advertised.grpc' | 'listener.grpc', readonly ListenerAddress[]>
+>;

@@ -16,10 +16,10 @@ import { nearest } from '@relevo/base/nearest';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { YOUNG_BYTES_MAX } from '@relevo/log/young-logs';
 import { z } from 'zod';
+import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
+import type { ProtocolsConfig } from './client-protocols.ts';
 import { groupFields, groupMistakes } from './group-config.ts';
 import type { GroupConfig } from './group-config.ts';
-import { kafkaFields, kafkaMistakes } from './kafka-config.ts';
-import type { KafkaConfig } from './kafka-config.ts';
 import { DEFAULT_LISTENER, isWildcard, namedAddresses } from './listener-addresses.ts';
 import { isServiceLink } from './service-links.ts';
 import {
@@ -129,7 +129,7 @@ const fields = {
   'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
   'log.young.bytes.max': integer(0, 1024 * MIB).default(YOUNG_BYTES_MAX),
   ...groupFields,
-  ...kafkaFields,
+  ...protocolFields,
   'metrics.topics.max': integer(0, 100_000).default(200),
   'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
   'log.pretty': boolean.default(false),
@@ -142,7 +142,7 @@ export interface Voter {
 }
 
 /** The settings under the keys of the file. Durations in ms, sizes in bytes. */
-export interface NodeConfig extends GroupConfig, KafkaConfig {
+export interface NodeConfig extends GroupConfig, ProtocolsConfig {
   /** The name of the cluster; nodes of different clusters refuse each other. No default. */
   readonly 'cluster.id': string;
   /** The id of the node, unique in the cluster. No default. */
@@ -415,7 +415,8 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
 /** What `listener.any` sets. A wrong value is reported once, as such. */
 function sharedAddress(any: unknown): Readonly<Record<string, unknown>> {
   if (typeof any !== 'string' || parseHostPort(any) === undefined) return {};
-  return { 'listener.grpc': any, 'listener.http': any, 'listener.kafka': any };
+  const others = CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey);
+  return Object.fromEntries(['listener.grpc', 'listener.http', ...others].map((key) => [key, any]));
 }
 
 /** Unset variables in a compose file or a template end up as empty values. */
@@ -562,7 +563,7 @@ function contradictions(settings: Settings): string[] {
   return [
     ...found,
     ...groupMistakes(settings),
-    ...kafkaMistakes(settings),
+    ...CLIENT_PROTOCOLS.flatMap(({ mistakes }) => mistakes(settings)),
     ...listenerMistakes(settings),
   ];
 }

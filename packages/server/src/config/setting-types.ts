@@ -35,3 +35,6 @@ export const milliseconds = (min = 1): z.ZodType<number> => integer(min, 2 ** 31
 export const boolean: z.ZodType<boolean> = z
   .union([z.boolean(), z.enum(['true', 'false'])], { error: 'must be true or false' })
   .transform((v) => String(v) === 'true');
+
+/** The schema of each setting. */
+export type Fields<Config> = { readonly [Key in keyof Config]: z.ZodType<Config[Key]> };

@@ -4,7 +4,7 @@ import type { Logger } from '@relevo/base/ports';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import type { Component } from '../component.ts';
-import { registeredKafkaAddresses } from '../config/kafka-config.ts';
+import { CLIENT_PROTOCOLS } from '../config/client-protocols.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { BrokerLifecycle } from './broker-lifecycle.ts';
 import type { BrokerLifecycleDeps } from './broker-lifecycle.ts';
@@ -31,7 +31,10 @@ export function createLifecycle(
     directoryId: directory.directoryId,
     clientAddress: first.address,
     peerAddress: peers.address,
-    listeners: [...listeners, ...registeredKafkaAddresses(config)],
+    listeners: [
+      ...listeners,
+      ...CLIENT_PROTOCOLS.flatMap(({ registeredAddresses }) => registeredAddresses(config)),
+    ],
     rack: config['broker.rack'],
     wasCleanShutdown: directory.wasCleanShutdown,
     supported,
