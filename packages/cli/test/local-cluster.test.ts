@@ -21,6 +21,7 @@ import {
 } from '@relevo/cli/local-cluster/layout';
 import { lastErrors } from '@relevo/cli/local-cluster/processes';
 import { readConfig } from '@relevo/server/config/config-file';
+import { KAFKA } from '@relevo/server/config/client-protocols';
 import { resolveConfig } from '@relevo/server/config/node-config';
 
 let directory = '';
@@ -47,7 +48,9 @@ function settings(path: string): Record<string, unknown> {
 describe('the data directory of relevo start', () => {
   test('has three brokers on the default ports', () => {
     const { brokers } = prepare();
-    expect(brokers.map(({ id, kafka, grpc, http }) => [id, kafka, grpc, http])).toEqual([
+    expect(
+      brokers.map(({ id, protocols, grpc, http }) => [id, protocols.get(KAFKA), grpc, http]),
+    ).toEqual([
       [1, '127.0.0.1:9092', '127.0.0.1:9093', '127.0.0.1:9094'],
       [2, '127.0.0.1:9102', '127.0.0.1:9103', '127.0.0.1:9104'],
       [3, '127.0.0.1:9112', '127.0.0.1:9113', '127.0.0.1:9114'],
@@ -64,10 +67,13 @@ describe('the data directory of relevo start', () => {
       writeFileSync(configFile, text.replace(/^listener\.kafka.*\n/m, ''));
     }
     const { brokers } = prepare();
-    expect(brokers.map(({ kafka }) => kafka)).toEqual([undefined, undefined]);
+    expect(brokers.map(({ protocols }) => protocols.get(KAFKA))).toEqual([undefined, undefined]);
     const { configFile } = brokers[0] ?? { configFile: '' };
     writeFileSync(configFile, `${readFileSync(configFile, 'utf8')}listener.kafka: 0.0.0.0:7000\n`);
-    expect(prepare().brokers.map(({ kafka }) => kafka)).toEqual(['0.0.0.0:7000', undefined]);
+    expect(prepare().brokers.map(({ protocols }) => protocols.get(KAFKA))).toEqual([
+      '0.0.0.0:7000',
+      undefined,
+    ]);
   });
 
   test.each([

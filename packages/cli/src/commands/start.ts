@@ -3,6 +3,7 @@ import { relative } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Command } from 'commander';
 import type { DescribedCluster, ListedTopic } from '@relevo/client';
+import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/server/config/client-protocols';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
@@ -11,7 +12,6 @@ import {
   BROKERS_DEFAULT,
   BROKERS_MAX,
   PORT_DEFAULT,
-  kafkaPortOf,
   planLayout,
   refuseDataElsewhere,
   releaseLayout,
@@ -151,17 +151,19 @@ function welcomeText(
   const elsewhere = cluster.port === PORT_DEFAULT ? '' : ` --bootstrap localhost:${cluster.port}`;
   const topic = topics[0]?.topic ?? 'orders';
   const where = relative(process.cwd(), cluster.directory);
+  const names = CLIENT_PROTOCOLS.map(({ name }) => name);
   return [
     `Relevo is running: ${plural(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
       `data in ${where === '' || where.startsWith('..') ? cluster.directory : `./${where}`}`,
     '',
     table(
-      ['broker', 'gRPC', 'Kafka', 'HTTP', 'role', 'leads', 'replicas', 'log'],
-      cluster.brokers.map(({ id, grpc, kafka = 'none', http, logFile }) => {
+      ['broker', 'gRPC', ...names, 'HTTP', 'role', 'leads', 'replicas', 'log'],
+      cluster.brokers.map(({ id, grpc, protocols, http, logFile }) => {
         const facts = description.brokers.find((broker) => broker.id === id);
         const role = roleOf(id, description);
         const log = relative('', logFile);
-        return [id, grpc, kafka, http, role, facts?.leaders, facts?.replicas, log];
+        const others = CLIENT_PROTOCOLS.map((one) => protocols.get(one) ?? 'none');
+        return [id, grpc, ...others, http, role, facts?.leaders, facts?.replicas, log];
       }),
     ),
     '',
@@ -175,19 +177,20 @@ function welcomeText(
     `  npx relevo consume ${topic} --from earliest --follow${elsewhere}`,
     `  npx relevo cluster status --watch${elsewhere}`,
     '',
-    kafkaLine(cluster),
+    ...CLIENT_PROTOCOLS.map((protocol) => protocolLine(cluster, protocol)),
     'Ctrl-C stops the cluster. The data is kept for the next start.',
   ].join('\n');
 }
 
-/** Where clients of the Kafka protocol connect, or how to let them. */
-function kafkaLine({ brokers, port }: LocalCluster): string {
-  const served = brokers.flatMap(({ kafka }) => kafka ?? []);
+/** Where clients of a protocol connect, or how to let them. */
+function protocolLine({ brokers, port }: LocalCluster, protocol: ClientProtocol): string {
+  const { name, listenerKey, localPortOffset } = protocol;
+  const served = brokers.flatMap(({ protocols }) => protocols.get(protocol) ?? []);
   if (served[0] !== undefined) {
-    return `Kafka clients connect to ${served[0].replace('127.0.0.1:', 'localhost:')}.`;
+    return `${name} clients connect to ${served[0].replace('127.0.0.1:', 'localhost:')}.`;
   }
   return (
-    `Kafka clients are not served: to change that, add "listener.kafka: 127.0.0.1:${kafkaPortOf(port)}" to ` +
+    `${name} clients are not served: to change that, add "${listenerKey}: 127.0.0.1:${port + localPortOffset}" to ` +
     'broker-1.yaml, with a port 10 higher for each further broker, and start again.'
   );
 }

@@ -1,6 +1,7 @@
 /** Finds out who uses the addresses of a local cluster: nobody, its own brokers, or another program. */
 import { createServer } from 'node:net';
 import { parseHostPort } from '@relevo/base/host-port';
+import { CLIENT_PROTOCOLS } from '@relevo/server/config/client-protocols';
 import { CommandError } from '../exit-codes.ts';
 import type { LocalBroker, LocalCluster } from './layout.ts';
 
@@ -9,7 +10,7 @@ const ASK_TIMEOUT_MS = 500;
 
 interface Taken {
   readonly broker: LocalBroker;
-  readonly protocol: 'gRPC' | 'HTTP' | 'Kafka';
+  readonly protocol: string;
   readonly address: string;
   readonly why: string;
 }
@@ -23,12 +24,16 @@ export async function refuseTakenAddresses(cluster: LocalCluster, isNew: boolean
     cluster.brokers.flatMap((broker) => [
       whyTaken(broker, 'gRPC', broker.grpc, cluster),
       whyTaken(broker, 'HTTP', broker.http, cluster),
-      ...(broker.kafka === undefined ? [] : [whyTaken(broker, 'Kafka', broker.kafka, cluster)]),
+      ...[...broker.protocols].map(([{ name }, address]) =>
+        whyTaken(broker, name, address, cluster),
+      ),
     ]),
   );
   const taken = found.filter((one) => one !== undefined);
   if (taken.length === 0) return;
-  const isKafkaOnly = taken.every(({ protocol }) => protocol === 'Kafka');
+  const only = CLIENT_PROTOCOLS.find(({ name }) =>
+    taken.every(({ protocol }) => protocol === name),
+  );
   const lines = taken.map(
     ({ broker, protocol, address, why }) =>
       `\n  - ${address} (${protocol} of broker ${broker.id}): ${why}`,
@@ -38,8 +43,8 @@ export async function refuseTakenAddresses(cluster: LocalCluster, isNew: boolean
       `${lines.join('')}\nStop the programs that use them, or choose other ports with ` +
       (isNew
         ? '--port'
-        : isKafkaOnly
-          ? 'listener.kafka in the broker-*.yaml files there'
+        : only !== undefined
+          ? `${only.listenerKey} in the broker-*.yaml files there`
           : '--port for a new cluster with its own --data'),
   );
 }

@@ -23,6 +23,8 @@ import {
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { CLIENT_PROTOCOLS } from '@relevo/server/config/client-protocols';
+import type { ClientProtocol } from '@relevo/server/config/client-protocols';
 import { readConfig } from '@relevo/server/config/config-file';
 import { ConfigError } from '@relevo/server/config/node-config';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
@@ -44,8 +46,8 @@ export interface LocalBroker {
   readonly id: number;
   readonly grpc: string;
   readonly http: string;
-  /** Undefined: its configuration has no `listener.kafka`, as before Relevo served Kafka clients. */
-  readonly kafka: string | undefined;
+  /** The address for each other protocol that has a listener in its configuration. */
+  readonly protocols: ReadonlyMap<ClientProtocol, string>;
   readonly configFile: string;
   readonly logFile: string;
 }
@@ -94,7 +96,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
       id,
       grpc: `${HOST}:${grpcPort}`,
       http: `${HOST}:${grpcPort + 1}`,
-      kafka: isWritten ? kafkaAddressIn(configFile) : `${HOST}:${kafkaPortOf(grpcPort)}`,
+      protocols: isWritten ? protocolsIn(configFile) : defaultProtocols(grpcPort),
       configFile,
       logFile: join(directory, `broker-${id}.log`),
     };
@@ -102,14 +104,21 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
   return { directory, brokers, clusterId, port, isNew: found === undefined };
 }
 
-export const kafkaPortOf = (grpcPort: number): number => grpcPort - 1;
+const defaultProtocols = (grpcPort: number): LocalBroker['protocols'] =>
+  new Map(CLIENT_PROTOCOLS.map((one) => [one, `${HOST}:${grpcPort + one.localPortOffset}`]));
 
-function kafkaAddressIn(configFile: string): string | undefined {
+function protocolsIn(configFile: string): LocalBroker['protocols'] {
   try {
-    return readConfig(configFile, {})['listener.kafka'][0]?.address;
+    const config = readConfig(configFile, {});
+    const addresses = new Map<ClientProtocol, string>();
+    for (const protocol of CLIENT_PROTOCOLS) {
+      const [first] = config[protocol.listenerKey];
+      if (first !== undefined) addresses.set(protocol, first.address);
+    }
+    return addresses;
   } catch (error) {
     // The start reports it.
-    if (error instanceof ConfigError) return undefined;
+    if (error instanceof ConfigError) return new Map();
     throw error;
   }
 }
@@ -292,7 +301,9 @@ function configText(cluster: LocalCluster, broker: LocalBroker): string {
     'controller.quorum.voters': voters.map((voter) => `${voter.id}@${voter.grpc}`).join(','),
     'listener.grpc': broker.grpc,
     'listener.http': broker.http,
-    'listener.kafka': broker.kafka ?? 'none',
+    ...Object.fromEntries(
+      CLIENT_PROTOCOLS.map((one) => [one.listenerKey, broker.protocols.get(one) ?? 'none']),
+    ),
     'log.dir': `broker-${broker.id}`,
     // A cluster that was created without a secret stays without one.
     ...(existsSync(join(cluster.directory, SECRET_FILE)) && { 'cluster.secret.file': SECRET_FILE }),
