@@ -155,9 +155,12 @@ export function fromWire({ record }: WireRecord): LogRecord {
       });
     }
     case 'partitionChange': {
-      const { isr, elr, offline, epochStep } = record.value;
+      const { topicId, partition, leader, isr, elr, offline, unclean, epochStep } = record.value;
       return definitionOf(record.case).parse({
-        ...record.value,
+        topicId,
+        partition,
+        leader,
+        unclean,
         isr: isr?.ids,
         elr: elr?.ids,
         offline: offline?.ids,
