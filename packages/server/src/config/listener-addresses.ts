@@ -1,6 +1,6 @@
 /** Settings that are addresses of listeners. */
 import { parseHostPort } from '@relevo/base/host-port';
-import type { ListenerAddress } from '@relevo/controller/records';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { list } from './setting-types.ts';
 
@@ -26,3 +26,8 @@ export const namedAddresses: z.ZodType<ListenerAddress[]> = list(
 
 /** Clients cannot connect to it. */
 export const isWildcard = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
+
+/** The gRPC settings from which other protocols derive their advertised addresses. */
+export type GrpcAddresses = Readonly<
+  Record<'advertised.grpc' | 'listener.grpc', readonly ListenerAddress[]>
+>;

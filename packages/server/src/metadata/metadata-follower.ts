@@ -22,6 +22,7 @@ import { ControllerService, followMetadataRequest } from '@relevo/rpc/gen/cluste
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import { stretched } from '../local-health.ts';
 import type { LocalHealthDeps } from '../local-health.ts';
+import type { NodeConfig } from '../config/node-config.ts';
 import { startError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';
 import type { MetadataPublisher } from './metadata-publisher.ts';
@@ -47,6 +48,13 @@ export interface MetadataFollowerOptions {
   /** host:port of all controllers; at least one. */
   readonly controllers: readonly string[];
 }
+
+export const createFollower = (config: NodeConfig, deps: MetadataFollowerDeps): MetadataFollower =>
+  new MetadataFollower(deps, {
+    nodeId: brokerId(config['node.id']),
+    clusterId: config['cluster.id'],
+    controllers: config['controller.quorum.voters'].map(({ address }) => address),
+  });
 
 export class MetadataFollower {
   readonly #deps: MetadataFollowerDeps;
