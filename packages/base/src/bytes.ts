@@ -37,7 +37,7 @@ export class ByteReader {
     return this.end - this.position;
   }
 
-  #take(length: number): number {
+  #advance(length: number): number {
     const at = this.position;
     if (length < 0 || length > this.end - at) {
       throw new BytesError(`cannot read ${length} bytes at ${at}: only ${this.end - at} left`);
@@ -47,28 +47,28 @@ export class ByteReader {
   }
 
   int8(): number {
-    return this.#view.getInt8(this.#take(1));
+    return this.#view.getInt8(this.#advance(1));
   }
 
   uint8(): number {
-    return this.#view.getUint8(this.#take(1));
+    return this.#view.getUint8(this.#advance(1));
   }
 
   int16(): number {
-    return this.#view.getInt16(this.#take(2));
+    return this.#view.getInt16(this.#advance(2));
   }
 
   int32(): number {
-    return this.#view.getInt32(this.#take(4));
+    return this.#view.getInt32(this.#advance(4));
   }
 
   uint32(): number {
-    return this.#view.getUint32(this.#take(4));
+    return this.#view.getUint32(this.#advance(4));
   }
 
   /** A 64-bit integer as a number. Throws if it is not exact (beyond 2^53). */
   int64(): number {
-    const at = this.#take(8);
+    const at = this.#advance(8);
     const value = this.#view.getInt32(at) * TWO_32 + this.#view.getUint32(at + 4);
     if (!Number.isSafeInteger(value)) throw new BytesError(`64-bit value at ${at} is above 2^53`);
     return value;
@@ -116,7 +116,7 @@ export class ByteReader {
 
   /** The next `length` bytes, without copying. */
   view(length: number): Uint8Array {
-    const at = this.#take(length);
+    const at = this.#advance(length);
     return this.bytes.subarray(at, at + length);
   }
 
@@ -125,7 +125,7 @@ export class ByteReader {
   }
 
   skip(length: number): void {
-    this.#take(length);
+    this.#advance(length);
   }
 }
 

@@ -39,7 +39,7 @@ export interface TopicView {
   readonly partitions: readonly (PartitionView | undefined)[];
 }
 
-export interface BrokerView {
+export interface KnownBroker {
   readonly id: BrokerId;
   readonly address: string;
   readonly rack: string;
@@ -83,7 +83,7 @@ interface MutableChange {
 
 /** What the SDK knows about the cluster. It never returns to an older leader epoch (invariant C3). */
 export class ClusterView {
-  readonly #brokers = new Map<BrokerId, BrokerView>();
+  readonly #brokers = new Map<BrokerId, KnownBroker>();
   readonly #byName = new Map<string, MutableTopic>();
   readonly #byId = new Map<string, MutableTopic>();
   clusterId = '';
@@ -91,7 +91,7 @@ export class ClusterView {
   /** The highest version received from any broker. */
   version = 0;
 
-  brokers(): readonly BrokerView[] {
+  brokers(): readonly KnownBroker[] {
     return [...this.#brokers.values()];
   }
 

@@ -11,7 +11,7 @@ import type { Uuid } from '@relevo/base/ids';
 export const DELETED_TOPICS_MAX = 10_000;
 const RECENT_MAX = 256;
 
-interface Parts {
+interface Contents {
   /** Ids with their positions. Those below `from` are dropped. */
   readonly older: ReadonlyMap<Uuid, number>;
   readonly from: number;
@@ -23,7 +23,7 @@ export class DeletedTopics implements Iterable<Uuid> {
   readonly #from: number;
   readonly #recent: ReadonlySet<Uuid>;
 
-  private constructor({ older, from, recent }: Parts) {
+  private constructor({ older, from, recent }: Contents) {
     this.#older = older;
     this.#from = Math.max(from, older.size + recent.size - DELETED_TOPICS_MAX);
     this.#recent = recent;

@@ -315,15 +315,15 @@ export class Decoder {
   }
 
   int8(): number {
-    return ((this.#bytes[this.#take(1)] ?? 0) << 24) >> 24;
+    return ((this.#bytes[this.#advance(1)] ?? 0) << 24) >> 24;
   }
 
   bool(): boolean {
-    return this.#bytes[this.#take(1)] !== 0;
+    return this.#bytes[this.#advance(1)] !== 0;
   }
 
   int16(): number {
-    const at = this.#take(2);
+    const at = this.#advance(2);
     return (((this.#bytes[at] ?? 0) << 24) >> 16) | (this.#bytes[at + 1] ?? 0);
   }
 
@@ -332,12 +332,12 @@ export class Decoder {
   }
 
   int32(): number {
-    return this.#word(this.#take(4));
+    return this.#word(this.#advance(4));
   }
 
   /** Beyond 2^53 the nearest safe integer: clients send the largest integer for "no limit". */
   int64(): number {
-    const at = this.#take(8);
+    const at = this.#advance(8);
     const value = this.#word(at) * TWO_32 + (this.#word(at + 4) >>> 0);
     return Math.max(Number.MIN_SAFE_INTEGER, Math.min(value, Number.MAX_SAFE_INTEGER));
   }
@@ -345,7 +345,7 @@ export class Decoder {
   varint(): number {
     let value = 0;
     for (let group = 0; group < VARINT_BYTES_MAX; group++) {
-      const byte = this.#bytes[this.#take(1)] ?? 0;
+      const byte = this.#bytes[this.#advance(1)] ?? 0;
       value |= (byte & 0x7f) << (7 * group);
       if (byte < 0x80) return value >>> 0;
     }
@@ -361,7 +361,7 @@ export class Decoder {
   nullableString(): string | null {
     const length = this.#flexible ? this.varint() - 1 : this.int16();
     if (length < 0) return null;
-    const start = this.#take(length);
+    const start = this.#advance(length);
     return this.#text(start, start + length);
   }
 
@@ -374,7 +374,7 @@ export class Decoder {
   nullableBytes(): Uint8Array | null {
     const length = this.#count();
     if (length < 0) return null;
-    const start = this.#take(length);
+    const start = this.#advance(length);
     return this.#bytes.subarray(start, start + length);
   }
 
@@ -409,7 +409,7 @@ export class Decoder {
   }
 
   uuid(): string {
-    const at = this.#take(UUID_BYTES);
+    const at = this.#advance(UUID_BYTES);
     return uuidFromBytes(this.#bytes.subarray(at, at + UUID_BYTES));
   }
 
@@ -417,7 +417,7 @@ export class Decoder {
   end(): number {
     this.#countItems(1);
     const size = this.varint();
-    const end = this.#take(size) + size;
+    const end = this.#advance(size) + size;
     this.#at = end - size;
     return end;
   }
@@ -461,7 +461,7 @@ export class Decoder {
     );
   }
 
-  #take(length: number): number {
+  #advance(length: number): number {
     const at = this.#at;
     if (length > this.#bytes.length - at) {
       throw new MalformedMessage(

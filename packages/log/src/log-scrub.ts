@@ -114,7 +114,7 @@ export class LogScrub {
       const length = Math.min(Math.max(maxBytes, place.atLeast), place.end - place.position);
       const read = await place.file.read(place.position, length);
       bytes = read.length;
-      if (!this.#isStale(place)) this.#take(place, read, length);
+      if (!this.#isStale(place)) this.#checkBatches(place, read, length);
       return { bytes, damage: undefined };
     } catch (error) {
       return { bytes, damage: this.#failed(error) };
@@ -207,7 +207,7 @@ export class LogScrub {
     }
   }
 
-  #take(place: Place, bytes: Uint8Array, wanted: number): void {
+  #checkBatches(place: Place, bytes: Uint8Array, wanted: number): void {
     if (bytes.length < wanted)
       this.#fault(place, `only ${bytes.length} of ${wanted} bytes could be read`);
     const { start } = this.#host.range();

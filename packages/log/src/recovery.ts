@@ -341,7 +341,8 @@ class Recovery {
         kept.length > firstScanned && previous?.nextOffset !== segment.baseOffset;
       if (isTornBefore) continue;
       const next = segments[kept.length + 1];
-      const take = (header: BatchHeader): boolean => this.#take(header, segment.nextOffset, next);
+      const take = (header: BatchHeader): boolean =>
+        this.#acceptBatch(header, segment.nextOffset, next);
       const { crc32c } = this.#deps;
       const end = yield* segment === first && resumed
         ? segment.scanRest(crc32c, take)
@@ -424,7 +425,7 @@ class Recovery {
   }
 
   /** Accepts a valid batch if it continues the log. `after`: where the batch before ends. */
-  #take(header: BatchHeader, after: Offset, next: Segment | undefined): boolean {
+  #acceptBatch(header: BatchHeader, after: Offset, next: Segment | undefined): boolean {
     if (next !== undefined && header.nextOffset > next.baseOffset) return false;
     if (header.partitionLeaderEpoch < this.#epochs.latestEpoch) return false;
     this.#epochs.begin(header.partitionLeaderEpoch, after);

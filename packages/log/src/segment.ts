@@ -196,7 +196,7 @@ export class Segment {
     const from = this.#sizeBytes;
     return yield* scanSteps({ file, from, to: file.size(), crc32c }, (header, position) => {
       if (!this.#continues(this.#nextOffset, header) || !visit(header)) return false;
-      this.#take(indexes, header, position);
+      this.#trackBatch(indexes, header, position);
       return true;
     });
   }
@@ -280,7 +280,7 @@ export class Segment {
   }
 
   note(batch: BatchFacts): void {
-    this.#take(this.indexes, batch, this.#sizeBytes);
+    this.#trackBatch(this.indexes, batch, this.#sizeBytes);
   }
 
   /** Removes what a failed write may have left after the last batch. */
@@ -473,7 +473,7 @@ export class Segment {
     return end;
   }
 
-  #take(indexes: SegmentIndexes, batch: BatchFacts, position: number): void {
+  #trackBatch(indexes: SegmentIndexes, batch: BatchFacts, position: number): void {
     indexes.note(batch, position);
     if (position === 0) this.#firstTimestamp = batch.maxTimestamp;
     this.#sizeBytes = position + batch.sizeInBytes;
@@ -503,7 +503,7 @@ export class Segment {
     const end = yield* scanSteps({ file: this.file(), from, to }, (header, position) => {
       if (header.nextOffset > endOffset) return false;
       if (expected !== undefined && !this.#continues(expected, header)) return false;
-      this.#take(indexes, header, position);
+      this.#trackBatch(indexes, header, position);
       expected = header.nextOffset;
       epoch = header.partitionLeaderEpoch;
       return true;

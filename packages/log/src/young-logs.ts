@@ -381,7 +381,7 @@ class Reading {
     scanEntries(bytes, this.#crc32c, {
       entry: (key, { kind, position, records }) => {
         if (kind === 'gone') this.#gone(key);
-        else this.#take(this.#of(key, file), position, records);
+        else this.#addRecords(this.#of(key, file), position, records);
       },
       bad: ({ isTorn, key }) => {
         if (isTorn) this.#torn(key, file.path);
@@ -403,7 +403,7 @@ class Reading {
     return log;
   }
 
-  #take(log: FoundYoung, position: number, records: Uint8Array): void {
+  #addRecords(log: FoundYoung, position: number, records: Uint8Array): void {
     // If a power cut caused the gap, the entries after it were not synced either.
     if (log.content.add(position, records)) return;
     log.mayLack = true;

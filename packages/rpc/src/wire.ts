@@ -459,15 +459,15 @@ export function messageCodec<Message>(
 }
 
 /** At most this many strings, byte strings and nested messages are allowed in a client's message. */
-export const CLIENT_ITEMS_MAX = 250_000;
+export const GRPC_ITEMS_MAX = 250_000;
 
 /**
  * The codec for messages from clients. 16 MiB can contain millions of entries, and decoding them would block
- * the event loop for seconds. So a message with more than CLIENT_ITEMS_MAX entries is rejected.
+ * the event loop for seconds. So a message with more than GRPC_ITEMS_MAX entries is rejected.
  */
 export const fromClients = <Message>(codec: MessageCodec<Message>): MessageCodec<Message> => ({
   ...codec,
-  decode: (bytes) => codec.read(new Decoder(bytes, CLIENT_ITEMS_MAX), bytes.length),
+  decode: (bytes) => codec.read(new Decoder(bytes, GRPC_ITEMS_MAX), bytes.length),
 });
 
 // -------------------------------------------------------------------------------- map<string, string>

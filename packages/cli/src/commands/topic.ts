@@ -20,7 +20,7 @@ import {
 import { plural } from '../units.ts';
 
 const PARTITIONS_MAX = 10_000;
-const REPLICAS_MAX = 32_767;
+const REPLICATION_FACTOR_MAX = 32_767;
 /** Time limit for looking up offsets. A partition without a leader has none. */
 const OFFSETS_TIMEOUT_MS = 10_000;
 
@@ -38,7 +38,7 @@ export function topicCommand(host: Host): Command {
       .option(
         '-r, --replication-factor <n>',
         'replicas of each partition',
-        integerBetween(1, REPLICAS_MAX),
+        integerBetween(1, REPLICATION_FACTOR_MAX),
       )
       .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
       .option('--if-not-exists', 'do nothing if the topic exists')

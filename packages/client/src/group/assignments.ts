@@ -80,7 +80,7 @@ export class Assignments<Key, Value> {
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
       deps,
       {
-        onTaken: (taken, reason) => this.#take(taken, reason),
+        onTaken: (taken, reason) => this.#claimPartitions(taken, reason),
         onGivenUp: (wanted, reason) => this.#giveUp(wanted, reason),
         onLost: (loss) => this.#lose(loss),
         onRenewed: () => events.onRenewed(),
@@ -175,9 +175,9 @@ export class Assignments<Key, Value> {
     this.#claims.clear();
   }
 
-  // --------------------------------------------------------------------------------------------- take
+  // -------------------------------------------------------------------------------------------- claim
 
-  async #take(partitions: readonly GroupPartition[], reason: string): Promise<void> {
+  async #claimPartitions(partitions: readonly GroupPartition[], reason: string): Promise<void> {
     const sinceMs = this.#deps.ports.clock.wallMs();
     const claims = partitions.map((each) => {
       const topic = { name: each.topic, topicId: each.topicId };

@@ -64,7 +64,7 @@ export class Runner<Key, Value> {
   readonly #timers = new Set<TimerHandle>();
   readonly #ahead: number;
   #running = 0;
-  #isTaking = false;
+  #isPulling = false;
   #isOver = false;
 
   constructor(
@@ -84,7 +84,7 @@ export class Runner<Key, Value> {
     while (!this.#isOver && this.#running < this.#settings.concurrency && this.#host.mayRead()) {
       const job = this.#next();
       if (job === undefined) {
-        this.#take();
+        this.#pull();
         return;
       }
       void this.#run(job);
@@ -111,16 +111,16 @@ export class Runner<Key, Value> {
     return work === undefined ? undefined : { work, attempts: 0 };
   }
 
-  // --------------------------------------------------------------------------------------------- take
+  // --------------------------------------------------------------------------------------------- pull
 
-  #take(): void {
-    if (this.#isTaking) return;
-    this.#isTaking = true;
+  #pull(): void {
+    if (this.#isPulling) return;
+    this.#isPulling = true;
     this.#host.partitions
-      .next(() => this.#takeBatch())
+      .next(() => this.#pullBatch())
       .then(
         ({ done }) => {
-          this.#isTaking = false;
+          this.#isPulling = false;
           if (done !== true) this.pump();
         },
         // The consumer has failed, and knows it.
@@ -129,7 +129,7 @@ export class Runner<Key, Value> {
   }
 
   /** Returns how many records it has put into lanes. */
-  #takeBatch(): number | undefined {
+  #pullBatch(): number | undefined {
     const tasks = this.#host.partitions.takeBatch(
       (record, reader, view): Task<Key, Value> => {
         const claim = this.#host.claimOf(reader);

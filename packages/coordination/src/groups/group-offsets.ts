@@ -2,6 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
+import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import {
   decodeRecordKey,
   decodeRecordValue,
@@ -113,7 +114,7 @@ export class GroupOffsets {
   ): { readonly code: ErrorCode; readonly message: string } | undefined {
     const found = this.#topics.find(topic);
     if (found === undefined || !isPartition(partition, found.partitionCount)) {
-      const name = partitionName(topic.slice(0, 249), partition);
+      const name = partitionName(topic.slice(0, TOPIC_NAME_MAX), partition);
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message: `partition ${name} does not exist` };
     }
     if (topicId !== '' && topicId !== found.topicId) {

@@ -56,7 +56,7 @@ export const kafkaListenerName = (listener: string): string => `kafka:${listener
  * Whether clients of a listener, given by its registered name, tell better than the configuration how this host is
  * reached: through a load balancer; or it listens on all addresses, and nobody has said which of them clients use.
  */
-export const isToldByClients =
+export const usesDialedHost =
   (config: KafkaConfig & GrpcAddresses) =>
   (registeredName: string, isProxied: boolean): boolean => {
     if (config['advertised.kafka'] !== 'auto') return false;

@@ -4,7 +4,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 
 /** The most that a record needs besides its key and value, without headers. */
-const RECORD_OVERHEAD_MAX = 32;
+const HEADERLESS_OVERHEAD_MAX = 32;
 
 export interface BuiltBatch {
   readonly bytes: Uint8Array;
@@ -37,7 +37,7 @@ export class DecisionBatches {
     const builder = this.#builder;
     let most = 0;
     for (const { key, value } of records) {
-      most += RECORD_OVERHEAD_MAX + key.length + (value?.length ?? 0);
+      most += HEADERLESS_OVERHEAD_MAX + key.length + (value?.length ?? 0);
     }
     if (builder.count > 0 && builder.sizeInBytes + most > bytesMax) this.#full.push(this.#build());
     const wallMs = this.#clock.wallMs();

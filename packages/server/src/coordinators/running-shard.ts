@@ -245,7 +245,7 @@ export class RunningShard<Request, Response, Notice> {
     const { sessions, clock } = this.#deps;
     try {
       const monotonicMs = sessions.nowMs();
-      const isTaken = this.#take(ask({ monotonicMs, wallMs: clock.wallMs() }));
+      const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
       // Nobody asks for it again, as callers do.
       if (isTick && !isTaken) this.#hasDropped = true;
@@ -256,7 +256,7 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   /** False: it could not be written, so nothing of it happens. */
-  #take(decision: Decision<Response, Notice>): boolean {
+  #applyDecision(decision: Decision<Response, Notice>): boolean {
     const { records, replies, notices } = decision;
     const refusal = records.length === 0 ? undefined : this.#write(records);
     if (refusal !== undefined) {

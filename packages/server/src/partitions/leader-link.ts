@@ -80,7 +80,7 @@ interface Followed {
   /** The log start of the leader. */
   leaderStart: Offset;
   /** The last append failed because the disk is full, and this was logged. */
-  lacksRoom: boolean;
+  isDiskFull: boolean;
   /** The last batches were damaged, and this was logged. */
   gotDamage: boolean;
   /** Parts that wait until the log can take them; undefined: nothing waits. */
@@ -138,7 +138,7 @@ export class LeaderLink {
     assert(!this.#closed, 'a closed link cannot follow partitions');
     this.#forget(partition);
     const followed = {
-      ...{ partition, role, handle: 0, lacksRoom: false, gotDamage: false, held: undefined },
+      ...{ partition, role, handle: 0, isDiskFull: false, gotDamage: false, held: undefined },
       leaderStart: partition.logStartOffset,
     };
     this.#followed.set(partition, followed);
@@ -409,7 +409,7 @@ export class LeaderLink {
       const { leaderEpoch } = role.replica;
       appendFromLeader(partition.log, part.batches, this.#deps.clock.wallMs(), leaderEpoch);
       partition.sync();
-      followed.lacksRoom = false;
+      followed.isDiskFull = false;
       followed.gotDamage = false;
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
@@ -436,8 +436,8 @@ export class LeaderLink {
     if (isFull) this.#leave(followed);
     else if (followed.handle !== 0) this.#byHandle.delete(followed.handle);
     // A full disk is logged once for all partitions.
-    if (isFull && followed.lacksRoom) return;
-    followed.lacksRoom = isFull;
+    if (isFull && followed.isDiskFull) return;
+    followed.isDiskFull = isFull;
     const facts = { partition: partition.name, leader: this.leaderId, why: messageOf(error) };
     if (!isDamage(error)) this.#deps.logger.error(what, facts);
     // The leader logs the result of its check. Log one line here until intact batches arrive.

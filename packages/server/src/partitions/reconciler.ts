@@ -98,7 +98,7 @@ export class Reconciler {
   readonly #settings = new WeakMap<TopicImage, TopicSettings>();
   readonly #byName = new Map<string, Partition>();
   /** Logs without room on the disk, already logged. */
-  readonly #lacksRoom = new Set<string>();
+  readonly #waitingForSpace = new Set<string>();
   /** Replicas that hold back, not logged yet. */
   readonly #heldBack = new Set<string>();
   readonly #deleting = new Map<string, Promise<void>>();
@@ -337,7 +337,7 @@ export class Reconciler {
     const { name, topicId } = partition;
     const isCut = directory.isCut(name, topicId) && !isMutated('cut-log-leads');
     partition.opened(log, directory.highWatermark(name), isCut);
-    this.#lacksRoom.delete(partition.name);
+    this.#waitingForSpace.delete(partition.name);
   }
 
   #recovered(partition: Partition, log: PartitionLog): void {
@@ -357,10 +357,10 @@ export class Reconciler {
     const { topicId, number, name } = partition;
     if (!(error instanceof LogError || error instanceof DiskError)) throw error;
     if (error instanceof LogError && error.kind === 'diskFull') {
-      if (!this.#lacksRoom.has(name)) {
+      if (!this.#waitingForSpace.has(name)) {
         logger.error('no disk space for a new log', { partition: name, why: error.message });
       }
-      this.#lacksRoom.add(name);
+      this.#waitingForSpace.add(name);
       this.#deps.timers.after(DISK_FULL_RETRY_MS, () => this.#add(topicId, number));
       return;
     }

@@ -18,7 +18,7 @@ const SETTLE_MS = 250;
 /** After this time without an attempt, a producer begins anew. */
 const FORGET_MS = 60_000;
 /** Above this number, the one that was seen first is forgotten. */
-const PRODUCERS_MAX = 10_000;
+const RETURNING_PRODUCERS_MAX = 10_000;
 
 /** The oldest open batch of a producer, as far as this broker knows. */
 interface Seen {
@@ -64,7 +64,7 @@ export class ReturningProducers {
     const first = { leaderEpoch, producerEpoch, sequence, sinceMs: nowMs, lastMs: nowMs };
     this.#seen.delete(key);
     this.#seen.set(key, first);
-    if (this.#seen.size > PRODUCERS_MAX) {
+    if (this.#seen.size > RETURNING_PRODUCERS_MAX) {
       for (const oldest of this.#seen.keys()) {
         this.#seen.delete(oldest);
         break;

@@ -102,7 +102,7 @@ const AGAIN_MS = 1000;
 const PATIENCE_MS = 3000;
 const REPEAT_MS = 10_000;
 const FOUNDERS_MAX = 100;
-const INCARNATIONS_MAX = 10_000;
+const RECEIVED_INCARNATIONS_MAX = 10_000;
 
 interface Answer {
   readonly key: ReplicaKey;
@@ -371,7 +371,10 @@ export class Introductions {
     if (!voters.some(({ id }) => id === request.from)) {
       return `node ${request.from} is not in controller.quorum.voters here`;
     }
-    if (request.founders.length > FOUNDERS_MAX || request.incarnations.length > INCARNATIONS_MAX) {
+    if (
+      request.founders.length > FOUNDERS_MAX ||
+      request.incarnations.length > RECEIVED_INCARNATIONS_MAX
+    ) {
       return 'the introduction is too long';
     }
     try {

@@ -50,7 +50,7 @@ export class Snapshots {
     const isDue = this.#entries >= snapshotEntries || this.#bytes >= snapshotBytes;
     const last = entries.at(-1);
     if (!isDue || last === undefined || this.#saving !== undefined || this.#stopped) return;
-    this.#take(last.index);
+    this.#createSnapshot(last.index);
   }
 
   /** A snapshot from the leader is on the disk: an older one of our own is obsolete. */
@@ -65,7 +65,7 @@ export class Snapshots {
     await this.#saving;
   }
 
-  #take(index: LogIndex): void {
+  #createSnapshot(index: LogIndex): void {
     const { core, takeSnapshot } = this.#deps;
     const metadata = core.snapshotMetadata(index);
     if (metadata === undefined) return;

@@ -33,7 +33,7 @@ const REGISTRATION_WAIT_MS = 8000;
 /** After this uptime, a node knows all brokers that will register after a cluster start. */
 const STARTING_MS = 10_000;
 /** Replicas in one request. */
-const REPLICAS_MAX = 200_000;
+const REQUEST_REPLICAS_MAX = 200_000;
 
 export interface AdminDeps {
   readonly clock: Clock;
@@ -308,6 +308,6 @@ function checkMayChoose({ features }: ClusterImage): void {
 function checkedAssignment(assignment: readonly (readonly number[])[]): BrokerId[][] {
   checkCount('partitions', assignment.length);
   const replicas = assignment.reduce((sum, each) => sum + each.length, 0);
-  checkCount('replicas', replicas, REPLICAS_MAX);
+  checkCount('replicas', replicas, REQUEST_REPLICAS_MAX);
   return assignment.map((ids) => ids.map(checkedBrokerId));
 }

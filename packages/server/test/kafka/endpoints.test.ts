@@ -2,7 +2,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
-import { isToldByClients, registeredKafkaAddresses } from '@relevo/server/config/kafka-config';
+import { usesDialedHost, registeredKafkaAddresses } from '@relevo/server/config/kafka-config';
 import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import type { KafkaClient } from '@relevo/server/doors/kafka/api';
@@ -38,7 +38,7 @@ function told(
   const endpoints = new Endpoints({
     image: () => image,
     brokerId: 1 as BrokerId,
-    isToldByClients: isToldByClients(first),
+    usesDialedHost: usesDialedHost(first),
   });
   const client: KafkaClient = {
     ...{ listener: `kafka:${listener}`, peer: '10.0.0.7:1', local, isProxied },

@@ -26,7 +26,7 @@ test('a topic that a request repeats is in the response once', async () => {
   const api = metadata({
     ...{ logger: SILENT, clusterId: 'test', brokerId: BROKER, image },
     ...{ controllerId: () => undefined, autoTopics: undefined },
-    endpoints: new Endpoints({ image, brokerId: BROKER, isToldByClients: () => false }),
+    endpoints: new Endpoints({ image, brokerId: BROKER, usesDialedHost: () => false }),
     standing: { assertInformed: () => undefined, untilCurrent: () => Promise.resolve() },
   });
   const orders = { name: 'orders', topicId: 'B'.repeat(21) + 'A' };

@@ -173,7 +173,7 @@ export class RecordsClient {
       ...broker,
       partitions: broker.manager,
       image,
-      endpoints: new Endpoints({ image, brokerId: broker.id, isToldByClients: () => false }),
+      endpoints: new Endpoints({ image, brokerId: broker.id, usesDialedHost: () => false }),
     };
     const all = [
       ...[produce, fetch, listOffsets, deleteRecords, initProducerId].map((make) => make(parts)),

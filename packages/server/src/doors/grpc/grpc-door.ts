@@ -62,7 +62,7 @@ export function metadataOverGrpc(config: NodeConfig, deps: MetadataComponentDeps
   });
   publisher.onController(() => metadata.controllerChanged());
   deps.lifecycle?.onFenced((fenced) => {
-    if (fenced) metadata.sendElsewhere();
+    if (fenced) metadata.redirectWatchers();
   });
   const adminDoor = new AdminDoor({ admin, image, logs: deps.logs });
   return {

@@ -126,7 +126,7 @@ export class MetadataDoor {
    * all watches, so that clients use other brokers. A client that finds no better broker may come
    * back.
    */
-  sendElsewhere(): void {
+  redirectWatchers(): void {
     const watchers = [...this.#watchers];
     this.#watchers.clear();
     const message =

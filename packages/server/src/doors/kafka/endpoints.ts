@@ -12,7 +12,7 @@ export interface EndpointsDeps {
   readonly image: () => ClusterImage;
   readonly brokerId: BrokerId;
   /** Whether the clients of a listener, given by its name, tell better than the configuration how brokers are reached. */
-  readonly isToldByClients: (listener: string, isProxied: boolean) => boolean;
+  readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
 }
 
 export class Endpoints {
@@ -52,8 +52,8 @@ export class Endpoints {
    * connection tells nothing.
    */
   #asReached(broker: BrokerImage, registered: HostPort, client: KafkaClient): HostPort | undefined {
-    const { brokerId, image, isToldByClients } = this.#deps;
-    if (!isToldByClients(client.listener, client.isProxied)) return undefined;
+    const { brokerId, image, usesDialedHost } = this.#deps;
+    if (!usesDialedHost(client.listener, client.isProxied)) return undefined;
     const here = image().brokers.get(brokerId);
     if (here === undefined || addressOn(here, client)?.host !== registered.host) return undefined;
     const reached = parseHostPort(client.local);

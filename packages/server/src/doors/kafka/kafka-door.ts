@@ -12,7 +12,7 @@ import type {
 } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
-import { isToldByClients } from '../../config/kafka-config.ts';
+import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { ImageCatalog } from '../../coordinators/image-catalog.ts';
@@ -91,8 +91,8 @@ export interface KafkaDoorDeps {
   readonly groups: GroupHost;
 }
 
-export function overKafka(config: NodeConfig, ofNode: KafkaDoorDeps): Component {
-  const deps = { ...ofNode, logger: limitedLogger(ofNode) };
+export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Component {
+  const deps = { ...nodeDeps, logger: limitedLogger(nodeDeps) };
   const apis = apisOf(config, deps);
   const forwarding = new Forwarding({ ...deps, apis });
   const id = brokerId(config['node.id']);
@@ -117,7 +117,7 @@ function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, Ka
   const endpoints = new Endpoints({
     image,
     brokerId: id,
-    isToldByClients: isToldByClients(config),
+    usesDialedHost: usesDialedHost(config),
   });
   const parts = {
     ...deps,

@@ -312,7 +312,7 @@ export class GroupConsumer {
   #deliver(): void {
     while (!this.#isOver && !this.#isFinishing && !this.#isBlocked) {
       if (this.#deliveries.length >= this.#unprocessedMax || !this.#member.hasLease) return;
-      const next = this.#take();
+      const next = this.#nextPortion();
       if (next === undefined) return;
       const { held, portion } = next;
       const last = portion.records.at(-1);
@@ -326,7 +326,8 @@ export class GroupConsumer {
     }
   }
 
-  #take(): { held: Held; portion: NonNullable<ReturnType<GroupReader['take']>> } | undefined {
+  #nextPortion():
+    { held: Held; portion: NonNullable<ReturnType<GroupReader['take']>> } | undefined {
     for (const [name, held] of this.#held) {
       if (held.isLeaving) continue;
       const portion = held.reader?.take(this.#recordsMax);

@@ -31,7 +31,7 @@ import type { LeadersDeps } from './leaders.ts';
 
 const FETCH = 1;
 /** The records of all leaders come over one connection, twice, and the client must not give up before they are there. */
-const RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
+const PROXIED_FETCH_BYTES_MAX = 4 * 1024 * 1024;
 const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
 interface FetchDeps extends LeadersDeps {
@@ -45,7 +45,7 @@ export function fetchFromLeaders(api: KafkaApi, ask: Ask, deps: FetchDeps): Kafk
   });
 }
 
-interface Parts {
+interface FetchContext {
   readonly api: KafkaApi;
   readonly ask: Ask;
   readonly deps: FetchDeps;
@@ -57,7 +57,7 @@ interface Found {
 }
 
 class ProxiedFetch {
-  readonly #parts: Parts;
+  readonly #context: FetchContext;
   readonly #request: FetchRequest;
   readonly #call: KafkaCall;
   readonly #respond: Respond<FetchResponse>;
@@ -70,20 +70,20 @@ class ProxiedFetch {
   #isOver = false;
 
   constructor(
-    parts: Parts,
+    context: FetchContext,
     request: FetchRequest,
     call: KafkaCall,
     respond: Respond<FetchResponse>,
   ) {
-    this.#parts = parts;
+    this.#context = context;
     this.#call = call;
     this.#respond = respond;
-    this.#deadlineMs = parts.deps.clock.monotonicMs() + request.maxWaitMs;
+    this.#deadlineMs = context.deps.clock.monotonicMs() + request.maxWaitMs;
     this.#topics = splitPartitions(request.topics, ({ topic: name, topicId }, { partition }) =>
-      leaderOf(parts.deps, { name, topicId }, partition),
+      leaderOf(context.deps, { name, topicId }, partition),
     );
     // Each leader may use an equal share.
-    const room = Math.min(request.maxBytes, RESPONSE_BYTES_MAX);
+    const room = Math.min(request.maxBytes, PROXIED_FETCH_BYTES_MAX);
     const maxBytes = Math.ceil(room / Math.max(1, this.#topics.size));
     this.#request = { ...request, ...NO_SESSION, maxBytes };
   }
@@ -91,7 +91,7 @@ class ProxiedFetch {
   start(): void {
     this.#call.onGone(() => this.#end());
     if (this.#topics.size === 0) {
-      const { brokerId } = this.#parts.deps;
+      const { brokerId } = this.#context.deps;
       this.#ask(brokerId, this.#request, () => this.#finish());
     } else if (this.#topics.size === 1) this.#wait();
     else this.#look();
@@ -130,7 +130,7 @@ class ProxiedFetch {
   }
 
   #ask(broker: BrokerId, request: FetchRequest, then: (found: Found) => void): void {
-    const { api, ask } = this.#parts;
+    const { api, ask } = this.#context;
     let isAnswered = false;
     const cancel = ask<FetchRequest, FetchResponse>(broker, api, request, this.#call, (answer) => {
       isAnswered = true;
@@ -150,7 +150,7 @@ class ProxiedFetch {
   }
 
   #leftMs(): number {
-    return Math.max(0, Math.ceil(this.#deadlineMs - this.#parts.deps.clock.monotonicMs()));
+    return Math.max(0, Math.ceil(this.#deadlineMs - this.#context.deps.clock.monotonicMs()));
   }
 
   #isUrgent(): boolean {

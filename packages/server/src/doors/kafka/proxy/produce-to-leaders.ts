@@ -44,7 +44,7 @@ export function produceToLeaders(api: KafkaApi, ask: Ask, deps: LeadersDeps): Ka
   });
 }
 
-interface Parts {
+interface ProduceContext {
   readonly api: KafkaApi;
   readonly ask: Ask;
   readonly deps: LeadersDeps;
@@ -52,7 +52,7 @@ interface Parts {
 }
 
 class ProxiedProduce {
-  readonly #parts: Parts;
+  readonly #context: ProduceContext;
   readonly #request: ProduceRequest;
   readonly #call: KafkaCall;
   readonly #respond: Respond<ProduceResponse>;
@@ -60,19 +60,19 @@ class ProxiedProduce {
   #waiting = 1;
 
   constructor(
-    parts: Parts,
+    context: ProduceContext,
     request: ProduceRequest,
     call: KafkaCall,
     respond: Respond<ProduceResponse>,
   ) {
-    this.#parts = parts;
+    this.#context = context;
     this.#request = request;
     this.#call = call;
     this.#respond = respond;
   }
 
   start(): void {
-    const { api, ask } = this.#parts;
+    const { api, ask } = this.#context;
     const byBroker = splitTopics(
       this.#withoutTooLarge(),
       ({ partitionData }) => partitionData,
@@ -106,7 +106,7 @@ class ProxiedProduce {
   }
 
   #place(topic: TopicProduceData, index: number): BrokerId {
-    const { places, deps } = this.#parts;
+    const { places, deps } = this.#context;
     const key = keyOf(topic, index);
     const place = places.get(key) ?? { broker: leaderOf(deps, topic, index), batches: 0 };
     place.batches += 1;
@@ -115,7 +115,7 @@ class ProxiedProduce {
   }
 
   #answered(topics: readonly TopicProduceData[], answer: Answer<ProduceResponse>): void {
-    const { places } = this.#parts;
+    const { places } = this.#context;
     for (const topic of topics) {
       for (const { index } of topic.partitionData) {
         const key = keyOf(topic, index);
