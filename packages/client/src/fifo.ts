@@ -22,7 +22,7 @@ export class Fifo<Item> {
   shift(): Item | undefined {
     const item = this.#items[this.#head];
     if (item === undefined) return undefined;
-    // An item may hold a megabyte of records, which must be garbage from now on.
+    // Drop the reference: an item may hold a megabyte of records.
     this.#items[this.#head++] = undefined;
     if (this.#head >= 64 && this.#head * 2 >= this.#items.length) {
       this.#items = this.#items.slice(this.#head);

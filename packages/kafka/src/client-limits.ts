@@ -8,7 +8,7 @@ import { MalformedMessage } from './versioned.ts';
 export const CLIENT_ITEMS_MAX = 100_000;
 
 /**
- * A response without its records, which have a limit of their own. A small request can ask for everything that a broker
+ * The size limit of a response, not counting records. A small request can ask for everything that a broker
  * knows about all groups or topics.
  */
 const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;

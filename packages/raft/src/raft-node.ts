@@ -127,7 +127,7 @@ export class RaftNode {
     return core.electable ? core.electionDueMs : Infinity;
   }
 
-  /** From now on, waits `factor` times as long for a leader or a majority. Heartbeats stay. */
+  /** From now on, waits `factor` times as long for a leader or a majority. Heartbeats keep their interval. */
   stretchTimeouts(factor: number): void {
     assert(factor >= 1, 'timeouts are never shorter than configured', { factor });
     this.#core.timeoutFactor = factor;

@@ -9,7 +9,10 @@ export type FieldDefinitions<State, Records> = {
   readonly [Field in keyof State]-?: {
     /** The value before the first record. */
     readonly empty: State[Field];
-    /** The records that rebuild the field. Equal values must give equal records in the same order. */
+    /**
+     * The records that rebuild the field. Equal values must give equal records in the same order.
+     * A new field must give none for `empty`: during an upgrade, old nodes read the snapshot too.
+     */
     readonly snapshot: (state: State) => readonly Records[];
   };
 };

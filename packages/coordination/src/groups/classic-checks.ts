@@ -69,7 +69,7 @@ export const unknownClassicMember = (group: string, memberId: string): ApiError 
   new ApiError(
     'UNKNOWN_MEMBER_ID',
     memberId === ''
-      ? `only members of group "${group}" can do this while it has some; stop them first`
+      ? `only members of group "${group}" can do this while it has members; stop them first`
       : `group "${group}" has no member ${memberId}; it may have been removed: join again without an id`,
   );
 

@@ -118,7 +118,7 @@ export class GroupOffsets {
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message: `partition ${name} does not exist` };
     }
     if (topicId !== '' && topicId !== found.topicId) {
-      const message = `topic "${topic}" was deleted and created again; the offset is of the old one`;
+      const message = `topic "${topic}" was deleted and created again; the offset belongs to the deleted topic`;
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
     }
     if (!Number.isSafeInteger(offset) || (offset < 0 && canBeMark !== true)) {

@@ -47,7 +47,7 @@ export class TopicPatterns {
     if (patternSize(pattern) > PATTERN_SIZE_MAX) {
       throw new ApiError(
         'INVALID_REGULAR_EXPRESSION',
-        `the topic pattern "${pattern.slice(0, 100)}" is too complex: use fewer or lower repetitions`,
+        `the topic pattern "${pattern.slice(0, 100)}" is too complex: use fewer repetitions, or smaller repeat counts`,
       );
     }
     const compiled = compile(pattern);

@@ -53,8 +53,8 @@ export interface KafkaConfig {
 export const kafkaListenerName = (listener: string): string => `kafka:${listener}`;
 
 /**
- * Whether clients of a listener, given by its registered name, tell better than the configuration how this host is
- * reached: through a load balancer; or it listens on all addresses, and nobody has said which of them clients use.
+ * Whether a listener advertises the host that the client dialed. It does if no address is configured for clients, and
+ * the client came through a load balancer or the listener has a wildcard address.
  */
 export const usesDialedHost =
   (config: KafkaConfig & GrpcAddresses) =>

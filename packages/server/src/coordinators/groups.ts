@@ -209,7 +209,7 @@ export class Groups implements GroupHost {
     return this.#deps.internalTopics.find(GROUPS_TOPIC);
   }
 
-  /** Waits for enough brokers: a topic with too few replicas would keep them (KIP-115). */
+  /** Waits for enough brokers: the replication factor cannot be raised later (KIP-115). */
   async #create(): Promise<TopicImage> {
     const { image, internalTopics } = this.#deps;
     const { partitions, replicationFactor, segmentBytes } = this.#options;

@@ -255,7 +255,7 @@ export class RunningShard<Request, Response, Notice> {
     }
   }
 
-  /** False: it could not be written, so nothing of it happens. */
+  /** Returns false if the decision could not be written; it then has no effect. */
   #applyDecision(decision: Decision<Response, Notice>): boolean {
     const { records, replies, notices } = decision;
     const refusal = records.length === 0 ? undefined : this.#write(records);

@@ -102,7 +102,7 @@ export class Standing {
     });
   }
 
-  /** False: this node may have missed changes. */
+  /** False: this node may have missed changes. Stays true during an extended lease (overload). */
   get isCurrent(): boolean {
     return this.#lifecycle?.fenced !== true;
   }

@@ -127,7 +127,7 @@ export class Admin {
     if (!image().topicsById.has(id)) await untilCurrent();
     const topic = image().topicsById.get(id);
     if (topic !== undefined) return topic;
-    const hint = 'it was deleted, or the id is of another cluster';
+    const hint = 'it was deleted, or the id belongs to another cluster';
     throw new ApiError('UNKNOWN_TOPIC_ID', `no topic has the id ${id}: ${hint}`);
   }
 

@@ -24,13 +24,13 @@ export interface WireError {
   readonly errorMessage: string;
 }
 
-/** A message may name what the client has sent, and stand in the response for each partition. */
+/** A message may quote the client's input, and be repeated for each partition of the response. */
 const MESSAGE_CHARACTERS_MAX = 1000;
 
 export const shortened = (text: string): string =>
   text.length > MESSAGE_CHARACTERS_MAX ? `${text.slice(0, MESSAGE_CHARACTERS_MAX)} …` : text;
 
-/** What a client is told of a thrown value. The broker's own faults are logged. */
+/** Converts a thrown value to an error for the client. The broker's own faults are logged. */
 export function wireErrorOf(thrown: unknown, logger: Logger): WireError {
   if (thrown instanceof ApiError) {
     return { errorCode: errorNumber(thrown.code), errorMessage: shortened(thrown.message) };

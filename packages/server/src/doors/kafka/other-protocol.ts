@@ -23,5 +23,5 @@ export const unsupportedApi = (apiKey: number): string =>
 /** Why a version of an API is not served, and what to do. */
 export const unsupportedVersion = (apiKey: number, version: number): string =>
   apiKey === PRODUCE
-    ? `the client writes records as before Kafka 0.11 (version ${version} of Produce), which is not supported: use a newer one`
+    ? `the client uses a record format from before Kafka 0.11 (version ${version} of Produce), which is not supported: use a newer one`
     : `version ${version} of API ${apiKey} is not supported (ApiVersions lists what is)`;

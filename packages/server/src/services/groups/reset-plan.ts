@@ -51,7 +51,7 @@ export function planReset(
     case 'offset':
       return within(target.offset, earliest, latest);
     case 'shift':
-      if (committed === undefined) return { refused: 'nothing was committed that could be moved' };
+      if (committed === undefined) return { refused: 'there is no committed offset to shift' };
       return within(committed + target.by, earliest, latest);
     case 'exact':
       if (exact === undefined) return { refused: 'no offset was given' };

@@ -113,7 +113,7 @@ export class GroupConsumer {
     this.#member.start();
   }
 
-  /** Once, as soon as this broker knows the topics. */
+  /** Records the partition counts once, as soon as this broker knows the topics. */
   #countPartitions(): void {
     if (this.#countsAtStart !== undefined) return;
     const all = this.#deps.currentTopics();
