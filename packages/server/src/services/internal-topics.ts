@@ -12,7 +12,7 @@ export interface InternalTopicsDeps {
 }
 
 export interface InternalTopic {
-  /** A reserved name: see `controller/src/topic-names.ts`. */
+  /** A reserved name: see `controller/src/topic-commands.ts`. */
   readonly name: string;
   /** Fixed for ever, because the service chooses partitions by hash. */
   readonly partitions: number;
