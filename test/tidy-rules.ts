@@ -241,7 +241,7 @@ const nodeOnlyListsComponents: Rule = (files) => {
 };
 
 /** Each protocol has its door, and only doors know messages of clients. */
-const CLIENT_MESSAGES = /^@relevo\/rpc\/gen\/client\//;
+const CLIENT_MESSAGES = /^@relevo\/(rpc\/gen\/client|kafka)\//;
 const MAY_KNOW_CLIENT_MESSAGES = /^packages\/server\/src\/(doors\/|controller\/admin-[a-z-]+\.ts$)/;
 
 const onlyDoorsKnowClients: Rule = (files) =>

@@ -117,6 +117,11 @@ const BREAKS: readonly (readonly [
     'a partition answers a Fetch message',
     source('server', "import type { FetchRequest } from '@relevo/rpc/gen/client/fetch';"),
   ],
+  [
+    'onlyDoorsKnowClients',
+    'a partition answers a Kafka request',
+    source('server', "import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';"),
+  ],
   ['noWaysAroundTheCompiler', 'an ignored error', source('log', `// @ts${'-ignore'}`)],
   ['noWaysAroundTheCompiler', 'a default export', source('log', `export ${'default'} 1;`)],
   [

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { commonLevels, unsupportedLevel } from '@relevo/controller/features';
 import type { FeatureLevels, SupportedFeatures } from '@relevo/controller/features';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/image-hash';
 import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
 import { Cluster } from './cluster.ts';
@@ -24,6 +25,14 @@ function finalize(cluster: Cluster, to: number, asked: readonly number[]): boole
   const brokers = asked.map((broker) => cluster.named(broker));
   return cluster.run({ kind: 'finalizeFeatures', levels: level(to), brokers }).changed;
 }
+
+test('a snapshot at level 0 has no record that the first version cannot read', () => {
+  // Do not extend this list: a new field must write no record while it has its empty value.
+  expect(imageToRecords(EMPTY_IMAGE).map(({ kind }) => kind)).toEqual([
+    'brokerEpochs',
+    'producerIds',
+  ]);
+});
 
 describe('a level is finalized', () => {
   test('when all brokers were asked; it never falls', () => {

@@ -16,8 +16,10 @@ test('records keep arriving while all nodes stall', { timeout: 60_000 }, async (
 
 test.each([
   { when: 'just after stalls', calmMs: 3_000, isExtended: true },
+  { when: 'with unclean elections', calmMs: 3_000, isExtended: false, isUnclean: true },
   { when: 'long after stalls', calmMs: 35_000, isExtended: false },
-])('a leader that is cut off $when loses its lease in time', async ({ calmMs, isExtended }) => {
+])('a leader that is cut off $when loses its lease in time', async (row) => {
+  const { calmMs, isExtended, isUnclean = false } = row;
   const world = new World({ seed: 1 });
   const held = new Map<number, PartitionIo>();
   const cluster = new SimulatedCluster(world, {
@@ -29,7 +31,13 @@ test.each([
   await world.run(async () => {
     cluster.bootAll();
     const client = await connectClient(world, 'client', cluster.addresses);
-    await client.admin.createTopic({ topic: 'orders', partitions: 1, replicationFactor: 3 });
+    const config = { 'unclean.leader.election.enable': String(isUnclean) };
+    await client.admin.createTopic({
+      topic: 'orders',
+      partitions: 1,
+      replicationFactor: 3,
+      config,
+    });
     const stalls = { forMs: 15_000, stallMaxMs: 3_000 };
     await Promise.all(cluster.ids.map((id) => stallRepeatedly(world, cluster.process(id), stalls)));
     await world.sleep(calmMs);

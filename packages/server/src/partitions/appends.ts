@@ -19,7 +19,8 @@ import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { TopicSettings } from '@relevo/controller/topic-config';
 import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
 import { LogError } from '@relevo/log/log-error';
 import { BatchError } from '@relevo/record/batch-error';
@@ -60,6 +61,7 @@ export interface AppendsDeps {
   readonly image: () => ClusterImage;
   /** A client needs the partition now: if it is queued to be opened, open it next. */
   readonly prioritize: (topicId: string, partition: number) => void;
+  readonly settingsOf: (topic: TopicImage) => TopicSettings;
   readonly lease: Lease;
 }
 
@@ -178,10 +180,18 @@ export class Appends {
     }
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const { lease, image } = this.#deps;
-    const hasLease = acks === -1 ? lease.isValidOrExtended() : lease.isValid();
+    const hasLease = lease.isValid() || (acks === -1 && this.#hasExtendedLease(partition));
     const refusal = hasLease ? refusalOf(image(), at, leaderEpoch, partition) : outOfTouch(lease);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     return defined(partition, 'a partition that is not refused exists');
+  }
+
+  /** Not with unclean elections: a replica outside the in-sync set could lead without our knowledge. */
+  #hasExtendedLease(partition: Partition | undefined): boolean {
+    const { lease, image, settingsOf } = this.#deps;
+    const topic = partition && image().topicsById.get(partition.topicId);
+    if (topic === undefined || settingsOf(topic).uncleanLeaderElectionEnable) return false;
+    return lease.isValidOrExtended();
   }
 
   #checkNotInternal({ topicId, topic }: Partition): void {

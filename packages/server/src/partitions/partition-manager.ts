@@ -174,6 +174,7 @@ export class PartitionManager implements PartitionIo {
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
     this.#appends = new Appends({
       ...shared,
+      settingsOf: (topic) => this.#reconciler.settingsOf(topic),
       prioritize: (topicId, number) => this.#reconciler.prioritize(topicId, number),
     });
     this.#reads = new Reads(shared);
