@@ -372,6 +372,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       claims.map(({ reader }) => reader),
       isPaused,
     );
+    if (!isPaused) this.#runner?.resume();
   }
 
   #own(wanted: TopicPartition): Claim {

@@ -7,6 +7,7 @@
  *                                                '--last attempt--> dead-letter topic | the consumer fails
  *
  * A lane is a partition, or a key. Records of partitions that are given up or lost are dropped before their handler starts.
+ * Those of paused partitions wait there.
  */
 import type { Buffer } from 'node:buffer';
 import { backoffMs } from '@relevo/base/retry';
@@ -59,8 +60,10 @@ export class Runner<Key, Value> {
   readonly #host: RunnerHost<Key, Value>;
   readonly #letters: DeadLetters;
   readonly #lanes = new Lanes<Task<Key, Value>>();
-  /** Jobs whose backoff is over. */
+  /** Jobs whose backoff or pause is over. */
   readonly #again = new Fifo<Job<Key, Value>>();
+  /** Jobs that wait until their partition is resumed. Their lanes wait too. */
+  readonly #paused = new Map<Claim, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
   readonly #ahead: number;
   #running = 0;
@@ -89,6 +92,16 @@ export class Runner<Key, Value> {
       }
       void this.#run(job);
     }
+  }
+
+  /** Goes on with partitions that are not paused any more, and frees the lanes of those that are gone. */
+  resume(): void {
+    for (const [claim, jobs] of this.#paused) {
+      if (claim.isOpen && claim.reader.isPaused) continue;
+      this.#paused.delete(claim);
+      for (const job of jobs) this.#again.push(job);
+    }
+    this.pump();
   }
 
   /** No handler starts any more. */
@@ -121,7 +134,8 @@ export class Runner<Key, Value> {
       .then(
         ({ done }) => {
           this.#isPulling = false;
-          if (done !== true) this.pump();
+          // A partition that is assigned again has the same lanes as before.
+          if (done !== true) this.resume();
         },
         // The consumer has failed, and knows it.
         () => this.stop(),
@@ -163,6 +177,12 @@ export class Runner<Key, Value> {
       return;
     }
     const { claim } = first;
+    if (claim.reader.isPaused) {
+      const jobs = this.#paused.get(claim) ?? [];
+      jobs.push(job);
+      this.#paused.set(claim, jobs);
+      return;
+    }
     this.#running++;
     claim.enter();
     job.attempts++;
@@ -170,7 +190,9 @@ export class Runner<Key, Value> {
       const records = tasks.map(({ record }) => record);
       const { signal } = claim;
       const failure = await this.#call(records, { signal, attempt: job.attempts });
-      if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
+      // A handler that was told to stop may return without having done its work.
+      if (signal.aborted) this.#lanes.done(job.work);
+      else if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
         for (const task of tasks) claim.finish(task.open);
         this.#lanes.done(job.work);
         this.#release(claim);
