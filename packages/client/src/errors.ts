@@ -30,7 +30,7 @@ export const OWN_ERRORS: Readonly<Record<OwnErrorCode, string>> = {
   INVALID_ARGUMENT: 'an option or argument is invalid',
   SERIALIZATION_FAILED: 'a key or value could not be serialized or deserialized',
   CORRUPT_RECORDS: 'fetched records do not match their checksum or cannot be decompressed',
-  HANDLER_FAILED: 'the handler of `run` failed in all attempts, and there is no dead-letter topic',
+  HANDLER_FAILED: 'a callback failed, or all attempts of a handler that has no dead-letter topic',
 };
 
 export interface RelevoErrorMore extends ErrorOptions {
@@ -75,6 +75,12 @@ export function brokerError(what: string, error: number, message: string): Relev
   const code = errorCodeOf(error);
   if (message.startsWith(`${what}: `)) return new RelevoError(code, message);
   return new RelevoError(code, `${what}: ${message === '' ? ERRORS[code].meaning : message}`);
+}
+
+/** Converts what a callback of the application has thrown. */
+export function callbackError(name: string, cause: unknown): RelevoError {
+  if (cause instanceof RelevoError) return cause;
+  return new RelevoError('HANDLER_FAILED', `${name} failed: ${messageOf(cause)}`, { cause });
 }
 
 /** Converts the error of a failed call. */

@@ -208,18 +208,30 @@ export class Relevo {
     this.#unregister.push(register(registry, this));
   }
 
-  /** Sends the pending records of all producers, then closes producers, consumers and connections. */
-  close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+  /**
+   * Closes the consumers, sends the pending records of all producers, then closes producers and connections. If the loop of a
+   * group is still busy after 1 s, this resolves, and the rest is closed when that loop ends: see `GroupConsumer.close`.
+   */
+  async close(): Promise<void> {
+    const consumers = Promise.all([...this.#consumers].map((consumer) => consumer.close()));
+    this.#closing ??= this.#close(consumers);
+    await consumers;
+    if (this.#groupConsumers().length === 0) await this.#closing;
+    // A loop is still busy, and may be the caller. It needs the producers and connections until it ends.
+    else await Promise.allSettled([...this.#producers].map((producer) => producer.flush()));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  async #close(): Promise<void> {
-    await Promise.all([...this.#consumers].map((consumer) => consumer.close()));
+  #groupConsumers(): readonly Pick<GroupConsumer, 'closed'>[] {
+    return [...this.#consumers].filter((consumer) => consumer instanceof GroupConsumer);
+  }
+
+  async #close(consumers: Promise<unknown>): Promise<void> {
+    await consumers;
+    await Promise.all(this.#groupConsumers().map(({ closed }) => closed));
     await Promise.all([...this.#producers].map((producer) => producer.close()));
     for (const unregister of this.#unregister) unregister();
     this.#metadata.close();

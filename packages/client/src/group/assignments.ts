@@ -13,6 +13,7 @@ import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred, sleep } from '../waiting.ts';
+import { Callbacks } from './callbacks.ts';
 import { Claim } from './claim.ts';
 import { EarlierRecords } from './earlier-records.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
@@ -28,7 +29,7 @@ export interface AssignmentEvents {
   onFailed(error: RelevoError): void;
 }
 
-type Callbacks = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
+type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
 
 /** The part of the rebalance timeout after which unfinished records are given up, before the coordinator ends the member. */
 const FINISH_PART = 0.9;
@@ -41,7 +42,8 @@ const FETCH_AGAIN_MS = 100;
 export class Assignments<Key, Value> {
   readonly membership: Membership;
   readonly offsets: GroupOffsets;
-  readonly #callbacks: Callbacks;
+  readonly callbacks: Callbacks = new Callbacks();
+  readonly #listeners: Listeners;
   readonly #settings: GroupSettings;
   readonly #deps: PartitionSetDeps;
   readonly #partitions: PartitionSet<Key, Value>;
@@ -50,8 +52,8 @@ export class Assignments<Key, Value> {
   readonly #earlier = new EarlierRecords();
   /** Partitions of each topic when the consumer joined, by topic id: a topic can be deleted and created again. */
   #countsAtStart: ReadonlyMap<string, number> = new Map();
-  /** One callback of the application after the other. */
-  #lastCall: Promise<unknown> = Promise.resolve();
+  /** Resolves when `end` has finished and committed the current records. */
+  readonly #finished = deferred<void>();
   #givingUp: Promise<void> = Promise.resolve();
   /** To be committed before these partitions are read. */
   readonly #starts: { readonly claim: Claim; readonly offset: number }[] = [];
@@ -62,13 +64,13 @@ export class Assignments<Key, Value> {
   isPaused = false;
 
   constructor(
-    callbacks: Callbacks,
+    listeners: Listeners,
     settings: GroupSettings & { readonly memberId: string },
     deps: PartitionSetDeps,
     partitions: PartitionSet<Key, Value>,
     events: AssignmentEvents,
   ) {
-    this.#callbacks = callbacks;
+    this.#listeners = listeners;
     this.#settings = settings;
     this.#deps = deps;
     this.#partitions = partitions;
@@ -155,21 +157,26 @@ export class Assignments<Key, Value> {
     for (const { claim, reached } of news) claim.committed = reached;
   }
 
-  /** Finishes and commits the current records, and leaves the group. `isAborted`: handlers are told to stop. */
-  async end(isAborted: boolean): Promise<void> {
+  /**
+   * Finishes and commits the current records, and leaves the group. `isAborted`: handlers are told to stop. `isLoopBusy`: a loop
+   * cannot be told to stop, so it gets as much time as in a revocation.
+   */
+  async end({ isAborted, isLoopBusy }: { isAborted: boolean; isLoopBusy: boolean }): Promise<void> {
     this.#isEnding = true;
     this.#commitTimer?.cancel();
     const claims = this.claims.filter(({ isClosing }) => !isClosing);
     for (const claim of claims) claim.isClosing = true;
-    if (isAborted) for (const claim of claims) claim.abort();
+    if (isAborted) for (const claim of this.claims) claim.abort();
     const { group } = this.#settings;
-    const endMs = this.#deps.ports.clock.monotonicMs() + CLOSE_TIMEOUT_MS;
+    const timeoutMs = isLoopBusy ? this.#revocationMs : CLOSE_TIMEOUT_MS;
+    const endMs = this.#deps.ports.clock.monotonicMs() + timeoutMs;
     try {
-      await this.#finish(claims, 'the consumer was closed', CLOSE_TIMEOUT_MS);
+      await this.#finish(claims, 'the consumer was closed', timeoutMs);
       await this.#isDone(this.#givingUp, endMs);
     } catch (error) {
       this.#deps.ports.logger.error('onRevoked failed', { group, why: messageOf(error) });
     }
+    this.#finished.resolve();
     await this.membership.leave();
     for (const claim of this.claims) claim.lose();
     this.#claims.clear();
@@ -178,6 +185,7 @@ export class Assignments<Key, Value> {
   // -------------------------------------------------------------------------------------------- claim
 
   async #claimPartitions(partitions: readonly GroupPartition[], reason: string): Promise<void> {
+    if (this.#isEnding) return;
     const sinceMs = this.#deps.ports.clock.wallMs();
     const claims = partitions.map((each) => {
       const topic = { name: each.topic, topicId: each.topicId };
@@ -189,7 +197,11 @@ export class Assignments<Key, Value> {
     });
     const committed = this.#untilAnswered(claims, () => this.offsets.fetch(claims));
     committed.catch(() => undefined);
-    await this.#tell(this.#callbacks.onAssigned, this.#changeOf(claims, reason));
+    await this.callbacks.tell(
+      'onAssigned',
+      this.#listeners.onAssigned,
+      this.#changeOf(claims, reason),
+    );
     this.#begin(claims, committed).catch((error: unknown) => {
       if (claims.some(({ isOpen }) => isOpen)) {
         this.#events.onFailed(callError('starting to read new partitions', error));
@@ -291,13 +303,19 @@ export class Assignments<Key, Value> {
 
   async #giveUp(partitions: readonly GroupPartition[], reason: string): Promise<void> {
     const wanted = new Set(partitions.map((each) => partitionName(each.topicId, each.partition)));
-    const claims = this.claims.filter(
-      ({ topicId, partition, isClosing }) =>
-        !isClosing && wanted.has(partitionName(topicId, partition)),
+    const claims = this.claims.filter(({ topicId, partition }) =>
+      wanted.has(partitionName(topicId, partition)),
     );
+    if (this.#isEnding) {
+      // `end` is finishing their records. Until then, no other consumer may get them.
+      const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
+      await this.#isDone(this.#finished.promise, endMs);
+      for (const claim of claims) claim.lose();
+      return;
+    }
     for (const claim of claims) claim.isClosing = true;
     this.#partitions.remove(claims.map(({ reader }) => reader));
-    this.#givingUp = this.#finish(claims, reason, this.#settings.rebalanceTimeoutMs * FINISH_PART);
+    this.#givingUp = this.#finish(claims, reason, this.#revocationMs);
     await this.#givingUp;
     for (const claim of claims) {
       // The application may still work on a record, if that took too long.
@@ -321,17 +339,27 @@ export class Assignments<Key, Value> {
     }
     const ours = claims.filter(({ isLost }) => !isLost);
     if (ours.length === 0) return;
-    const told = this.#tell(this.#callbacks.onRevoked, this.#changeOf(ours, reason));
+    const told = this.callbacks.tell(
+      'onRevoked',
+      this.#listeners.onRevoked,
+      this.#changeOf(ours, reason),
+    );
     if (!(await this.#isDone(told, endMs))) {
       logger.warn('onRevoked takes too long: giving up the partitions', { timeoutMs });
     }
     // A commit that is repeated later could undo those of the next owner.
     await this.#isDone(this.offsets.settled(), endMs);
+    await this.autoCommit(ours);
+  }
+
+  /** Commits if `autoCommit` is on. A failure is only logged. */
+  async autoCommit(claims: readonly Claim[]): Promise<void> {
     if (!this.#settings.autoCommit) return;
+    const { logger } = this.#deps.ports;
     try {
-      await this.commit(ours);
+      await this.commit(claims);
     } catch (error) {
-      const partitions = ours.map(({ name }) => name);
+      const partitions = claims.map(({ name }) => name);
       const why = messageOf(error);
       const level = isGone(error) ? 'debug' : 'warn';
       logger[level]('could not commit, so some records will be processed again', {
@@ -353,27 +381,20 @@ export class Assignments<Key, Value> {
     const { group } = this.#settings;
     const partitions = claims.map(({ name }) => name);
     this.#deps.ports.logger.warn('partitions lost', { group, partitions, code, why: reason });
-    this.#tell(this.#callbacks.onLost, { ...this.#changeOf(claims, reason), code }).catch(
-      (error: unknown) => this.#events.onFailed(callError('onLost', error)),
-    );
+    this.callbacks
+      .tell('onLost', this.#listeners.onLost, { ...this.#changeOf(claims, reason), code })
+      .catch((error: unknown) => this.#events.onFailed(callError('onLost', error)));
   }
 
   // --------------------------------------------------------------------------------------------- tools
 
+  get #revocationMs(): number {
+    return this.#settings.rebalanceTimeoutMs * FINISH_PART;
+  }
+
   #changeOf(claims: readonly Claim[], reason: string): AssignmentChange {
     const partitions = claims.map(({ topic, partition }) => ({ topic, partition }));
     return { partitions, reason, memberEpoch: this.membership.lastEpoch };
-  }
-
-  #tell<Change>(
-    listener: ((change: Change) => unknown) | undefined,
-    change: Change,
-  ): Promise<void> {
-    const told = this.#lastCall.then(async () => {
-      await listener?.(change);
-    });
-    this.#lastCall = told.catch(() => undefined);
-    return told;
   }
 
   /** False: the time is over. */

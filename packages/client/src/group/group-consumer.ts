@@ -7,7 +7,6 @@
  * Before a record is handed out, the lease is checked: a partition never has two owners (invariant G1).
  */
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { TimerHandle } from '@relevo/base/ports';
 import { checkedEpoch, checkedOffset } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/consumer.ts';
@@ -36,6 +35,7 @@ export interface GroupMemberIdentity {
   readonly epoch: number;
 }
 
+/** How long the caller of `close` waits for a loop. It may be that loop, which would wait for itself. */
 const LOOP_GRACE_MS = 1_000;
 const CLOSED_BEFORE =
   'the consumer is closed; leaving a for-await loop closes it, so create a new consumer for another loop';
@@ -56,7 +56,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   #runner: Runner<Key, Value> | undefined;
   #running: Deferred<void> | undefined;
   #closing: Promise<void> | undefined;
-  #abandonTimer: TimerHandle | undefined;
+  readonly #closed = deferred<void>();
+  /** `close` has resolved while a loop was busy, so the end of the loop waits for the rest. */
+  #isClosingLate = false;
 
   /** Made by `Relevo.consumer`. */
   constructor(
@@ -199,7 +201,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   /**
    * Stops returning and fetching records of these partitions until `resume`. Default: all, also those that are assigned later.
-   * Partitions that the consumer does not have are ignored, because it can lose them at any time.
+   * Partitions that the consumer does not have are ignored, because it can lose them at any time. Handlers of `run` that
+   * have started go on; no others start.
    */
   pause(partitions?: readonly TopicPartition[]): void {
     this.#setPaused(partitions, true);
@@ -243,14 +246,15 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    * Without arguments: commits everything that loops and streams have returned, including the current record, and what the
    * handlers of `run` have finished in the partitions that this consumer still has. Otherwise these offsets; each is the next one
    * to read. Rejects with FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID if a partition may belong to another consumer by now, or has
-   * since the record was returned.
+   * since the record was returned. In `onAssigned`, `onRevoked` and `onLost`, a record that a loop still works on is left out.
    */
   async commit(offsets?: readonly GroupOffset[]): Promise<void> {
     if (offsets === undefined) {
-      for (const { uncommittable } of this.#lastReturned) {
+      const current = this.#assignments.callbacks.isInside ? [] : this.#lastReturned;
+      for (const { uncommittable } of current) {
         if (uncommittable !== undefined) throw notAssigned(uncommittable);
       }
-      for (const last of this.#lastReturned) last.finish();
+      for (const last of current) last.finish();
       await this.#assignments.commit();
       return;
     }
@@ -283,13 +287,29 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   /**
    * Finishes the current records, commits what was processed, and leaves the group. All loops end. This waits up to 30 s for the
-   * handlers of `run`, and up to 1 s until a loop asks for the next record. So do not wait for it in a handler, and leave a loop
-   * with `break`.
+   * handlers of `run`, so do not wait for it in a handler.
+   *
+   * A loop keeps its partitions until it has finished its record, within `rebalanceTimeoutMs`. If that takes more than 1 s, this
+   * resolves earlier, because the caller may be that loop. The end of the loop, and `closed`, wait for the rest.
    */
-  close(): Promise<void> {
-    this.#abandonAfter(LOOP_GRACE_MS);
+  async close(): Promise<void> {
     this.#closing ??= this.#close(undefined);
-    return this.#closing;
+    if (!this.#isLoopBusy()) return this.#closing;
+    const grace = deferred<void>();
+    const timer = this.#deps.ports.timers.after(LOOP_GRACE_MS, () => grace.resolve());
+    await Promise.race([this.#closing, grace.promise]);
+    timer.cancel();
+    if (!this.#isLoopBusy()) return this.#closing;
+    this.#isClosingLate = true;
+    const { group } = this;
+    this.#deps.ports.logger.info('closing waits until a loop has finished its record', { group });
+    // The caller may end the process.
+    return this.#assignments.autoCommit(this.#assignments.claims);
+  }
+
+  /** Resolves when the consumer is closed and has left its group. Do not wait for it in a loop or a handler. */
+  get closed(): Promise<void> {
+    return this.#closed.promise;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -305,19 +325,20 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#partitions.stop();
     this.#partitions.end(error);
     this.#stopFollowing();
-    await this.#assignments.end(error?.code === 'ABORTED');
-    this.#abandonTimer?.cancel();
+    await this.#assignments.end({
+      isAborted: error?.code === 'ABORTED',
+      isLoopBusy: this.#isLoopBusy(),
+    });
     this.#runner?.close();
     this.#deps.onClosed(this);
+    this.#closed.resolve();
     if (error === undefined) this.#running?.resolve();
     else this.#running?.reject(error);
   }
 
-  /** A loop that is busy finishes its record and asks for the next one. One that was left in another way never does. */
-  #abandonAfter(ms: number): void {
-    this.#abandonTimer ??= this.#deps.ports.timers.after(ms, () => {
-      for (const last of this.#lastReturned) last.release();
-    });
+  /** An iterator that was abandoned without `return` looks the same as a busy one. */
+  #isLoopBusy(): boolean {
+    return [...this.#lastReturned].some(({ isBusy }) => isBusy);
   }
 
   async #start(): Promise<void> {
@@ -337,6 +358,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       const failure = this.#partitions.failure();
       if (failure !== undefined) return Promise.reject(failure);
       if (isLate) return Promise.reject(new RelevoError('CLOSED', CLOSED_BEFORE));
+      if (this.#isClosingLate) return this.closed.then(() => ({ done: true, value: undefined }));
       if (this.#closing !== undefined) return Promise.resolve({ done: true, value: undefined });
       void this.start().catch(() => undefined);
       return this.#partitions.next(() => take(last));

@@ -5,8 +5,6 @@ interface Returned {
   readonly claim: Claim;
   readonly open: OpenRecords;
   lastOffset: number;
-  /** Before the partition is given up, the consumer waits for this one. */
-  isAwaited: boolean;
 }
 
 /**
@@ -23,13 +21,18 @@ export class LastReturned {
     this.#isOver = false;
     claim.enter();
     const open = claim.open(offset, leaderEpoch);
-    this.#items.push({ claim, open, lastOffset: offset, isAwaited: true });
+    this.#items.push({ claim, open, lastOffset: offset });
   }
 
   /** The records of the last item end with this offset. */
   extend(lastOffset: number): void {
     const item = this.#items.at(-1);
     if (item !== undefined) item.lastOffset = lastOffset;
+  }
+
+  /** Whether the application may still work on it, in a partition that this consumer has. */
+  get isBusy(): boolean {
+    return !this.#isOver && this.#items.some(({ claim }) => !claim.isLost);
   }
 
   get isLost(): boolean {
@@ -51,15 +54,8 @@ export class LastReturned {
 
   /** It does not count as processed. */
   abandon(): void {
-    this.release();
+    if (this.#isOver) return;
     this.#isOver = true;
-  }
-
-  /** Partitions can be given up without waiting for this. It can still be finished. */
-  release(): void {
-    for (const item of this.#items) {
-      if (item.isAwaited) item.claim.leave();
-      item.isAwaited = false;
-    }
+    for (const { claim } of this.#items) claim.leave();
   }
 }

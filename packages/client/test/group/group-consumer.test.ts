@@ -277,7 +277,7 @@ describe('offsets', () => {
     'are refused when the consumer is closed meanwhile, and the coordinator is away',
     groupScenario(async (scene) => {
       await scene.write(0, 4);
-      const a = await scene.instance('a', { autoCommit: false });
+      const a = await scene.instance('a', { autoCommit: false, rebalanceTimeoutMs: 1_000 });
       for await (const { topic, partition, offset } of a.consumer) {
         await scene.cluster.process(0).kill({ unsynced: 'keep' });
         const closed = a.consumer.close();
@@ -322,7 +322,8 @@ describe('offsets', () => {
     'are refused if the consumer was closed before the record was finished',
     groupScenario(async (scene) => {
       await scene.write(0, 4, 1);
-      const { consumer } = await scene.instance('a', { autoCommit: false });
+      const options = { autoCommit: false, rebalanceTimeoutMs: 1_000 };
+      const { consumer } = await scene.instance('a', options);
       for await (const record of consumer) {
         scene.note('a', record);
         await consumer.close();

@@ -1,0 +1,35 @@
+/** Calls `onAssigned`, `onRevoked` and `onLost` of the application, one after the other. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { callbackError } from '../errors.ts';
+
+export class Callbacks {
+  readonly #context = new AsyncLocalStorage<number>();
+  #calls = 0;
+  #last: Promise<unknown> = Promise.resolve();
+
+  /** Whether the running code belongs to the current callback, and not to a loop that works at the same time. */
+  get isInside(): boolean {
+    return this.#context.getStore() === this.#calls;
+  }
+
+  tell<Change>(
+    name: string,
+    listener: ((change: Change) => unknown) | undefined,
+    change: Change,
+  ): Promise<void> {
+    const told = this.#last.then(async () => {
+      if (listener === undefined) return;
+      try {
+        await this.#context.run(++this.#calls, listener, change);
+      } catch (error) {
+        throw callbackError(name, error);
+      } finally {
+        this.#calls++;
+        // While it is enabled, every promise of the process is slower.
+        this.#context.disable();
+      }
+    });
+    this.#last = told.catch(() => undefined);
+    return told;
+  }
+}
