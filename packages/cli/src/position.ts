@@ -30,4 +30,9 @@ export function parsePosition(text: string, nowMs: number, option = '--from'): S
   );
 }
 
-const isoTimeMs = (text: string): number => (/^\d{4}-\d{2}/.test(text) ? Date.parse(text) : NaN);
+function isoTimeMs(text: string): number {
+  const [, month, day = '01'] = /^(\d{4}-\d\d)(?:-(\d\d))?(?:$|[T ])/i.exec(text) ?? [];
+  // Date.parse takes 31 February as a day in March.
+  const exists = month !== undefined && new Date(`${month}-${day}`).getUTCDate() === Number(day);
+  return exists ? Date.parse(text) : NaN;
+}

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import type { StartPosition } from '@relevo/client';
+import { topicPartitions } from '@relevo/cli/group/reset-options';
 import { parsePosition } from '@relevo/cli/position';
 
 const NOW = Date.UTC(2026, 10, 21, 12);
@@ -12,6 +13,7 @@ test.each<[string, StartPosition]>([
   ['@1795248000000', { timestamp: 1795248000000 }],
   ['2026-11-21T08:00:00Z', { timestamp: Date.UTC(2026, 10, 21, 8) }],
   ['2026-11-21', { timestamp: Date.UTC(2026, 10, 21) }],
+  ['2028-02-29T23:00:00-02:00', { timestamp: Date.UTC(2028, 2, 1, 1) }],
   ['90s', { timestamp: NOW - 90_000 }],
   ['15m', { timestamp: NOW - 900_000 }],
   ['2h', { timestamp: NOW - 7_200_000 }],
@@ -20,9 +22,25 @@ test.each<[string, StartPosition]>([
   expect(parsePosition(text, NOW)).toEqual(expected);
 });
 
-test.each(['', 'first', '-1', '1.5', '2026-13-45', '99999999999999999999', '@x', '3w'])(
-  '--from %j is rejected, with the valid forms',
+test.each([
+  '',
+  'first',
+  '-1',
+  '1.5',
+  '2026-13-45',
+  '2026-02-31',
+  '2026-02-29T08:00:00Z',
+  '2026-04-31 08:00',
+  '99999999999999999999',
+  '@x',
+  '3w',
+])('--from %j is rejected, with the valid forms', (text) => {
+  expect(() => parsePosition(text, NOW)).toThrow('use earliest, latest, an offset (42)');
+});
+
+test.each(['mix:,', 'mix:1,', 'mix:,1', 'mix:1,,2', 'mix:4294967296'])(
+  '--topic %s is rejected',
   (text) => {
-    expect(() => parsePosition(text, NOW)).toThrow('use earliest, latest, an offset (42)');
+    expect(() => topicPartitions(text)).toThrow('use TOPIC or TOPIC:PARTITION');
   },
 );

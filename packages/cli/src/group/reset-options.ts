@@ -44,8 +44,8 @@ function durationMs(text: string): number {
 
 /** `orders` or `orders:0,3`. */
 export function topicPartitions(text: string): TopicPartitions {
-  const [, topic = '', numbers] = /^([^:]+)(?::([\d,]+))?$/.exec(text) ?? [];
+  const [, topic = '', numbers] = /^([^:]+)(?::(\d{1,9}(?:,\d{1,9})*))?$/.exec(text) ?? [];
   if (topic === '') throw usageError(`--topic ${text}: use TOPIC or TOPIC:PARTITION,…`);
   if (numbers === undefined) return { topic };
-  return { topic, partitions: numbers.split(',').filter(Boolean).map(Number) };
+  return { topic, partitions: numbers.split(',').map(Number) };
 }
