@@ -57,12 +57,18 @@ export class Output {
     return this.#gone.signal;
   }
 
-  /** Resolves when stdout has taken everything; rejects if results were lost. */
-  async settled(): Promise<void> {
+  /** Waits until stdout has taken everything. False: some of it may be lost. */
+  async written(): Promise<boolean> {
     if (this.open)
       await new Promise<void>((resolve) => this.#streams.stdout.write('', () => resolve()));
     // A write's callback runs before the stream's error event.
     await new Promise<void>((resolve) => void setImmediate(resolve));
+    return this.open;
+  }
+
+  /** Resolves when stdout has taken everything; rejects if results were lost. */
+  async settled(): Promise<void> {
+    await this.written();
     if (this.#failure === undefined) return;
     throw new CommandError(
       `cannot write to stdout: ${this.#failure.message}; the output is incomplete`,

@@ -1,9 +1,10 @@
 /** The commands of an ordinary day, against three brokers started by `relevo start`. */
 import { readFileSync } from 'node:fs';
-import { Readable } from 'node:stream';
+import { Readable, Writable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { VERSION } from '@relevo/base/version';
+import { Relevo } from '@relevo/client';
 import { relevo as run, type Outcome } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
 
@@ -79,6 +80,44 @@ describe('group', () => {
     const gone = await relevo(['group', 'describe', 'crew']);
     expect(gone).toMatchObject({ exitCode: 1, stdout: '' });
     expect(gone.stderr).toContain('crew');
+  });
+
+  test.each([
+    ['ENOSPC', 1],
+    ['EPIPE', 0],
+  ])('records that stdout refuses with %s are not committed', async (code, exitCode) => {
+    await ok(['topic', 'create', code, '-p', '1']);
+    await ok(['produce', code], lines(0, 10));
+    const error = Object.assign(new Error(code), { code });
+    const stdout = new Writable({
+      write: (_chunk, _encoding, done) => void setImmediate(done, error),
+    });
+    const env = { RELEVO_BOOTSTRAP: cluster.bootstrap };
+    const argv = ['consume', code, '--group', code];
+    expect(await run(argv, { env, stdout })).toMatchObject({ exitCode });
+    await ok(['produce', code], lines(10, 11));
+    expect(await ok([...argv, '--max', '1'])).toBe(lines(0, 1));
+  });
+
+  test('a member that is removed while it writes joins again', async () => {
+    const group = 'removed';
+    await ok(['topic', 'create', group, '-p', '1']);
+    await ok(['produce', group], lines(0, 1));
+    const remove = async (): Promise<void> => {
+      const client = await Relevo.connect({ bootstrap: cluster.bootstrap.split(',') });
+      const { members } = await client.admin.describeGroup(group);
+      for (const { memberId } of members) await client.admin.removeGroupMember({ group, memberId });
+      await client.close();
+    };
+    let removed: Promise<void> | undefined;
+    const stdout = new Writable({
+      highWaterMark: 1,
+      write: (_chunk, _encoding, end) => void (removed ??= remove()).then(() => end(), end),
+    });
+    const env = { RELEVO_BOOTSTRAP: cluster.bootstrap };
+    const outcome = await run(['consume', group, '--group', group, '--max', '2'], { env, stdout });
+    expect(outcome).toMatchObject({ exitCode: 0 });
+    expect(await ok(['group', 'export', group])).toBe('removed,0,1\n');
   });
 
   test('the offsets of a group with members are not moved', async () => {

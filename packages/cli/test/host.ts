@@ -36,6 +36,8 @@ export async function relevo(
     stdin?: string | Uint8Array | Readable;
     env?: Record<string, string>;
     tty?: boolean;
+    /** Gets the results instead of the outcome. */
+    stdout?: Writable;
   } = {},
 ): Promise<Outcome> {
   const { tty = false } = options;
@@ -45,7 +47,7 @@ export async function relevo(
     options.stdin instanceof Readable ? options.stdin : new PassThrough().end(options.stdin ?? '');
   const host: Host = {
     stdin: tty ? Object.assign(stdin, { isTTY: true }) : stdin,
-    stdout,
+    stdout: options.stdout ?? stdout,
     stderr,
     env: options.env ?? {},
     program: '/nonexistent',

@@ -18,6 +18,7 @@ import { durationText, plural } from '../units.ts';
 const DEFAULT_FORMAT = '%v\\n';
 /** With several partitions, they are kept in memory until the last one has been read. */
 const LAST_MAX = 100_000;
+const FENCED = new Set<unknown>(['FENCED_MEMBER_EPOCH', 'UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND']);
 
 interface ConsumeOptions {
   readonly from: string;
@@ -192,7 +193,7 @@ async function follow(
   }
 }
 
-/** Reads as a member of a group. What is on stdout counts as processed. */
+/** Reads as a member of a group. What stdout has taken counts as processed, also if it is still in a pipe. */
 async function share(
   context: CommandContext,
   relevo: Relevo,
@@ -213,15 +214,27 @@ async function share(
     const before = writer.records;
     await writer.write(records);
     await writer.flush();
+    if (!(await context.out.written())) return;
     // With --max, the rest of the batch is for the next one who asks.
     const last = records[writer.records - before - 1];
     if (last !== undefined) {
       const { partition: one, offset, leaderEpoch } = last;
-      await consumer.commit([{ topic, partition: one, offset: offset + 1, leaderEpoch }]);
+      try {
+        await consumer.commit([{ topic, partition: one, offset: offset + 1, leaderEpoch }]);
+      } catch (thrown) {
+        if (!isFenced(thrown)) throw thrown;
+        context.out.note(
+          `${topic}-${one} was taken from this member; the group gets its last records again`,
+        );
+      }
     }
     if (writer.done) return;
   }
 }
+
+/** The consumer joins the group again by itself. */
+const isFenced = (thrown: unknown): boolean =>
+  thrown instanceof Error && 'code' in thrown && FENCED.has(thrown.code);
 
 const gapText = ({ topic, partition: one, from, to }: Gap): string =>
   `${topic}-${one}: offsets ${from} to ${to - 1} were deleted before they were read`;
