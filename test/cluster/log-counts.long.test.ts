@@ -113,3 +113,25 @@ test('every line counts once, although instances are killed', async () => {
   expect(await total()).toBe(lines);
   expect(errors).toBe('');
 }, 120_000);
+
+test('an instance that is removed from its group joins again', async () => {
+  const group = 'log-counts';
+  for (const child of children) child.kill('SIGKILL');
+  const members = async (): Promise<readonly { memberId: string }[]> =>
+    (await relevo.admin.describeGroup(group).catch(() => undefined))?.members ?? [];
+  await until('an empty group', async () => (await members()).length === 0);
+  await relevo.admin.deleteTopic('logs');
+  await relevo.admin.createTopic({ topic: 'logs', partitions: 1 });
+  // Each line begins a minute, so the instance commits all the time.
+  const lines = Array.from({ length: 200 }, (_, at) => `${3000 + at}-01-01 00:00 INFO`);
+  await relevo.producer().send([...lines, END].map((value) => ({ topic: 'logs', value })));
+  const before = await total();
+  const child = start();
+  await until('the first counts', async () => (await total()) > before);
+  for (const { memberId } of await members())
+    await relevo.admin.removeGroupMember({ group, memberId });
+  const isOver = async (): Promise<boolean> =>
+    child.exitCode !== null || (await total()) >= before + lines.length;
+  await until('all counts', isOver, { everyMs: 500, state: () => errors });
+  expect(await total()).toBe(before + lines.length);
+});

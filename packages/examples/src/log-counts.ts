@@ -7,7 +7,7 @@
  * offset is committed. So after a crash, the next instance counts the minute from its first line again, and writes the same
  * result for the same key: every line counts exactly once.
  */
-import { Relevo, serializers } from '@relevo/client';
+import { Relevo, RelevoError, serializers } from '@relevo/client';
 
 interface Minute {
   /** `2015-07-29 19:04`. */
@@ -48,12 +48,19 @@ for await (const { topic, partition, offset, value } of logs) {
   const minute = date === undefined ? (last?.minute ?? NO_TIME) : `${date} ${time}`;
   // A line that comes late counts for the current minute.
   const isNew = last === undefined || minute > last.minute;
-  if (isNew && last !== undefined) {
-    await counts.send({ topic: 'log-counts', key: `${last.minute} ${partition}`, value: last });
-    await logs.commit([{ topic, partition, offset }]);
-  }
   const { levels } = isNew ? { levels: {} as Record<string, number> } : last;
   if (isNew) current.set(partition, { minute, levels });
   const level = LEVEL.exec(line)?.[1]?.toLowerCase() ?? 'other';
   levels[level] = (levels[level] ?? 0) + 1;
+  // This comes last: while it waits, the partition can be lost and assigned again.
+  if (isNew && last !== undefined) {
+    await counts.send({ topic: 'log-counts', key: `${last.minute} ${partition}`, value: last });
+    await logs.commit([{ topic, partition, offset }]).catch(ignoreFenced);
+  }
+}
+
+/** The partition was taken away. Its next owner counts the minute again, and this instance joins again by itself. */
+function ignoreFenced(error: unknown): void {
+  const codes = ['FENCED_MEMBER_EPOCH', 'UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND'];
+  if (!(error instanceof RelevoError && codes.includes(error.code))) throw error;
 }
