@@ -1,5 +1,7 @@
 import { patternSize } from '@relevo/coordination/groups/pattern-size';
-import { RE2JS } from 're2js';
+import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
+import fc from 'fast-check';
+import { RE2JS, RE2JSSyntaxException } from 're2js';
 import { expect, test } from 'vitest';
 
 const PATTERNS = [
@@ -17,6 +19,47 @@ const PATTERNS = [
 
 test.each(PATTERNS)('the estimate for %s is not far from what it compiles to', (pattern) => {
   const size = RE2JS.compile(pattern).matcher('').numberOfInstructions;
-  expect(patternSize(pattern)).toBeGreaterThanOrEqual((size - 10) / 2);
+  expect(patternSize(pattern)).toBeGreaterThanOrEqual(size);
   expect(patternSize(pattern)).toBeLessThanOrEqual(size * 4 + 10);
+});
+
+const PIECES =
+  String.raw`a ab . ^ $ | ( ) (?: () (?i) (?) (?i: (?P<n> * + ? {0} {9} {0,} {2,} {0,7} {01} { }
+  [ [^ ] - [: :] [:alpha:] [+-[:] \ \Q \E \Q\E \Q[\E \Q)\E \d \b \pN \x41 \x{41} \101 😀 (abcdefgh) .{30}`.split(
+    /\s+/,
+  );
+
+test('no pattern compiles to more than its estimate', () => {
+  const text = fc.array(fc.constantFrom(...PIECES), { maxLength: 6 }).map((all) => all.join(''));
+  const nested = fc.tuple(text, text).map(([inner, rest]) => `(${inner}){9}${rest}`);
+  const isBound = (pattern: string): boolean => {
+    const estimate = patternSize(pattern);
+    try {
+      return RE2JS.compile(pattern).programSize() <= estimate;
+    } catch (error) {
+      if (error instanceof RE2JSSyntaxException) return true;
+      throw error;
+    }
+  };
+  fc.assert(fc.property(fc.oneof(text, nested), isBound), { numRuns: 3000 });
+});
+
+test.each([
+  ['a quoted bracket', String.raw`(?:\Q[\E)?` + '(?:.?){999}'.repeat(10)],
+  ['flags before a repetition', `(${'a'.repeat(30)})(?i){999}`],
+  ['a range that ends with a bracket', `[+-[:]${'.{999}'.repeat(20)}:]`],
+  ['wide ranges in any case', '(?i)' + String.raw`[B-\x{1E942}]`.repeat(2)],
+  ['many Unicode classes', `[${String.raw`\pL`.repeat(300)}]`],
+])('an expensive pattern with %s is refused before it is compiled', (_what, pattern) => {
+  expect(patternSize(pattern)).toBeGreaterThan(10_000);
+  expect(() => new TopicPatterns().compile(pattern)).toThrow('too complex');
+});
+
+test('only a few large patterns stay compiled', () => {
+  const patterns = new TopicPatterns();
+  const large = '.{999}'.repeat(4);
+  const first = patterns.compile(large);
+  expect(patterns.compile(large) === first).toBe(true);
+  for (let other = 0; other < 10; other++) patterns.compile(`${large}${other}`);
+  expect(patterns.compile(large) === first).toBe(false);
 });

@@ -1,6 +1,10 @@
 /**
- * Estimates how many instructions a regular expression in RE2 syntax compiles to, without compiling
- * it. Matching takes time in proportion, and repetitions can make it very large: `(.{0,99}){9}`.
+ * An upper bound of the instructions that a regular expression in RE2 syntax compiles to, found
+ * without compiling it. Matching takes time in proportion, and repetitions can make it very large:
+ * `(.{0,99}){9}`. Character classes that take long to build count as many instructions.
+ *
+ * Valid patterns must be split exactly as re2js splits them: what is mistaken for a part of a class
+ * or of a quotation is not counted.
  */
 
 /** A group that is open, or the whole pattern. */
@@ -10,62 +14,114 @@ interface Frame {
   last: number;
 }
 
-const REPETITION = /\{(\d+)(?:,(\d*))?\}/y;
-/** Escapes with a name in braces: `\p{Greek}`, `\x{1F600}`. */
-const BRACED_ESCAPE = /\\[pPx]\{[^}]*\}/y;
+/** Start, end, and an instruction for empty content. */
+const FRAME_SIZE = 3;
+/** `\pL` has hundreds of ranges. */
+const UNICODE_CLASS_SIZE = 50;
+/** To ignore case, re2js visits each character of a range. So many count as an instruction. */
+const FOLDS_PER_INSTRUCTION = 4;
+
+const QUOTATION = /\\Q(.*?)(?:\\E|$)/sy;
+const FLAGS = /\(\?[imsU-]*\)/y;
+const IGNORES_CASE = /\(\?[msU]*i/;
+const GROUP_START = /\((?:\?[imsU-]*:|\?P?<\w+>)?/y;
+const REPETITION = /[*+?]|\{(0|[1-9]\d{0,8})(?:,(0|[1-9]\d{0,8})?)?\}/y;
+const UNICODE_CLASS = /\\[pP](?:\{[\w^]*\}|\w)/y;
+const ASCII_CLASS = /\[:\^?[a-z]+:\]|\\[dDsSwW]/y;
+const CHARACTER = /\\x\{([\da-fA-F]+)\}|\\x([\da-fA-F]{2})|\\([0-7]{1,3})|\\?(.)/suy;
 
 export function patternSize(pattern: string): number {
+  const reader = new PatternReader(pattern);
   const open: Frame[] = [];
-  let frame: Frame = { size: 0, last: 0 };
-  const add = (size: number): void => {
+  let frame: Frame = { size: FRAME_SIZE, last: 0 };
+  const add = (size: number, last: number = size): void => {
     frame.size += size;
-    frame.last = size;
+    frame.last = last;
   };
-  for (let at = 0; at < pattern.length; at++) {
-    const character = pattern[at];
-    if (character === '\\') {
-      at += (matchAt(BRACED_ESCAPE, pattern, at)?.[0].length ?? 2) - 1;
-      add(1);
-    } else if (character === '[') {
-      at = endOfClass(pattern, at);
-      add(1);
-    } else if (character === '(') {
+  while (!reader.isAtEnd) {
+    // A repetition after flags, or after an empty quotation, repeats the part before them.
+    if (reader.take(FLAGS)) continue;
+    const quoted = reader.take(QUOTATION)?.[1];
+    if (quoted !== undefined) {
+      if (quoted !== '') add(quoted.length, 1);
+      continue;
+    }
+    const repetition = reader.take(REPETITION);
+    if (repetition !== null) {
+      const [, least = 1, most = 1] = repetition;
+      const repeated = (frame.last + 1) * Math.max(Number(least), Number(most), 1) + 1;
+      if (repeated > Number.MAX_SAFE_INTEGER) return Infinity;
+      add(repeated - frame.last, repeated);
+    } else if (reader.take(GROUP_START)) {
       open.push(frame);
-      frame = { size: 2, last: 0 };
-    } else if (character === ')') {
+      frame = { size: FRAME_SIZE, last: 0 };
+    } else if (reader.take(/\)/y)) {
       const { size } = frame;
       frame = open.pop() ?? { size: 0, last: 0 };
       add(size);
+    } else if (reader.take(/\|/y)) {
+      // The choice, and an alternative that may be empty.
+      add(2, 0);
     } else {
-      const repetition = character === '{' ? matchAt(REPETITION, pattern, at) : null;
-      if (repetition === null) add(1);
-      else {
-        const [text, least, most] = repetition;
-        const times = Math.max(Number(least), Number(most ?? 0), 1);
-        at += text.length - 1;
-        frame.size += frame.last * (times - 1) + times;
-        frame.last = frame.last * times + times;
-      }
+      reader.skipCharacterOrClass();
+      add(1);
     }
   }
-  return open.reduce((sum, { size }) => sum + size, frame.size);
+  return open.reduce((sum, { size }) => sum + size, frame.size + reader.classesSize);
 }
 
-function matchAt(expression: RegExp, text: string, at: number): RegExpExecArray | null {
-  expression.lastIndex = at;
-  return expression.exec(text);
-}
+class PatternReader {
+  /** The work to build the classes so far. Repetitions do not multiply it. */
+  classesSize = 0;
+  readonly #pattern: string;
+  readonly #mayIgnoreCase: boolean;
+  #at = 0;
 
-/** The position of the bracket that closes a character class. */
-function endOfClass(pattern: string, start: number): number {
-  let at = start + 1;
-  if (pattern[at] === '^') at++;
-  // A closing bracket at the beginning belongs to the class.
-  if (pattern[at] === ']') at++;
-  while (at < pattern.length && pattern[at] !== ']') {
-    if (pattern[at] === '\\') at += 2;
-    else if (pattern.startsWith('[:', at)) at = Math.max(pattern.indexOf(':]', at), at) + 2;
-    else at++;
+  constructor(pattern: string) {
+    this.#pattern = pattern;
+    this.#mayIgnoreCase = IGNORES_CASE.test(pattern);
   }
-  return at;
+
+  get isAtEnd(): boolean {
+    return this.#at >= this.#pattern.length;
+  }
+
+  /** `expression` is sticky. */
+  take(expression: RegExp): RegExpExecArray | null {
+    expression.lastIndex = this.#at;
+    const found = expression.exec(this.#pattern);
+    if (found !== null) this.#at = expression.lastIndex;
+    return found;
+  }
+
+  skipCharacterOrClass(): void {
+    if (this.take(/\[\^?/y)) {
+      // A closing bracket at the beginning belongs to the class.
+      do this.#skipItemOfClass();
+      while (!this.isAtEnd && !this.take(/\]/y));
+    } else if (!this.#takeUnicodeClass()) this.take(CHARACTER);
+  }
+
+  #skipItemOfClass(): void {
+    if (this.take(ASCII_CLASS) || this.#takeUnicodeClass()) return;
+    const low = this.#takeCodePoint();
+    if (!this.take(/-(?!\])/y)) return;
+    const width = this.#takeCodePoint() - low;
+    if (this.#mayIgnoreCase && width > 0)
+      this.classesSize += Math.ceil(width / FOLDS_PER_INSTRUCTION);
+  }
+
+  #takeUnicodeClass(): boolean {
+    if (!this.take(UNICODE_CLASS)) return false;
+    this.classesSize += UNICODE_CLASS_SIZE;
+    return true;
+  }
+
+  #takeCodePoint(): number {
+    const [text = '', braced, hex = braced, octal, plain] = this.take(CHARACTER) ?? [];
+    if (hex !== undefined) return Number.parseInt(hex, 16);
+    if (octal !== undefined) return Number.parseInt(octal, 8);
+    const isControl = /^\\[a-z]/.test(text);
+    return isControl ? 0 : (plain?.codePointAt(0) ?? 0);
+  }
 }

@@ -13,16 +13,18 @@ const PATTERN_MAX = 10_000;
 const PATTERN_SIZE_MAX = 10_000;
 /**
  * The work of one slice: instructions for each character of a topic's name. In the worst case it
- * takes 50 ms.
+ * takes 50 ms. The longest name with the largest pattern takes as long as three slices.
  */
-export const STEPS_PER_SLICE = 4_000_000;
+export const STEPS_PER_SLICE = 1_000_000;
 /** What a match costs in any case. */
 const STEPS_PER_NAME = 500;
-/** Compiled patterns that are kept. */
-const COMPILED_MAX = 1000;
+/** The size of all compiled patterns that are kept, and the least that one counts for. */
+const KEPT_SIZE_MAX = 50_000;
+const KEPT_SIZE_MIN = 50;
 
 export class TopicPatterns {
-  readonly #compiled = new Map<string, RE2JS>();
+  readonly #compiled = new Map<string, { readonly compiled: RE2JS; readonly size: number }>();
+  #keptSize = 0;
 
   /** For patterns in the log. Undefined: another version accepted it, but this one does not. */
   find(pattern: string): RE2JS | undefined {
@@ -37,25 +39,39 @@ export class TopicPatterns {
   /** Throws INVALID_REGULAR_EXPRESSION. */
   compile(pattern: string): RE2JS {
     const known = this.#compiled.get(pattern);
-    if (known !== undefined) return known;
+    if (known !== undefined) return known.compiled;
     if (pattern.length > PATTERN_MAX) {
       throw new ApiError(
         'INVALID_REGULAR_EXPRESSION',
         `the topic pattern has ${pattern.length} characters; up to ${PATTERN_MAX} are allowed`,
       );
     }
-    if (patternSize(pattern) > PATTERN_SIZE_MAX) {
-      throw new ApiError(
-        'INVALID_REGULAR_EXPRESSION',
-        `the topic pattern "${pattern.slice(0, 100)}" is too complex: use fewer repetitions, or smaller repeat counts`,
-      );
-    }
+    const size = patternSize(pattern);
+    checkSize(pattern, size);
     const compiled = compile(pattern);
-    const [oldest] = this.#compiled.keys();
-    if (oldest !== undefined && this.#compiled.size >= COMPILED_MAX) this.#compiled.delete(oldest);
-    this.#compiled.set(pattern, compiled);
+    // Another version of re2js may compile it differently.
+    checkSize(pattern, compiled.programSize());
+    this.#keep(pattern, compiled, Math.max(size, pattern.length, KEPT_SIZE_MIN));
     return compiled;
   }
+
+  #keep(pattern: string, compiled: RE2JS, size: number): void {
+    this.#compiled.set(pattern, { compiled, size });
+    this.#keptSize += size;
+    for (const [oldest, kept] of this.#compiled) {
+      if (this.#keptSize <= KEPT_SIZE_MAX) return;
+      this.#compiled.delete(oldest);
+      this.#keptSize -= kept.size;
+    }
+  }
+}
+
+function checkSize(pattern: string, size: number): void {
+  if (size <= PATTERN_SIZE_MAX) return;
+  throw new ApiError(
+    'INVALID_REGULAR_EXPRESSION',
+    `the topic pattern "${pattern.slice(0, 100)}" is too complex: use fewer repetitions, smaller repeat counts, or smaller character classes`,
+  );
 }
 
 function compile(pattern: string): RE2JS {
@@ -86,7 +102,7 @@ export class PatternSearch {
     this.groupId = groupId;
     this.pattern = pattern;
     this.#compiled = compiled;
-    this.#instructions = compiled.matcher('').numberOfInstructions;
+    this.#instructions = compiled.programSize();
     this.found = new Set(found);
   }
 
@@ -105,7 +121,8 @@ export class PatternSearch {
     while (!this.isComplete && left > 0) {
       const name = this.#names[this.#next++] ?? '';
       left -= STEPS_PER_NAME + this.#instructions * name.length;
-      const matches = topics.find(name) !== undefined && this.#compiled.matches(name);
+      // Without a matcher, re2js builds an automaton of up to 8 MiB, and keeps it with the pattern.
+      const matches = topics.find(name) !== undefined && this.#compiled.matcher(name).matches();
       if (matches) this.found.add(name);
       else this.found.delete(name);
     }
