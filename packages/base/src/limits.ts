@@ -14,3 +14,9 @@ export const BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
  * all other partitions.
  */
 export const RPC_MESSAGE_BYTES_MAX: number = 2 * BATCH_BYTES_MAX;
+
+/** The longest text that all versions of the Kafka protocol can carry. No client may store a longer one. */
+export const TEXT_BYTES_MAX = 32_767;
+
+/** The largest batch of a coordinator: room for the largest group, and for what is decided with it. */
+export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;

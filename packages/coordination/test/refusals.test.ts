@@ -1,6 +1,7 @@
 /** What is refused, with its code, and changes nothing (`refusal` checks that). */
 import type { ConsumerHeartbeat } from '@relevo/coordination/groups/group-calls';
 import { describe, expect, test } from 'vitest';
+import { ClassicMember } from './classic-member.ts';
 import { Coordinator } from './coordinator.ts';
 import { Member } from './member.ts';
 
@@ -135,5 +136,29 @@ describe('groups', () => {
     expect(coordinator.refusal('describeGroup', request)).toMatch(/^GROUP_ID_NOT_FOUND: /);
     coordinator.failOver();
     expect(coordinator.call('listGroups', undefined)).toEqual([]);
+  });
+});
+
+describe('what old versions of the Kafka protocol could not carry', () => {
+  test.each([
+    ['protocol type', { protocolType: 'p'.repeat(40_000) }],
+    ['protocol name', { protocols: ['range', 'p'.repeat(40_000)] }],
+  ])('a long %s', (what, options) => {
+    const coordinator = new Coordinator();
+    const request = new ClassicMember(coordinator, 'a', options).request();
+    expect(coordinator.refusal('joinGroup', request)).toBe(
+      `INVALID_REQUEST: the ${what} has 40000 characters; up to 1024 are allowed`,
+    );
+  });
+
+  test('long metadata of an offset, whatever the setting allows', () => {
+    const coordinator = new Coordinator({ offsetMetadataMaxBytes: 20_000 });
+    coordinator.topics.set('orders', 1);
+    const metadata = '€'.repeat(11_000);
+    const refusals = coordinator.call('commitOffsets', {
+      ...{ group: 'billing', memberId: '', memberEpoch: -1, instanceId: undefined },
+      offsets: [{ topic: 'orders', partition: 0, offset: 1, leaderEpoch: -1, metadata }],
+    });
+    expect(refusals).toMatchObject([{ code: 'OFFSET_METADATA_TOO_LARGE' }]);
   });
 });

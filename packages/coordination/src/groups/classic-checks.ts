@@ -4,7 +4,7 @@ import type { ClassicClaim, JoinGroup } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { GROUP_BYTES_MAX } from './classic-records.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { NAME_MAX, checkGroupId } from './heartbeat-checks.ts';
+import { NAME_MAX, checkGroupId, checkLength } from './heartbeat-checks.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 /** Ids that were given out, and not used yet. */
@@ -31,6 +31,8 @@ export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
     throw invalid(`member, instance and client ids have at most ${2 * NAME_MAX} characters`);
   }
   if (request.instanceId === '') throw invalid('the instance id is empty');
+  checkLength(request.protocolType, 'protocol type');
+  for (const { name } of request.protocols) checkLength(name, 'protocol name');
 }
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);

@@ -1,7 +1,9 @@
 /** Commits, fetches, deletes and expires the offsets of groups. */
+import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
+import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import {
   decodeRecordKey,
@@ -130,6 +132,11 @@ export class GroupOffsets {
     const limit = this.#settings.offsetMetadataMaxBytes;
     if (metadata.length > limit) {
       const message = `the metadata has ${metadata.length} characters; offset.metadata.max.bytes allows ${limit}`;
+      return { code: 'OFFSET_METADATA_TOO_LARGE', message };
+    }
+    // A character takes up to three bytes.
+    if (3 * metadata.length > TEXT_BYTES_MAX && utf8Encode(metadata).length > TEXT_BYTES_MAX) {
+      const message = `the metadata is too long: up to ${TEXT_BYTES_MAX} bytes can be stored`;
       return { code: 'OFFSET_METADATA_TOO_LARGE', message };
     }
     const stale = check(found.topicId, partition);

@@ -9,7 +9,7 @@ import type { ConsumerHeartbeat } from './group-calls.ts';
 import type { Partitions } from './partitions.ts';
 import { isSubset } from './partitions.ts';
 
-/** The longest group id, member id, instance id, client id or rack, in characters. */
+/** The longest group id, member id, instance id, client id, rack or protocol name, in characters. */
 export const NAME_MAX = 1024;
 /** Topics that a member can name. To read more, it can use a pattern. */
 const SUBSCRIBED_TOPICS_MAX = 10_000;
@@ -20,7 +20,7 @@ export function checkGroupId(group: string): void {
   checkLength(group, 'group id', 'INVALID_GROUP_ID');
 }
 
-function checkLength(
+export function checkLength(
   name: string | undefined,
   what: string,
   code: 'INVALID_GROUP_ID' | 'INVALID_REQUEST' = 'INVALID_REQUEST',

@@ -7,6 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC, groupPartition } from '@relevo/base/groups-topic';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { GROUPS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -35,8 +36,6 @@ import type { OtherCoordinators } from './other-coordinators.ts';
 import { ShardHost } from './shard-host.ts';
 import type { ShardHostDeps } from './shard-host.ts';
 
-/** Room for the largest group (`GROUP_BYTES_MAX`) and for what is decided with it. */
-const DECISION_BYTES_MAX = 2 * 1024 * 1024;
 /** About the memory that a waiting call needs, and that each of its offsets adds. */
 const CALL_BYTES = 1024;
 const OFFSET_BYTES = 200;
