@@ -35,6 +35,7 @@ export interface TopicSettings {
   /**
    * Records that a consumer group has not read are kept longer than `retention.ms` and
    * `retention.bytes` say. A group counts as long as the cluster keeps its committed offsets.
+   * While it has members, it also holds all records of its partitions without a committed offset.
    * Default: false.
    */
   readonly groupProtectsRetention: boolean;

@@ -2,6 +2,9 @@ import { CommittedOffsets } from '@relevo/coordination/groups/committed-offsets'
 import { lowestOffsets } from '@relevo/coordination/groups/lowest-offsets';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import { expect, test } from 'vitest';
+import { ClassicConsumer } from './classic-consumer.ts';
+import { Coordinator } from './coordinator.ts';
+import { Member } from './member.ts';
 
 const topicOf = (name: string, partitionCount: number): CatalogTopic => ({
   ...{ name, topicId: `id of ${name}`, partitionCount },
@@ -41,7 +44,8 @@ test('names the group that is furthest behind in each partition', () => {
   ] as const) {
     commit(committed, each);
   }
-  const of = (...topics: string[]): unknown => lowestOffsets(committed, catalog, new Set(topics));
+  const of = (...topics: string[]): unknown =>
+    lowestOffsets(committed, catalog, new Set(topics), []);
   const shipping = { topic: 'orders', partition: 0, offset: 20, group: 'shipping' };
   const billing = { topic: 'orders', partition: 2, offset: 0, group: 'billing' };
   expect(of('orders', 'refunds', 'unknown')).toEqual([shipping, billing]);
@@ -56,3 +60,27 @@ test('names the group that is furthest behind in each partition', () => {
     { ...billing, offset: 7, group: 'shipping' },
   ]);
 });
+
+test.each(['consumer', 'classic'])(
+  'a live %s group needs all records where it has not committed',
+  (type) => {
+    const coordinator = new Coordinator();
+    coordinator.topics.set('orders', 2);
+    coordinator.topics.set('others', 1);
+    coordinator.call('commitOffsets', {
+      ...{ group: 'billing', memberId: '', memberEpoch: -1, instanceId: undefined },
+      offsets: [{ topic: 'orders', partition: 0, offset: 7, leaderEpoch: -1, metadata: '' }],
+    });
+    const topics = new Set(['orders', 'others']);
+    const floors = (): number[] =>
+      coordinator.call('lowestOffsets', { topics }).map(({ offset }) => offset);
+    const member =
+      type === 'classic' ? new ClassicConsumer(coordinator, 'a') : new Member(coordinator, 'a');
+    member.join();
+    coordinator.advance(7000);
+    expect(floors()).toEqual([7, 0]);
+    // Its session ends.
+    coordinator.advance(120_000);
+    expect(floors()).toEqual([7]);
+  },
+);

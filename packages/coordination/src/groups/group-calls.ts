@@ -201,7 +201,7 @@ export interface GroupCalls extends ClassicCalls {
   readonly describeGroup: [{ readonly group: string }, GroupDescription];
   readonly deleteGroup: [{ readonly group: string }, undefined];
   readonly removeMember: [RemoveMember, undefined];
-  /** In these topics. Partitions without a committed offset are missing. */
+  /** In these topics. Partitions with neither a committed offset nor a live group are missing. */
   readonly lowestOffsets: [{ readonly topics: ReadonlySet<string> }, readonly LowestOffset[]];
 }
 

@@ -39,6 +39,7 @@ import { GroupMoves } from './group-moves.ts';
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { lowestOffsets } from './lowest-offsets.ts';
+import type { LiveGroup } from './lowest-offsets.ts';
 import type { OffsetRules } from './offset-rules.ts';
 import { OFFSETS_ONLY, consumerOffsetRules } from './offset-rules.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -163,8 +164,10 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         return { response: this.#list() };
       case 'describeGroup':
         return { response: this.#describe(request.group, now) };
-      case 'lowestOffsets':
-        return { response: lowestOffsets(this.#offsets.committed, this.#topics, request.topics) };
+      case 'lowestOffsets': {
+        const { committed } = this.#offsets;
+        return { response: lowestOffsets(committed, this.#topics, request.topics, this.#live()) };
+      }
     }
   }
 
@@ -218,6 +221,15 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     yield* this.#classic.groups.keys();
     for (const id of this.#offsets.committed.groupIds()) {
       if (!this.#consumers.groups.has(id) && !this.#classic.groups.has(id)) yield id;
+    }
+  }
+
+  *#live(): Generator<LiveGroup> {
+    for (const group of this.#consumers.groups.values()) {
+      if (group.members.size > 0) yield [group.id, group.subscribedTopics()];
+    }
+    for (const { id, members, subscribedTopics } of this.#classic.groups.values()) {
+      if (members.size > 0 && subscribedTopics !== undefined) yield [id, subscribedTopics];
     }
   }
 

@@ -3,34 +3,39 @@
  * there can be a million offsets.
  */
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { CommittedOffsets } from './committed-offsets.ts';
+import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
 import type { LowestOffset } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** By partition; empty: no group has committed an offset. */
+/** By partition; empty: no group reads it. */
 interface LowestInTopic {
   readonly offsets: number[];
   readonly groups: string[];
 }
 
-/** `names`: the topics to look at. */
+/** A group with members, and the topics that they read. */
+export type LiveGroup = readonly [group: string, topics: ReadonlySet<string>];
+
+/** `names`: the topics to look at. Where a live group has not committed yet, it may need any record: it counts as at 0. */
 export function lowestOffsets(
   committed: CommittedOffsets,
   catalog: TopicCatalog,
   names: ReadonlySet<string>,
+  live: Iterable<LiveGroup>,
 ): readonly LowestOffset[] {
   const topics = [...names].flatMap((name) => catalog.find(name) ?? []);
   const lowest = topics.map((): LowestInTopic => ({ offsets: [], groups: [] }));
-  for (const group of committed.groupIds()) {
+  const subscriptions = new Map(live);
+  for (const group of new Set([...committed.groupIds(), ...subscriptions.keys()])) {
+    const subscribed = subscriptions.get(group);
     const ofGroup = committed.topics(group);
     for (const [at, { name, topicId, partitionCount }] of topics.entries()) {
-      const offsets = ofGroup.get(name);
+      const offsets = unlessOutdated(ofGroup.get(name), topicId);
+      const uncommitted = subscribed?.has(name) === true ? 0 : undefined;
       const known = lowest[at];
-      if (offsets === undefined || known === undefined) continue;
-      // Offsets of a deleted topic with the same name say nothing about this one.
-      if (offsets.topicId !== ZERO_UUID && offsets.topicId !== topicId) continue;
+      if (known === undefined || (offsets === undefined && uncommitted === undefined)) continue;
       for (let partition = 0; partition < partitionCount; partition++) {
-        const offset = offsets.offsetOf(partition);
+        const offset = offsets?.offsetOf(partition) ?? uncommitted;
         if (offset === undefined || offset >= (known.offsets[partition] ?? Infinity)) continue;
         known.offsets[partition] = offset;
         known.groups[partition] = group;
@@ -46,3 +51,10 @@ export function lowestOffsets(
     });
   });
 }
+
+/** Offsets of a deleted topic with the same name say nothing about this one. */
+const unlessOutdated = (
+  offsets: TopicOffsets | undefined,
+  topicId: string,
+): TopicOffsets | undefined =>
+  offsets?.topicId === ZERO_UUID || offsets?.topicId === topicId ? offsets : undefined;

@@ -51,7 +51,7 @@ export interface GroupConfig {
   readonly 'offsets.retention.minutes': number;
   /** How often coordinators look for committed offsets to delete. Default: 600,000. */
   readonly 'offsets.retention.check.interval.ms': number;
-  /** The longest text that can be committed with an offset. Default: 4 KiB. */
+  /** The longest text that can be committed with an offset. More than 32,767 bytes are always refused. Default: 4 KiB. */
   readonly 'offset.metadata.max.bytes': number;
   /** A member of a consumer group that sends no heartbeat for this long is removed. Default: 45,000. */
   readonly 'group.consumer.session.timeout.ms': number;

@@ -81,7 +81,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Committed offsets are deleted this many minutes after the group has lost its last member, or has stopped reading the topic.',
   'offsets.retention.check.interval.ms':
     'How often coordinators look for committed offsets to delete.',
-  'offset.metadata.max.bytes': 'The longest text that can be committed with an offset.',
+  'offset.metadata.max.bytes':
+    'The longest text that can be committed with an offset. More than 32,767 bytes are always refused.',
   'group.consumer.session.timeout.ms':
     'A member of a consumer group that sends no heartbeat for this long is removed.',
   'group.consumer.heartbeat.interval.ms':
@@ -126,7 +127,7 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'flush.mode':
     '`sync`: records are fsynced before they are acknowledged or count as replicated. `os`: the operating system decides when to flush, as in Kafka, so a power cut may lose acknowledged records.',
   'group.protects.retention':
-    'Records that a consumer group has not read are kept longer than `retention.ms` and `retention.bytes` say. A group counts as long as the cluster keeps its committed offsets.',
+    'Records that a consumer group has not read are kept longer than `retention.ms` and `retention.bytes` say. A group counts as long as the cluster keeps its committed offsets. While it has members, it also holds all records of its partitions without a committed offset.',
   'group.protects.retention.bytes':
     'The maximum size of the records of a partition that are kept only for groups; -1 for no limit.',
   'group.protects.retention.ms':
