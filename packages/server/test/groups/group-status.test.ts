@@ -43,7 +43,15 @@ async function statusOf(
   description: GroupDescription,
 ): Promise<PartitionStatus> {
   const backlogs = new Backlogs({ ...ports, image: () => world.image });
-  const statuses = new GroupStatuses({ ...ports, backlogs }, STALL_MS);
+  const find = async (topic: string, partition: number, fromMs: number): Promise<number> => {
+    for (let offset = 0; ; offset++) {
+      const found = await backlogs.firstUnread([{ topic, partition, offset }], { withKeys: true });
+      const { timestampMs = -1 } = [...found.values()][0] ?? {};
+      if (timestampMs <= 0) return -1;
+      if (timestampMs >= fromMs) return offset;
+    }
+  };
+  const statuses = new GroupStatuses({ ...ports, backlogs, offsets: { find } }, STALL_MS);
   const [status] = await statuses.of([description]);
   const partition = status?.partitions[0];
   if (partition === undefined) throw new Error('the partition is missing');
@@ -83,6 +91,27 @@ test('a group is stalled if its offset does not move although its member is aliv
     for (const other of others) {
       expect((await statusOf(world, client, other)).stall).toBeUndefined();
     }
+  }));
+
+test('before its first commit, a group is stalled by records that came after it got the partition', () =>
+  withOrders([1], async (world, client) => {
+    await client.produce(1, 'orders', ['a', 'b']);
+    const fresh = { assignedMs: client.ports.clock.wallMs(), committed: undefined };
+    const group = {
+      ...groupAt(0),
+      partitions: groupAt(0).partitions.map((at) => ({ ...at, ...fresh })),
+    };
+    await world.world.sleep(2 * STALL_MS);
+    // It may have started at the end.
+    expect((await statusOf(world, client, group)).stall).toBeUndefined();
+    await client.produce(1, 'orders', ['c']);
+    expect((await statusOf(world, client, group)).stall).toBeUndefined();
+    await world.world.sleep(STALL_MS + 1_000);
+    await client.produce(1, 'orders', ['d']);
+    expect(await statusOf(world, client, group)).toMatchObject({
+      lag: undefined,
+      stall: { offset: 2 },
+    });
   }));
 
 test('a leader that does not answer leaves the lag unknown, and is not waited for long', () =>

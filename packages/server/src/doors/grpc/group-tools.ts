@@ -36,7 +36,7 @@ export function groupToolsOverGrpc(config: NodeConfig, deps: GroupToolsDeps): Co
     ...deps,
     lookUp: (address, at) => plain.offsets.lookUp(address, at),
   });
-  const statuses = new GroupStatuses({ ...deps, backlogs }, stallMs);
+  const statuses = new GroupStatuses({ ...deps, backlogs, offsets }, stallMs);
   const admin = new GroupAdminDoor(new GroupAdmin({ image, groups, statuses, offsets }));
   const consumers = new GroupConsumers({
     ...deps,
@@ -53,7 +53,7 @@ export function groupToolsOverGrpc(config: NodeConfig, deps: GroupToolsDeps): Co
   });
   const backlogServer = new BacklogServer(deps);
   // With statuses of its own, which remember what it looked up last time.
-  const watched = new GroupStatuses({ ...deps, backlogs }, stallMs);
+  const watched = new GroupStatuses({ ...deps, backlogs, offsets }, stallMs);
   const monitor = new GroupMonitor(
     { ...deps, statuses: watched },
     {

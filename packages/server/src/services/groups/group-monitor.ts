@@ -125,8 +125,10 @@ export class GroupMonitor {
       if (this.#isClosed) return;
       if (found === undefined) continue;
       this.#count(found, counted);
-      // Without a committed offset there is no lag.
-      const read = found.partitions.filter(({ committed }) => committed !== undefined);
+      // Without a committed offset there is no lag, and without an owner no stall.
+      const read = found.partitions.filter(
+        (at) => at.committed !== undefined || at.memberId !== undefined,
+      );
       some.push({ ...found, partitions: read });
       partitions += read.length;
       if (partitions < PARTITIONS_PER_TURN) continue;

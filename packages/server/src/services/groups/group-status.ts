@@ -3,7 +3,8 @@
  * records and in time, and where it is stalled.
  *
  * A partition is stalled if all of this has been so for `group.stall.ms`: there is a record that the group has not read, a
- * member owns the partition and sends heartbeats, and the committed offset has not moved.
+ * member owns the partition and sends heartbeats, and the committed offset has not moved. Before the first commit, only
+ * records count that arrived after the member got the partition (`first-arrivals.ts`).
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -14,11 +15,15 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import { positionName } from './backlogs.ts';
 import type { Backlogs, LogEnds, ReadPosition, UnreadRecord } from './backlogs.ts';
+import { FirstArrivals } from './first-arrivals.ts';
+import type { LogOffsets } from './log-offsets.ts';
 
 /** The time of the first unread record is looked up for at most this many partitions in a round: it takes reading a batch. */
 const TIMES_MAX = 3_000;
 /** The same for the keys where groups are stalled. */
 const KEYS_MAX = 100;
+/** The time that a member may take to find the end of a partition that it has got. */
+const START_MS = 2_000;
 
 export interface PartitionStatus extends PartitionDescription {
   /** Undefined: the leader did not answer. */
@@ -33,7 +38,7 @@ export interface PartitionStatus extends PartitionDescription {
 export interface Stall {
   /** Since when, ms since 1970. */
   readonly sinceMs: number;
-  /** The record that the group does not get past. */
+  /** The record that the group does not get past. Before its first commit, it may hang at an earlier one. */
   readonly offset: number;
   readonly key: Uint8Array | undefined;
 }
@@ -45,19 +50,21 @@ export interface GroupStatus extends Omit<GroupDescription, 'partitions'> {
 export interface GroupStatusesDeps {
   readonly clock: Pick<Clock, 'wallMs'>;
   readonly backlogs: Pick<Backlogs, 'ends' | 'firstUnread'>;
+  readonly offsets: Pick<LogOffsets, 'find'>;
 }
 
 /** A partition of a group, with what is known about it so far. */
 interface Behind extends PartitionDescription {
   readonly log: LogEnds | undefined;
   readonly lag: number | undefined;
-  /** Where the group continues; undefined if `lag` is. */
-  readonly next: ReadPosition | undefined;
+  /** Where the group continues, at the latest; undefined: not known. */
+  next: ReadPosition | undefined;
 }
 
 export class GroupStatuses {
   readonly #deps: GroupStatusesDeps;
   readonly #stallMs: number;
+  readonly #arrivals: FirstArrivals;
   /** By partition name, from this round; undefined: the leader did not answer. */
   #ends = new Map<string, LogEnds | undefined>();
   /** Timestamps of first unread records by position: they do not change. From this round, and the one before. */
@@ -70,6 +77,7 @@ export class GroupStatuses {
   constructor(deps: GroupStatusesDeps, stallMs: number) {
     this.#deps = deps;
     this.#stallMs = stallMs;
+    this.#arrivals = new FirstArrivals(deps.offsets);
   }
 
   /** One status per description, in order. A round can take several calls, for some groups each. */
@@ -82,6 +90,7 @@ export class GroupStatuses {
       this.#earlierTimes = this.#times;
       this.#times = new Map();
       this.#lookUps = 0;
+      this.#arrivals.startRound();
     }
     const ends = await this.#endsOf(descriptions);
     const behind = descriptions.map(({ partitions }) =>
@@ -89,7 +98,9 @@ export class GroupStatuses {
         compare(partition, ends.get(partitionName(partition.topic, partition.partition))),
       ),
     );
-    const times = await this.#timesOf(behind.flat());
+    const all = behind.flat();
+    await this.#placeUncommitted(all);
+    const times = await this.#timesOf(all);
     const nowMs = this.#deps.clock.wallMs();
     const statuses = descriptions.map((description, at) => {
       const members = new Map(description.members.map((member) => [member.memberId, member]));
@@ -125,10 +136,29 @@ export class GroupStatuses {
     return ends;
   }
 
+  /** Sets `next` where a member has had a partition for long, and has committed nothing. */
+  async #placeUncommitted(partitions: readonly Behind[]): Promise<void> {
+    const longAgoMs = this.#deps.clock.wallMs() - this.#stallMs;
+    const suspects = partitions.filter(
+      ({ committed, memberId, assignedMs }) =>
+        // An older coordinator may not know since when.
+        committed === undefined &&
+        memberId !== undefined &&
+        assignedMs > 0 &&
+        assignedMs <= longAgoMs,
+    );
+    await Promise.all(
+      suspects.map(async (at) => {
+        at.next =
+          at.log && (await this.#arrivals.find(at, at.log, Math.ceil(at.assignedMs) + START_MS));
+      }),
+    );
+  }
+
   async #timesOf(partitions: readonly Behind[]): Promise<ReadonlyMap<string, number>> {
     const times = this.#times;
     const unknown: ReadPosition[] = [];
-    for (const { lag = 0, next } of partitions) {
+    for (const { lag, next } of partitions) {
       if (lag === 0 || next === undefined) continue;
       const name = positionName(next);
       const time = times.get(name) ?? this.#earlierTimes.get(name);
@@ -143,15 +173,14 @@ export class GroupStatuses {
 
   /** Undefined: it is not stalled. */
   #stalledSince(
-    { lag = 0, committed, assignedMs }: Pick<Behind, 'lag' | 'committed' | 'assignedMs'>,
+    { lag, committed, assignedMs }: Pick<Behind, 'lag' | 'committed' | 'assignedMs'>,
     owner: MemberDescription | undefined,
     writtenMs: number | undefined,
     nowMs: number,
   ): number | undefined {
-    if (lag === 0 || committed === undefined || owner === undefined || owner.isDisconnected) {
-      return undefined;
-    }
-    const sinceMs = Math.max(committed.movedMs, assignedMs, writtenMs ?? 0);
+    const hasUnread = lag === undefined ? writtenMs !== undefined : lag > 0;
+    if (!hasUnread || owner === undefined || owner.isDisconnected) return undefined;
+    const sinceMs = Math.max(committed?.movedMs ?? 0, assignedMs, writtenMs ?? 0);
     return nowMs - sinceMs >= this.#stallMs ? sinceMs : undefined;
   }
 

@@ -1,0 +1,59 @@
+/**
+ * Where a group without a committed offset must read. Only its member knows whether it has started at the beginning of the
+ * log or at the end. But in both cases it gets the records that have arrived since.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { LogEnds, PartitionOfTopic, ReadPosition } from './backlogs.ts';
+import type { LogOffsets } from './log-offsets.ts';
+
+/** In a round: each is a call to a leader. */
+const LOOK_UPS_MAX = 100;
+
+interface Arrival {
+  /** -1: there was none below `highWatermark`. */
+  readonly offset: number;
+  readonly highWatermark: number;
+}
+
+export class FirstArrivals {
+  readonly #offsets: Pick<LogOffsets, 'find'>;
+  /** By partition and time. From this round, and the one before. */
+  #known = new Map<string, Arrival>();
+  #earlier: ReadonlyMap<string, Arrival> = new Map();
+  #lookUps = 0;
+
+  constructor(offsets: Pick<LogOffsets, 'find'>) {
+    this.#offsets = offsets;
+  }
+
+  startRound(): void {
+    this.#earlier = this.#known;
+    this.#known = new Map();
+    this.#lookUps = 0;
+  }
+
+  /** The first record from `fromMs` on. Undefined: there is none, or it is not known in this round. */
+  async find(
+    { topic, partition }: PartitionOfTopic,
+    { logStartOffset, highWatermark }: LogEnds,
+    fromMs: number,
+  ): Promise<ReadPosition | undefined> {
+    if (logStartOffset >= highWatermark) return undefined;
+    const name = `${partitionName(topic, partition)}@${fromMs}`;
+    let arrival = this.#known.get(name) ?? this.#earlier.get(name);
+    if (arrival === undefined || (arrival.offset < 0 && arrival.highWatermark !== highWatermark)) {
+      if (this.#lookUps++ >= LOOK_UPS_MAX) return undefined;
+      try {
+        arrival = { offset: await this.#offsets.find(topic, partition, fromMs), highWatermark };
+      } catch (error) {
+        // The next round asks again.
+        if (error instanceof ApiError) return undefined;
+        throw error;
+      }
+    }
+    this.#known.set(name, arrival);
+    if (arrival.offset < 0) return undefined;
+    return { topic, partition, offset: Math.max(arrival.offset, logStartOffset) };
+  }
+}
