@@ -382,7 +382,10 @@ export class Admin {
     await this.#groups.delete(group, options);
   }
 
-  /** Its partitions move to the other members. A running member joins again. */
+  /**
+   * Its partitions move to the other members at once, so stop the member first. If it still runs, two members can process
+   * the same partition until it hears from the coordinator, or its lease ends. Then it joins again.
+   */
   async removeGroupMember(options: MemberRemoval): Promise<void> {
     checkRemoval(options);
     await this.#groups.removeMember(options.group, options, options);

@@ -416,3 +416,11 @@ describe('a group explains itself', () => {
     expect(partitions[0]).toMatchObject({ reason: 'member a joined', assignedMs: START_MS });
   });
 });
+
+test('a member that an administrator removes is told first', () => {
+  const coordinator = new Coordinator();
+  coordinator.topics.set('orders', 2);
+  settle(coordinator, new Member(coordinator, 'a').join(), new Member(coordinator, 'b').join());
+  coordinator.call('removeMember', { group: 'billing', memberId: 'a', instanceId: undefined });
+  expect(coordinator.notices.map(({ memberId }) => memberId)).toEqual(['a', 'b']);
+});

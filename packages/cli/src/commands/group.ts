@@ -106,6 +106,10 @@ export function groupCommand(host: Host): Command {
       .description(
         'remove a member, so that others get its partitions; "group describe" shows the members',
       )
+      .addHelpText(
+        'after',
+        '\nStop the member first. Its partitions move at once: if it still runs, two\nmembers can process them until it notices. Then it joins again.',
+      )
       .action(action(host, removeMember)),
   );
   withClusterOptions(

@@ -178,7 +178,9 @@ export class ConsumerGroups {
     const change = new GroupChange(group, now);
     const reason = `member ${nameOf(member.id, member.facts)} was removed by an administrator`;
     this.#remove(change, [member.id], reason);
-    return this.#outcome(change, member.id, undefined);
+    const outcome = this.#outcome(change, member.id, undefined);
+    // Nobody waits for its lease. If it lives, it reads on until a heartbeat is refused.
+    return { ...outcome, notices: [{ group: group.id, memberId: member.id }, ...outcome.notices] };
   }
 
   /** They have left. */
