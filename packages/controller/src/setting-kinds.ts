@@ -1,5 +1,7 @@
 /** The kinds of values of topic settings. Values are stored as text. */
+import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
+import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 
 export type SettingKind =
   | {
@@ -13,7 +15,10 @@ export type SettingKind =
   | { readonly type: 'oneOf'; readonly values: readonly string[] }
   | { readonly type: 'text' };
 
-const FRACTION = /^\d?(\.\d{1,6})?$/;
+/** Java writes small numbers with an exponent: 1.0E-4. */
+const FRACTION = /^(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
+/** Older nodes read no more decimals than these, and no exponent. */
+const STORED_DECIMALS = 6;
 const INTEGER = /^-?\d{1,19}$/;
 /** Kafka's largest numbers, 2^63 - 1, mean "no limit", as this one does here. */
 const NO_LIMIT = Number.MAX_SAFE_INTEGER;
@@ -24,6 +29,9 @@ const NO_LIMIT = Number.MAX_SAFE_INTEGER;
  */
 export function storedValue(name: string, kind: SettingKind, given: string): string {
   const value = given.trim();
+  if (utf8Encode(value).length > TEXT_BYTES_MAX) {
+    throw invalid(name, given, `a value of up to ${TEXT_BYTES_MAX} bytes`);
+  }
   if (kind.type === 'text') return value;
   if (kind.type === 'oneOf') {
     const meant = normalized(value, kind.values);
@@ -32,7 +40,9 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
     throw invalid(name, given, kind.values.join(' or '));
   }
   const number = numberOf(kind, value) ?? Number.NaN;
-  if (number >= kind.min && number <= kind.max) return String(number);
+  if (number >= kind.min && number <= kind.max) {
+    return String(Number(number.toFixed(STORED_DECIMALS)));
+  }
   const what = kind.type === 'integer' ? 'a whole number' : 'a number';
   throw invalid(name, given, `${what} from ${kind.min} to ${kind.max}`);
 }
@@ -69,5 +79,6 @@ function numberOf(kind: SettingKind & { readonly max: number }, value: string): 
 }
 
 function invalid(name: string, value: string, valid: string): ApiError {
-  return new ApiError('INVALID_CONFIG', `${name} cannot be "${value}": set it to ${valid}`);
+  const shown = value.length > 100 ? `${value.slice(0, 100)}…` : value;
+  return new ApiError('INVALID_CONFIG', `${name} cannot be "${shown}": set it to ${valid}`);
 }

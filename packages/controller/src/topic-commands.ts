@@ -9,6 +9,7 @@ import {
   partitionEpoch,
 } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import type {
   AlterTopicConfig,
@@ -36,7 +37,9 @@ import {
   MIN_INSYNC_REPLICAS,
   checkTopicSetting,
   checkTopicSettingName,
+  topicSettings,
 } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
 import { checkTopicName } from './topic-names.ts';
 
 /** A topic is created in one log entry, which must not exceed a few MiB. */
@@ -69,6 +72,7 @@ export function decideCreateTopic(
   }
   const config = checkedSettings(command.config);
   checkCompaction(image, config);
+  checkCompactionLags(topicSettings(config, defaults.topic));
   const assignment =
     command.assignment.length > 0
       ? checkedAssignment(image, command)
@@ -136,6 +140,22 @@ function checkKeepsState(topic: string, settings: readonly string[]): void {
   if (fixed === undefined) return;
   const message = `"${topic}" is an internal topic: its ${fixed} cannot be changed, because the brokers need all its records`;
   throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
+}
+
+/** With lower limits, an internal topic could refuse what the brokers write. */
+function checkTakesWrites(topic: string, before: TopicSettings, after: TopicSettings): void {
+  const check = (name: string, value: number, least: number): void => {
+    if (value >= least) return;
+    const message = `"${topic}" is an internal topic: its ${name} must be at least ${least}, so that the brokers can write to it`;
+    throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
+  };
+  const bytes = Math.min(before.maxMessageBytes, DECISION_BYTES_MAX);
+  check('max.message.bytes', after.maxMessageBytes, bytes);
+  check(
+    'message.timestamp.before.max.ms',
+    after.messageTimestampBeforeMaxMs,
+    before.messageTimestampBeforeMaxMs,
+  );
 }
 
 /** Only for new topics: a topic that already has a reserved name keeps it. */
@@ -317,6 +337,14 @@ function newPartition(
 const checkedSettings = (given: ReadonlyMap<string, string>): ReadonlyMap<string, string> =>
   new Map([...given].map(([name, value]) => [name, checkTopicSetting(name, value)]));
 
+function checkCompactionLags({ minCompactionLagMs, maxCompactionLagMs }: TopicSettings): void {
+  if (minCompactionLagMs <= maxCompactionLagMs) return;
+  throw new ApiError(
+    'INVALID_CONFIG',
+    `min.compaction.lag.ms (${minCompactionLagMs}) cannot be above max.compaction.lag.ms (${maxCompactionLagMs}): change one of them`,
+  );
+}
+
 /** A broker that does not know the policy would delete old segments. */
 function checkCompaction(image: ClusterImage, config: ReadonlyMap<string, string>): void {
   const policy = config.get(CLEANUP_POLICY) ?? 'delete';
@@ -432,6 +460,12 @@ export function decideAlterTopicConfig(
   };
   for (const [name, value] of set) change(name, value);
   for (const name of unset) change(name, undefined);
+  const after = topicSettings(config, defaults.topic);
+  if (topic.internal)
+    checkTakesWrites(topic.name, topicSettings(topic.config, defaults.topic), after);
+  // Lags that an older version has accepted must not prevent other changes.
+  if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
+    checkCompactionLags(after);
   records.push(...electionsAfter(image, topic, rulesOf(config, defaults.topic)));
   return { records, atomic: true, response: {} };
 }

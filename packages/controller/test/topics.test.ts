@@ -255,6 +255,9 @@ describe('settings', () => {
     ['unclean.leader.election.enable', 'TRUE', 'true'],
     ['retention.ms', '9223372036854775807', '9007199254740991'],
     ['min.cleanable.dirty.ratio', '.50', '0.5'],
+    ['min.cleanable.dirty.ratio', '1.0E-4', '0.0001'],
+    ['min.cleanable.dirty.ratio', '1e-9', '0'],
+    ['min.cleanable.dirty.ratio', '0.3333333333333333', '0.333333'],
     ['flush.messages', '1', '1'],
     ['compression.type', 'zstd', 'zstd'],
     ['leader.replication.throttled.replicas', '0:1,1:2', '0:1,1:2'],
@@ -339,10 +342,41 @@ describe('internal topics', () => {
     expect(change('retention.ms', '1000')).toBe('INVALID_TOPIC_EXCEPTION');
   });
 
+  test('cannot be made to refuse what brokers write', () => {
+    const made = cluster();
+    const topic = '__consumer_offsets';
+    const config = new Map([['max.message.bytes', '2097152']]);
+    made.run(creation(topic, 1, { internal: true, config }));
+    const change = (set: Record<string, string>, ...unset: string[]): string =>
+      made.refusal({ kind: 'alterTopicConfig', topic, set: new Map(Object.entries(set)), unset });
+    expect(change({ 'max.message.bytes': '1024' })).toBe('INVALID_TOPIC_EXCEPTION');
+    expect(change({}, 'max.message.bytes')).toBe('INVALID_TOPIC_EXCEPTION');
+    expect(change({ 'message.timestamp.before.max.ms': '0' })).toBe('INVALID_TOPIC_EXCEPTION');
+    expect(change({ 'max.message.bytes': '3000000' })).toBe('NONE');
+  });
+
   test('wait until all nodes support them', () => {
     const old = new Cluster().start(1, 2, 3);
     expect(old.refusal(creation('__relevo_state', 1, { internal: true }))).toBe(
       'UNSUPPORTED_VERSION',
     );
   });
+});
+
+test('the least lag of compaction cannot be above the greatest', () => {
+  const cluster = three();
+  const least = ['min.compaction.lag.ms', '2000'] as const;
+  const most = ['max.compaction.lag.ms', '1000'] as const;
+  expect(cluster.refusal(creation('orders', 1, { config: new Map([least, most]) }))).toBe(
+    'INVALID_CONFIG',
+  );
+  cluster.run(creation('orders', 1, { config: new Map([least]) }));
+  const change = { kind: 'alterTopicConfig', topic: 'orders', set: new Map([most]) } as const;
+  expect(cluster.refusal({ ...change, unset: [] })).toBe('INVALID_CONFIG');
+  expect(cluster.refusal({ ...change, unset: [least[0]] })).toBe('NONE');
+});
+
+test('a value that old Kafka clients could not read is refused', () => {
+  const name = 'leader.replication.throttled.replicas';
+  expect(() => checkTopicSetting(name, '€'.repeat(11_000))).toThrow('up to 32767 bytes');
 });
