@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { ClassicConsumer } from './classic-consumer.ts';
 import { outcomeOf } from './classic-member.ts';
-import { Coordinator } from './coordinator.ts';
+import { Coordinator, START_MS } from './coordinator.ts';
 import { Member, settle } from './member.ts';
 
 const PARTITIONS = 6;
@@ -249,4 +249,35 @@ test('members of both protocols come and go in any order, and never read the sam
       examples: [[true, GIVES_UP_LATE]],
     },
   );
+});
+
+describe('partitions that stay with their member', () => {
+  function mixed(): { coordinator: Coordinator; a: ClassicConsumer; b: Member } {
+    const coordinator = new Coordinator();
+    coordinator.topics.set('orders', PARTITIONS);
+    const a = new ClassicConsumer(coordinator, 'a').join();
+    goOn(coordinator, [a]);
+    const b = new Member(coordinator, 'b').join();
+    goOn(coordinator, [a, b]);
+    return { coordinator, a, b };
+  }
+
+  test('have a time and a reason after the change to the consumer protocol', () => {
+    for (const { assignedMs, reason } of mixed().coordinator.describe('billing').partitions) {
+      expect(assignedMs).toBeGreaterThanOrEqual(START_MS);
+      expect(reason).not.toBe('');
+    }
+  });
+
+  test('do not count as moved after the change back, or after a failover', () => {
+    const { coordinator, a, b } = mixed();
+    const moved = (): unknown => coordinator.describe('billing').rebalances[0]?.movedPartitions;
+    b.leave();
+    coordinator.advance(0);
+    goOn(coordinator, [a]);
+    expect.soft(moved()).toBe(PARTITIONS / 2);
+    coordinator.failOver();
+    goOn(coordinator, [a, new ClassicConsumer(coordinator, 'c').join()]);
+    expect(moved()).toBe(PARTITIONS / 2);
+  });
 });

@@ -45,6 +45,7 @@ import type { GroupSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
 import { checkGroupId, unknownMember } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
+import { KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /**
@@ -547,6 +548,7 @@ export class ClassicGroups {
   /** A consumer group has become this one. */
   adopt(group: ClassicGroup, reason: string, turn: GroupTurn): void {
     this.groups.set(group.id, group);
+    group.history.startWith(ownersIn(group, this.#topics), turn.now.wallMs, KEPT_ACROSS_PROTOCOLS);
     for (const { id, sessionTimeoutMs } of group.members.values()) {
       this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
     }
@@ -578,6 +580,7 @@ export class ClassicGroups {
   loaded(turn: GroupTurn): void {
     for (const group of this.groups.values()) {
       group.partitionCounts = countAssigned(group, this.#topics);
+      group.history.startWith(ownersIn(group, this.#topics), group.stateSinceMs, '');
       for (const { id, sessionTimeoutMs } of group.members.values()) {
         this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
       }

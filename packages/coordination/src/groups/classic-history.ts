@@ -23,6 +23,13 @@ export class ClassicHistory {
   #startedMs = 0;
   #waits: RebalanceDescription['waits'] = [];
 
+  /** `owners`: the member that has each partition when the history begins. */
+  startWith(owners: ReadonlyMap<string, string>, atMs: number, reason: string): void {
+    this.#owners = new Map(
+      [...owners].map(([name, memberId]) => [name, { memberId, atMs, reason }]),
+    );
+  }
+
   /** A rebalance has started, or has one reason more. */
   started(reason: string, nowMs: number): void {
     if (this.#reasons.length === 0) this.#startedMs = nowMs;

@@ -11,6 +11,7 @@ import type {
 import type { MemberSessions } from './member-sessions.ts';
 import { addPartition, eachPartition, inOrder, listPartitions } from './partitions.ts';
 import type { Partitions } from './partitions.ts';
+import { KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
 import { preferredAssignor } from './rebalance.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
@@ -113,17 +114,20 @@ function describePartitions(
     for (const partition of topic.partitions()) addPartition(byTopic, name, partition);
   }
   const names = [...byTopic.keys()].toSorted();
+  const beginsMs = group?.history.beginsMs ?? 0;
   return names.flatMap((topic) => {
     const topicId = topics.find(topic)?.topicId ?? '';
     return inOrder(byTopic.get(topic) ?? []).map((partition) => {
       const move = group?.history.lastMove(topicId, partition);
       const committed = offsets.get(topic)?.get(partition);
+      const memberId = group?.ownerOf(topicId, partition);
+      const isKept = memberId !== undefined && move === undefined;
       return {
         topic,
         partition,
-        memberId: group?.ownerOf(topicId, partition),
-        assignedMs: move?.atMs ?? 0,
-        reason: group?.history.reasonOf(move) ?? '',
+        memberId,
+        assignedMs: isKept ? beginsMs : (move?.atMs ?? 0),
+        reason: isKept ? KEPT_ACROSS_PROTOCOLS : (group?.history.reasonOf(move) ?? ''),
         committed: committed !== undefined && committed.offset >= 0 ? committed : undefined,
       };
     });

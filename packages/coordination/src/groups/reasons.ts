@@ -48,3 +48,6 @@ export function whyChanged(change: GroupChange, before: GroupMember, after: Grou
   }
   return change.rebalance(latest)?.reason ?? '';
 }
+
+/** A group's history starts anew when it changes its protocol. */
+export const KEPT_ACROSS_PROTOCOLS = 'it already had it when the group changed its protocol';

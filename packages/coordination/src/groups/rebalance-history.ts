@@ -43,6 +43,11 @@ export class RebalanceHistory {
     return move === undefined ? '' : (this.#rebalances.get(move.epoch)?.reason ?? '');
   }
 
+  /** The start of the oldest rebalance that is kept; 0: there is none. */
+  get beginsMs(): number {
+    return this.get(Math.min(...this.epochs()))?.startedMs ?? 0;
+  }
+
   /** Newest first. */
   latest(): Rebalance[] {
     const newestFirst = [...this.#rebalances.values()].toSorted((a, b) => b.epoch - a.epoch);
