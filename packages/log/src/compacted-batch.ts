@@ -61,6 +61,8 @@ export interface CompactionRules {
   readonly deleteRetentionMs: number;
   /** Whether tombstones may be removed when their time is over. */
   readonly dropsTombstones: boolean;
+  /** Called for each batch with tombstones that a pass from `horizonMs` on can remove. */
+  readonly onTombstonesKept: (horizonMs: number) => void;
 }
 
 const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
@@ -142,10 +144,12 @@ export function* compactRecords(
     if (fate !== 'latest') areMapped = false;
   }
   if (count === 0) return { kind: 'none' };
+  if (hasTombstone && horizonMs !== undefined && !isOver) rules.onTombstonesKept(horizonMs);
   // Only now are the older records of these keys removed.
   if (hasTombstone && horizonMs === undefined && areMapped) {
     const wantedMs = rules.nowMs + rules.deleteRetentionMs;
     const deleteHorizonMs = Math.min(wantedMs, TIMESTAMP_MAX_MS);
+    rules.onTombstonesKept(deleteHorizonMs);
     const changed = yield* withBaseTimestamp(batch, runs, deleteHorizonMs);
     return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
   }

@@ -92,6 +92,14 @@ export type PassEnd =
   /** The log itself is unchanged. */
   | { readonly kind: 'failed'; readonly why: string };
 
+/** How a pass hands over its results. */
+interface PassResults {
+  /** Returns the new generation of the log; undefined: nothing was replaced. */
+  replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined>;
+  /** `horizonMs`: when the first of the remaining tombstones can go; Infinity: there are none. */
+  done(horizonMs: number): void;
+}
+
 type Pieces<Result> = AsyncGenerator<CompactedPiece, Result, void>;
 
 const NOTHING: CompactedPiece = { bytesRead: 0, bytesWritten: 0 };
@@ -103,23 +111,18 @@ export class CompactionPass {
   readonly #host: CompactionHost;
   readonly #dirt: Dirt;
   readonly #tools: CompactionTools;
-  readonly #replace: (old: readonly Segment[], by: CompactedFile) => Promise<number | undefined>;
+  readonly #results: PassResults;
   readonly #check: BatchCheck;
   readonly #map: OffsetMap;
   readonly #lastBatches: LastBatches;
   readonly #scratch: Scratch = new Scratch();
   #generation: number;
 
-  constructor(
-    host: CompactionHost,
-    dirt: Dirt,
-    tools: CompactionTools,
-    replace: (old: readonly Segment[], by: CompactedFile) => Promise<number | undefined>,
-  ) {
+  constructor(host: CompactionHost, dirt: Dirt, tools: CompactionTools, results: PassResults) {
     this.#host = host;
     this.#dirt = dirt;
     this.#tools = tools;
-    this.#replace = replace;
+    this.#results = results;
     this.#check = { crc32c: host.deps.crc32c, epochAt: (offset) => host.epochAt(offset) };
     const keysMax = dirt.upTo - dirt.from;
     const bytes = Math.min(tools.mapBytes, OffsetMap.bytesFor(keysMax));
@@ -163,7 +166,13 @@ export class CompactionPass {
     this.#assertCurrent();
     const { nowMs, dropsTombstones } = this.#tools;
     const { deleteRetentionMs, segmentBytes } = this.#host.config();
-    const rules = { map: this.#map, from, upTo, nowMs, deleteRetentionMs, dropsTombstones };
+    let firstHorizonMs = Infinity;
+    const rules: CompactionRules = {
+      ...{ map: this.#map, from, upTo, nowMs, deleteRetentionMs, dropsTombstones },
+      onTombstonesKept: (horizonMs) => {
+        firstHorizonMs = Math.min(firstHorizonMs, horizonMs);
+      },
+    };
     let bytes = 0;
     let left = 0;
     for (const group of groupSegments(
@@ -175,6 +184,7 @@ export class CompactionPass {
     }
     this.#assertCurrent();
     await gapsFile.noteCompacted(upTo);
+    this.#results.done(firstHorizonMs);
     return { kind: 'done', upTo, bytes, left };
   }
 
@@ -247,7 +257,7 @@ export class CompactionPass {
       for (const segment of group) yield* this.#copy(segment, rules, file);
       await file.sync();
       this.#assertCurrent();
-      const generation = await this.#replace(group, file);
+      const generation = await this.#results.replace(group, file);
       if (generation === undefined) throw new Interruption();
       this.#generation = generation;
       return file.sizeBytes;

@@ -28,6 +28,8 @@ export interface Dirt {
   readonly isOverdue: boolean;
   /** The log should be compacted now. */
   readonly isDue: boolean;
+  /** A pass that may remove tombstones is worth it, even if nothing is new. */
+  readonly areTombstonesDue: boolean;
 }
 
 export interface CompactionLimits {
@@ -36,11 +38,13 @@ export interface CompactionLimits {
   readonly compactedTo: Offset;
   /** Segments that end above it stay as they are. */
   readonly end: Offset;
+  /** When the first tombstone in the compacted part can go. */
+  readonly horizonMs: number;
   readonly nowMs: number;
 }
 
 export function findDirt(segments: readonly Segment[], limits: CompactionLimits): Dirt {
-  const { config, compactedTo, end, nowMs } = limits;
+  const { config, compactedTo, end, horizonMs, nowMs } = limits;
   const from = Math.max(compactedTo, segments[0]?.baseOffset ?? 0) as Offset;
   let upTo = from;
   let cleanBytes = 0;
@@ -60,7 +64,20 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
   const dirtyShare = dirtyBytes === 0 ? 0 : dirtyBytes / (cleanBytes + dirtyBytes);
   const isOverdue = oldestMs !== undefined && nowMs - oldestMs >= config.maxCompactionLagMs;
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
-  return { from, upTo, cleanBytes, dirtyBytes, dirtyShare, oldestMs, isOverdue, isDue };
+  const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
+  // New records wait until they are due. Otherwise their tombstones would cause pass after pass.
+  if (areTombstonesDue && !isDue) upTo = from;
+  return {
+    from,
+    upTo,
+    cleanBytes,
+    dirtyBytes,
+    dirtyShare,
+    oldestMs,
+    isOverdue,
+    isDue,
+    areTombstonesDue,
+  };
 }
 
 function isTooYoung(segment: Segment, { minCompactionLagMs }: LogConfig, nowMs: number): boolean {

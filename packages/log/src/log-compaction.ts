@@ -31,6 +31,9 @@ export class LogCompaction {
   readonly #host: CompactionHost;
   /** Their records are in the segment before them, but their files still exist. */
   #leftover: Segment[] = [];
+  /** When the first tombstone can go. Undefined: there was no pass since the log was opened. */
+  #horizonMs: number | undefined;
+  #firstLookMs: number | undefined;
 
   constructor(host: CompactionHost) {
     this.#host = host;
@@ -47,8 +50,11 @@ export class LogCompaction {
     const known = Math.min(syncedSegment.offset ?? 0, recoveryPoint.durableOffset);
     const end = Math.min(stable, known) as Offset;
     const { compactedTo } = gapsFile.gaps;
+    this.#firstLookMs ??= nowMs;
+    // Passes of an earlier run may have left tombstones. By then their time is over.
+    const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
     return this.#host.orOffline('could not read a segment', () =>
-      findDirt(segments.all, { config: config(), compactedTo, end, nowMs }),
+      findDirt(segments.all, { config: config(), compactedTo, end, horizonMs, nowMs }),
     );
   }
 
@@ -61,14 +67,21 @@ export class LogCompaction {
     const { maxCompactionLagMs } = this.#host.config();
     const { firstTimestamp } = active;
     if (active.sizeBytes === 0 || firstTimestamp === undefined) return;
-    if (nowMs - firstTimestamp >= maxCompactionLagMs) this.#host.roll();
+    if (nowMs - firstTimestamp < maxCompactionLagMs) return;
+    this.#host.roll();
+    // Compaction waits until the new segment is synced, and no append may follow. If the sync
+    // fails, the log goes offline and reports it.
+    this.#host.sync().catch(() => undefined);
   }
 
   /** Begins a pass over `dirt`. One at a time. */
   begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
-    const replace = (old: readonly Segment[], by: CompactedFile): Promise<number | undefined> =>
-      this.#replace(old, by);
-    return new CompactionPass(this.#host, dirt, tools, replace);
+    return new CompactionPass(this.#host, dirt, tools, {
+      replace: (old, by) => this.#replace(old, by),
+      done: (horizonMs) => {
+        this.#horizonMs = horizonMs;
+      },
+    });
   }
 
   /**

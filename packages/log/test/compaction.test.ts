@@ -94,8 +94,8 @@ async function compact(log: PartitionLog, options: Options = {}): Promise<PassEn
   await settle(log);
   const { nowMs = NOW_MS, stable = log.logEndOffset, mapBytes = 2 ** 20 } = options;
   const dirt = log.compaction.dirt(stable, nowMs);
-  if (!dirt.isDue) return undefined;
   const { dropsTombstones = true } = options;
+  if (!dirt.isDue && !(dirt.areTombstonesDue && dropsTombstones)) return undefined;
   const secret = new Uint8Array(16).fill(9);
   const tools = { codecs: simulatedCodecs, secret, mapBytes, nowMs, dropsTombstones };
   const pieces = log.compaction.begin(dirt, tools).run();
@@ -236,6 +236,24 @@ describe('tombstones', () => {
     expect(await later(DAY_MS - 1)).toEqual(['b=1', 'a=', 'c=1']);
     expect(await later(DAY_MS, false)).toEqual(['b=1', 'a=', 'c=1']);
     expect(await later(DAY_MS)).toEqual(['b=1', 'c=1']);
+  });
+
+  test.each([false, true])('go from an idle log, in one pass (restarted: %s)', async (restarts) => {
+    const disk = newDisk();
+    let log = open(disk);
+    put(log, 'a=1', 'b=1', 'a=');
+    fillUp(log);
+    await compact(log);
+    if (restarts) {
+      await log.close();
+      log = open(disk, { cleanShutdown: true });
+    }
+    expect(await compact(log)).toBeUndefined();
+    expect(await compact(log, { nowMs: NOW_MS + DAY_MS - 1 })).toBeUndefined();
+    expect(await compact(log, { nowMs: NOW_MS + DAY_MS, stable: at(1) })).toBeUndefined();
+    await compact(log, { nowMs: NOW_MS + DAY_MS });
+    expect(textsOf(await readRecords(log))).toEqual(['b=1']);
+    expect(await compact(log, { nowMs: NOW_MS + 9 * DAY_MS })).toBeUndefined();
   });
 
   test('stay when the end of the last pass was forgotten or is wrong', async () => {

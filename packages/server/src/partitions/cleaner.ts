@@ -97,7 +97,7 @@ export class Cleaner {
 
   /** The log to compact next. */
   #next(): Candidate | undefined {
-    const { table, clock, cleanerMetrics } = this.#deps;
+    const { table, clock, cleanerMetrics, isComplete } = this.#deps;
     const nowMs = clock.wallMs();
     let next: Candidate | undefined;
     const totals = { dirtyShare: 0, uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
@@ -106,10 +106,11 @@ export class Cleaner {
       if (dirt === undefined) continue;
       totals.dirtyShare = Math.max(totals.dirtyShare, dirt.dirtyShare);
       totals.delayMs = Math.max(totals.delayMs, overdueMs(partition.log, dirt, nowMs));
+      const isDue = dirt.isDue || (dirt.areTombstonesDue && isComplete(partition));
       if (clock.monotonicMs() < (this.#retries.get(partition.log) ?? 0)) {
         totals.uncleanable += 1;
         totals.uncleanableBytes += dirt.dirtyBytes;
-      } else if (dirt.isDue && (next === undefined || isMoreUrgent(dirt, next.dirt))) {
+      } else if (isDue && (next === undefined || isMoreUrgent(dirt, next.dirt))) {
         next = { partition, dirt };
       }
     }

@@ -13,13 +13,17 @@ const ALL = [1, 2, 3];
 const KEYS = 5;
 const VALUE = 'x'.repeat(5000);
 
-async function compactedTopic(world: PartitionWorld): Promise<TestClient> {
+async function compactedTopic(
+  world: PartitionWorld,
+  more: Record<string, string> = {},
+): Promise<TestClient> {
   await world.boot(...ALL);
   world.upgrade();
   world.createTopic('prices', [ALL], {
     'cleanup.policy': 'compact',
     'segment.bytes': '65536',
     'min.cleanable.dirty.ratio': '0.1',
+    ...more,
   });
   const leads = (): boolean => world.broker(1).manager.status().leading === 1;
   await world.world.until('broker 1 leads', leads, 1000);
@@ -29,7 +33,7 @@ async function compactedTopic(world: PartitionWorld): Promise<TestClient> {
 function put(
   client: TestClient,
   key: string | null,
-  value: string,
+  value: string | null,
 ): ReturnType<TestClient['produce']> {
   const builder = new BatchBuilder();
   builder.append(key, value, NO_HEADERS, client.ports.clock.wallMs());
@@ -87,5 +91,19 @@ test('records without a key are refused', async () => {
     expect(answer.message).toContain('has no key, which a compacted topic needs');
     expect(errorCodeOf((await put(client, '', 'an empty key')).error)).toBe('NONE');
     expect(world.partition(1, 'prices').logEndOffset).toBe(1);
+  });
+});
+
+test('tombstones go from a topic that nobody writes to', async () => {
+  const world = new PartitionWorld();
+  await world.run(async () => {
+    const soon = { 'delete.retention.ms': '1000', 'max.compaction.lag.ms': '1000' };
+    const client = await compactedTopic(world, soon);
+    await put(client, 'a', '1');
+    await put(client, 'b', '1');
+    await put(client, 'a', null);
+    await world.world.sleep(180_000);
+    for (const id of ALL) expect(await valuesOn(world, id)).toEqual(['b=1 at 1']);
+    expect(world.process(1).metrics.values.get('relevo_compactions_total')).toBe(2);
   });
 });
