@@ -242,12 +242,14 @@ export class Admin {
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {
       const { index } = image();
+      // The last broker may come up while the controller's refusal is on its way.
+      const wereMissing = this.#mayYetRegister(wanted);
       try {
         return await ask();
       } catch (error) {
         const lacksBrokers =
           error instanceof ApiError && error.code === 'INVALID_REPLICATION_FACTOR';
-        if (!lacksBrokers || !this.#mayYetRegister(wanted)) throw error;
+        if (!lacksBrokers || !(wereMissing || this.#mayYetRegister(wanted))) throw error;
         const leftMs = endMs - clock.monotonicMs();
         if (leftMs <= 0) throw error;
         const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
