@@ -94,6 +94,21 @@ describe.each([
     expect(committed(coordinator).toSorted((x, y) => x - y)).toEqual([42, 43]);
   });
 
+  test('reads all partitions if the coordinator fails just after the move back', () => {
+    const coordinator = new Coordinator();
+    coordinator.topics.set('orders', PARTITIONS);
+    const a = new ClassicConsumer(coordinator, 'a', isCooperative).join();
+    goOn(coordinator, [a]);
+    const b = new Member(coordinator, 'b').join();
+    goOn(coordinator, [a, b]);
+    b.leave();
+    coordinator.advance(0);
+    expect(coordinator.describe('billing').type).toBe('classic');
+    coordinator.failOver();
+    goOn(coordinator, [a]);
+    expectShared([a]);
+  });
+
   test('survives the coordinator in the middle of a move', () => {
     const coordinator = new Coordinator();
     coordinator.topics.set('orders', PARTITIONS);

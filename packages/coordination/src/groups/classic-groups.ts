@@ -45,7 +45,7 @@ import type { GroupSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
 import { checkGroupId, unknownMember } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
-import { KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
+import { ALL_CLASSIC, KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /**
@@ -546,14 +546,14 @@ export class ClassicGroups {
   }
 
   /** A consumer group has become this one. */
-  adopt(group: ClassicGroup, reason: string, turn: GroupTurn): void {
+  adopt(group: ClassicGroup, turn: GroupTurn): void {
     this.groups.set(group.id, group);
     group.history.startWith(ownersIn(group, this.#topics), turn.now.wallMs, KEPT_ACROSS_PROTOCOLS);
     for (const { id, sessionTimeoutMs } of group.members.values()) {
       this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
     }
     turn.records.push(classicGroupRecord(group));
-    this.#rebalance(group, reason, turn);
+    this.#rebalance(group, ALL_CLASSIC, turn);
   }
 
   // -------------------------------------------------------------------------------------------
@@ -587,6 +587,8 @@ export class ClassicGroups {
       // The limit was lowered. The members join again, until the group is full.
       if (group.members.size > this.#settings.classicMaxSize) {
         this.#rebalance(group, 'group.max.size allows fewer members now', turn);
+      } else if (group.members.size > 0 && group.leaderId === undefined) {
+        this.#rebalance(group, ALL_CLASSIC, turn);
       }
     }
   }

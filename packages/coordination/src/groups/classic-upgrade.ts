@@ -179,6 +179,8 @@ export function downgraded(
     );
   }
   classic.protocol = classic.selectProtocol();
+  // No member has made this assignment. So a coordinator that loads the group rebalances it, too.
+  classic.leaderId = undefined;
   classic.restore(nowMs);
   return classic;
 }

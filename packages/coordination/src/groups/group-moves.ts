@@ -132,7 +132,7 @@ export class GroupMoves {
     for (const memberId of group.members.keys()) {
       this.#consumers.sessions.removed(group.id, memberId);
     }
-    this.#classic.adopt(classic, 'all members use the classic protocol now', turn);
+    this.#classic.adopt(classic, turn);
   }
 }
 

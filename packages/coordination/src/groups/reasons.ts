@@ -51,3 +51,5 @@ export function whyChanged(change: GroupChange, before: GroupMember, after: Grou
 
 /** A group's history starts anew when it changes its protocol. */
 export const KEPT_ACROSS_PROTOCOLS = 'it already had it when the group changed its protocol';
+
+export const ALL_CLASSIC = 'all members use the classic protocol now';
