@@ -14,6 +14,7 @@ export class BusyGroups {
   readonly #topic: string;
   readonly #open = new Set<GroupConsumer>();
   #moving: Promise<void> | undefined;
+  #stalled: AsyncIterator<unknown> | undefined;
   #isOver = false;
 
   constructor(relevo: Relevo, topic: string) {
@@ -30,7 +31,8 @@ export class BusyGroups {
   /** A consumer gets a record and never asks for the next one. */
   async stall(): Promise<void> {
     await this.#relevo.producer().send({ topic: this.#topic, key: 'k1', value: 'never done' });
-    await this.#consumer(STALLED)[Symbol.asyncIterator]().next();
+    this.#stalled = this.#consumer(STALLED)[Symbol.asyncIterator]();
+    await this.#stalled.next();
   }
 
   /** Until `stop`, a member of another group comes and goes. */
@@ -49,6 +51,7 @@ export class BusyGroups {
   async stop(): Promise<void> {
     this.#isOver = true;
     await this.#moving;
+    await this.#stalled?.return?.();
     await Promise.all([...this.#open].map((consumer) => consumer.close()));
     for (const group of new Set([...this.#open].map((consumer) => consumer.group))) {
       // A busy broker may still count a member that it has not heard of for a moment.
