@@ -137,6 +137,11 @@ export class KafkaGroup {
     if (joined?.errorCode !== 0) return undefined;
     this.#memberId = joined.memberId;
     this.#generation = joined.generationId;
+    // The last metadata had an error for the topic. With that, a leader would assign nothing.
+    if (joined.leader === joined.memberId && this.#client.leaders(topic).size === 0) {
+      await this.#client.refresh([topic]);
+      return undefined;
+    }
     const sentMs = this.#nowMs();
     const synced = await this.#ask(
       SYNC_GROUP,
