@@ -6,7 +6,12 @@ from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 from kafka.coordinator.assignors.range import RangePartitionAssignor
-from kafka.errors import CommitFailedError, RebalanceInProgressError
+from kafka.errors import (
+    CommitFailedError,
+    KafkaConnectionError,
+    NodeNotReadyError,
+    RebalanceInProgressError,
+)
 from lines import Gaps, bytes_of, serve, text_of
 
 SERVERS = {"bootstrap_servers": sys.argv[1].split(",")}
@@ -104,8 +109,13 @@ def commit():
 
 
 def poll(ms):
-    commit()
-    found = member.poll(ms)
+    try:
+        commit()
+        found = member.poll(ms)
+    except (KafkaConnectionError, NodeNotReadyError) as error:
+        # While it looks for the coordinator, the client does not retry a failed request for metadata.
+        print(error, file=sys.stderr)
+        found = {}
     return {
         "records": [record_of(record) for records in found.values() for record in records],
         "partitions": sorted(each.partition for each in member.assignment()),

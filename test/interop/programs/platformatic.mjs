@@ -20,8 +20,7 @@ const recordOf = ({ partition, offset, timestamp, key, value, headers }) => ({
 });
 
 async function produce({ topic, records, compression = 'none', idempotent = false }) {
-  // By default it only waits for the leader.
-  const producer = producers.get(idempotent) ?? new Producer({ ...common, idempotent, acks: -1 });
+  const producer = producers.get(idempotent) ?? new Producer({ ...common, idempotent });
   producers.set(idempotent, producer);
   const messages = records.map(({ partition, key, value, headers = [], timestamp }) => ({
     ...{ topic, partition, value: bytesOf(value) },
@@ -29,7 +28,8 @@ async function produce({ topic, records, compression = 'none', idempotent = fals
     headers: new Map(headers.map(([name, header]) => [bytesOf(name), bytesOf(header)])),
     ...(timestamp !== undefined && { timestamp: BigInt(timestamp) }),
   }));
-  const { offsets } = await producer.send({ messages, compression });
+  // By default it only waits for the leader. It ignores `acks` in the options of the producer.
+  const { offsets } = await producer.send({ messages, compression, acks: -1 });
   const next = new Map(offsets.map((each) => [each.partition, Number(each.offset)]));
   return records.map(({ partition }) => {
     const offset = next.get(partition);
