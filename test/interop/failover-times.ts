@@ -50,11 +50,7 @@ const { values } = parseArgs({
     peers: { type: 'boolean', default: false },
     kafka: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
     rounds: { type: 'string', default: '1' },
-    // The programs of the other clients do not measure gaps.
-    only: {
-      type: 'string',
-      default: "KafkaJS,@platformatic/kafka,confluent-kafka,kafka-python,Kafka's Java clients",
-    },
+    only: { type: 'string' },
   },
 });
 
@@ -170,7 +166,7 @@ async function prepare({ servers }: System, topic: string): Promise<readonly str
 
 async function measure(systems: readonly System[]): Promise<void> {
   const clients = CLIENTS.flatMap(({ name, installation }) => {
-    if (!only.includes(name)) return [];
+    if (only !== undefined && !only.includes(name)) return [];
     const found = installed(name, installation);
     if ('command' in found) return [{ name, command: found.command }];
     console.log(`SKIPPED: nothing was measured with ${name}: ${found.missing}`);
@@ -198,7 +194,7 @@ async function measure(systems: readonly System[]): Promise<void> {
   console.log('Infinity: the client did not recover. NaN: it began to work only after the kill.');
 }
 
-const only = values.only.split(',');
+const only = values.only?.split(',');
 const systems = [await startRelevo()];
 try {
   const kafka = values.peers ? await installKafka(join(values.kafka, 'kafka')) : undefined;
