@@ -1,16 +1,14 @@
 import { Allowance } from '@relevo/runtime/delivery-turn';
-import { expect, test } from 'vitest';
-
-/** A handler that blocks for `ms`. */
-function compute(ms: number): void {
-  for (const endMs = performance.now() + ms; performance.now() < endMs;);
-}
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 test('a stream that has used up its allowance continues in the next turn; others are not delayed', async () => {
+  // By the real clock, even an empty handler takes milliseconds if the process is preempted.
+  vi.useFakeTimers({ toFake: ['performance'] });
+  onTestFinished(() => void vi.useRealTimers());
   const woken: string[] = [];
   const large = new Allowance(() => woken.push('large'));
   const small = new Allowance(() => woken.push('small'));
-  expect(large.use(() => compute(25))).toBe(false);
+  expect(large.use(() => void vi.advanceTimersByTime(25))).toBe(false);
   expect(small.use(() => undefined)).toBe(true);
   expect(small.use(() => undefined)).toBe(true);
   expect(woken).toEqual([]);
