@@ -4,8 +4,11 @@ import type { TestCluster } from '../lib/cluster.ts';
 import type { Ability, Client } from './clients.ts';
 import type { PlainRecord, Program, ReadRecord } from './program.ts';
 
-/** A time in the past: a broker or a client that takes the present instead is found out. */
-export const TIME_MS = 1_700_000_000_000;
+/**
+ * A time in the past, so tests notice a broker or a client that uses the present instead.
+ * It is within the default retention: brokers would delete older records while a test runs.
+ */
+export const TIME_MS = Date.now() - 24 * 3600 * 1000;
 
 let topics = 0;
 
