@@ -1,0 +1,34 @@
+/** The record headers and the limits of queues. Values of headers are UTF-8 text; numbers are decimal. */
+
+/** Share groups deliver the record at this time, in ms since 1970. Any producer can set it. */
+export const DELIVER_AT_HEADER = 'relevo-deliver-at';
+
+/** The longest delay of a job: 30 days. A later `relevo-deliver-at` counts as this long after the record's timestamp. */
+export const DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
+
+/** The largest result or progress of a job. */
+export const JOB_RESULT_BYTES_MAX: number = 16 * 1024;
+
+/** The broker cuts errors and reasons to this many characters. */
+export const JOB_ERROR_LENGTH_MAX = 500;
+
+/** All names in `DEAD_LETTER_HEADERS` start with this. */
+export const DEAD_LETTER_HEADER_PREFIX = 'relevo-dead-letter-';
+
+/** A dead letter has the key, value and headers of its job, except `relevo-deliver-at`, and these headers. */
+export const DEAD_LETTER_HEADERS = {
+  /** Group, topic, partition and offset identify the job. */
+  group: 'relevo-dead-letter-group',
+  topic: 'relevo-dead-letter-topic',
+  partition: 'relevo-dead-letter-partition',
+  offset: 'relevo-dead-letter-offset',
+  /** How often the job was delivered. */
+  attempts: 'relevo-dead-letter-attempts',
+  /** A `DeadLetterReason`. */
+  reason: 'relevo-dead-letter-reason',
+  /** The errors of the first and the last failed attempt. The last one is the text of a rejection. Missing if there is none. */
+  firstError: 'relevo-dead-letter-first-error',
+  lastError: 'relevo-dead-letter-last-error',
+} as const;
+
+export type DeadLetterReason = 'rejected' | 'out-of-attempts';
