@@ -61,7 +61,8 @@ export type AskLeader = (
 ) => Promise<readonly ListedOffset[]>;
 
 const listOffsets: AskLeader = async (channel, partitions, deadlineMs) =>
-  (await channel.call(FetchService.listOffsets, { partitions }, { deadlineMs })).partitions;
+  (await channel.call(FetchService.listOffsets, { partitions, isolation: 0 }, { deadlineMs }))
+    .partitions;
 
 export interface LookupDeps {
   readonly ports: ClientPorts;

@@ -166,6 +166,7 @@ export class Fetcher {
     };
     for (const { reader } of group) reader.isFetching = true;
     channel.send(sent, {
+      isolation: 0,
       minBytes: 1,
       maxBytes,
       partitions: group.map(({ reader, view, offset }) => ({

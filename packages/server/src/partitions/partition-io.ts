@@ -6,6 +6,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { Allocate } from '@relevo/base/ports';
 import type { EpochEnd } from '@relevo/broker/divergence';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
 export interface PartitionAddress {
@@ -34,6 +35,8 @@ export interface LedPartition {
   readonly logStartOffset: Offset;
   /** Records below it are committed. */
   readonly highWatermark: Offset;
+  /** All transactions that begin below it have a committed marker. At most the high watermark. */
+  readonly lastStableOffset: Offset;
   readonly logEndOffset: Offset;
   readonly isr: readonly BrokerId[];
   /** False: appends with acks -1 are refused, because too few replicas are in sync. */
@@ -75,6 +78,34 @@ export interface AppendOptions {
    * must repeat refused batches in their order. Default: false.
    */
   readonly goesOn?: boolean;
+  /**
+   * From `verify`. A client's batch that begins a transaction in this partition needs it. Without a
+   * valid one it is refused with INVALID_TXN_STATE. Services need none.
+   */
+  readonly guard?: VerificationGuard | undefined;
+}
+
+/**
+ * Proves that no marker of the producer has arrived while its coordinator was asked (KIP-890). A
+ * marker or a change of leadership voids it. It is compared by identity.
+ */
+export interface VerificationGuard {
+  readonly kind: 'guard';
+}
+
+/** `ongoing`: the producer has an open transaction here at that epoch, so nobody must be asked. */
+export type Verification = 'ongoing' | VerificationGuard | ReadRefusal;
+
+/** Ends the transaction of a producer in one partition. */
+export interface TransactionMarker {
+  readonly producerId: number;
+  /** With version 2 this is the bumped epoch: it is above that of the transaction's batches. */
+  readonly producerEpoch: number;
+  readonly result: 'commit' | 'abort';
+  /** The leader epoch of the coordinator's partition; -1: an operator aborts the transaction. */
+  readonly coordinatorEpoch: number;
+  /** `transaction.version` of the transaction: 0, 1 or 2. */
+  readonly transactionVersion: number;
 }
 
 export interface Appended {
@@ -118,9 +149,10 @@ export interface ReadOptions {
   readonly atLeastOne: boolean;
   /**
    * `logEnd`: also records that are not committed yet. Only for coordinators that load their state,
-   * and wait until it is committed. Default: committed.
+   * and wait until it is committed. `stable`: only below the last stable offset, for
+   * read_committed. Default: committed.
    */
-  readonly upTo?: 'committed' | 'logEnd';
+  readonly upTo?: 'stable' | 'committed' | 'logEnd';
   /** Returns the memory for the batches; it may be called more than once. Default: new memory. */
   readonly allocate?: Allocate;
 }
@@ -132,6 +164,9 @@ export interface ReadRecords {
   readonly batches: Uint8Array;
   /** As of the start of the read. */
   readonly highWatermark: Offset;
+  readonly lastStableOffset: Offset;
+  /** The aborted transactions that overlap the batches, for a `BatchFilter`. Empty unless `upTo` is `stable`. */
+  readonly aborted: readonly AbortedTransaction[];
   readonly logStartOffset: Offset;
 }
 
@@ -141,6 +176,7 @@ export interface Diverging {
   /** The last common epoch, and where it ends here. */
   readonly from: EpochEnd;
   readonly highWatermark: Offset;
+  readonly lastStableOffset: Offset;
   readonly logStartOffset: Offset;
 }
 
@@ -167,6 +203,8 @@ export interface OffsetQuery extends LogQuery {
    * latest timestamp of all.
    */
   readonly spec: 'earliest' | 'latest' | 'latestTimestamp' | number;
+  /** `stable`: the log ends at the last stable offset, for read_committed. Default: committed. */
+  readonly upTo?: 'stable' | 'committed';
 }
 
 export interface FoundOffset extends Found {
@@ -197,8 +235,26 @@ export type EpochOutcome = FoundEpochEnd | ReadRefusal;
 export interface KnownProducer {
   readonly producerId: number;
   readonly producerEpoch: number;
+  /** -1: it has written no batch at this epoch. */
   readonly lastSequence: number;
   readonly lastTimestampMs: number;
+  /** Of its last marker; -1: there was none. */
+  readonly coordinatorEpoch: number;
+  /** Undefined: it has no open transaction here. */
+  readonly transaction: TransactionStart | undefined;
+}
+
+/** Where and when a transaction began in a partition. */
+export interface TransactionStart {
+  readonly firstOffset: Offset;
+  /** When this replica first saw it, in ms since 1970. Record timestamps are not used. */
+  readonly startedMs: number;
+}
+
+/** A transaction without a marker, in a partition that this broker leads. */
+export interface OpenTransaction extends KnownProducer {
+  readonly held: HeldPartition;
+  readonly transaction: TransactionStart;
 }
 
 export interface RecordsDeleted {
@@ -212,7 +268,10 @@ export type DeletionOutcome = RecordsDeleted | ReadRefusal;
 export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
   led?(partition: HeldPartition, leaderEpoch: LeaderEpoch): void;
-  /** The high watermark has advanced, so `bytes` more of batches can be read. */
+  /**
+   * The high watermark has advanced, so `bytes` more of batches can be read. The last stable offset
+   * only passes records together with such a call.
+   */
   committed?(partition: HeldPartition, highWatermark: Offset, bytes: number): void;
   /**
    * This broker no longer leads the partition: another broker does, the log has failed, or the
@@ -238,6 +297,30 @@ export interface PartitionIo {
     options: AppendOptions,
     done: (outcome: AppendOutcome) => void,
   ): void;
+
+  /**
+   * Call it before a transactional batch is appended. If it returns a guard, ask the coordinator
+   * whether the partition is in the transaction, then append with the guard. Calls for the same
+   * producer and epoch share a guard. An old epoch is refused with INVALID_PRODUCER_EPOCH, and a new
+   * one with CONCURRENT_TRANSACTIONS while the transaction before it has no marker here.
+   */
+  verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification;
+
+  /**
+   * Appends a marker, and calls `done` once it is below the high watermark. A repeated marker
+   * appends nothing and succeeds. INVALID_PRODUCER_EPOCH and TRANSACTION_COORDINATOR_FENCED are
+   * final. With version 1 the epoch stays, so a marker that is repeated after the producer's next
+   * transaction has begun cannot be recognised.
+   */
+  appendMarker(
+    at: PartitionAddress,
+    marker: TransactionMarker,
+    timeoutMs: number,
+    done: (outcome: AppendOutcome) => void,
+  ): void;
+
+  /** The open transactions of all partitions that this broker leads; per partition the oldest first. */
+  openTransactions(): readonly OpenTransaction[];
 
   /** Reads committed batches. Returns a promise only if the bytes are not in memory. */
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome>;

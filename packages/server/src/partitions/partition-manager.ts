@@ -42,12 +42,15 @@ import type {
   LedPartition,
   OffsetOutcome,
   OffsetQuery,
+  OpenTransaction,
   PartitionAddress,
   PartitionIo,
   PartitionWatcher,
   ReadOptions,
   ReadOutcome,
   ReadRefusal,
+  TransactionMarker,
+  Verification,
 } from './partition-io.ts';
 import type { Lease } from './lease.ts';
 import { LogStarts } from './log-starts.ts';
@@ -274,6 +277,28 @@ export class PartitionManager implements PartitionIo {
     done: (outcome: AppendOutcome) => void,
   ): void {
     this.#appends.append(at, batch, options, done);
+  }
+
+  verify(_at: PartitionAddress, _producerId: number, _producerEpoch: number): Verification {
+    return { kind: 'guard' };
+  }
+
+  appendMarker(
+    _at: PartitionAddress,
+    _marker: TransactionMarker,
+    _timeoutMs: number,
+    done: (outcome: AppendOutcome) => void,
+  ): void {
+    done({
+      kind: 'refused',
+      code: 'INVALID_REQUEST',
+      message: 'the log takes no markers',
+      written: 'no',
+    });
+  }
+
+  openTransactions(): readonly OpenTransaction[] {
+    return [];
   }
 
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {

@@ -69,6 +69,7 @@ export class Reads {
       leaderEpoch: replica.leaderEpoch,
       logStartOffset,
       highWatermark,
+      lastStableOffset: highWatermark,
       logEndOffset,
       isr: replica.isr,
       hasEnoughInSync: replica.hasEnoughInSync,
@@ -89,7 +90,13 @@ export class Reads {
       const from = this.#divergence(partition, options);
       if (from !== undefined) {
         this.#assertCertain(partition);
-        return { kind: 'diverging', from, highWatermark, logStartOffset: partition.logStartOffset };
+        return {
+          kind: 'diverging',
+          from,
+          highWatermark,
+          lastStableOffset: highWatermark,
+          logStartOffset: partition.logStartOffset,
+        };
       }
       this.#checkRange(partition, offset);
       const end = options.upTo === 'logEnd' ? partition.logEndOffset : highWatermark;
@@ -129,7 +136,16 @@ export class Reads {
       const last = batches.at(-1);
       if (last === undefined) return [];
       const { lastSequence, timestamp: lastTimestampMs } = last;
-      return [{ producerId, producerEpoch: epoch, lastSequence, lastTimestampMs }];
+      return [
+        {
+          producerId,
+          producerEpoch: epoch,
+          lastSequence,
+          lastTimestampMs,
+          coordinatorEpoch: -1,
+          transaction: undefined,
+        },
+      ];
     });
   }
 
@@ -201,7 +217,15 @@ export class Reads {
     const refusal = this.#refusal(at, leaderEpoch, partition);
     if (refusal !== undefined) return refused(refusal);
     const { logStartOffset } = partition;
-    return { kind: 'records', held: partition, batches, highWatermark, logStartOffset };
+    return {
+      kind: 'records',
+      held: partition,
+      batches,
+      highWatermark,
+      lastStableOffset: highWatermark,
+      aborted: [],
+      logStartOffset,
+    };
   }
 
   /** Why this broker cannot serve the partition now. */

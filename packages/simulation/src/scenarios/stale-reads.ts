@@ -224,7 +224,11 @@ class StaleReadsRun {
     const request = { partitions: [listOffsetsPartition(wanted)] };
     try {
       const within = { deadlineMs: ASK_WITHIN_MS };
-      const { partitions } = await channel.call(FetchService.listOffsets, request, within);
+      const { partitions } = await channel.call(
+        FetchService.listOffsets,
+        { ...request, isolation: 0 },
+        within,
+      );
       const [answer] = partitions;
       if (answer === undefined || answer.error !== 0) return undefined;
       return answer.offset >= acknowledgedEnd

@@ -24,6 +24,16 @@ import { type RecordHeader, RecordHeaderCodec } from '../client/produce.ts';
 import { type CurrentLeader, CurrentLeaderCodec } from '../common/errors.ts';
 import type { Method } from '@relevo/base/ports';
 
+/** Which records of transactions a reader gets (KIP-98). */
+export const Isolation = {
+  /** The default of the call. */
+  ISOLATION_UNSPECIFIED: 0,
+  /** All records below the high watermark, also those of open and aborted transactions. */
+  READ_UNCOMMITTED: 1,
+  /** Only records below the last stable offset, and none of aborted transactions. */
+  READ_COMMITTED: 2,
+} as const;
+
 export interface FetchRequest {
   readonly correlationId: number;
   /** How long to wait for min_bytes, in ms; 0: answer at once. */
@@ -34,6 +44,10 @@ export interface FetchRequest {
    */
   readonly maxBytes: number;
   readonly partitions: readonly FetchPartition[];
+  /**
+   * Default: READ_UNCOMMITTED. With READ_COMMITTED the caller must skip the batches that `aborted` names.
+   */
+  readonly isolation: number;
 }
 
 /** Creates a FetchRequest. Missing fields get proto3's default. */
@@ -43,6 +57,7 @@ export const fetchRequest = (init: Partial<FetchRequest> = {}): FetchRequest => 
   minBytes: init.minBytes ?? 0,
   maxBytes: init.maxBytes ?? 0,
   partitions: init.partitions ?? [],
+  isolation: init.isolation ?? 0,
 });
 
 export const FetchRequestCodec: MessageCodec<FetchRequest> = messageCodec(
@@ -59,6 +74,7 @@ function sizeFetchRequest(message: FetchRequest, encoder: Encoder): number {
   if (message.maxBytes !== 0) size += 1 + uint32Size(message.maxBytes);
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeFetchPartition(item, encoder));
+  if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
   return size;
 }
 
@@ -84,6 +100,10 @@ function writeFetchRequest(message: FetchRequest, encoder: Encoder): void {
     encoder.nested();
     writeFetchPartition(item, encoder);
   }
+  if (message.isolation !== 0) {
+    encoder.byte(48);
+    encoder.int32(message.isolation);
+  }
 }
 
 function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
@@ -92,6 +112,7 @@ function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
   let minBytes: number = 0;
   let maxBytes: number = 0;
   const partitions: FetchPartition[] = [];
+  let isolation: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -110,12 +131,15 @@ function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
       case 42:
         partitions.push(readFetchPartition(decoder, decoder.end()));
         break;
+      case 48:
+        isolation = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { correlationId, maxWaitMs, minBytes, maxBytes, partitions };
+  return { correlationId, maxWaitMs, minBytes, maxBytes, partitions, isolation };
 }
 
 export interface FetchPartition {
@@ -351,6 +375,74 @@ function readFetchResponse(decoder: Decoder, end: number): FetchResponse {
   return { correlationId, partitions };
 }
 
+/** All batches of this producer between the two offsets are aborted. */
+export interface AbortedTransaction {
+  readonly producerId: number;
+  readonly firstOffset: number;
+  /** The offset of the abort marker. */
+  readonly lastOffset: number;
+}
+
+/** Creates a AbortedTransaction. Missing fields get proto3's default. */
+export const abortedTransaction = (init: Partial<AbortedTransaction> = {}): AbortedTransaction => ({
+  producerId: init.producerId ?? 0,
+  firstOffset: init.firstOffset ?? 0,
+  lastOffset: init.lastOffset ?? 0,
+});
+
+export const AbortedTransactionCodec: MessageCodec<AbortedTransaction> = messageCodec(
+  sizeAbortedTransaction,
+  writeAbortedTransaction,
+  readAbortedTransaction,
+);
+
+function sizeAbortedTransaction(message: AbortedTransaction, _encoder: Encoder): number {
+  let size = 0;
+  if (message.producerId !== 0) size += 1 + int64Size(message.producerId);
+  if (message.firstOffset !== 0) size += 1 + int64Size(message.firstOffset);
+  if (message.lastOffset !== 0) size += 1 + int64Size(message.lastOffset);
+  return size;
+}
+
+function writeAbortedTransaction(message: AbortedTransaction, encoder: Encoder): void {
+  if (message.producerId !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.producerId);
+  }
+  if (message.firstOffset !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.firstOffset);
+  }
+  if (message.lastOffset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.lastOffset);
+  }
+}
+
+function readAbortedTransaction(decoder: Decoder, end: number): AbortedTransaction {
+  let producerId: number = 0;
+  let firstOffset: number = 0;
+  let lastOffset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        producerId = decoder.int64();
+        break;
+      case 16:
+        firstOffset = decoder.int64();
+        break;
+      case 24:
+        lastOffset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { producerId, firstOffset, lastOffset };
+}
+
 export interface FetchedPartition {
   readonly topicId: string;
   readonly partition: number;
@@ -366,7 +458,15 @@ export interface FetchedPartition {
    * that set last_epoch.
    */
   readonly diverging: EpochEnd | undefined;
-  /** Whole batches; the first may begin before the requested offset. */
+  /** All transactions that begin below this offset have ended. At most the high watermark. */
+  readonly lastStableOffset: number;
+  /**
+   * Only with READ_COMMITTED: the aborted transactions that overlap `batches`, in the order of their markers.
+   */
+  readonly aborted: readonly AbortedTransaction[];
+  /**
+   * Whole batches; the first may begin before the requested offset. The caller must skip control batches.
+   */
   readonly batches: Uint8Array;
 }
 
@@ -380,6 +480,8 @@ export const fetchedPartition = (init: Partial<FetchedPartition> = {}): FetchedP
   logStartOffset: init.logStartOffset ?? 0,
   currentLeader: init.currentLeader,
   diverging: init.diverging,
+  lastStableOffset: init.lastStableOffset ?? 0,
+  aborted: init.aborted ?? [],
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -402,6 +504,9 @@ function sizeFetchedPartition(message: FetchedPartition, encoder: Encoder): numb
       1 + encoder.close(encoder.open(), CurrentLeaderCodec.size(message.currentLeader, encoder));
   if (message.diverging !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeEpochEnd(message.diverging, encoder));
+  if (message.lastStableOffset !== 0) size += 1 + int64Size(message.lastStableOffset);
+  for (const item of message.aborted)
+    size += 1 + encoder.close(encoder.open(), sizeAbortedTransaction(item, encoder));
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -441,6 +546,15 @@ function writeFetchedPartition(message: FetchedPartition, encoder: Encoder): voi
     encoder.nested();
     writeEpochEnd(message.diverging, encoder);
   }
+  if (message.lastStableOffset !== 0) {
+    encoder.byte(72);
+    encoder.int64(message.lastStableOffset);
+  }
+  for (const item of message.aborted) {
+    encoder.byte(82);
+    encoder.nested();
+    writeAbortedTransaction(item, encoder);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -456,6 +570,8 @@ function readFetchedPartition(decoder: Decoder, end: number): FetchedPartition {
   let logStartOffset: number = 0;
   let currentLeader: CurrentLeader | undefined = undefined;
   let diverging: EpochEnd | undefined = undefined;
+  let lastStableOffset: number = 0;
+  const aborted: AbortedTransaction[] = [];
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -484,6 +600,12 @@ function readFetchedPartition(decoder: Decoder, end: number): FetchedPartition {
       case 66:
         diverging = readEpochEnd(decoder, decoder.end());
         break;
+      case 72:
+        lastStableOffset = decoder.int64();
+        break;
+      case 82:
+        aborted.push(readAbortedTransaction(decoder, decoder.end()));
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -501,6 +623,8 @@ function readFetchedPartition(decoder: Decoder, end: number): FetchedPartition {
     logStartOffset,
     currentLeader,
     diverging,
+    lastStableOffset,
+    aborted,
     batches,
   };
 }
@@ -521,6 +645,8 @@ export interface ConsumeRequest {
    * is no longer in the log. Absent or -1: do not check.
    */
   readonly leaderEpoch: number | undefined;
+  /** Default: READ_COMMITTED. Then `latest` and `stop_at_end` refer to the last stable offset. */
+  readonly isolation: number;
 }
 export type ConsumeRequestFrom =
   /** true: from the start of the log. false is rejected. */
@@ -544,6 +670,7 @@ export const consumeRequest = (init: Partial<ConsumeRequest> = {}): ConsumeReque
   maxRecords: init.maxRecords ?? 0,
   stopAtEnd: init.stopAtEnd ?? false,
   leaderEpoch: init.leaderEpoch,
+  isolation: init.isolation ?? 0,
 });
 
 export const ConsumeRequestCodec: MessageCodec<ConsumeRequest> = messageCodec(
@@ -580,6 +707,7 @@ function sizeConsumeRequest(message: ConsumeRequest, encoder: Encoder): number {
   if (message.maxRecords !== 0) size += 1 + uint64Size(message.maxRecords);
   if (message.stopAtEnd) size += 1 + 1;
   if (message.leaderEpoch !== undefined) size += 1 + sint32Size(message.leaderEpoch);
+  if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
   return size;
 }
 
@@ -625,6 +753,10 @@ function writeConsumeRequest(message: ConsumeRequest, encoder: Encoder): void {
     encoder.byte(72);
     encoder.sint32(message.leaderEpoch);
   }
+  if (message.isolation !== 0) {
+    encoder.byte(80);
+    encoder.int32(message.isolation);
+  }
 }
 
 function readConsumeRequest(decoder: Decoder, end: number): ConsumeRequest {
@@ -634,6 +766,7 @@ function readConsumeRequest(decoder: Decoder, end: number): ConsumeRequest {
   let maxRecords: number = 0;
   let stopAtEnd: boolean = false;
   let leaderEpoch: number | undefined = undefined;
+  let isolation: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -667,12 +800,15 @@ function readConsumeRequest(decoder: Decoder, end: number): ConsumeRequest {
       case 72:
         leaderEpoch = decoder.sint32();
         break;
+      case 80:
+        isolation = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, partitions, from, maxRecords, stopAtEnd, leaderEpoch };
+  return { topic, partitions, from, maxRecords, stopAtEnd, leaderEpoch, isolation };
 }
 
 export interface ConsumedRecord {
@@ -836,11 +972,14 @@ function readConsumedRecords(decoder: Decoder, end: number): ConsumedRecords {
 
 export interface ListOffsetsRequest {
   readonly partitions: readonly ListOffsetsPartition[];
+  /** Default: READ_UNCOMMITTED. With READ_COMMITTED the log ends at the last stable offset. */
+  readonly isolation: number;
 }
 
 /** Creates a ListOffsetsRequest. Missing fields get proto3's default. */
 export const listOffsetsRequest = (init: Partial<ListOffsetsRequest> = {}): ListOffsetsRequest => ({
   partitions: init.partitions ?? [],
+  isolation: init.isolation ?? 0,
 });
 
 export const ListOffsetsRequestCodec: MessageCodec<ListOffsetsRequest> = messageCodec(
@@ -853,6 +992,7 @@ function sizeListOffsetsRequest(message: ListOffsetsRequest, encoder: Encoder): 
   let size = 0;
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeListOffsetsPartition(item, encoder));
+  if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
   return size;
 }
 
@@ -862,22 +1002,30 @@ function writeListOffsetsRequest(message: ListOffsetsRequest, encoder: Encoder):
     encoder.nested();
     writeListOffsetsPartition(item, encoder);
   }
+  if (message.isolation !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.isolation);
+  }
 }
 
 function readListOffsetsRequest(decoder: Decoder, end: number): ListOffsetsRequest {
   const partitions: ListOffsetsPartition[] = [];
+  let isolation: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         partitions.push(readListOffsetsPartition(decoder, decoder.end()));
         break;
+      case 16:
+        isolation = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { partitions };
+  return { partitions, isolation };
 }
 
 export interface ListOffsetsPartition {

@@ -143,6 +143,8 @@ export class FetchDoor {
         logStartOffset: outcome.logStartOffset,
         currentLeader: undefined,
         diverging: undefined,
+        lastStableOffset: outcome.lastStableOffset,
+        aborted: outcome.aborted,
         batches: outcome.batches,
       };
     }

@@ -1,0 +1,47 @@
+/**
+ * Decides which fetched batches an application sees (KIP-98). A broker returns batches as they are
+ * stored, with markers and aborted records, and lists the aborted transactions among them.
+ */
+import type { BatchHeader } from './batch-header.ts';
+
+/** All batches of this producer between the two offsets are aborted. */
+export interface AbortedTransaction {
+  readonly producerId: number;
+  /** The offset of its first record in the partition. */
+  readonly firstOffset: number;
+  /** The offset of its abort marker. */
+  readonly lastOffset: number;
+}
+
+export const NONE_ABORTED: readonly AbortedTransaction[] = [];
+
+type Batch = Pick<BatchHeader, 'isControl' | 'isTransactional' | 'producerId' | 'baseOffset'>;
+
+/** A filter for the batches of one read. They may be checked in any order. */
+export class BatchFilter {
+  readonly #byProducer: Map<number, AbortedTransaction[]> = new Map();
+
+  /** `aborted`: as the broker lists them, in the order of their markers; empty for read_uncommitted. */
+  constructor(aborted: readonly AbortedTransaction[]) {
+    for (const transaction of aborted) {
+      const known = this.#byProducer.get(transaction.producerId);
+      if (known === undefined) this.#byProducer.set(transaction.producerId, [transaction]);
+      else known.push(transaction);
+    }
+  }
+
+  /** False for markers and aborted batches. A reader must still move its position past them. */
+  isVisible({ isControl, isTransactional, producerId, baseOffset }: Batch): boolean {
+    if (isControl) return false;
+    const aborted = isTransactional ? this.#byProducer.get(producerId) : undefined;
+    if (aborted === undefined) return true;
+    let low = 0;
+    let high = aborted.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((aborted[middle]?.lastOffset ?? Infinity) < baseOffset) low = middle + 1;
+      else high = middle;
+    }
+    return baseOffset < (aborted[low]?.firstOffset ?? Infinity);
+  }
+}
