@@ -38,6 +38,12 @@ export interface ProduceRequest {
   readonly acks: number;
   /** How long the broker may wait for the other replicas, in ms. */
   readonly timeoutMs: number;
+  /**
+   * Required for transactional batches, which need acks -1; otherwise empty. The first batch for a partition adds it to the
+   * transaction (see transactions.proto). After an error that is not retriable, abort the transaction: the answer to that
+   * says whether the producer can continue.
+   */
+  readonly transactionalId: string;
   /** Exactly one record batch; the broker sets base offset and leader epoch. */
   readonly batch: Uint8Array;
 }
@@ -50,6 +56,7 @@ export const produceRequest = (init: Partial<ProduceRequest> = {}): ProduceReque
   leaderEpoch: init.leaderEpoch ?? 0,
   acks: init.acks ?? 0,
   timeoutMs: init.timeoutMs ?? 0,
+  transactionalId: init.transactionalId ?? '',
   batch: init.batch ?? NO_BYTES,
 });
 
@@ -67,6 +74,7 @@ function sizeProduceRequest(message: ProduceRequest, encoder: Encoder): number {
   if (message.leaderEpoch !== 0) size += 1 + sint32Size(message.leaderEpoch);
   if (message.acks !== 0) size += 1 + sint32Size(message.acks);
   if (message.timeoutMs !== 0) size += 1 + uint32Size(message.timeoutMs);
+  if (message.transactionalId !== '') size += 1 + encoder.stringSize(message.transactionalId);
   if (message.batch.length > 0) size += 1 + bytesSize(message.batch);
   return size;
 }
@@ -96,6 +104,10 @@ function writeProduceRequest(message: ProduceRequest, encoder: Encoder): void {
     encoder.byte(48);
     encoder.uint32(message.timeoutMs);
   }
+  if (message.transactionalId !== '') {
+    encoder.byte(58);
+    encoder.string(message.transactionalId);
+  }
   if (message.batch.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batch);
@@ -109,6 +121,7 @@ function readProduceRequest(decoder: Decoder, end: number): ProduceRequest {
   let leaderEpoch: number = 0;
   let acks: number = 0;
   let timeoutMs: number = 0;
+  let transactionalId: string = '';
   let batch: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -131,6 +144,9 @@ function readProduceRequest(decoder: Decoder, end: number): ProduceRequest {
       case 48:
         timeoutMs = decoder.uint32();
         break;
+      case 58:
+        transactionalId = decoder.string();
+        break;
       case 122:
         batch = decoder.bytes();
         break;
@@ -139,7 +155,16 @@ function readProduceRequest(decoder: Decoder, end: number): ProduceRequest {
     }
   }
   decoder.close(end);
-  return { correlationId, topicId, partition, leaderEpoch, acks, timeoutMs, batch };
+  return {
+    correlationId,
+    topicId,
+    partition,
+    leaderEpoch,
+    acks,
+    timeoutMs,
+    transactionalId,
+    batch,
+  };
 }
 
 export interface ProduceResponse {

@@ -186,6 +186,7 @@ export class LeaderWriter {
         leaderEpoch: -1,
         acks,
         timeoutMs,
+        transactionalId: '',
         batch,
       }),
     );
