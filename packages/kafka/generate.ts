@@ -510,9 +510,7 @@ function recordKindsSource(messages: readonly SchemaMessage[]): string {
   const imports: string[] = [importOf('../coordinator-record.ts', ['type RecordKind'])];
   const kinds: string[] = [];
   for (const key of messages.filter(({ type }) => type === 'coordinator-key')) {
-    const value = messages.find(
-      ({ type, apiKey }) => type === 'coordinator-value' && apiKey === key.apiKey,
-    );
+    const value = messages.find(({ name }) => name === key.name.replace(/Key$/, 'Value'));
     if (value === undefined) throw new Error(`${key.name} has no value`);
     for (const { name } of [key, value]) {
       imports.push(importOf(`./${kebabCase(name)}.ts`, [`type ${name}`, `${name}Codec`]));

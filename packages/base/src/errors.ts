@@ -93,6 +93,21 @@ export type ErrorCode =
   | 'INELIGIBLE_REPLICA'
   | 'INVALID_UPDATE_VERSION'
   | 'UNSUPPORTED_COMPRESSION_TYPE'
+  | 'INVALID_TXN_STATE'
+  | 'INVALID_PRODUCER_ID_MAPPING'
+  | 'INVALID_TRANSACTION_TIMEOUT'
+  | 'CONCURRENT_TRANSACTIONS'
+  | 'TRANSACTION_COORDINATOR_FENCED'
+  | 'OPERATION_NOT_ATTEMPTED'
+  | 'UNSTABLE_OFFSET_COMMIT'
+  | 'PRODUCER_FENCED'
+  | 'TRANSACTIONAL_ID_NOT_FOUND'
+  | 'TRANSACTION_ABORTABLE'
+  | 'INVALID_RECORD_STATE'
+  | 'SHARE_SESSION_NOT_FOUND'
+  | 'INVALID_SHARE_SESSION_EPOCH'
+  | 'FENCED_STATE_EPOCH'
+  | 'SHARE_SESSION_LIMIT_REACHED'
   | 'DISK_FULL'
   | 'THROTTLED'
   | 'SHUTTING_DOWN'
@@ -299,15 +314,20 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     14,
     true,
     'UNAVAILABLE',
-    'the coordinator is still reading the state of the group',
+    'the coordinator is still reading its state',
   ),
   COORDINATOR_NOT_AVAILABLE: facts(
     15,
     true,
     'UNAVAILABLE',
-    'no broker coordinates the group at the moment',
+    'no broker coordinates the group or transaction at the moment',
   ),
-  NOT_COORDINATOR: facts(16, true, 'FAILED_PRECONDITION', 'another broker coordinates the group'),
+  NOT_COORDINATOR: facts(
+    16,
+    true,
+    'FAILED_PRECONDITION',
+    'another broker coordinates the group or transaction',
+  ),
   ILLEGAL_GENERATION: facts(
     22,
     false,
@@ -385,6 +405,71 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     false,
     'INVALID_ARGUMENT',
     'the regular expression for topics is invalid',
+  ),
+  INVALID_TXN_STATE: facts(
+    48,
+    false,
+    'FAILED_PRECONDITION',
+    'the state of the transaction does not allow this',
+  ),
+  INVALID_PRODUCER_ID_MAPPING: facts(
+    49,
+    false,
+    'FAILED_PRECONDITION',
+    'the transactional id is unknown, or belongs to another producer id',
+  ),
+  INVALID_TRANSACTION_TIMEOUT: facts(
+    50,
+    false,
+    'INVALID_ARGUMENT',
+    'the transaction timeout is out of range',
+  ),
+  CONCURRENT_TRANSACTIONS: facts(
+    51,
+    true,
+    'UNAVAILABLE',
+    'the previous transaction is still ending',
+  ),
+  TRANSACTION_COORDINATOR_FENCED: facts(
+    52,
+    false,
+    'ABORTED',
+    'the marker comes from an earlier coordinator',
+  ),
+  OPERATION_NOT_ATTEMPTED: facts(55, false, 'ABORTED', 'another part of the request has failed'),
+  UNSTABLE_OFFSET_COMMIT: facts(
+    88,
+    true,
+    'UNAVAILABLE',
+    'an open transaction may still change the committed offset',
+  ),
+  PRODUCER_FENCED: facts(90, false, 'ABORTED', 'a newer producer uses this transactional id'),
+  TRANSACTIONAL_ID_NOT_FOUND: facts(105, false, 'NOT_FOUND', 'the transactional id does not exist'),
+  TRANSACTION_ABORTABLE: facts(120, false, 'ABORTED', 'the transaction cannot be committed'),
+  INVALID_RECORD_STATE: facts(
+    121,
+    false,
+    'FAILED_PRECONDITION',
+    'the member does not hold the record',
+  ),
+  SHARE_SESSION_NOT_FOUND: facts(
+    122,
+    true,
+    'NOT_FOUND',
+    'the broker does not have this share session',
+  ),
+  INVALID_SHARE_SESSION_EPOCH: facts(
+    123,
+    true,
+    'ABORTED',
+    'the request does not continue its share session',
+  ),
+  FENCED_STATE_EPOCH: facts(124, false, 'ABORTED', 'the share partition was reset meanwhile'),
+  SHARE_SESSION_LIMIT_REACHED: facts(
+    133,
+    true,
+    'RESOURCE_EXHAUSTED',
+    'the broker has as many share sessions as allowed',
   ),
   DISK_FULL: facts(
     10_001,

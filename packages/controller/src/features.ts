@@ -28,6 +28,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 3: groups; compacted topics. Older brokers take the gaps in their logs for damage, and would delete their old
  *   segments.
  * - 4: callers can choose the replicas of new partitions of an existing topic.
+ * - 5: transactions; share groups; settings of groups.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -42,9 +43,15 @@ export const COMPACTION_LEVEL = 3;
 /** From this level on, controllers place new partitions as they are told. */
 export const CHOSEN_REPLICAS_LEVEL = 4;
 
+/** Producers can use transactions from this level on. An older broker would show aborted records to all readers. */
+export const TRANSACTIONS_LEVEL = 5;
+
+/** Share groups and settings of groups exist from this level on. */
+export const SHARE_GROUPS_LEVEL = 5;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 4 }],
+  [METADATA_VERSION, { min: 0, max: 5 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

@@ -26,6 +26,15 @@ export interface Now {
 /** Names a caller that waits for a reply. A shard can keep it and reply in a later decision. */
 export type CallId = number & { readonly __call: never };
 
+/** The calls of a coordinator: for each kind, its request and its response. */
+export type CallTable<Calls> = Record<keyof Calls, readonly [request: unknown, response: unknown]>;
+
+export type RequestOf<Calls extends CallTable<Calls>> = {
+  [Kind in keyof Calls]: { readonly kind: Kind; readonly request: Calls[Kind][0] };
+}[keyof Calls];
+
+export type ResponseOf<Calls extends CallTable<Calls>> = Calls[keyof Calls][1];
+
 /** Why a call was refused: a code for programs, and a message that says what happened and what to do. */
 export interface CallRefusal {
   readonly code: ErrorCode;

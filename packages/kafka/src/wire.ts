@@ -506,6 +506,10 @@ export const sizeInt32 = (): number => 4;
 export const writeInt32 = (item: number, encoder: Encoder): void => encoder.int32(item);
 export const readInt32 = (decoder: Decoder): number => decoder.int32();
 
+export const sizeInt64 = (): number => 8;
+export const writeInt64 = (item: number, encoder: Encoder): void => encoder.int64(item);
+export const readInt64 = (decoder: Decoder): number => decoder.int64();
+
 export const sizeString = (item: string, encoder: Encoder): number => encoder.stringSize(item);
 export const writeString = (item: string, encoder: Encoder): void => encoder.string(item);
 export const readString = (decoder: Decoder): string => decoder.string();

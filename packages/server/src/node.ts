@@ -5,6 +5,7 @@
 import type { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/log-directory';
+import { clientServices } from './client-services.ts';
 import type { Component } from './component.ts';
 import { clusterDefaultsOf } from './config/defaults.ts';
 import type { NodeConfig } from './config/node-config.ts';
@@ -14,12 +15,8 @@ import {
   createController,
   quorumLeadership,
 } from './controller/create-controller.ts';
-import { createGroups } from './coordinators/create-groups.ts';
 import { openDirectory } from './data-directory.ts';
-import { groupsOverGrpc } from './doors/grpc/group-door.ts';
-import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
-import { metadataOverGrpc, recordsOverGrpc } from './doors/grpc/grpc-door.ts';
-import { overKafka } from './doors/kafka/kafka-door.ts';
+import { metadataOverGrpc } from './doors/grpc/grpc-door.ts';
 import { ControllerClient } from './lifecycle/controller-client.ts';
 import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycle.ts';
 import { DiskProof } from './lifecycle/disk-proof.ts';
@@ -38,7 +35,6 @@ import { quorumView } from './quorum/quorum-view.ts';
 import { createMembers } from './security/create-members.ts';
 import { Admin } from './services/admin.ts';
 import { logsOfNode } from './services/log-dirs.ts';
-import { createRecordServices } from './services/record-services.ts';
 import { StartError, startError } from './start-error.ts';
 
 export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
@@ -172,18 +168,18 @@ class RelevoNode implements Node {
       voters,
     });
     const logs = logsOfNode(config['node.id'], { ...deps, partitions });
-    const records =
+    const forClients = {
+      client,
+      standing,
+      admin,
+      logs,
+      topicDefaults,
+      controller: controllerAdmin,
+    };
+    const services =
       lifecycle &&
       partitions &&
-      createRecordServices(config, {
-        ...deps,
-        ...{ partitions, lifecycle, client },
-        controller: controllerAdmin,
-      });
-    const recordsDoor =
-      records && recordsOverGrpc({ ...deps, ...records, standing, topicDefaults });
-    const coordinators =
-      records && createGroups(config, { ...deps, ...records, lifecycle, topicDefaults });
+      clientServices(config, { ...deps, ...forClients, partitions, lifecycle }, this.#options);
     const unready = (): string | undefined => this.unready();
     const listeners = new Listeners(config, { ...deps, members, components: () => components });
 
@@ -204,24 +200,7 @@ class RelevoNode implements Node {
       { name: 'listeners, closed', stop: () => listeners.close() },
       { name: 'metadata follower', start: () => follower?.start(), stop: () => follower?.close() },
       ...(partitions === undefined ? [] : [partitionsComponent(partitions)]),
-      ...(records === undefined || recordsDoor === undefined
-        ? []
-        : [
-            records.component,
-            recordsDoor.component,
-            ...(this.#options.components?.({ ...records, image }) ?? []),
-          ]),
-      ...(records === undefined || recordsDoor === undefined || coordinators === undefined
-        ? []
-        : [
-            coordinators.component,
-            groupsOverGrpc({ ...deps, groups: coordinators.groups }),
-            groupToolsOverGrpc(config, {
-              ...deps,
-              ...{ ...records, ...recordsDoor, ...coordinators, standing },
-            }),
-            overKafka(config, { ...deps, ...records, ...coordinators, admin, standing, logs }),
-          ]),
+      ...(services ?? []),
       metadataOverGrpc(config, {
         ...deps,
         ...{ standing, lifecycle, admin, health, unready, logs },

@@ -72,6 +72,52 @@ import { type GroupMemberJoinKey, GroupMemberJoinKeyCodec } from './group-member
 import { type GroupMemberJoinValue, GroupMemberJoinValueCodec } from './group-member-join-value.ts';
 import { type GroupRebalanceKey, GroupRebalanceKeyCodec } from './group-rebalance-key.ts';
 import { type GroupRebalanceValue, GroupRebalanceValueCodec } from './group-rebalance-value.ts';
+import { type ShareSnapshotKey, ShareSnapshotKeyCodec } from './share-snapshot-key.ts';
+import { type ShareSnapshotValue, ShareSnapshotValueCodec } from './share-snapshot-value.ts';
+import { type ShareUpdateKey, ShareUpdateKeyCodec } from './share-update-key.ts';
+import { type ShareUpdateValue, ShareUpdateValueCodec } from './share-update-value.ts';
+import {
+  type ShareGroupMetadataKey,
+  ShareGroupMetadataKeyCodec,
+} from './share-group-metadata-key.ts';
+import {
+  type ShareGroupMetadataValue,
+  ShareGroupMetadataValueCodec,
+} from './share-group-metadata-value.ts';
+import {
+  type ShareGroupMemberMetadataKey,
+  ShareGroupMemberMetadataKeyCodec,
+} from './share-group-member-metadata-key.ts';
+import {
+  type ShareGroupMemberMetadataValue,
+  ShareGroupMemberMetadataValueCodec,
+} from './share-group-member-metadata-value.ts';
+import {
+  type ShareGroupTargetAssignmentMetadataKey,
+  ShareGroupTargetAssignmentMetadataKeyCodec,
+} from './share-group-target-assignment-metadata-key.ts';
+import {
+  type ShareGroupTargetAssignmentMetadataValue,
+  ShareGroupTargetAssignmentMetadataValueCodec,
+} from './share-group-target-assignment-metadata-value.ts';
+import {
+  type ShareGroupTargetAssignmentMemberKey,
+  ShareGroupTargetAssignmentMemberKeyCodec,
+} from './share-group-target-assignment-member-key.ts';
+import {
+  type ShareGroupTargetAssignmentMemberValue,
+  ShareGroupTargetAssignmentMemberValueCodec,
+} from './share-group-target-assignment-member-value.ts';
+import {
+  type ShareGroupCurrentMemberAssignmentKey,
+  ShareGroupCurrentMemberAssignmentKeyCodec,
+} from './share-group-current-member-assignment-key.ts';
+import {
+  type ShareGroupCurrentMemberAssignmentValue,
+  ShareGroupCurrentMemberAssignmentValueCodec,
+} from './share-group-current-member-assignment-value.ts';
+import { type TransactionLogKey, TransactionLogKeyCodec } from './transaction-log-key.ts';
+import { type TransactionLogValue, TransactionLogValueCodec } from './transaction-log-value.ts';
 
 export const legacyOffsetCommitRecord: RecordKind<LegacyOffsetCommitKey, LegacyOffsetCommitValue> =
   {
@@ -165,4 +211,65 @@ export const groupRebalanceRecord: RecordKind<GroupRebalanceKey, GroupRebalanceV
   type: 10002,
   key: GroupRebalanceKeyCodec,
   value: GroupRebalanceValueCodec,
+};
+
+export const shareSnapshotRecord: RecordKind<ShareSnapshotKey, ShareSnapshotValue> = {
+  type: 0,
+  key: ShareSnapshotKeyCodec,
+  value: ShareSnapshotValueCodec,
+};
+
+export const shareUpdateRecord: RecordKind<ShareUpdateKey, ShareUpdateValue> = {
+  type: 1,
+  key: ShareUpdateKeyCodec,
+  value: ShareUpdateValueCodec,
+};
+
+export const shareGroupMetadataRecord: RecordKind<ShareGroupMetadataKey, ShareGroupMetadataValue> =
+  {
+    type: 11,
+    key: ShareGroupMetadataKeyCodec,
+    value: ShareGroupMetadataValueCodec,
+  };
+
+export const shareGroupMemberMetadataRecord: RecordKind<
+  ShareGroupMemberMetadataKey,
+  ShareGroupMemberMetadataValue
+> = {
+  type: 10,
+  key: ShareGroupMemberMetadataKeyCodec,
+  value: ShareGroupMemberMetadataValueCodec,
+};
+
+export const shareGroupTargetAssignmentMetadataRecord: RecordKind<
+  ShareGroupTargetAssignmentMetadataKey,
+  ShareGroupTargetAssignmentMetadataValue
+> = {
+  type: 12,
+  key: ShareGroupTargetAssignmentMetadataKeyCodec,
+  value: ShareGroupTargetAssignmentMetadataValueCodec,
+};
+
+export const shareGroupTargetAssignmentMemberRecord: RecordKind<
+  ShareGroupTargetAssignmentMemberKey,
+  ShareGroupTargetAssignmentMemberValue
+> = {
+  type: 13,
+  key: ShareGroupTargetAssignmentMemberKeyCodec,
+  value: ShareGroupTargetAssignmentMemberValueCodec,
+};
+
+export const shareGroupCurrentMemberAssignmentRecord: RecordKind<
+  ShareGroupCurrentMemberAssignmentKey,
+  ShareGroupCurrentMemberAssignmentValue
+> = {
+  type: 14,
+  key: ShareGroupCurrentMemberAssignmentKeyCodec,
+  value: ShareGroupCurrentMemberAssignmentValueCodec,
+};
+
+export const transactionLogRecord: RecordKind<TransactionLogKey, TransactionLogValue> = {
+  type: 0,
+  key: TransactionLogKeyCodec,
+  value: TransactionLogValueCodec,
 };

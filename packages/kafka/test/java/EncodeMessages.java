@@ -31,8 +31,10 @@ class EncodeMessages {
   }
 
   private static Class<?> converterOf(String message) throws ClassNotFoundException {
+    String coordinator = message.startsWith("TransactionLog") ? "transaction"
+        : message.matches("Share(Snapshot|Update).*") ? "share" : "group";
     String home = message.matches(".*(Key|Value)")
-        ? "org.apache.kafka.coordinator.group.generated." : "org.apache.kafka.common.message.";
+        ? "org.apache.kafka.coordinator." + coordinator + ".generated." : "org.apache.kafka.common.message.";
     String data = message.matches(".*(Request|Response)") ? "Data" : "";
     return Class.forName(home + message + data + "JsonConverter");
   }

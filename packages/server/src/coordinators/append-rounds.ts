@@ -5,15 +5,18 @@
  */
 import type { Clock, Timers } from '@relevo/base/ports';
 
-const ROUND_MS = 10;
-
 export class AppendRounds {
   readonly #clock: Clock;
   readonly #timers: Timers;
+  readonly #roundMs: number;
   #waiting: (() => void)[] = [];
   #lastMs = -Infinity;
 
-  constructor({ clock, timers }: { readonly clock: Clock; readonly timers: Timers }) {
+  constructor(
+    { clock, timers }: { readonly clock: Clock; readonly timers: Timers },
+    roundMs: number,
+  ) {
+    this.#roundMs = roundMs;
     this.#clock = clock;
     this.#timers = timers;
   }
@@ -22,7 +25,7 @@ export class AppendRounds {
   next(append: () => void): void {
     this.#waiting.push(append);
     if (this.#waiting.length > 1) return;
-    const waitMs = this.#lastMs + ROUND_MS - this.#clock.monotonicMs();
+    const waitMs = this.#lastMs + this.#roundMs - this.#clock.monotonicMs();
     if (waitMs <= 0) this.#timers.soon(this.#run);
     else this.#timers.after(waitMs, this.#run);
   }

@@ -10,6 +10,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { InternalTopics } from '../services/internal-topics.ts';
+import type { BrokerCalls } from './broker-calls.ts';
 import { FloorSender } from './floor-sender.ts';
 import { Groups } from './groups.ts';
 import { ImageCatalog } from './image-catalog.ts';
@@ -20,6 +21,7 @@ export interface CreateGroupsDeps extends Ports {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly internalTopics: InternalTopics;
+  readonly brokerCalls: BrokerCalls;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'> | undefined;
   readonly topicDefaults: TopicSettings;
 }

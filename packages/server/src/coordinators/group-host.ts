@@ -2,6 +2,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { GroupCallKind } from '@relevo/coordination/groups/group-shard';
 import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group-calls';
+import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 
 /** Kinds of calls that name a group. */
 export type CallOfGroup = Exclude<GroupCallKind, 'listGroups' | 'lowestOffsets'>;
@@ -13,18 +14,6 @@ export type PassedOnCall =
   | 'describeGroup'
   | 'fetchOffsets'
   | 'removeMember';
-
-export interface GroupCallOptions {
-  /** Called at once with a function for when nobody waits for the answer any more. */
-  readonly onStart?: (forget: () => void) => void;
-}
-
-/** The broker that coordinates a group, as far as this one knows. */
-export interface LocatedCoordinator {
-  readonly brokerId: BrokerId;
-  /** A partition of `__consumer_offsets`. */
-  readonly partition: number;
-}
 
 export interface ListedGroups {
   readonly groups: readonly (GroupSummary & { readonly coordinator: BrokerId })[];
@@ -43,7 +32,7 @@ export interface GroupHost {
   callHere<Kind extends CallOfGroup>(
     kind: Kind,
     request: GroupCalls[Kind][0],
-    options?: GroupCallOptions,
+    options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]>;
   /** Like `callHere`, on whichever broker coordinates the group. */
   call<Kind extends PassedOnCall>(

@@ -34,8 +34,11 @@ export interface ShardHostDeps extends Pick<
 
 export interface ShardHostOptions<Request, Response, Notice> {
   readonly topic: string;
-  readonly newShard: (partition: number) => Shard<Request, Response, Notice>;
-  readonly notify?: (notice: Notice) => void;
+  /** The leader epoch of the partition is the coordinator's epoch. */
+  readonly newShard: (partition: number, leaderEpoch: number) => Shard<Request, Response, Notice>;
+  /** Under load, appends wait this long for those of other shards. For topics with many partitions. Default: 0. */
+  readonly appendRoundMs?: number;
+  readonly notify?: (notice: Notice, partition: number) => void;
   /** This broker no longer leads the partition. */
   readonly lost?: (partition: number) => void;
 }
@@ -70,7 +73,7 @@ export class ShardHost<Request, Response, Notice> {
     this.#shardDeps = {
       ...deps,
       slices: new LoadSlices(deps),
-      rounds: new AppendRounds(deps),
+      rounds: new AppendRounds(deps, options.appendRoundMs ?? 0),
       metrics: this.#metrics,
       sessions: this.#sessions,
     };
@@ -167,8 +170,9 @@ export class ShardHost<Request, Response, Notice> {
     const led = partitions.led({ topicId, partition: number });
     // Leadership can move again before a watcher is told: `lost` follows.
     if (led === undefined) return;
-    const running = new RunningShard(this.#options.newShard(number), led, this.#shardDeps, {
-      notify: (notice) => this.#options.notify?.(notice),
+    const shard = this.#options.newShard(number, led.leaderEpoch);
+    const running = new RunningShard(shard, led, this.#shardDeps, {
+      notify: (notice) => this.#options.notify?.(notice, number),
       failed: () => {
         slot.running = undefined;
         if (clock.monotonicMs() - startedMs > HEALTHY_MS) slot.failures = 0;

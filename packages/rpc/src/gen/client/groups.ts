@@ -859,6 +859,97 @@ function readCommitOffsetsRequest(decoder: Decoder, end: number): CommitOffsetsR
   return { group, memberId, memberEpoch, offsets };
 }
 
+export interface CommitInTransactionRequest {
+  readonly transactionalId: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  /**
+   * The member epoch may be any in which the member already had the partitions, if it has had them ever since.
+   */
+  readonly commit: CommitOffsetsRequest | undefined;
+}
+
+/** Creates a CommitInTransactionRequest. Missing fields get proto3's default. */
+export const commitInTransactionRequest = (
+  init: Partial<CommitInTransactionRequest> = {},
+): CommitInTransactionRequest => ({
+  transactionalId: init.transactionalId ?? '',
+  producerId: init.producerId ?? 0,
+  producerEpoch: init.producerEpoch ?? 0,
+  commit: init.commit,
+});
+
+export const CommitInTransactionRequestCodec: MessageCodec<CommitInTransactionRequest> =
+  messageCodec(
+    sizeCommitInTransactionRequest,
+    writeCommitInTransactionRequest,
+    readCommitInTransactionRequest,
+  );
+
+function sizeCommitInTransactionRequest(
+  message: CommitInTransactionRequest,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  if (message.transactionalId !== '') size += 1 + encoder.stringSize(message.transactionalId);
+  if (message.producerId !== 0) size += 1 + int64Size(message.producerId);
+  if (message.producerEpoch !== 0) size += 1 + int32Size(message.producerEpoch);
+  if (message.commit !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeCommitOffsetsRequest(message.commit, encoder));
+  return size;
+}
+
+function writeCommitInTransactionRequest(
+  message: CommitInTransactionRequest,
+  encoder: Encoder,
+): void {
+  if (message.transactionalId !== '') {
+    encoder.byte(10);
+    encoder.string(message.transactionalId);
+  }
+  if (message.producerId !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.producerId);
+  }
+  if (message.producerEpoch !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.producerEpoch);
+  }
+  if (message.commit !== undefined) {
+    encoder.byte(34);
+    encoder.nested();
+    writeCommitOffsetsRequest(message.commit, encoder);
+  }
+}
+
+function readCommitInTransactionRequest(decoder: Decoder, end: number): CommitInTransactionRequest {
+  let transactionalId: string = '';
+  let producerId: number = 0;
+  let producerEpoch: number = 0;
+  let commit: CommitOffsetsRequest | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        transactionalId = decoder.string();
+        break;
+      case 16:
+        producerId = decoder.int64();
+        break;
+      case 24:
+        producerEpoch = decoder.int32();
+        break;
+      case 34:
+        commit = readCommitOffsetsRequest(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { transactionalId, producerId, producerEpoch, commit };
+}
+
 export interface CommittedOffset {
   readonly topic: string;
   readonly partition: number;
@@ -1097,6 +1188,10 @@ export interface FetchOffsetsRequest {
   readonly memberEpoch: number;
   /** Empty: all partitions with a committed offset. */
   readonly topics: readonly AssignedTopic[];
+  /**
+   * Fail with UNSTABLE_OFFSET_COMMIT while an open transaction has an offset for one of these partitions.
+   */
+  readonly requireStable: boolean;
 }
 
 /** Creates a FetchOffsetsRequest. Missing fields get proto3's default. */
@@ -1107,6 +1202,7 @@ export const fetchOffsetsRequest = (
   memberId: init.memberId ?? '',
   memberEpoch: init.memberEpoch ?? 0,
   topics: init.topics ?? [],
+  requireStable: init.requireStable ?? false,
 });
 
 export const FetchOffsetsRequestCodec: MessageCodec<FetchOffsetsRequest> = messageCodec(
@@ -1122,6 +1218,7 @@ function sizeFetchOffsetsRequest(message: FetchOffsetsRequest, encoder: Encoder)
   if (message.memberEpoch !== 0) size += 1 + sint32Size(message.memberEpoch);
   for (const item of message.topics)
     size += 1 + encoder.close(encoder.open(), sizeAssignedTopic(item, encoder));
+  if (message.requireStable) size += 1 + 1;
   return size;
 }
 
@@ -1143,6 +1240,10 @@ function writeFetchOffsetsRequest(message: FetchOffsetsRequest, encoder: Encoder
     encoder.nested();
     writeAssignedTopic(item, encoder);
   }
+  if (message.requireStable) {
+    encoder.byte(40);
+    encoder.bool(message.requireStable);
+  }
 }
 
 function readFetchOffsetsRequest(decoder: Decoder, end: number): FetchOffsetsRequest {
@@ -1150,6 +1251,7 @@ function readFetchOffsetsRequest(decoder: Decoder, end: number): FetchOffsetsReq
   let memberId: string = '';
   let memberEpoch: number = 0;
   const topics: AssignedTopic[] = [];
+  let requireStable: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1165,12 +1267,15 @@ function readFetchOffsetsRequest(decoder: Decoder, end: number): FetchOffsetsReq
       case 34:
         topics.push(readAssignedTopic(decoder, decoder.end()));
         break;
+      case 40:
+        requireStable = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, memberId, memberEpoch, topics };
+  return { group, memberId, memberEpoch, topics, requireStable };
 }
 
 export interface FetchOffsetsResponse {
@@ -3118,6 +3223,11 @@ export interface GroupsService {
   readonly member: Method<MemberRequest, MemberResponse, 'bidi'>;
   /** Commits offsets, as a member or for a group without members. */
   readonly commitOffsets: Method<CommitOffsetsRequest, CommitOffsetsResponse, 'unary'>;
+  /**
+   * Adds offsets to the producer's open transaction, or begins one (KIP-447). They count as committed when the transaction
+   * is. If any of them is refused, abort the transaction. May be repeated.
+   */
+  readonly commitInTransaction: Method<CommitInTransactionRequest, CommitOffsetsResponse, 'unary'>;
   readonly fetchOffsets: Method<FetchOffsetsRequest, FetchOffsetsResponse, 'unary'>;
 }
 export const GroupsService: GroupsService = {
@@ -3140,6 +3250,13 @@ export const GroupsService: GroupsService = {
     kind: 'unary',
     audience: 'client',
     request: fromClients(CommitOffsetsRequestCodec),
+    response: CommitOffsetsResponseCodec,
+  },
+  commitInTransaction: {
+    path: '/relevo.client.v1.Groups/CommitInTransaction',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(CommitInTransactionRequestCodec),
     response: CommitOffsetsResponseCodec,
   },
   fetchOffsets: {

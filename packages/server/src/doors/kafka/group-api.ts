@@ -5,7 +5,8 @@ import type { Logger } from '@relevo/base/ports';
 import type { Caller, GroupCalls, MemberClaim } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { MessageCodec } from '@relevo/kafka/wire';
-import type { CallOfGroup, GroupCallOptions, GroupHost } from '../../coordinators/group-host.ts';
+import type { LocalCallOptions } from '../../coordinators/coordinators.ts';
+import type { CallOfGroup, GroupHost } from '../../coordinators/group-host.ts';
 import { api } from './api.ts';
 import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';
@@ -78,7 +79,7 @@ export async function askCoordinator<Kind extends CallOfGroup>(
   groups: Pick<GroupHost, 'callHere'>,
   kind: Kind,
   request: GroupCalls[Kind][0],
-  options?: GroupCallOptions,
+  options?: LocalCallOptions,
 ): Promise<GroupCalls[Kind][1]> {
   try {
     return await groups.callHere(kind, request, options);

@@ -1,0 +1,59 @@
+/** What a broker offers to clients on top of its partitions: services, coordinators, and the doors to them. */
+import { brokerId } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { Component } from './component.ts';
+import type { NodeConfig } from './config/node-config.ts';
+import type { ControllerAdminClient } from './controller/admin-client.ts';
+import { BrokerCalls } from './coordinators/broker-calls.ts';
+import { createGroups } from './coordinators/create-groups.ts';
+import { groupsOverGrpc } from './doors/grpc/group-door.ts';
+import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
+import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
+import { overKafka } from './doors/kafka/kafka-door.ts';
+import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
+import type { ControllerClient } from './lifecycle/controller-client.ts';
+import type { Standing } from './lifecycle/standing.ts';
+import type { MetadataPublisher } from './metadata/metadata-publisher.ts';
+import type { NodeDeps, StartOptions } from './node-types.ts';
+import type { PartitionIo } from './partitions/partition-io.ts';
+import type { Admin } from './services/admin.ts';
+import type { LogsOfNode } from './services/log-dirs.ts';
+import { createRecordServices } from './services/record-services.ts';
+
+/** `transport` authenticates as a member of the cluster. */
+export interface ClientServicesDeps extends NodeDeps {
+  readonly image: () => ClusterImage;
+  readonly publisher: MetadataPublisher;
+  readonly partitions: PartitionIo;
+  readonly lifecycle: BrokerLifecycle;
+  readonly standing: Standing;
+  readonly client: ControllerClient;
+  readonly controller: ControllerAdminClient;
+  readonly admin: Admin;
+  readonly logs: LogsOfNode;
+  readonly topicDefaults: TopicSettings;
+}
+
+/** The components, in the order in which they start. */
+export function clientServices(
+  config: NodeConfig,
+  nodeDeps: ClientServicesDeps,
+  options: StartOptions,
+): Component[] {
+  const brokerCalls = new BrokerCalls(brokerId(config['node.id']), nodeDeps);
+  const records = createRecordServices(config, nodeDeps);
+  const deps = { ...nodeDeps, ...records, brokerCalls };
+  const recordsDoor = recordsOverGrpc(deps);
+  const { groups, component: groupCoordinators } = createGroups(config, deps);
+  return [
+    brokerCalls,
+    records.component,
+    recordsDoor.component,
+    ...(options.components?.(deps) ?? []),
+    groupCoordinators,
+    groupsOverGrpc({ ...deps, groups }),
+    groupToolsOverGrpc(config, { ...deps, groups, plain: recordsDoor.plain }),
+    overKafka(config, { ...deps, groups }),
+  ];
+}

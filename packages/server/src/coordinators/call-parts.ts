@@ -1,0 +1,78 @@
+/** Calls between brokers and their answers on the wire: see `proto/relevo/cluster/v1/coordinators.proto`. */
+import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import type { MessageStream, Timers } from '@relevo/base/ports';
+import { callPart } from '@relevo/rpc/gen/cluster/coordinators';
+import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
+
+const ATTACHMENT = '$attachment';
+/** Parts share a message up to this size. */
+const BATCH_BYTES = 1024 * 1024;
+const PART_OVERHEAD_BYTES = 256;
+
+export function valuePart(id: number, name: string, value: unknown): CallPart {
+  const attachments: Uint8Array[] = [];
+  const json = value === undefined ? '' : JSON.stringify(detach(value, attachments));
+  return callPart({ id, name, json, attachments });
+}
+
+export function valueIn({ json, attachments }: CallPart): unknown {
+  if (json === '') return undefined;
+  if (attachments.length === 0) return JSON.parse(json);
+  return JSON.parse(json, (_, inner: unknown) =>
+    typeof inner === 'object' && inner !== null && ATTACHMENT in inner
+      ? attachments[Number(inner[ATTACHMENT])]
+      : inner,
+  );
+}
+
+export const errorPart = (id: number, { code, message }: ApiError): CallPart =>
+  callPart({ id, error: ERRORS[code].number, message });
+
+export const errorIn = ({ error, message }: CallPart): ApiError | undefined =>
+  error === 0 ? undefined : new ApiError(errorCodeOf(error), message);
+
+/** Moves the bytes in `value` to `attachments`. A replacer would come too late: Buffers turn themselves into JSON first. */
+function detach(value: unknown, attachments: Uint8Array[]): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  if (value instanceof Uint8Array) return { [ATTACHMENT]: attachments.push(value) - 1 };
+  if (Array.isArray(value)) return value.map((item) => detach(item, attachments));
+  const copy: Record<string, unknown> = {};
+  for (const [key, inner] of Object.entries(value)) copy[key] = detach(inner, attachments);
+  return copy;
+}
+
+/** Sends the parts of one event-loop turn together. */
+export class CallOutbox {
+  readonly #stream: MessageStream<CallBatch>;
+  readonly #timers: Timers;
+  #parts: CallPart[] = [];
+  #bytes = 0;
+
+  constructor(stream: MessageStream<CallBatch>, timers: Timers) {
+    this.#stream = stream;
+    this.#timers = timers;
+  }
+
+  /** Throws an ApiError if the part does not fit into a message. */
+  add(part: CallPart): void {
+    // A character needs up to three bytes.
+    let bytes = PART_OVERHEAD_BYTES + 3 * part.json.length;
+    for (const attachment of part.attachments) bytes += 8 + attachment.length;
+    if (bytes > RPC_MESSAGE_BYTES_MAX) {
+      const message = `a message between brokers would need more than ${RPC_MESSAGE_BYTES_MAX} bytes: ask for less at a time`;
+      throw new ApiError('MESSAGE_TOO_LARGE', message);
+    }
+    if (this.#bytes + bytes > BATCH_BYTES) this.#send();
+    if (this.#parts.length === 0) this.#timers.soon(this.#send);
+    this.#parts.push(part);
+    this.#bytes += bytes;
+  }
+
+  readonly #send = (): void => {
+    const parts = this.#parts;
+    this.#parts = [];
+    this.#bytes = 0;
+    if (parts.length > 0) this.#stream.send({ parts });
+  };
+}

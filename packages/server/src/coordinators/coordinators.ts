@@ -1,0 +1,214 @@
+/**
+ * The coordinators of one internal topic: those on this broker, and the way to the others. A key, such as the id of a group,
+ * belongs to a partition by its hash, as in Kafka. The leader of that partition coordinates it.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { groupPartition } from '@relevo/base/groups-topic';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { DECISION_BYTES_MAX } from '@relevo/base/limits';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { CallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
+import { whyNoLeader } from '../metadata/no-leader.ts';
+import type { InternalTopics } from '../services/internal-topics.ts';
+import type { BrokerCall, BrokerCalls } from './broker-calls.ts';
+import { changedTopics } from './image-catalog.ts';
+import { ShardHost } from './shard-host.ts';
+import type { ShardHostDeps, ShardHostOptions } from './shard-host.ts';
+
+/** About the memory that a waiting call needs. */
+const CALL_BYTES = 1024;
+
+export interface CoordinatorsDeps extends ShardHostDeps {
+  readonly image: () => ClusterImage;
+  readonly internalTopics: InternalTopics;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export interface CoordinatorsOptions<
+  Calls extends CallTable<Calls>,
+  Notice,
+> extends ShardHostOptions<RequestOf<Calls>, ResponseOf<Calls>, Notice> {
+  readonly brokerId: BrokerId;
+  /** The topic is created from this `metadata.version` on, with the following three settings. */
+  readonly level: number;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly segmentBytes: number;
+  /** For messages, for example `groups`, `group` and `offsets.topic.replication.factor`. */
+  readonly names: {
+    readonly feature: string;
+    readonly key: string;
+    readonly replicationSetting: string;
+  };
+  /** About the memory that a large request needs. Default: none is large. */
+  readonly sizeOf?: (request: RequestOf<Calls>) => number;
+}
+
+/** The broker that coordinates a key, as far as this one knows. */
+export interface LocatedCoordinator {
+  readonly brokerId: BrokerId;
+  /** A partition of the internal topic. */
+  readonly partition: number;
+}
+
+export interface LocalCallOptions {
+  /** Called at once with a function for when nobody waits for the answer any more. */
+  readonly onStart?: (forget: () => void) => void;
+}
+
+interface PassedOn<Calls extends CallTable<Calls>> {
+  readonly partition: number;
+  readonly kind: keyof Calls;
+  readonly request: Calls[keyof Calls][0];
+}
+
+/**
+ * All calls reject with an ApiError. Retriable codes: COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS,
+ * NOT_COORDINATOR and THROTTLED. After the first and the third, the change may still have been made.
+ */
+export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
+  readonly #deps: CoordinatorsDeps;
+  readonly #options: CoordinatorsOptions<Calls, Notice>;
+  readonly #host: ShardHost<RequestOf<Calls>, ResponseOf<Calls>, Notice>;
+  readonly #passOn: BrokerCall<PassedOn<Calls>, ResponseOf<Calls>>;
+  #creating: Promise<void> | undefined;
+
+  constructor(deps: CoordinatorsDeps, options: CoordinatorsOptions<Calls, Notice>) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#host = new ShardHost(deps, options);
+    this.#passOn = deps.brokerCalls.define(options.topic, (call: PassedOn<Calls>) =>
+      this.callShard(call.partition, call.kind, call.request),
+    );
+  }
+
+  imageChanged(delta: MetadataDelta): void {
+    const names = changedTopics(delta);
+    if (names.size > 0) this.#host.topicsChanged(names);
+  }
+
+  stop(): void {
+    this.#host.stop();
+  }
+
+  /** Undefined: nobody has needed it yet. */
+  get topic(): TopicImage | undefined {
+    return this.#deps.internalTopics.find(this.#options.topic);
+  }
+
+  /** The partition that has the state of `key`; undefined: the topic does not exist yet. */
+  partitionOf(key: string): number | undefined {
+    const { topic } = this;
+    return topic && groupPartition(key, topic.partitions.length);
+  }
+
+  /** The partitions that this broker coordinates. */
+  partitionsHere(): readonly number[] {
+    return (this.topic?.partitions ?? []).flatMap(({ leader }, partition) =>
+      leader === this.#options.brokerId ? [partition] : [],
+    );
+  }
+
+  /** Creates the topic on first use. */
+  async locate(key: string): Promise<LocatedCoordinator> {
+    const topic = this.topic ?? (await this.#create());
+    const partition = groupPartition(key, topic.partitions.length);
+    const known = topic.partitions[partition];
+    if (known !== undefined && known.leader !== NO_BROKER) {
+      return { brokerId: known.leader, partition };
+    }
+    const why = known === undefined ? 'it does not exist' : whyNoLeader(known);
+    const message = `${this.#options.names.key} "${key}" has no coordinator, because ${topic.name}-${partition} has no leader: ${why}`;
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+  }
+
+  /** Calls the coordinator of `key` on whichever broker. See `BrokerCall` for what can be sent. */
+  async call<Kind extends keyof Calls>(
+    key: string,
+    kind: Kind,
+    request: Calls[Kind][0],
+    deadlineMs?: number,
+  ): Promise<Calls[Kind][1]> {
+    const { brokerId, partition } = await this.locate(key);
+    return this.#passOn(brokerId, { partition, kind, request }, deadlineMs);
+  }
+
+  /** Calls all coordinators in the cluster. Returns one promise per partition: handle the rejection of each. */
+  callEach<Kind extends keyof Calls>(
+    kind: Kind,
+    request: Calls[Kind][0],
+    deadlineMs?: number,
+  ): Promise<Calls[Kind][1]>[] {
+    return (this.topic?.partitions ?? []).map(async (known, partition) => {
+      if (known.leader === NO_BROKER) {
+        const message = `${this.#options.topic}-${partition} has no leader: ${whyNoLeader(known)}`;
+        throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+      }
+      return this.#passOn(known.leader, { partition, kind, request }, deadlineMs);
+    });
+  }
+
+  /** Rejects with NOT_COORDINATOR if another broker coordinates `key`. */
+  callHere<Kind extends keyof Calls>(
+    key: string,
+    kind: Kind,
+    request: Calls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<Calls[Kind][1]> {
+    const partition = this.partitionOf(key);
+    if (partition !== undefined) return this.callShard(partition, kind, request, options);
+    const message = `no broker coordinates the ${this.#options.names.key} yet: find its coordinator first (FindCoordinator)`;
+    return Promise.reject(new ApiError('NOT_COORDINATOR', message));
+  }
+
+  /** Rejects with NOT_COORDINATOR if another broker leads `partition`. */
+  callShard<Kind extends keyof Calls>(
+    partition: number,
+    kind: Kind,
+    request: Calls[Kind][0],
+    { onStart }: LocalCallOptions = {},
+  ): Promise<Calls[Kind][1]> {
+    return new Promise((resolve, reject) => {
+      const asked: RequestOf<Calls> = { kind, request };
+      const bytes = CALL_BYTES + (this.#options.sizeOf?.(asked) ?? 0);
+      const forget = this.#host.call(partition, asked, bytes, (outcome) => {
+        if ('response' in outcome) resolve(outcome.response);
+        else reject(new ApiError(outcome.refusal.code, outcome.refusal.message));
+      });
+      if (forget !== undefined) onStart?.(forget);
+    });
+  }
+
+  /** Waits for enough brokers: the replication factor cannot be raised later (KIP-115). */
+  async #create(): Promise<TopicImage> {
+    const { image, internalTopics } = this.#deps;
+    const { topic: name, names, level, partitions, replicationFactor } = this.#options;
+    if (levelOf(image().features, METADATA_VERSION) < level) {
+      const message = `${names.feature} need metadata.version ${level}: they work as soon as all nodes run a version that supports it`;
+      throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+    }
+    const config = new Map([
+      ['cleanup.policy', 'compact'],
+      ['segment.bytes', String(this.#options.segmentBytes)],
+      // The default of the brokers may be less than a coordinator needs.
+      ['max.message.bytes', String(DECISION_BYTES_MAX)],
+    ]);
+    const topic = { name, partitions, replicationFactor, config };
+    this.#creating ??= internalTopics.ensure(topic).finally(() => (this.#creating = undefined));
+    let reason = 'it was just created';
+    try {
+      await this.#creating;
+      const created = this.topic;
+      if (created !== undefined) return created;
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      reason = error.message;
+      if (error.code === 'INVALID_REPLICATION_FACTOR') reason += ` (${names.replicationSetting})`;
+    }
+    const message = `${name}, the topic with the state of all ${names.feature}, is not available yet: ${reason}`;
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+  }
+}
