@@ -280,6 +280,16 @@ export interface AllocateProducerIdsAnswer {
   readonly count: number;
 }
 
+export interface AlterGroupConfig {
+  readonly kind: 'alterGroupConfig';
+  readonly group: string;
+  readonly set: ReadonlyMap<string, string>;
+  /** Settings to reset to their defaults. */
+  readonly unset: readonly string[];
+  /** `set` leaves the values that the group already has. For the defaults of an application. */
+  readonly onlyIfUnset: boolean;
+}
+
 export type Nothing = Readonly<Record<never, never>>;
 
 /** All commands with their answers. */
@@ -295,6 +305,7 @@ export interface Commands {
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };
   readonly alterTopicConfig: { command: AlterTopicConfig; answer: Nothing };
+  readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
   readonly electPreferred: { command: ElectPreferred; answer: ElectPreferredAnswer };

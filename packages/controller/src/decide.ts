@@ -14,6 +14,7 @@ import type { AnswerOf, ClusterDefaults, CommandKind, CommandOf, Decision } from
 import { decideRemoval } from './broker-removal.ts';
 import { decideFinalizeFeatures } from './feature-commands.ts';
 import { decideElectFirst } from './first-elections.ts';
+import { decideAlterGroupConfig } from './group-commands.ts';
 import type { ClusterImage } from './image.ts';
 import { decideElectPreferred, decideHandBack } from './leader-commands.ts';
 import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
@@ -45,6 +46,7 @@ const DECIDERS: Deciders = {
   deleteTopic: decideDeleteTopic,
   createPartitions: decideCreatePartitions,
   alterTopicConfig: decideAlterTopicConfig,
+  alterGroupConfig: decideAlterGroupConfig,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,
   electPreferred: decideElectPreferred,

@@ -11,16 +11,18 @@ import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
 import type { ClusterRecord, ClusterState } from './parts/cluster.ts';
 import { COUNTER_FIELDS, COUNTER_RECORDS } from './parts/counters.ts';
 import type { CounterRecord, CountersState } from './parts/counters.ts';
+import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
+import type { GroupSettingRecord, GroupsState } from './parts/groups.ts';
 import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
 import { PARTITION_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
 import { TOPIC_FIELDS, TOPIC_RECORDS } from './parts/topics.ts';
 import type { TopicRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 
-export type MetadataState = ClusterState & CountersState & BrokersState & TopicsState;
+export type MetadataState = ClusterState & CountersState & BrokersState & TopicsState & GroupsState;
 
 export type MetadataRecord =
-  ClusterRecord | CounterRecord | BrokerRecord | TopicRecord | PartitionRecord;
+  ClusterRecord | CounterRecord | BrokerRecord | TopicRecord | PartitionRecord | GroupSettingRecord;
 
 /** In the order of the snapshot: a part comes after the parts that its records refer to. */
 export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
@@ -28,6 +30,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...COUNTER_FIELDS,
   ...BROKER_FIELDS,
   ...TOPIC_FIELDS,
+  ...GROUP_FIELDS,
 };
 
 const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
@@ -36,6 +39,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...BROKER_RECORDS,
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
+  ...GROUP_RECORDS,
 };
 
 export type RecordKind = MetadataRecord['kind'];

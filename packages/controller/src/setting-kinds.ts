@@ -1,4 +1,4 @@
-/** The kinds of values of topic settings. Values are stored as text. */
+/** The kinds of values of topic and group settings. Values are stored as text. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
@@ -30,21 +30,21 @@ const NO_LIMIT = Number.MAX_SAFE_INTEGER;
 export function storedValue(name: string, kind: SettingKind, given: string): string {
   const value = given.trim();
   if (utf8Encode(value).length > TEXT_BYTES_MAX) {
-    throw invalid(name, given, `a value of up to ${TEXT_BYTES_MAX} bytes`);
+    throw invalidValue(name, given, `a value of up to ${TEXT_BYTES_MAX} bytes`);
   }
   if (kind.type === 'text') return value;
   if (kind.type === 'oneOf') {
     const meant = normalized(value, kind.values);
     const found = kind.values.find((one) => normalized(one, kind.values) === meant);
     if (found !== undefined) return found;
-    throw invalid(name, given, kind.values.join(' or '));
+    throw invalidValue(name, given, kind.values.join(' or '));
   }
   const number = numberOf(kind, value) ?? Number.NaN;
   if (number >= kind.min && number <= kind.max) {
     return String(Number(number.toFixed(STORED_DECIMALS)));
   }
   const what = kind.type === 'integer' ? 'a whole number' : 'a number';
-  throw invalid(name, given, `${what} from ${kind.min} to ${kind.max}`);
+  throw invalidValue(name, given, `${what} from ${kind.min} to ${kind.max}`);
 }
 
 /** What a stored value means; undefined: this version does not know it. */
@@ -61,7 +61,13 @@ export function meaningOf(kind: SettingKind, value: string): string | number | b
   return Math.min(Math.max(number, least), kind.max);
 }
 
-export const isSwitch = (values: readonly string[]): boolean => values.includes('true');
+export function typeOfKind(kind: SettingKind): 'boolean' | 'int' | 'long' | 'double' | 'text' {
+  if (kind.type === 'integer') return kind.max >= 2 ** 31 ? 'long' : 'int';
+  if (kind.type === 'fraction') return 'double';
+  return kind.type === 'oneOf' && isSwitch(kind.values) ? 'boolean' : 'text';
+}
+
+const isSwitch = (values: readonly string[]): boolean => values.includes('true');
 
 const normalized = (value: string, values: readonly string[]): string =>
   isSwitch(values)
@@ -78,7 +84,7 @@ function numberOf(kind: SettingKind & { readonly max: number }, value: string): 
   return kind.max === NO_LIMIT ? Math.min(Number(value), NO_LIMIT) : Number(value);
 }
 
-function invalid(name: string, value: string, valid: string): ApiError {
+export function invalidValue(name: string, value: string, valid: string): ApiError {
   const shown = value.length > 100 ? `${value.slice(0, 100)}…` : value;
   return new ApiError('INVALID_CONFIG', `${name} cannot be "${shown}": set it to ${valid}`);
 }

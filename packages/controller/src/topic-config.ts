@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { nearest } from '@relevo/base/nearest';
-import { isSwitch, meaningOf, storedValue } from './setting-kinds.ts';
+import { meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
 import type { SettingKind } from './setting-kinds.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
 
@@ -257,7 +257,7 @@ export function describeTopicSettings(
     const own = config.get(name);
     const { value, source } =
       own === undefined ? inherited : ({ value: own, source: 'topic' } as const);
-    const type = typeOf(name, kind);
+    const type = isListSetting(name) ? 'list' : typeOfKind(kind);
     return { name, value, isDefault: own === undefined, source, inherited, type, note };
   };
   return [
@@ -274,13 +274,6 @@ export function describeTopicSettings(
 /** Settings with several values, separated by commas. */
 export const isListSetting = (name: string): boolean =>
   name === CLEANUP_POLICY || name.endsWith('.throttled.replicas');
-
-function typeOf(name: string, kind: SettingKind): SettingType {
-  if (isListSetting(name)) return 'list';
-  if (kind.type === 'integer') return kind.max > INT32_MAX ? 'long' : 'int';
-  if (kind.type === 'fraction') return 'double';
-  return kind.type === 'oneOf' && isSwitch(kind.values) ? 'boolean' : 'text';
-}
 
 /**
  * Number of in-sync replicas that acks=all needs: min.insync.replicas, but at most the replication

@@ -3,6 +3,8 @@ import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
 import type { GroupSettings } from '@relevo/coordination/groups/group-settings';
 import type { z } from 'zod';
 import { GIB, KIB, MIB, integer, milliseconds } from './setting-types.ts';
+import { shareGroupFields } from './share-group-config.ts';
+import type { ShareGroupConfig } from './share-group-config.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 
@@ -26,12 +28,13 @@ export const groupFields: Fields = {
   'group.max.session.timeout.ms': milliseconds().default(1_800_000),
   'group.initial.rebalance.delay.ms': milliseconds(0).default(3000),
   'group.max.size': integer(1, INT32_MAX).default(INT32_MAX),
+  ...shareGroupFields,
   'group.stall.ms': milliseconds(1000).default(60_000),
   'metrics.groups.max': integer(0, 100_000).default(200),
   'metrics.groups.interval.ms': milliseconds(100).default(10_000),
 };
 
-export interface GroupConfig {
+export interface GroupConfig extends ShareGroupConfig {
   /**
    * Partitions of `__consumer_offsets`, the topic with the state of all groups. Only used when the
    * topic is created, with the first group. Default: 50.

@@ -10,6 +10,7 @@ import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Method } from '@relevo/base/ports';
 import type {
+  AlterGroupConfig,
   AlterTopicConfig,
   CreatePartitionsAnswer,
   CreateTopic,
@@ -82,6 +83,11 @@ export class ControllerAdminClient {
 
   async alterTopicConfig(change: Omit<AlterTopicConfig, 'kind'>): Promise<void> {
     await this.#call(methods.alterTopicConfig, alterTopicConfigRequest(change));
+  }
+
+  /** Returns an index of the metadata log that includes the change. */
+  async alterGroupConfig({ group, ...change }: Omit<AlterGroupConfig, 'kind'>): Promise<number> {
+    return (await this.#call(methods.alterGroupConfig, { groupId: group, ...change })).index;
   }
 
   describeCluster(): Promise<ClusterDescription> {

@@ -72,6 +72,10 @@ export class ControllerAdmin {
       route(methods.deleteTopic, (request) => this.#deleteTopic(request)),
       route(methods.createPartitions, (request) => this.#createPartitions(request)),
       route(methods.alterTopicConfig, (request) => this.#alterTopicConfig(request)),
+      route(methods.alterGroupConfig, async ({ groupId, ...change }) => {
+        await this.#deps.execute({ kind: 'alterGroupConfig', group: groupId, ...change });
+        return { index: this.#deps.image().index };
+      }),
       route(methods.describeCluster, () => this.#describeCluster()),
       route(methods.getCommittedIndex, async () => {
         await this.#deps.confirmed();

@@ -10,7 +10,10 @@ import {
   type Encoder,
   type MessageCodec,
   int64Size,
+  mapEntrySize,
   messageCodec,
+  readMapEntry,
+  writeMapEntry,
 } from '../../wire.ts';
 import {
   type AlterTopicConfigRequest,
@@ -208,11 +211,144 @@ function readNamedTopicCreation(decoder: Decoder, end: number): NamedTopicCreati
   return { request, topicId, internal };
 }
 
+export interface AlterGroupConfigRequest {
+  readonly groupId: string;
+  readonly set: ReadonlyMap<string, string>;
+  /** Settings to reset to their defaults. */
+  readonly unset: readonly string[];
+  /** `set` leaves the values that the group already has. */
+  readonly onlyIfUnset: boolean;
+}
+
+/** Creates a AlterGroupConfigRequest. Missing fields get proto3's default. */
+export const alterGroupConfigRequest = (
+  init: Partial<AlterGroupConfigRequest> = {},
+): AlterGroupConfigRequest => ({
+  groupId: init.groupId ?? '',
+  set: init.set ?? new Map(),
+  unset: init.unset ?? [],
+  onlyIfUnset: init.onlyIfUnset ?? false,
+});
+
+export const AlterGroupConfigRequestCodec: MessageCodec<AlterGroupConfigRequest> = messageCodec(
+  sizeAlterGroupConfigRequest,
+  writeAlterGroupConfigRequest,
+  readAlterGroupConfigRequest,
+);
+
+function sizeAlterGroupConfigRequest(message: AlterGroupConfigRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.groupId !== '') size += 1 + encoder.stringSize(message.groupId);
+  for (const [key, value] of message.set) size += 1 + mapEntrySize(key, value, encoder);
+  for (const item of message.unset) size += 1 + encoder.stringSize(item);
+  if (message.onlyIfUnset) size += 1 + 1;
+  return size;
+}
+
+function writeAlterGroupConfigRequest(message: AlterGroupConfigRequest, encoder: Encoder): void {
+  if (message.groupId !== '') {
+    encoder.byte(10);
+    encoder.string(message.groupId);
+  }
+  for (const [key, value] of message.set) {
+    encoder.byte(18);
+    writeMapEntry(key, value, encoder);
+  }
+  for (const item of message.unset) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
+  if (message.onlyIfUnset) {
+    encoder.byte(32);
+    encoder.bool(message.onlyIfUnset);
+  }
+}
+
+function readAlterGroupConfigRequest(decoder: Decoder, end: number): AlterGroupConfigRequest {
+  let groupId: string = '';
+  const set = new Map<string, string>();
+  const unset: string[] = [];
+  let onlyIfUnset: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        groupId = decoder.string();
+        break;
+      case 18:
+        readMapEntry(decoder, set);
+        break;
+      case 26:
+        unset.push(decoder.string());
+        break;
+      case 32:
+        onlyIfUnset = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { groupId, set, unset, onlyIfUnset };
+}
+
+export interface AlterGroupConfigResponse {
+  /** The metadata log has the change at or before this index. */
+  readonly index: number;
+}
+
+/** Creates a AlterGroupConfigResponse. Missing fields get proto3's default. */
+export const alterGroupConfigResponse = (
+  init: Partial<AlterGroupConfigResponse> = {},
+): AlterGroupConfigResponse => ({
+  index: init.index ?? 0,
+});
+
+export const AlterGroupConfigResponseCodec: MessageCodec<AlterGroupConfigResponse> = messageCodec(
+  sizeAlterGroupConfigResponse,
+  writeAlterGroupConfigResponse,
+  readAlterGroupConfigResponse,
+);
+
+function sizeAlterGroupConfigResponse(
+  message: AlterGroupConfigResponse,
+  _encoder: Encoder,
+): number {
+  let size = 0;
+  if (message.index !== 0) size += 1 + int64Size(message.index);
+  return size;
+}
+
+function writeAlterGroupConfigResponse(message: AlterGroupConfigResponse, encoder: Encoder): void {
+  if (message.index !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.index);
+  }
+}
+
+function readAlterGroupConfigResponse(decoder: Decoder, end: number): AlterGroupConfigResponse {
+  let index: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        index = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { index };
+}
+
 export interface ControllerAdminService {
   readonly createTopic: Method<NamedTopicCreation, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
   readonly createPartitions: Method<CreatePartitionsRequest, CreatePartitionsResponse, 'unary'>;
   readonly alterTopicConfig: Method<AlterTopicConfigRequest, AlterTopicConfigResponse, 'unary'>;
+  /** Needs metadata.version 5. */
+  readonly alterGroupConfig: Method<AlterGroupConfigRequest, AlterGroupConfigResponse, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
   readonly electPreferredLeaders: Method<
     ElectPreferredLeadersRequest,
@@ -251,6 +387,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: AlterTopicConfigRequestCodec,
     response: AlterTopicConfigResponseCodec,
+  },
+  alterGroupConfig: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AlterGroupConfig',
+    kind: 'unary',
+    audience: 'cluster',
+    request: AlterGroupConfigRequestCodec,
+    response: AlterGroupConfigResponseCodec,
   },
   describeCluster: {
     path: '/relevo.cluster.v1.ControllerAdmin/DescribeCluster',

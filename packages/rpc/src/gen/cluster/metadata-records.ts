@@ -163,6 +163,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'partitionsCreation'; readonly value: PartitionsCreation }
   | { readonly case: 'featureLevel'; readonly value: FeatureLevel }
   | { readonly case: 'brokerRemoval'; readonly value: BrokerRemoval }
+  | { readonly case: 'groupSetting'; readonly value: GroupSetting }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -220,6 +221,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'brokerRemoval':
       size += 1 + encoder.close(encoder.open(), sizeBrokerRemoval(message.record.value, encoder));
+      break;
+    case 'groupSetting':
+      size += 1 + encoder.close(encoder.open(), sizeGroupSetting(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -294,6 +298,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeBrokerRemoval(message.record.value, encoder);
       break;
+    case 'groupSetting':
+      encoder.byte(114);
+      encoder.nested();
+      writeGroupSetting(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -351,6 +360,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 106:
         record = { case: 'brokerRemoval', value: readBrokerRemoval(decoder, decoder.end()) };
+        break;
+      case 114:
+        record = { case: 'groupSetting', value: readGroupSetting(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -994,6 +1006,74 @@ function readTopicSetting(decoder: Decoder, end: number): TopicSetting {
   }
   decoder.close(end);
   return { topicId, name, value };
+}
+
+/** Needs metadata.version 5. */
+export interface GroupSetting {
+  readonly groupId: string;
+  readonly name: string;
+  /** Absent: reset to the default. */
+  readonly value: string | undefined;
+}
+
+/** Creates a GroupSetting. Missing fields get proto3's default. */
+export const groupSetting = (init: Partial<GroupSetting> = {}): GroupSetting => ({
+  groupId: init.groupId ?? '',
+  name: init.name ?? '',
+  value: init.value,
+});
+
+export const GroupSettingCodec: MessageCodec<GroupSetting> = messageCodec(
+  sizeGroupSetting,
+  writeGroupSetting,
+  readGroupSetting,
+);
+
+function sizeGroupSetting(message: GroupSetting, encoder: Encoder): number {
+  let size = 0;
+  if (message.groupId !== '') size += 1 + encoder.stringSize(message.groupId);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.value !== undefined) size += 1 + encoder.stringSize(message.value);
+  return size;
+}
+
+function writeGroupSetting(message: GroupSetting, encoder: Encoder): void {
+  if (message.groupId !== '') {
+    encoder.byte(10);
+    encoder.string(message.groupId);
+  }
+  if (message.name !== '') {
+    encoder.byte(18);
+    encoder.string(message.name);
+  }
+  if (message.value !== undefined) {
+    encoder.byte(26);
+    encoder.string(message.value);
+  }
+}
+
+function readGroupSetting(decoder: Decoder, end: number): GroupSetting {
+  let groupId: string = '';
+  let name: string = '';
+  let value: string | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        groupId = decoder.string();
+        break;
+      case 18:
+        name = decoder.string();
+        break;
+      case 26:
+        value = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { groupId, name, value };
 }
 
 export interface PartitionCreation {

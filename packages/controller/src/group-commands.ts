@@ -1,0 +1,62 @@
+/** Changes the settings of a group. The group need not exist: its settings must be there before it first reads. */
+import { ApiError } from '@relevo/base/errors';
+import type { AlterGroupConfig, Decision, Nothing } from './commands.ts';
+import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from './features.ts';
+import { checkGroupSetting, checkGroupSettingName } from './group-config.ts';
+import type { ClusterImage } from './image.ts';
+import { flawOfGroupId } from './parts/groups.ts';
+import type { GroupSettingRecord } from './parts/groups.ts';
+
+/** Every node keeps these settings in memory. */
+export const GROUPS_WITH_SETTINGS_MAX = 10_000;
+/** The total of the group ids, names and values in a snapshot, in characters. */
+const SETTINGS_SIZE_MAX = 4_000_000;
+
+/** Throws UNSUPPORTED_VERSION while some nodes of the cluster cannot serve share groups. */
+export function checkShareGroupsLevel(image: Pick<ClusterImage, 'features'>): void {
+  const level = levelOf(image.features, METADATA_VERSION);
+  if (level >= SHARE_GROUPS_LEVEL) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `share groups need ${METADATA_VERSION} ${SHARE_GROUPS_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
+  );
+}
+
+export function decideAlterGroupConfig(
+  image: ClusterImage,
+  { group, set, unset, onlyIfUnset }: Omit<AlterGroupConfig, 'kind'>,
+): Decision<Nothing> {
+  checkShareGroupsLevel(image);
+  const flaw = flawOfGroupId(group);
+  if (flaw !== undefined) throw new ApiError('INVALID_GROUP_ID', flaw);
+  const present = image.groupSettings.get(group);
+  const records: GroupSettingRecord[] = [];
+  for (const [name, given] of set) {
+    const value = checkGroupSetting(name, given);
+    const was = present?.get(name);
+    if (was === value || (onlyIfUnset && was !== undefined)) continue;
+    records.push({ kind: 'groupSetting', groupId: group, name, value });
+  }
+  if (records.some(({ name }) => present?.has(name) !== true)) checkRoom(image, group);
+  for (const name of new Set(unset)) {
+    if (set.has(name)) {
+      throw new ApiError('INVALID_REQUEST', `${name} is both set and reset: choose one`);
+    }
+    if (present?.has(name) !== true) checkGroupSettingName(name);
+    else records.push({ kind: 'groupSetting', groupId: group, name, value: undefined });
+  }
+  return { records, atomic: true, response: {} };
+}
+
+function checkRoom({ groupSettings }: ClusterImage, group: string): void {
+  let size = 0;
+  for (const [id, config] of groupSettings) {
+    for (const [name, value] of config) size += id.length + name.length + value.length;
+  }
+  const hasPlace = groupSettings.has(group) || groupSettings.size < GROUPS_WITH_SETTINGS_MAX;
+  if (hasPlace && size < SETTINGS_SIZE_MAX) return;
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `the cluster has no room for more settings of group "${group}": ${groupSettings.size} groups have settings; delete the queues that you no longer use`,
+  );
+}
