@@ -352,6 +352,7 @@ export class PartitionWriter implements ChannelUser {
       leaderEpoch,
       acks: settings.acks,
       timeoutMs: settings.requestTimeoutMs,
+      transactionalId: '',
       batch: attempt.pending.batch.encode(attempt.numbers, ports.crc32c),
     });
     // The leader does not answer.

@@ -186,7 +186,6 @@ export class LeaderWriter {
         leaderEpoch: -1,
         acks,
         timeoutMs,
-        transactionalId: '',
         batch,
       }),
     );
