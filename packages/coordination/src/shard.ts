@@ -46,9 +46,25 @@ export interface Reply<Response> {
   readonly outcome: { readonly response: Response } | { readonly refusal: CallRefusal };
 }
 
+/** A transactional producer. */
+export interface ShardProducer {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+/** Ends the transaction of a producer in the log of a shard. */
+export interface ShardMarker extends ShardProducer {
+  readonly result: 'commit' | 'abort';
+  readonly coordinatorEpoch: number;
+}
+
 export interface Decision<Response, Notice> {
   /** Appended and replayed together, or not at all. */
   readonly records: readonly CoordinatorRecord[];
+  /** The records are part of this producer's transaction. Default: of none. */
+  readonly producer?: ShardProducer;
+  /** Appended and replayed after the records. */
+  readonly marker?: ShardMarker;
   /** A decision without records waits too: for all records that are in the log by then. */
   readonly replies: readonly Reply<Response>[];
   /** For members that are connected. Sent with the replies. May be lost. */
@@ -82,6 +98,8 @@ export interface Shard<Request, Response, Notice> {
   topicsChanged(names: ReadonlySet<string>, now: Now): Decision<Response, Notice>;
   /** Applies a record, during loading and after each decision. Must accept records of unknown types. */
   replay(record: CoordinatorRecord, at: ReplayedAt): void;
+  /** Like `replay`. Only for shards that write in transactions. */
+  replayMarker?(marker: ShardMarker): void;
   /** All records were replayed, and calls are served from now on. Members get a full session. */
   loaded(now: Now): Decision<Response, Notice>;
 }

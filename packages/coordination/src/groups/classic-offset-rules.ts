@@ -16,11 +16,13 @@ export const classicOffsetRules = (group: ClassicGroup): OffsetRules => ({
     const { memberId, instanceId, memberEpoch } = claim;
     const isMember = memberEpoch >= 0 || memberId !== '' || instanceId !== undefined;
     if (memberEpoch < 0 && group.members.size === 0) return () => undefined;
+    if (claim.isAnonymous === true) return () => undefined;
     if (!isMember) throw unknownClassicMember(group.id, memberId);
     memberOf(group, memberId, instanceId);
     if (memberEpoch !== group.generation) throw illegalGeneration(group, claim);
-    // The member has an old assignment, or none.
-    if (group.state === 'CompletingRebalance') throw rebalancing(group);
+    // The member has an old assignment, or none. Producers do not expect this error.
+    if (group.state === 'CompletingRebalance' && claim.producer === undefined)
+      throw rebalancing(group);
     return () => undefined;
   },
   checkFetch: () => undefined,

@@ -3,6 +3,7 @@
  * calls. The gRPC messages in `proto/relevo/client/v1/groups.proto` describe the fields that have the same names there.
  */
 import type { ErrorCode } from '@relevo/base/errors';
+import type { ShardMarker, ShardProducer } from '../shard.ts';
 import type { Caller, MemberClaim } from './callers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
 
@@ -83,7 +84,21 @@ export interface CommitOffsets extends MemberClaim {
   readonly offsets: readonly OffsetToCommit[];
 }
 
+/** Offsets that count when the producer's transaction is committed (KIP-447). */
+export interface CommitInTransaction extends CommitOffsets {
+  readonly producer: ShardProducer;
+  /** Older Kafka clients do not name a member, so membership is not checked. Only their transactional id fences them. */
+  readonly isAnonymous: boolean;
+}
+
+export interface FetchedOffset extends CommittedOffset {
+  /** With `requireStable`: an open transaction may change the offset, so it is reported as -1. */
+  readonly isUnstable?: true;
+}
+
 export interface FetchOffsets extends MemberClaim {
+  /** Report the partitions for which an open transaction has an offset. Default: false. */
+  readonly requireStable?: boolean;
   /** Undefined: all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
 }
@@ -195,7 +210,10 @@ export interface GroupCalls extends ClassicCalls {
   /** The member's connection has ended, and the member ended it: the grace period starts. */
   readonly memberDisconnected: [Pick<MemberClaim, 'group' | 'memberId' | 'memberEpoch'>, boolean];
   readonly commitOffsets: [CommitOffsets, readonly OffsetRefusal[]];
-  readonly fetchOffsets: [FetchOffsets, readonly CommittedOffset[]];
+  readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
+  /** Ends a transaction for all groups of the coordinator. */
+  readonly writeMarker: [ShardMarker & { readonly transactionVersion: number }, undefined];
+  readonly fetchOffsets: [FetchOffsets, readonly FetchedOffset[]];
   readonly deleteOffsets: [DeleteOffsets, readonly OffsetRefusal[]];
   readonly listGroups: [undefined, readonly GroupSummary[]];
   readonly describeGroup: [{ readonly group: string }, GroupDescription];

@@ -11,8 +11,10 @@ import {
   encodeRecordKey,
   encodeRecordValue,
 } from '@relevo/kafka/coordinator-record';
+import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
+import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
-import type { CoordinatorRecord, Now } from '../shard.ts';
+import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker } from '../shard.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import { recordOf } from './consumer-group-records.ts';
@@ -21,6 +23,7 @@ import type {
   CommittedOffset,
   DeleteOffsets,
   FetchOffsets,
+  FetchedOffset,
   OffsetRefusal,
   OffsetToCommit,
 } from './group-calls.ts';
@@ -28,6 +31,7 @@ import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
+import { PendingOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Records of one commit: they go into one batch. */
@@ -39,6 +43,7 @@ const EXPIRING_VERSION = 1;
 const EXPIRY_SLICE = 2000;
 /** While topics are deleted again and again, their offsets are searched at most this often. */
 const SWEEP_PAUSE_MS = 10_000;
+const UNSTABLE = { offset: -1, leaderEpoch: -1, metadata: '', isUnstable: true } as const;
 const INT32_MAX = 2 ** 31 - 1;
 
 interface GroupOffsetsDeps {
@@ -56,6 +61,7 @@ interface Recorded<Response> {
 
 export class GroupOffsets {
   readonly committed: CommittedOffsets = new CommittedOffsets();
+  readonly #pending = new PendingOffsets();
   readonly #settings: GroupSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: GroupOffsetsDeps;
@@ -143,7 +149,7 @@ export class GroupOffsets {
     return stale === undefined ? undefined : { code: 'STALE_MEMBER_EPOCH', message: stale };
   }
 
-  fetch(request: FetchOffsets): readonly CommittedOffset[] {
+  fetch(request: FetchOffsets): readonly FetchedOffset[] {
     checkGroupId(request.group);
     this.#deps.rulesOf(request.group).checkFetch(request);
     const topics = this.committed.topics(request.group);
@@ -160,7 +166,25 @@ export class GroupOffsets {
         found.push({ topic, partition, offset, leaderEpoch, metadata });
       }
     }
-    return found;
+    return request.requireStable === true ? this.#withUnstable(found, request) : found;
+  }
+
+  #withUnstable(
+    found: readonly CommittedOffset[],
+    { group, topics }: FetchOffsets,
+  ): readonly FetchedOffset[] {
+    const pending = this.#pending.keysOf(group);
+    if (pending.length === 0) return found;
+    const asked = topics?.flatMap(({ topic, partitions }) =>
+      partitions.length === 0
+        ? pending.filter((key) => key.topic === topic)
+        : partitions.map((partition) => ({ group, topic, partition })),
+    );
+    const unstable = asked?.filter((key) => this.#pending.has(key)) ?? pending;
+    return [
+      ...found.filter(({ topic, partition }) => !this.#pending.has({ group, topic, partition })),
+      ...unstable.map(({ topic, partition }) => ({ topic, partition, ...UNSTABLE })),
+    ];
   }
 
   has(group: string, topic: string, partition: number): boolean {
@@ -189,7 +213,10 @@ export class GroupOffsets {
         if (rules.reads(topic)) {
           const message = `members of group "${group}" read topic "${topic}"; stop them first`;
           refusals.push({ topic, partition, code: 'GROUP_SUBSCRIBED_TO_TOPIC', message });
-        } else if (offsets?.get(partition) !== undefined) {
+        } else if (
+          offsets?.has(partition) === true ||
+          this.#pending.has({ group, topic, partition })
+        ) {
           records.push(tombstone(group, topic, partition));
         }
       }
@@ -199,6 +226,7 @@ export class GroupOffsets {
 
   /** The records that delete all offsets of the group. */
   *deletions(group: string): Generator<CoordinatorRecord> {
+    for (const key of this.#pending.keysOf(group)) yield tombstone(group, key.topic, key.partition);
     for (const [topic, offsets] of this.committed.topics(group)) {
       for (const partition of offsets.partitions()) yield tombstone(group, topic, partition);
     }
@@ -252,7 +280,10 @@ export class GroupOffsets {
           // Members may have joined meanwhile.
           rules = this.#deps.rulesOf(group);
         }
-        const expired = this.#expiredOf(topic, offsets, rules, nowMs);
+        // A tombstone would also cancel the offset in an open transaction.
+        const expired = this.#expiredOf(topic, offsets, rules, nowMs).filter(
+          (partition) => !this.#pending.has({ group, topic, partition }),
+        );
         for (const partition of expired) records.push(tombstone(group, topic, partition));
         if (expired.length < offsets.count) isEmpty = false;
         checked += offsets.count;
@@ -286,15 +317,29 @@ export class GroupOffsets {
 
   // ---------------------------------------------------------------------------------------------- state
 
-  replay(record: CoordinatorRecord): void {
-    const { group, topic, partition } = decodeRecordKey(offsetCommitRecord, record.key);
-    if (record.value === null) {
-      this.committed.delete(group, topic, partition);
+  replay(record: CoordinatorRecord, { producerId }: ReplayedAt): void {
+    const key = decodeRecordKey(offsetCommitRecord, record.key);
+    const value = record.value && decodeRecordValue(offsetCommitRecord, record.value);
+    if (producerId >= 0 && value !== null) {
+      this.#pending.add({ producerId, key, value });
       return;
     }
-    const value = decodeRecordValue(offsetCommitRecord, record.value);
+    this.#pending.drop(key);
+    if (value === null) this.committed.delete(key.group, key.topic, key.partition);
+    else this.#store(key, value);
+  }
+
+  replayMarker({ producerId, result }: ShardMarker): void {
+    for (const { key, value } of this.#pending.end(producerId, result)) this.#store(key, value);
+  }
+
+  #store({ group, topic, partition }: OffsetCommitKey, value: OffsetCommitValue): void {
     const offsets = this.committed.topic(group, topic);
     if (value.topicId !== offsets.topicId && value.topicId !== ZERO_UUID) {
+      // Pending offsets of the deleted topic must not replace those of the new one.
+      for (const key of this.#pending.keysOf(group)) {
+        this.#pending.drop(key, (pending) => pending.value.topicId === offsets.topicId);
+      }
       offsets.startOver(value.topicId);
     }
     offsets.set(partition, {

@@ -15,9 +15,12 @@ import type {
   Decision,
   Now,
   ReplayedAt,
+  RequestOf,
   Shard,
+  ShardMarker,
 } from '../shard.ts';
 import { NOTHING } from '../shard.ts';
+import { ShardProducers } from '../shard-producers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
 import { classicSummary, describeClassicGroup } from './classic-descriptions.ts';
 import { ClassicGroups } from './classic-groups.ts';
@@ -45,12 +48,7 @@ import { OFFSETS_ONLY, consumerOffsetRules } from './offset-rules.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 export type GroupCallKind = keyof GroupCalls;
-export type GroupRequest = {
-  readonly [Kind in GroupCallKind]: {
-    readonly kind: Kind;
-    readonly request: GroupCalls[Kind][0];
-  };
-}[GroupCallKind];
+export type GroupRequest = RequestOf<GroupCalls>;
 /** The response to a request of some kind is `GroupCalls[Kind][1]`. */
 export type GroupResponse = GroupCalls[GroupCallKind][1];
 
@@ -68,10 +66,8 @@ export interface GroupShardDeps {
 
 type GroupDecision = Decision<GroupResponse, GroupNotice>;
 
-interface Result {
+interface Result extends Partial<Omit<GroupDecision, 'replies'>> {
   readonly response: GroupResponse;
-  readonly records?: readonly CoordinatorRecord[];
-  readonly notices?: readonly GroupNotice[];
 }
 
 export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotice> {
@@ -80,6 +76,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   readonly #classic: ClassicGroups;
   readonly #moves: GroupMoves;
   readonly #offsets: GroupOffsets;
+  readonly #producers = new ShardProducers();
   readonly #deletions: GroupDeletions;
 
   #isLoading = true;
@@ -141,8 +138,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         this.#deletions.start(request.request.group, call, turn);
         return turn.decision();
       default: {
-        const { response, records = [], notices = [] } = this.#answer(request, now);
-        return { records, replies: [{ to: call, outcome: { response } }], notices };
+        const { response, ...effects } = this.#answer(request, now);
+        return { ...NOTHING, ...effects, replies: [{ to: call, outcome: { response } }] };
       }
     }
   }
@@ -155,6 +152,13 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         const result = this.#offsets.commit(request, now);
         this.#classic.committed(request, now);
         return result;
+      }
+      case 'commitInTransaction':
+        this.#producers.checkWrite(request.producer);
+        return { ...this.#offsets.commit(request, now), producer: request.producer };
+      case 'writeMarker': {
+        const isNew = this.#producers.isNew(request, request.transactionVersion);
+        return { response: undefined, ...(isNew && { marker: request }) };
       }
       case 'fetchOffsets':
         return { response: this.#offsets.fetch(request) };
@@ -272,11 +276,17 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   // ----------------------------------------------------------------------------------------------- state
 
-  replay(record: CoordinatorRecord, _at: ReplayedAt): void {
+  replay(record: CoordinatorRecord, at: ReplayedAt): void {
+    if (at.producerId >= 0) this.#producers.wrote(at);
     const type = recordType(record.key);
-    if (type === offsetCommitRecord.type) this.#offsets.replay(record);
+    if (type === offsetCommitRecord.type) this.#offsets.replay(record, at);
     else if (type === groupMetadataRecord.type) this.#classic.replay(record, this.#isLoading);
     else this.#consumers.replay(type, record);
+  }
+
+  replayMarker(marker: ShardMarker): void {
+    this.#producers.ended(marker);
+    this.#offsets.replayMarker(marker);
   }
 
   loaded(now: Now): GroupDecision {

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import { groupDeletion } from './consumer-group-records.ts';
-import type { MemberClaim } from './group-calls.ts';
+import type { CommitInTransaction, MemberClaim } from './group-calls.ts';
 import { unknownMember } from './heartbeat-checks.ts';
 
 /** Returns why the partition cannot be committed. */
@@ -11,7 +11,7 @@ export type CommitCheck = (topicId: string, partition: number) => string | undef
 
 export interface OffsetRules {
   /** Throws if the caller may not commit at all. */
-  checkCommit(claim: MemberClaim): CommitCheck;
+  checkCommit(claim: MemberClaim & Partial<CommitInTransaction>): CommitCheck;
   /** Throws if the caller claims to be a member and is none. */
   checkFetch(claim: MemberClaim): void;
   /** Throws if no offsets may be deleted now. */
@@ -56,6 +56,7 @@ export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
     `member ${claim.memberId} is in epoch ${epoch}, not ${claim.memberEpoch}`;
   return {
     checkCommit: (claim) => {
+      if (claim.isAnonymous === true) return ACCEPT;
       if (claim.memberEpoch < 0 && group.members.size === 0) return ACCEPT;
       const member = memberOf(claim);
       if (member === undefined || claim.memberEpoch === member.assignment.epoch) return ACCEPT;

@@ -1,7 +1,10 @@
+import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Clock, Crc32c } from '@relevo/base/ports';
-import type { CoordinatorRecord } from '@relevo/coordination/shard';
+import type { CoordinatorRecord, ShardMarker, ShardProducer } from '@relevo/coordination/shard';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import type { BatchOptions } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import { encodeControlBatch } from '@relevo/record/control-batch';
 
 /** The most that a record needs besides its key and value, without headers. */
 const HEADERLESS_OVERHEAD_MAX = 32;
@@ -33,27 +36,44 @@ export class DecisionBatches {
   }
 
   /** False: the records do not fit into one batch, and nothing was added. */
-  add(records: readonly CoordinatorRecord[], bytesMax: number): boolean {
+  add(records: readonly CoordinatorRecord[], bytesMax: number, producer?: ShardProducer): boolean {
     const builder = this.#builder;
     let most = 0;
     for (const { key, value } of records) {
       most += HEADERLESS_OVERHEAD_MAX + key.length + (value?.length ?? 0);
     }
-    if (builder.count > 0 && builder.sizeInBytes + most > bytesMax) this.#full.push(this.#build());
+    if (producer !== undefined || builder.sizeInBytes + most > bytesMax) this.#close();
     const wallMs = this.#clock.wallMs();
     for (const { key, value } of records) builder.append(key, value, NO_HEADERS, wallMs);
-    if (BATCH_OVERHEAD + most <= bytesMax || builder.sizeInBytes <= bytesMax) return true;
-    builder.reset();
-    return false;
+    const fits = BATCH_OVERHEAD + most <= bytesMax || builder.sizeInBytes <= bytesMax;
+    if (!fits) builder.reset();
+    else if (producer !== undefined)
+      this.#close({ ...identityOf(producer), isTransactional: true });
+    return fits;
   }
 
-  /** Removes and returns the oldest batch. */
-  take(): BuiltBatch | undefined {
-    return this.#full.shift() ?? (this.#builder.count > 0 ? this.#build() : undefined);
+  addMarker(marker: ShardMarker): void {
+    this.#close();
+    const record = { type: marker.result, coordinatorEpoch: marker.coordinatorEpoch };
+    const options = { ...identityOf(marker), timestampMs: this.#clock.wallMs() };
+    this.#full.push({ bytes: encodeControlBatch(record, options, this.#crc32c), count: 1 });
   }
 
-  #build(): BuiltBatch {
+  /** Removes and returns all batches, oldest first. */
+  take(): readonly BuiltBatch[] {
+    this.#close();
+    return this.#full.splice(0);
+  }
+
+  #close(options: BatchOptions = {}): void {
     const { count } = this.#builder;
-    return { bytes: this.#builder.build({}, this.#crc32c), count };
+    if (count > 0) this.#full.push({ bytes: this.#builder.build(options, this.#crc32c), count });
   }
 }
+
+const identityOf = (
+  producer: ShardProducer,
+): Pick<BatchOptions, 'producerId' | 'producerEpoch'> => ({
+  producerId: producer.producerId as ProducerId,
+  producerEpoch: producer.producerEpoch as ProducerEpoch,
+});

@@ -5,7 +5,7 @@ import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group
 import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 
 /** Kinds of calls that name a group. */
-export type CallOfGroup = Exclude<GroupCallKind, 'listGroups' | 'lowestOffsets'>;
+export type CallOfGroup = Exclude<GroupCallKind, 'listGroups' | 'lowestOffsets' | 'writeMarker'>;
 /** Kinds that any broker passes on. Members call their coordinator directly. */
 export type PassedOnCall =
   | 'commitOffsets'

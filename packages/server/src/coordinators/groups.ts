@@ -13,11 +13,14 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import type { Shard } from '@relevo/coordination/shard';
+import type { Shard, ShardProducer } from '@relevo/coordination/shard';
+import type { TransactionMarker } from '../partitions/partition-io.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 import type { CoordinatorOffsets } from './floor-sender.ts';
 import type { CallOfGroup, GroupHost, ListedGroups, PassedOnCall } from './group-host.ts';
+import { MarkerGuards } from './marker-guards.ts';
+import type { MarkerGuard } from './marker-guards.ts';
 import type { OtherCoordinators } from './other-coordinators.ts';
 
 /** About the memory that an offset in a waiting call needs. */
@@ -48,11 +51,13 @@ export class Groups implements GroupHost {
   readonly #deps: GroupsDeps;
   readonly #options: GroupsOptions;
   readonly #coordinators: Coordinators<GroupCalls, GroupNotice>;
+  readonly #guards: MarkerGuards;
   readonly #watchers = new Set<GroupEvents>();
 
   constructor(deps: GroupsDeps, options: GroupsOptions) {
     this.#deps = deps;
     this.#options = options;
+    this.#guards = new MarkerGuards(deps.partitions);
     this.#coordinators = new Coordinators<GroupCalls, GroupNotice>(deps, {
       ...options,
       topic: GROUPS_TOPIC,
@@ -125,6 +130,22 @@ export class Groups implements GroupHost {
     return this.#deps.others.call(brokerId, kind, request, options.deadlineMs);
   }
 
+  /** For a commit in a transaction. Throws NOT_COORDINATOR if another broker coordinates the group. */
+  guard(group: string, producer: ShardProducer): MarkerGuard {
+    checkGroupId(group);
+    const topicId = this.#coordinators.topic?.id ?? '';
+    return this.#guards.open({ topicId, partition: this.partitionOf(group) ?? 0 }, producer);
+  }
+
+  /**
+   * Ends a transaction in a partition of `__consumer_offsets` that this broker leads. A repeated marker succeeds. Rejects
+   * with a retriable ApiError, or with TRANSACTION_COORDINATOR_FENCED.
+   */
+  writeMarker(partition: number, marker: TransactionMarker): Promise<void> {
+    this.#guards.arrived(marker);
+    return this.#coordinators.callShard(partition, 'writeMarker', marker);
+  }
+
   async listHere(): Promise<readonly GroupSummary[]> {
     const led = this.#coordinators.partitionsHere();
     const lists = led.map((partition) =>
@@ -171,4 +192,4 @@ export class Groups implements GroupHost {
 
 /** The offsets that a call commits. */
 const offsetsIn = ({ kind, request }: GroupRequest): readonly CommittedOffset[] =>
-  kind === 'commitOffsets' ? request.offsets : [];
+  kind === 'commitOffsets' || kind === 'commitInTransaction' ? request.offsets : [];

@@ -12,15 +12,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
-import type {
-  CallId,
-  CallRefusal,
-  CoordinatorRecord,
-  Decision,
-  Now,
-  Reply,
-  Shard,
-} from '@relevo/coordination/shard';
+import type { CallId, CallRefusal, Decision, Now, Reply, Shard } from '@relevo/coordination/shard';
 import type { AppendOutcome, HeldPartition, LedPartition } from '../partitions/partition-io.ts';
 import type { AppendRounds } from './append-rounds.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
@@ -31,11 +23,6 @@ import type { ShardLogDeps } from './shard-log.ts';
 
 /** How long the replicas may take to commit the records of a decision. */
 const COMMIT_TIMEOUT_MS = 5_000;
-/**
- * Appends that are not committed yet. What is decided meanwhile makes the next one larger. With three, a busy cluster had
- * so many small ones that the slowest commits took seconds.
- */
-const APPENDS_MAX = 1;
 /**
  * Calls wait this long for the state to load. Most shards load faster, and clients that are refused wait longer before they
  * try again. Kafka clients may use the same connection for other requests, so it must be short.
@@ -137,12 +124,7 @@ export class RunningShard<Request, Response, Notice> {
     const part = { at: { topicId, partition }, leaderEpoch, from, to: this.#nextOffset };
     let records: number;
     try {
-      records = await replayLog(
-        this.#deps,
-        part,
-        (record, at) => this.#shard.replay(record, at),
-        () => this.#state === 'loading',
-      );
+      records = await replayLog(this.#deps, part, this.#shard, () => this.#state === 'loading');
     } catch (error) {
       this.#failed('its log could not be loaded', error);
       return;
@@ -257,8 +239,8 @@ export class RunningShard<Request, Response, Notice> {
 
   /** Returns false if the decision could not be written; it then has no effect. */
   #applyDecision(decision: Decision<Response, Notice>): boolean {
-    const { records, replies, notices } = decision;
-    const refusal = records.length === 0 ? undefined : this.#write(records);
+    const { records, marker, replies, notices } = decision;
+    const refusal = records.length > 0 || marker !== undefined ? this.#write(decision) : undefined;
     if (refusal !== undefined) {
       this.#refuse(replies, refusal);
       return false;
@@ -272,14 +254,14 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   /** Returns why nothing was written. */
-  #write(records: readonly CoordinatorRecord[]): CallRefusal | undefined {
+  #write({ records, producer, marker }: Decision<Response, Notice>): CallRefusal | undefined {
     const led = this.#led;
     if (!this.#isWritable(led)) {
       this.#hasDropped = true;
       const message = `${this.#partition.name} cannot be written now, because too few of its replicas are in sync: try again when more brokers are up`;
       return { code: 'COORDINATOR_NOT_AVAILABLE', message };
     }
-    if (!this.#batches.add(records, led.batchBytesMax)) {
+    if (!this.#batches.add(records, led.batchBytesMax, producer)) {
       const { name, topic } = this.#partition;
       const message = `the change needs more than ${led.batchBytesMax} bytes, the max.message.bytes of "${topic}"`;
       this.#deps.logger.error('a decision of a coordinator is too large', {
@@ -289,12 +271,18 @@ export class RunningShard<Request, Response, Notice> {
       });
       return { code: 'MESSAGE_TOO_LARGE', message };
     }
-    this.#appendSoon();
+    const { producerId = -1, producerEpoch = -1 } = producer ?? {};
     const timestampMs = this.#deps.clock.wallMs();
     for (const record of records) {
       const offset = this.#nextOffset++;
-      this.#shard.replay(record, { offset, timestampMs, producerId: -1, producerEpoch: -1 });
+      this.#shard.replay(record, { offset, timestampMs, producerId, producerEpoch });
     }
+    if (marker !== undefined) {
+      this.#batches.addMarker(marker);
+      this.#nextOffset++;
+      this.#shard.replayMarker?.(marker);
+    }
+    this.#appendSoon();
     return undefined;
   }
 
@@ -302,8 +290,9 @@ export class RunningShard<Request, Response, Notice> {
     return led?.hasEnoughInSync === true && this.#deps.partitions.hasLease();
   }
 
+  /** Waits until earlier appends are committed. Otherwise a busy cluster has so many small ones that commits take seconds. */
   #appendSoon(): void {
-    if (this.#isAppendDue || this.#appends >= APPENDS_MAX || this.#batches.isEmpty) return;
+    if (this.#isAppendDue || this.#appends > 0 || this.#batches.isEmpty) return;
     this.#isAppendDue = true;
     this.#deps.rounds.next(() => {
       this.#isAppendDue = false;
@@ -314,20 +303,17 @@ export class RunningShard<Request, Response, Notice> {
   #append(): void {
     // Without a lease it would be refused. `review` tries again.
     if (this.#state !== 'serving' || !this.#deps.partitions.hasLease()) return;
-    const batch = this.#batches.take();
-    if (batch === undefined) return;
-    const { topicId, number: partition } = this.#partition;
-    const options = {
-      ...({ origin: 'service', acks: -1, baseOffset: this.#appendedTo } as const),
-      ...{ leaderEpoch: this.#epoch, timeoutMs: COMMIT_TIMEOUT_MS },
-    };
-    this.#appendedTo = (this.#appendedTo + batch.count) as Offset;
-    this.#deps.metrics.written(batch.count);
-    this.#appends += 1;
-    const at = { topicId, partition };
-    this.#deps.partitions.append(at, batch.bytes, options, (outcome) => this.#appended(outcome));
-    // There is more if one batch was not enough.
-    this.#appendSoon();
+    const at = { topicId: this.#partition.topicId, partition: this.#partition.number };
+    for (const { bytes, count } of this.#batches.take()) {
+      const options = {
+        ...({ origin: 'service', acks: -1, baseOffset: this.#appendedTo } as const),
+        ...{ leaderEpoch: this.#epoch, timeoutMs: COMMIT_TIMEOUT_MS },
+      };
+      this.#appendedTo = (this.#appendedTo + count) as Offset;
+      this.#deps.metrics.written(count);
+      this.#appends += 1;
+      this.#deps.partitions.append(at, bytes, options, (outcome) => this.#appended(outcome));
+    }
   }
 
   #appended(outcome: AppendOutcome): void {

@@ -2,9 +2,10 @@
 import { ERRORS, ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import type { CoordinatorRecord, ReplayedAt } from '@relevo/coordination/shard';
+import type { Shard } from '@relevo/coordination/shard';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import { decodeControlBatch } from '@relevo/record/control-batch';
 import { RecordCursor, openRecords } from '@relevo/record/records';
 import { batchesOf, endOffsetOf } from '@relevo/record/validate';
 import type { PartitionAddress, PartitionIo } from '../partitions/partition-io.ts';
@@ -31,14 +32,14 @@ export interface ShardLogPart {
 }
 
 /**
- * Passes every record to `replay`. Compaction may have removed any of them, so only offsets tell
+ * Passes every record and marker to `shard`. Compaction may have removed any of them, so only offsets tell
  * how far it is. Returns the number of records. Ends early when `isWanted` is false. Rejects if the
  * log cannot be read.
  */
 export async function replayLog(
   deps: ShardLogDeps,
   part: ShardLogPart,
-  replay: (record: CoordinatorRecord, at: ReplayedAt) => void,
+  shard: Pick<Shard<never, unknown, unknown>, 'replay' | 'replayMarker'>,
   isWanted: () => boolean,
 ): Promise<number> {
   let position = part.from;
@@ -55,8 +56,16 @@ export async function replayLog(
     let slice = await deps.slices.next();
     for (const { at } of batchesOf(batches)) {
       const header = readBatchHeader(batches, at);
-      if (header.isControl) continue;
       const { producerId, producerEpoch } = header;
+      // Compaction may leave a marker without its record, once the transaction's records are gone.
+      if (header.recordCount === 0 || header.baseOffset >= part.to) continue;
+      if (header.isControl) {
+        const control = decodeControlBatch(batches, at);
+        if (control.type !== 'commit' && control.type !== 'abort') continue;
+        const { type: result, coordinatorEpoch } = control;
+        shard.replayMarker?.({ producerId, producerEpoch, result, coordinatorEpoch });
+        continue;
+      }
       const cursor =
         header.compression === 'none'
           ? new RecordCursor(batches, at, header)
@@ -65,7 +74,7 @@ export async function replayLog(
         const { offset, timestamp: timestampMs, key, value } = cursor;
         if (offset < from || offset >= part.to || key === null) continue;
         if (!isWanted()) return count;
-        replay({ key, value }, { offset, timestampMs, producerId, producerEpoch });
+        shard.replay({ key, value }, { offset, timestampMs, producerId, producerEpoch });
         count += 1;
         if (slice.isOver()) slice = await deps.slices.next();
       }

@@ -5,8 +5,6 @@ import type { CallContext, Clock, Logger, MessageStream, Route, Timers } from '@
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   GroupsService as methods,
-  committedOffset,
-  fetchOffsetsResponse,
   findCoordinatorResponse,
   type FindCoordinatorResponse,
   type MemberResponse,
@@ -14,7 +12,7 @@ import {
 import type { Component } from '../../component.ts';
 import type { Groups } from '../../coordinators/groups.ts';
 import { addressOn } from '../../metadata/broker-address.ts';
-import { commitAnswer, commitOf, fetchOf } from './group-messages.ts';
+import { commitAnswer, commitOf, fetchAnswer, fetchOf } from './group-messages.ts';
 import { MemberStream } from './member-stream.ts';
 import type { StreamMember } from './member-stream.ts';
 
@@ -61,12 +59,9 @@ class GroupDoor {
       route(methods.commitOffsets, async (request) =>
         commitAnswer(await groups.callHere('commitOffsets', commitOf(request))),
       ),
-      route(methods.fetchOffsets, async (request) => {
-        const offsets = await groups.callHere('fetchOffsets', fetchOf(request));
-        return fetchOffsetsResponse({
-          offsets: offsets.flatMap((each) => (each.offset < 0 ? [] : committedOffset(each))),
-        });
-      }),
+      route(methods.fetchOffsets, async (request) =>
+        fetchAnswer(await groups.callHere('fetchOffsets', fetchOf(request))),
+      ),
     ];
   }
 

@@ -1,21 +1,25 @@
 /** Converts between the messages of `Groups` and the calls of coordinators. */
-import { ERRORS } from '@relevo/base/errors';
+import { ApiError, ERRORS } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
 import type {
   Caller,
   CommitOffsets,
   ConsumerHeartbeat,
   ConsumerHeartbeatAnswer,
   FetchOffsets,
+  FetchedOffset,
   OffsetRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
 import {
   commitOffsetsResponse,
+  committedOffset,
   offsetError,
   type CommitOffsetsRequest,
   type CommitOffsetsResponse,
   type CommittedOffset,
   type FetchOffsetsRequest,
+  type FetchOffsetsResponse,
   type GroupHeartbeat,
   type GroupHeartbeatResponse,
 } from '@relevo/rpc/gen/client/groups';
@@ -90,6 +94,16 @@ export const commitAnswer = (refusals: readonly OffsetRefusal[]): CommitOffsetsR
 export function fetchOf({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets {
   checkCount('partitions', partitionsIn(topics));
   return { ...claim, instanceId: undefined, topics: topics.length === 0 ? undefined : topics };
+}
+
+/** Throws UNSTABLE_OFFSET_COMMIT if an open transaction may change one of the offsets. */
+export function fetchAnswer(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
+  const unstable = offsets.find(({ isUnstable }) => isUnstable);
+  if (unstable !== undefined) {
+    const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}: try again when it has ended`;
+    throw new ApiError('UNSTABLE_OFFSET_COMMIT', message);
+  }
+  return { offsets: offsets.flatMap((each) => (each.offset < 0 ? [] : committedOffset(each))) };
 }
 
 const partitionsIn = (topics: readonly { readonly partitions: readonly number[] }[]): number =>

@@ -128,7 +128,7 @@ export class GroupMember {
     if (channel === undefined) throw unreachable(this.#options.group);
     const { group } = this.#options;
     const claim = { group, memberId: this.#memberId, memberEpoch: this.#epoch };
-    const request = fetchOffsetsRequest({ ...claim, topics });
+    const request = fetchOffsetsRequest({ ...claim, topics, requireStable: true });
     const options = { deadlineMs: FETCH_OFFSETS_MS };
     return (await channel.call(GroupsService.fetchOffsets, request, options)).offsets;
   }

@@ -1,9 +1,6 @@
-/**
- * OffsetFetch: the offsets that groups have committed. `requireStable` changes nothing: an answer always has the last
- * commit, and waits until that is safe.
- */
+/** OffsetFetch: the offsets that groups have committed. */
 import type { Logger } from '@relevo/base/ports';
-import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
+import type { FetchedOffset } from '@relevo/coordination/groups/group-calls';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import {
   OffsetFetchRequestCodec,
@@ -57,7 +54,7 @@ export const offsetFetch = (deps: OffsetFetchDeps): KafkaApi =>
       const groups = groupsOf(request, version);
       checkCount('partitions', groups.reduce(countEntries, 0));
       const found = await Promise.all(
-        withoutRepeats(groups).map((group) => fetchGroup(deps, group, version)),
+        withoutRepeats(groups).map((group) => fetchGroup(deps, group, version, request)),
       );
       return responseOf(found, version);
     },
@@ -131,6 +128,7 @@ async function fetchGroup(
   { groups, topics, logger }: OffsetFetchDeps,
   group: OffsetFetchRequestGroup,
   version: number,
+  { requireStable }: OffsetFetchRequest,
 ): Promise<OffsetFetchResponseGroup> {
   const find = (topic: OffsetFetchRequestTopics): string | undefined =>
     version >= WITH_TOPIC_IDS ? topics.byId(topic.topicId)?.name : topic.name;
@@ -138,6 +136,7 @@ async function fetchGroup(
   try {
     const offsets = await askCoordinator(groups, 'fetchOffsets', {
       ...{ group: groupId, memberId: memberId ?? '', memberEpoch, instanceId: undefined },
+      requireStable,
       topics: group.topics?.flatMap((topic) => {
         const name = find(topic);
         const partitions = topic.partitionIndexes;
@@ -145,7 +144,7 @@ async function fetchGroup(
         return name === undefined || partitions.length === 0 ? [] : [{ topic: name, partitions }];
       }),
     });
-    const byTopic = new Map<string, Map<number, CommittedOffset>>();
+    const byTopic = new Map<string, Map<number, FetchedOffset>>();
     for (const offset of offsets) {
       const partitions = byTopic.get(offset.topic);
       if (partitions === undefined)
@@ -176,7 +175,7 @@ async function fetchGroup(
 /** Everything that the group has committed. */
 const all = (
   groupId: string,
-  found: ReadonlyMap<string, ReadonlyMap<number, CommittedOffset>>,
+  found: ReadonlyMap<string, ReadonlyMap<number, FetchedOffset>>,
   topics: TopicCatalog,
   version: number,
 ): OffsetFetchResponseGroup =>
@@ -196,7 +195,7 @@ const all = (
 
 const partitionOf = (
   partitionIndex: number,
-  committed: CommittedOffset | undefined,
+  committed: FetchedOffset | undefined,
   errorCode: number,
 ): OffsetFetchResponsePartitions =>
   offsetFetchResponsePartitions({
@@ -204,7 +203,7 @@ const partitionOf = (
     committedOffset: committed?.offset ?? -1,
     committedLeaderEpoch: committed?.leaderEpoch ?? -1,
     metadata: committed?.metadata ?? '',
-    errorCode,
+    errorCode: committed?.isUnstable === true ? errorNumber('UNSTABLE_OFFSET_COMMIT') : errorCode,
   });
 
 function refused(

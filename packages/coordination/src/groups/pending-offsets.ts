@@ -1,0 +1,69 @@
+/**
+ * Offsets in open transactions (KIP-447). They count when the commit marker arrives, unless a later record for the same
+ * partition counts already. So the order of the records decides, as it does for compaction, not the order of the markers.
+ */
+import { partitionName } from '@relevo/base/ids';
+import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
+import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
+
+export interface PendingOffset {
+  readonly producerId: number;
+  readonly key: OffsetCommitKey;
+  readonly value: OffsetCommitValue;
+}
+
+export class PendingOffsets {
+  /** By group and partition name, in the order of the log. */
+  readonly #groups = new Map<string, Map<string, PendingOffset[]>>();
+  readonly #producers = new Map<number, Set<PendingOffset>>();
+
+  has(key: OffsetCommitKey): boolean {
+    return this.#at(key) !== undefined;
+  }
+
+  /** The partitions for which the group has pending offsets. */
+  keysOf(group: string): readonly OffsetCommitKey[] {
+    return [...(this.#groups.get(group)?.values() ?? [])].flatMap(([first]) => first?.key ?? []);
+  }
+
+  add(offset: PendingOffset): void {
+    const { key, producerId } = offset;
+    this.drop(key, (earlier) => earlier.producerId === producerId);
+    const partitions = this.#groups.get(key.group) ?? new Map<string, PendingOffset[]>();
+    this.#groups.set(key.group, partitions.set(nameOf(key), [...(this.#at(key) ?? []), offset]));
+    const own = this.#producers.get(producerId) ?? new Set();
+    this.#producers.set(producerId, own.add(offset));
+  }
+
+  /** Ends the producer's transaction. Returns the offsets that count from now on. */
+  end(producerId: number, result: 'commit' | 'abort'): readonly PendingOffset[] {
+    const own = [...(this.#producers.get(producerId) ?? [])];
+    for (const offset of own) {
+      const index = this.#at(offset.key)?.indexOf(offset) ?? -1;
+      this.drop(offset.key, (_, at) => at === index || (result === 'commit' && at < index));
+    }
+    return result === 'commit' ? own : [];
+  }
+
+  /** Forgets pending offsets of a partition; by default all. */
+  drop(key: OffsetCommitKey, isDropped?: (offset: PendingOffset, index: number) => boolean): void {
+    const partitions = this.#groups.get(key.group);
+    if (partitions === undefined) return;
+    const kept: PendingOffset[] = [];
+    for (const [index, offset] of (this.#at(key) ?? []).entries()) {
+      const own = this.#producers.get(offset.producerId);
+      if (isDropped?.(offset, index) === false) kept.push(offset);
+      else own?.delete(offset);
+      if (own?.size === 0) this.#producers.delete(offset.producerId);
+    }
+    if (kept.length > 0) partitions.set(nameOf(key), kept);
+    else partitions.delete(nameOf(key));
+    if (partitions.size === 0) this.#groups.delete(key.group);
+  }
+
+  #at(key: OffsetCommitKey): readonly PendingOffset[] | undefined {
+    return this.#groups.get(key.group)?.get(nameOf(key));
+  }
+}
+
+const nameOf = ({ topic, partition }: OffsetCommitKey): string => partitionName(topic, partition);

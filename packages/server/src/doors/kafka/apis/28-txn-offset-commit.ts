@@ -1,0 +1,94 @@
+/** TxnOffsetCommit: offsets of a group that count when the producer's transaction is committed (KIP-447). */
+import type { ErrorCode } from '@relevo/base/errors';
+import { errorCodeOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
+import { TxnOffsetCommitRequestCodec } from '@relevo/kafka/gen/txn-offset-commit-request';
+import type { TxnOffsetCommitRequest } from '@relevo/kafka/gen/txn-offset-commit-request';
+import {
+  TxnOffsetCommitResponseCodec,
+  txnOffsetCommitResponse,
+} from '@relevo/kafka/gen/txn-offset-commit-response';
+import type { TxnOffsetCommitResponse } from '@relevo/kafka/gen/txn-offset-commit-response';
+import type { TransactionalOffsets } from '../../../services/groups/transactional-offsets.ts';
+import { checkCount } from '../../../services/request-limits.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+import { claimOf } from '../group-api.ts';
+
+/** From this version on, clients know TRANSACTION_ABORTABLE. */
+const WITH_ABORTABLE = 4;
+/** From this version on, clients do not send AddOffsetsToTxn first (KIP-890). */
+const ADDING = 5;
+
+/** Codes that producers do not expect here, and what they get instead. */
+const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
+  CONCURRENT_TRANSACTIONS: 'COORDINATOR_NOT_AVAILABLE',
+  COORDINATOR_LOAD_IN_PROGRESS: 'COORDINATOR_NOT_AVAILABLE',
+  GROUP_ID_NOT_FOUND: 'ILLEGAL_GENERATION',
+  PRODUCER_FENCED: 'INVALID_PRODUCER_EPOCH',
+  STALE_MEMBER_EPOCH: 'ILLEGAL_GENERATION',
+};
+
+export interface TxnOffsetCommitDeps {
+  readonly logger: Logger;
+  readonly transactionalOffsets: TransactionalOffsets;
+}
+
+export const txnOffsetCommit = (deps: TxnOffsetCommitDeps): KafkaApi =>
+  api(deps, {
+    key: 28,
+    request: TxnOffsetCommitRequestCodec,
+    response: TxnOffsetCommitResponseCodec,
+    handle: async (request, { version }) => {
+      const transaction = { transactionalId: request.transactionalId, adds: version >= ADDING };
+      const refusals = await deps.transactionalOffsets.commit(commitOf(request), transaction);
+      const codes = new Map(refusals.map((at) => [partitionName(at.topic, at.partition), at.code]));
+      return responseOf(request, version, (name) => codes.get(name) ?? 'NONE');
+    },
+    refuse: ({ errorCode }, request, { version }) =>
+      responseOf(request, version, () => errorCodeOf(errorCode)),
+  });
+
+function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {
+  const { topics, producerId, producerEpoch, generationId, memberId, groupInstanceId } = request;
+  const count = topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);
+  checkCount('partitions', count);
+  return {
+    ...claimOf(request, generationId),
+    producer: { producerId, producerEpoch },
+    isAnonymous: generationId < 0 && memberId === '' && groupInstanceId === null,
+    offsets: topics.flatMap(({ name, partitions }) =>
+      partitions.map((partition) => ({
+        topic: name,
+        partition: partition.partitionIndex,
+        offset: partition.committedOffset,
+        canBeMark: true,
+        leaderEpoch: partition.committedLeaderEpoch,
+        metadata: partition.committedMetadata ?? '',
+      })),
+    ),
+  };
+}
+
+const responseOf = (
+  { topics }: TxnOffsetCommitRequest,
+  version: number,
+  codeOf: (partitionName: string) => ErrorCode,
+): TxnOffsetCommitResponse =>
+  txnOffsetCommitResponse({
+    topics: topics.map(({ name, partitions }) => ({
+      name,
+      partitions: partitions.map(({ partitionIndex }) => ({
+        partitionIndex,
+        errorCode: errorNumber(knownTo(version, codeOf(partitionName(name, partitionIndex)))),
+      })),
+    })),
+  });
+
+const knownTo = (version: number, code: ErrorCode): ErrorCode =>
+  code === 'TRANSACTION_ABORTABLE' && version < WITH_ABORTABLE
+    ? 'INVALID_TXN_STATE'
+    : (INSTEAD[code] ?? code);
