@@ -22,7 +22,7 @@ import type { TopicPartition } from './topic-partition.ts';
 
 export interface ListedGroup {
   readonly group: string;
-  /** `consumer`, `classic` (members that use Kafka's older protocol), or `offsets`: it never had members. */
+  /** `consumer`, `classic` (members that use Kafka's older protocol), `share` (a queue), or `offsets`: it never had members. */
   readonly type: string;
   /** `Stable`: all partitions are where they belong; `Empty`: no members; others: it is rebalancing. */
   readonly state: string;

@@ -20,6 +20,7 @@ export const SETTINGS: GroupSettings = {
   classicMaxSessionTimeoutMs: 1_800_000,
   classicInitialRebalanceDelayMs: 3000,
   classicMaxSize: 1000,
+  shareMaxSize: 1000,
   offsetMetadataMaxBytes: 4096,
   offsetsRetentionMs: 7 * 24 * 3_600_000,
   offsetsRetentionCheckIntervalMs: 600_000,
@@ -85,6 +86,7 @@ export class Coordinator {
   /** Members that were told to send a heartbeat, since the last look. */
   notices: GroupNotice[] = [];
   nowMs = 0;
+  shareTimes = { sessionTimeoutMs: 45_000, heartbeatIntervalMs: 1000 };
   shard: GroupShard;
   readonly #newMemberId: () => string;
   readonly #waiting = new Map<CallId, Asked>();
@@ -104,7 +106,11 @@ export class Coordinator {
   }
 
   #newShard(): GroupShard {
-    return new GroupShard(this.settings, { topics: this.topics, newMemberId: this.#newMemberId });
+    return new GroupShard(this.settings, {
+      topics: this.topics,
+      newMemberId: this.#newMemberId,
+      shareTimes: () => this.shareTimes,
+    });
   }
 
   /** Calls that wait. */

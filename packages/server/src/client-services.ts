@@ -18,6 +18,7 @@ import type { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import type { NodeDeps, StartOptions } from './node-types.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Admin } from './services/admin.ts';
+import { LogOffsets } from './services/groups/log-offsets.ts';
 import type { LogsOfNode } from './services/log-dirs.ts';
 import { createRecordServices } from './services/record-services.ts';
 
@@ -45,6 +46,10 @@ export function clientServices(
   const records = createRecordServices(config, nodeDeps);
   const deps = { ...nodeDeps, ...records, brokerCalls };
   const recordsDoor = recordsOverGrpc(deps);
+  const offsets = new LogOffsets({
+    ...deps,
+    lookUp: (address, at) => recordsDoor.plain.offsets.lookUp(address, at),
+  });
   const { groups, component: groupCoordinators } = createGroups(config, deps);
   return [
     brokerCalls,
@@ -53,7 +58,7 @@ export function clientServices(
     ...(options.components?.(deps) ?? []),
     groupCoordinators,
     groupsOverGrpc({ ...deps, groups }),
-    groupToolsOverGrpc(config, { ...deps, groups, plain: recordsDoor.plain }),
+    groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
     overKafka(config, { ...deps, groups }),
   ];
 }

@@ -204,8 +204,12 @@ async function showLag(
   const { out } = context;
   const { admin } = await context.connect();
   const look = async (): Promise<string> => {
-    const wanted =
-      names.length > 0 ? names : (await admin.listGroups()).groups.map(({ group }) => group);
+    const all = names.length > 0 ? [] : (await admin.listGroups()).groups;
+    // `relevo queue lag` shows share groups.
+    const wanted = [
+      ...names,
+      ...all.filter(({ type }) => type !== 'share').map(({ group }) => group),
+    ];
     const lags = (await describeAll(admin, wanted)).map(lagOf);
     if (out.json) return JSON.stringify(lags);
     return lags.length === 0 ? 'no groups yet' : lagsTable(lags, out.style);

@@ -6,6 +6,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { ShardMarker, ShardProducer } from '../shard.ts';
 import type { Caller, MemberClaim } from './callers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
+import type { ShareGroupCalls } from './share-calls.ts';
 
 export type { Caller, MemberClaim } from './callers.ts';
 
@@ -108,7 +109,7 @@ export interface DeleteOffsets {
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[];
 }
 
-export type GroupType = 'consumer' | 'classic' | 'offsets';
+export type GroupType = 'consumer' | 'classic' | 'share' | 'offsets';
 export type GroupState =
   | 'Empty'
   | 'Assigning'
@@ -205,7 +206,7 @@ export interface LowestOffset {
 }
 
 /** Every call with its request and response. */
-export interface GroupCalls extends ClassicCalls {
+export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly consumerHeartbeat: [ConsumerHeartbeat, ConsumerHeartbeatAnswer];
   /** The member's connection has ended, and the member ended it: the grace period starts. */
   readonly memberDisconnected: [Pick<MemberClaim, 'group' | 'memberId' | 'memberEpoch'>, boolean];

@@ -57,10 +57,7 @@ export class GroupDeletions {
   }
 
   #checkEmpty(group: string): void {
-    const count = this.#deps.memberCount(group);
-    if (count === 0) return;
-    const members = count === 1 ? '1 member' : `${count} members`;
-    throw new ApiError('NON_EMPTY_GROUP', `group "${group}" has ${members}; stop them first`);
+    checkEmpty(group, this.#deps.memberCount(group));
   }
 
   #step(group: string, call: CallId, turn: GroupTurn): void {
@@ -75,4 +72,11 @@ export class GroupDeletions {
     turn.records.push(...this.#deps.rest(group));
     turn.answer(call, undefined);
   }
+}
+
+/** Throws NON_EMPTY_GROUP if the group has members. */
+export function checkEmpty(group: string, count: number): void {
+  if (count === 0) return;
+  const members = count === 1 ? '1 member' : `${count} members`;
+  throw new ApiError('NON_EMPTY_GROUP', `group "${group}" has ${members}; stop them first`);
 }

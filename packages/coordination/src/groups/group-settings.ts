@@ -30,6 +30,9 @@ export interface GroupSettings {
   /** `group.max.size`: members per classic group. Default: 2^31 - 1. */
   readonly classicMaxSize: number;
 
+  /** `group.share.max.size`: members per share group. Default: 1,000. */
+  readonly shareMaxSize: number;
+
   /** `offset.metadata.max.bytes`: longest metadata of a committed offset. Default: 4,096. */
   readonly offsetMetadataMaxBytes: number;
   /**

@@ -3,6 +3,7 @@
  *
  *     calls ─┬─ ConsumerGroups   who reads which partitions, decided here
  *            ├─ ClassicGroups    the same, decided by the members
+ *            ├─ ShareGroups      the members of queues
  *            └─ GroupOffsets     up to where
  */
 import { ApiError } from '@relevo/base/errors';
@@ -45,6 +46,10 @@ import { lowestOffsets } from './lowest-offsets.ts';
 import type { LiveGroup } from './lowest-offsets.ts';
 import type { OffsetRules } from './offset-rules.ts';
 import { OFFSETS_ONLY, consumerOffsetRules } from './offset-rules.ts';
+import { isShareCall } from './share-calls.ts';
+import { SHARE_RECORD_TYPES } from './share-group.ts';
+import { ShareGroups } from './share-groups.ts';
+import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 export type GroupCallKind = keyof GroupCalls;
@@ -62,6 +67,8 @@ export interface GroupShardDeps {
   readonly topics: TopicCatalog;
   /** For classic members, which do not choose their ids: a random UUID. */
   readonly newMemberId: () => string;
+  /** From the settings of a share group. */
+  readonly shareTimes: (group: string) => ShareTimes;
 }
 
 type GroupDecision = Decision<GroupResponse, GroupNotice>;
@@ -74,6 +81,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   readonly #topics: TopicCatalog;
   readonly #consumers: ConsumerGroups;
   readonly #classic: ClassicGroups;
+  readonly #shares: ShareGroups;
   readonly #moves: GroupMoves;
   readonly #offsets: GroupOffsets;
   readonly #producers = new ShardProducers();
@@ -88,6 +96,13 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       this.#offsets.has(group, topic, partition);
     this.#consumers = new ConsumerGroups(settings, { topics, hasOffset });
     this.#classic = new ClassicGroups(settings, { ...deps, hasOffset });
+    this.#shares = new ShareGroups(settings, {
+      ...deps,
+      isTaken: (id) =>
+        this.#consumers.groups.has(id) ||
+        this.#classic.groups.has(id) ||
+        this.#offsets.committed.has(id),
+    });
     const parts = { classic: this.#classic, consumers: this.#consumers };
     this.#moves = new GroupMoves(settings, { ...deps, ...parts });
     this.#offsets = new GroupOffsets(settings, {
@@ -104,12 +119,20 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   handle(request: GroupRequest, call: CallId, now: Now): GroupDecision {
     try {
+      this.#checkType(request);
       return this.#decide(request, call, now);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       const refusal: CallRefusal = { code: error.code, message: error.message };
       return { ...NOTHING, replies: [{ to: call, outcome: { refusal } }] };
     }
+  }
+
+  /** All types of groups have one namespace. `ShareGroups` checks its own calls. */
+  #checkType({ kind, request }: GroupRequest): void {
+    if (request === undefined || !('group' in request) || isShareCall(kind)) return;
+    const code = kind === 'joinGroup' ? 'INCONSISTENT_GROUP_PROTOCOL' : 'GROUP_ID_NOT_FOUND';
+    this.#shares.refuseIfShareGroup(request.group, code);
   }
 
   /** Members of classic groups wait for each other: a call can answer others, or none. */
@@ -164,8 +187,19 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         return { response: this.#offsets.fetch(request) };
       case 'deleteOffsets':
         return this.#offsets.delete(request);
+      case 'shareHeartbeat':
+        return this.#shares.heartbeat(request, now);
+      case 'describeShareGroup':
+        return { response: this.#shares.describe(request.group, now) };
+      case 'lockShareGroup':
+        return this.#shares.lock(request, now);
+      case 'unlockShareGroup':
+        return {
+          response: undefined,
+          records: this.#shares.unlock(request.group, request.deletes),
+        };
       case 'listGroups':
-        return { response: this.#list() };
+        return { response: [...this.#list(), ...this.#shares.list()] };
       case 'describeGroup':
         return { response: this.#describe(request.group, now) };
       case 'lowestOffsets': {
@@ -253,6 +287,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     const turn = new GroupTurn(now);
     this.#moves.tick(turn);
     this.#classic.tick(turn);
+    if (turn.isEmpty) turn.records.push(...this.#shares.tick(now));
     if (turn.isEmpty) this.#deletions.tick(turn);
     if (!turn.isEmpty) return { ...turn.decision(), notices };
     return { records: this.#offsets.tick(now), notices, replies: [] };
@@ -264,6 +299,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       this.#moves.nextDeadlineMs() ?? Infinity,
       this.#classic.nextDeadlineMs() ?? Infinity,
       this.#deletions.nextDeadlineMs() ?? Infinity,
+      this.#shares.nextDeadlineMs(),
       this.#offsets.nextDeadlineMs(),
     );
   }
@@ -281,6 +317,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     const type = recordType(record.key);
     if (type === offsetCommitRecord.type) this.#offsets.replay(record, at);
     else if (type === groupMetadataRecord.type) this.#classic.replay(record, this.#isLoading);
+    else if (SHARE_RECORD_TYPES.has(type)) this.#shares.replay(type, record, at);
     else this.#consumers.replay(type, record);
   }
 
@@ -291,6 +328,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   loaded(now: Now): GroupDecision {
     this.#consumers.loaded(now);
+    this.#shares.loaded(now);
     this.#offsets.loaded(now);
     this.#isLoading = false;
     const turn = new GroupTurn(now);

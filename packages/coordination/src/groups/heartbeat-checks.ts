@@ -34,19 +34,28 @@ export function checkLength(
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
 
-export function checkHeartbeat(request: ConsumerHeartbeat): void {
-  const { memberId, memberEpoch, instanceId, subscription, rebalanceTimeoutMs } = request;
+/** The checks that consumer groups and share groups have in common. */
+export function checkMember(
+  request: Pick<ConsumerHeartbeat, 'group' | 'memberId' | 'memberEpoch' | 'rack' | 'caller'>,
+  lowestEpoch: number,
+): void {
+  const { memberId, memberEpoch } = request;
   checkGroupId(request.group);
   if (memberId === '') throw invalid('the member id is empty');
   checkLength(memberId, 'member id');
-  checkLength(instanceId, 'instance id');
   checkLength(request.rack, 'rack');
   checkLength(request.caller.clientId, 'client id');
-  if (instanceId === '') throw invalid('the instance id is empty');
   if (request.rack === '') throw invalid('the rack is empty');
-  if (!Number.isInteger(memberEpoch) || memberEpoch < AWAY_EPOCH || memberEpoch > INT32_MAX) {
+  if (!Number.isInteger(memberEpoch) || memberEpoch < lowestEpoch || memberEpoch > INT32_MAX) {
     throw invalid(`${memberEpoch} is not a valid member epoch`);
   }
+}
+
+export function checkHeartbeat(request: ConsumerHeartbeat): void {
+  const { memberEpoch, instanceId, subscription, rebalanceTimeoutMs } = request;
+  checkMember(request, AWAY_EPOCH);
+  checkLength(instanceId, 'instance id');
+  if (instanceId === '') throw invalid('the instance id is empty');
   if (rebalanceTimeoutMs !== undefined) {
     if (!Number.isInteger(rebalanceTimeoutMs) || rebalanceTimeoutMs < 1) {
       throw invalid(`the rebalance timeout must be at least 1 ms, got ${rebalanceTimeoutMs}`);
@@ -63,10 +72,14 @@ export function checkHeartbeat(request: ConsumerHeartbeat): void {
       `there is no assignor "${request.assignor.slice(0, 100)}"; use ${known}`,
     );
   }
-  const topics = subscription?.topics ?? [];
+  checkTopics(subscription?.topics ?? [], 'use a pattern');
+}
+
+/** `hint`: what to do if there are too many. */
+export function checkTopics(topics: readonly string[], hint: string): void {
   if (topics.length > SUBSCRIBED_TOPICS_MAX) {
     throw invalid(
-      `a member can name up to ${SUBSCRIBED_TOPICS_MAX} topics, not ${topics.length}; use a pattern`,
+      `a member can name up to ${SUBSCRIBED_TOPICS_MAX} topics, not ${topics.length}; ${hint}`,
     );
   }
   for (const topic of topics) {

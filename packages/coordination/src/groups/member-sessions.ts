@@ -99,11 +99,12 @@ export class MemberSessions {
   }
 
   /** Members of one group whose time is up; none: there are no more. The caller removes them. */
-  expired(nowMs: number): Expiry[] {
+  expired(nowMs: number, limit: number = Infinity): Expiry[] {
     const first = this.#deadlines.take(nowMs);
     if (first === undefined) return [];
     const found = [expiryOf(first, nowMs)];
     for (const session of this.#sessions.get(first.groupId)?.values() ?? []) {
+      if (found.length >= limit) break;
       if (session === first || (this.#deadlines.get(session) ?? Infinity) > nowMs) continue;
       this.#deadlines.delete(session);
       found.push(expiryOf(session, nowMs));

@@ -93,21 +93,13 @@ import {
   ShareGroupMemberMetadataValueCodec,
 } from './share-group-member-metadata-value.ts';
 import {
-  type ShareGroupTargetAssignmentMetadataKey,
-  ShareGroupTargetAssignmentMetadataKeyCodec,
-} from './share-group-target-assignment-metadata-key.ts';
+  type ShareGroupStatePartitionMetadataKey,
+  ShareGroupStatePartitionMetadataKeyCodec,
+} from './share-group-state-partition-metadata-key.ts';
 import {
-  type ShareGroupTargetAssignmentMetadataValue,
-  ShareGroupTargetAssignmentMetadataValueCodec,
-} from './share-group-target-assignment-metadata-value.ts';
-import {
-  type ShareGroupTargetAssignmentMemberKey,
-  ShareGroupTargetAssignmentMemberKeyCodec,
-} from './share-group-target-assignment-member-key.ts';
-import {
-  type ShareGroupTargetAssignmentMemberValue,
-  ShareGroupTargetAssignmentMemberValueCodec,
-} from './share-group-target-assignment-member-value.ts';
+  type ShareGroupStatePartitionMetadataValue,
+  ShareGroupStatePartitionMetadataValueCodec,
+} from './share-group-state-partition-metadata-value.ts';
 import {
   type ShareGroupCurrentMemberAssignmentKey,
   ShareGroupCurrentMemberAssignmentKeyCodec,
@@ -241,22 +233,13 @@ export const shareGroupMemberMetadataRecord: RecordKind<
   value: ShareGroupMemberMetadataValueCodec,
 };
 
-export const shareGroupTargetAssignmentMetadataRecord: RecordKind<
-  ShareGroupTargetAssignmentMetadataKey,
-  ShareGroupTargetAssignmentMetadataValue
+export const shareGroupStatePartitionMetadataRecord: RecordKind<
+  ShareGroupStatePartitionMetadataKey,
+  ShareGroupStatePartitionMetadataValue
 > = {
-  type: 12,
-  key: ShareGroupTargetAssignmentMetadataKeyCodec,
-  value: ShareGroupTargetAssignmentMetadataValueCodec,
-};
-
-export const shareGroupTargetAssignmentMemberRecord: RecordKind<
-  ShareGroupTargetAssignmentMemberKey,
-  ShareGroupTargetAssignmentMemberValue
-> = {
-  type: 13,
-  key: ShareGroupTargetAssignmentMemberKeyCodec,
-  value: ShareGroupTargetAssignmentMemberValueCodec,
+  type: 15,
+  key: ShareGroupStatePartitionMetadataKeyCodec,
+  value: ShareGroupStatePartitionMetadataValueCodec,
 };
 
 export const shareGroupCurrentMemberAssignmentRecord: RecordKind<

@@ -125,6 +125,7 @@ export const groupSettingsOf = (config: Checked): GroupSettings => ({
   classicMaxSessionTimeoutMs: config['group.max.session.timeout.ms'],
   classicInitialRebalanceDelayMs: config['group.initial.rebalance.delay.ms'],
   classicMaxSize: config['group.max.size'],
+  shareMaxSize: config['group.share.max.size'],
   offsetMetadataMaxBytes: config['offset.metadata.max.bytes'],
   offsetsRetentionMs: config['offsets.retention.minutes'] * 60_000,
   offsetsRetentionCheckIntervalMs: config['offsets.retention.check.interval.ms'],

@@ -97,6 +97,19 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'group.initial.rebalance.delay.ms':
     'How long a new classic group waits for further members before it assigns partitions.',
   'group.max.size': 'The maximum number of members of a classic group.',
+  'group.share.record.lock.duration.ms':
+    'How long a member of a share group holds a record without renewing it, unless the group sets `share.record.lock.duration.ms`.',
+  'group.share.delivery.count.limit':
+    'A share group gives a record up after this many attempts, unless the group sets `share.delivery.count.limit`.',
+  'group.share.partition.max.record.locks':
+    'The most records of a partition that a share group has in flight, unless the group sets `share.partition.max.record.locks`.',
+  'group.share.session.timeout.ms':
+    'A member of a share group that sends no heartbeat for this long is removed, unless the group sets `share.session.timeout.ms`.',
+  'group.share.heartbeat.interval.ms':
+    'How often members of a share group send a heartbeat, unless the group sets `share.heartbeat.interval.ms`.',
+  'group.share.max.size': 'The maximum number of members of a share group.',
+  'group.share.max.share.sessions':
+    'The maximum number of Kafka share consumers that fetch from this broker.',
   'group.stall.ms':
     'A group counts as stalled if it has been at the same record for this long, although the member that has the partition is alive. `relevo group describe`, a metric and an alert then name the record.',
   'metrics.groups.max':

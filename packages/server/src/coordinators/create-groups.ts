@@ -1,5 +1,7 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import { shareSettingsOf } from '@relevo/controller/group-config';
+import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { GroupShard } from '@relevo/coordination/groups/group-shard';
@@ -7,6 +9,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Component } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import { shareDefaultsOf } from '../config/share-group-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { InternalTopics } from '../services/internal-topics.ts';
@@ -35,11 +38,14 @@ export function createGroups(
   const topics = new ImageCatalog(image);
   const settings = groupSettingsOf(config);
   const newMemberId = (): string => uuidFromBytes(random.bytes(16));
+  const shareDefaults = shareDefaultsOf(config);
+  const shareTimes = (group: string): ShareSettings =>
+    shareSettingsOf(image(), group, shareDefaults);
   const others = new OtherCoordinators(deps);
   const groups = new Groups(
     {
       ...{ ...deps, others },
-      newShard: () => new GroupShard(settings, { topics, newMemberId }),
+      newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes }),
       committed: (offsets) => floors.committed(offsets),
     },
     {

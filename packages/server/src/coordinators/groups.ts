@@ -4,6 +4,7 @@ import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { GROUPS_LEVEL } from '@relevo/controller/features';
+import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
   CommittedOffset,
@@ -13,6 +14,7 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '../partitions/partition-io.ts';
 import { Coordinators } from './coordinators.ts';
@@ -107,6 +109,7 @@ export class Groups implements GroupHost {
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
+    if (isShareCall(kind)) checkShareGroupsLevel(this.#deps.image());
     // `GroupCalls` pairs each kind with its request.
     const offsets = offsetsIn({ kind, request } as GroupRequest);
     try {

@@ -21,6 +21,10 @@ const PASSED_ON: Readonly<Record<PassedOnCall, true>> = {
   describeGroup: true,
   fetchOffsets: true,
   removeMember: true,
+  shareHeartbeat: true,
+  describeShareGroup: true,
+  lockShareGroup: true,
+  unlockShareGroup: true,
 };
 const isPassedOn = (kind: string): kind is PassedOnCall => Object.hasOwn(PASSED_ON, kind);
 

@@ -1442,7 +1442,7 @@ function readListGroupsResponse(decoder: Decoder, end: number): ListGroupsRespon
 
 export interface ListedGroup {
   readonly group: string;
-  /** `consumer` (KIP-848), `classic`, or `offsets`: never had members. */
+  /** `consumer` (KIP-848), `classic`, `share` (a queue), or `offsets`: never had members. */
   readonly type: string;
   /**
    * Kafka's names: Empty, Assigning, Reconciling, Stable, PreparingRebalance, CompletingRebalance, Dead.

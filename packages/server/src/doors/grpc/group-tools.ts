@@ -13,7 +13,7 @@ import { Backlogs } from '../../services/groups/backlogs.ts';
 import { GroupAdmin } from '../../services/groups/group-admin.ts';
 import { GroupMonitor } from '../../services/groups/group-monitor.ts';
 import { GroupStatuses } from '../../services/groups/group-status.ts';
-import { LogOffsets } from '../../services/groups/log-offsets.ts';
+import type { LogOffsets } from '../../services/groups/log-offsets.ts';
 import { GroupConsumers } from './gateway/group-consumers.ts';
 import type { PlainRecords } from './gateway/plain-records.ts';
 import { GroupAdminDoor } from './group-admin-door.ts';
@@ -26,16 +26,13 @@ export interface GroupToolsDeps extends Omit<NodeDeps, 'transport'> {
   readonly groups: GroupHost;
   readonly standing: Pick<Standing, 'isCurrent'>;
   readonly plain: PlainRecords;
+  readonly offsets: LogOffsets;
 }
 
 export function groupToolsOverGrpc(config: NodeConfig, deps: GroupToolsDeps): Component {
-  const { groups, plain, image } = deps;
+  const { groups, plain, image, offsets } = deps;
   const backlogs = new Backlogs(deps);
   const stallMs = config['group.stall.ms'];
-  const offsets = new LogOffsets({
-    ...deps,
-    lookUp: (address, at) => plain.offsets.lookUp(address, at),
-  });
   const statuses = new GroupStatuses({ ...deps, backlogs, offsets }, stallMs);
   const admin = new GroupAdminDoor(new GroupAdmin({ image, groups, statuses, offsets }));
   const consumers = new GroupConsumers({

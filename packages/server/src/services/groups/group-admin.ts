@@ -1,6 +1,5 @@
 /** What operators do with groups. Any broker serves it: it asks the coordinators and the leaders of the partitions. */
 import { ApiError } from '@relevo/base/errors';
-import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -9,44 +8,15 @@ import type {
   GroupDescription,
   OffsetRefusal,
   RemoveMember,
-  TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupHost, ListedGroups } from '../../coordinators/group-host.ts';
-import { checkCount } from '../request-limits.ts';
 import type { GroupStatus, GroupStatuses } from './group-status.ts';
-import { EARLIEST, LATEST } from './log-offsets.ts';
 import type { LogOffsets } from './log-offsets.ts';
-import { planReset } from './reset-plan.ts';
-import type { LogBounds, ResetTarget } from './reset-plan.ts';
+import { ResetPlanner, checkPlans, exactOffsets } from './reset-planner.ts';
+import type { Named, OffsetReset, ResetPartition } from './reset-planner.ts';
 
 /** Offsets in one call to the coordinator: it writes them as one batch. */
 const OFFSETS_PER_COMMIT = 2_000;
-/** Partitions whose offsets are looked up at the same time. */
-const LOOK_UPS_MAX = 500;
-
-type Named = Pick<TopicPartitions, 'topic' | 'partitions'>;
-
-export interface OffsetReset {
-  readonly group: string;
-  /** Empty: all topics for which the group has offsets. Without partitions: all of the topic. */
-  readonly topics: readonly Named[];
-  readonly to: ResetTarget;
-  /** Without it, nothing is changed. */
-  readonly execute: boolean;
-}
-
-export interface ResetPartition {
-  readonly topic: string;
-  readonly partition: number;
-  /** Undefined: nothing was committed. */
-  readonly before: number | undefined;
-  /** -1 with an error. */
-  readonly after: number;
-  /** NONE, or why the offset cannot be moved. */
-  readonly error: ErrorCode;
-  /** Why, or what the operator should know; empty: nothing. */
-  readonly message: string;
-}
 
 export interface GroupAdminDeps {
   readonly image: () => ClusterImage;
@@ -57,9 +27,11 @@ export interface GroupAdminDeps {
 
 export class GroupAdmin {
   readonly #deps: GroupAdminDeps;
+  readonly #planner: ResetPlanner;
 
   constructor(deps: GroupAdminDeps) {
     this.#deps = deps;
+    this.#planner = new ResetPlanner(deps);
   }
 
   /** Sorted by name. `states`: only groups in these; empty: all. */
@@ -97,7 +69,7 @@ export class GroupAdmin {
       throw new ApiError('INVALID_REQUEST', 'name the topics whose offsets should be deleted');
     }
     const partitions = topics.map(({ topic, partitions: given }) => ({
-      ...{ topic, partitions: given.length > 0 ? given : this.#allOf(topic) },
+      ...{ topic, partitions: given.length > 0 ? given : this.#planner.allOf(topic) },
     }));
     return this.#deps.groups.call('deleteOffsets', { group, topics: partitions });
   }
@@ -107,46 +79,16 @@ export class GroupAdmin {
    * fails. Without `execute`, each partition has its own error.
    */
   async reset({ group, topics, to, execute }: OffsetReset): Promise<readonly ResetPartition[]> {
-    checkTarget(to);
     const isNewAllowed = topics.length > 0 || to.kind === 'exact';
     const description = await this.#describe(group, isNewAllowed);
-    const committed = new Map(
-      (description?.partitions ?? []).flatMap(({ topic, partition, committed: at }) =>
-        at === undefined ? [] : [[partitionName(topic, partition), at.offset] as const],
-      ),
+    const committed = (description?.partitions ?? []).flatMap(
+      ({ topic, partition, committed: at }) =>
+        at === undefined ? [] : [{ topic, partition, offset: at.offset }],
     );
-    const exact = new Map(
-      (to.kind === 'exact' ? to.offsets : []).map(
-        (given) => [partitionName(given.topic, given.partition), given] as const,
-      ),
-    );
-    const wanted = this.#wanted(topics, to, description);
-    checkCount('partitions', wanted.length);
-    const plans: ResetPartition[] = [];
-    for (let at = 0; at < wanted.length; at += LOOK_UPS_MAX) {
-      const some = wanted.slice(at, at + LOOK_UPS_MAX).map(async ({ topic, partition }) => {
-        const name = partitionName(topic, partition);
-        const before = committed.get(name);
-        try {
-          const bounds = await this.#bounds(topic, partition, to);
-          const planned = planReset(to, before, bounds, exact.get(name)?.offset);
-          if (!('refused' in planned)) {
-            const { after, note: message } = planned;
-            return { topic, partition, before, after, error: 'NONE', message } as const;
-          }
-          const error = 'INVALID_REQUEST';
-          return { topic, partition, before, after: -1, error, message: planned.refused } as const;
-        } catch (thrown) {
-          if (!(thrown instanceof ApiError)) throw thrown;
-          const { code: error, message } = thrown;
-          return { topic, partition, before, after: -1, error, message };
-        }
-      });
-      plans.push(...(await Promise.all(some)));
-    }
+    const plans = await this.#planner.plan({ topics, to }, committed);
     if (!execute) return plans;
-    const failed = plans.find(({ error }) => error !== 'NONE');
-    if (failed !== undefined) throw nothingChanged(failed);
+    checkPlans(plans);
+    const exact = exactOffsets(to);
     const refusals = await this.#commit(
       group,
       plans.map(({ topic, partition, after: offset }): CommittedOffset => {
@@ -180,47 +122,6 @@ export class GroupAdmin {
     }
   }
 
-  #wanted(
-    topics: readonly Named[],
-    to: ResetTarget,
-    description: GroupDescription | undefined,
-  ): readonly { readonly topic: string; readonly partition: number }[] {
-    const chosen = topics.flatMap(({ topic, partitions }) =>
-      (partitions.length > 0 ? [...new Set(partitions)] : this.#allOf(topic)).map((partition) => ({
-        ...{ topic, partition },
-      })),
-    );
-    if (to.kind === 'exact') {
-      const names = new Set(chosen.map(({ topic, partition }) => partitionName(topic, partition)));
-      return to.offsets.filter(
-        ({ topic, partition }) => topics.length === 0 || names.has(partitionName(topic, partition)),
-      );
-    }
-    if (topics.length > 0) return chosen;
-    const { topicsByName } = this.#deps.image();
-    return (description?.partitions ?? []).filter(
-      ({ topic, partition, committed }) =>
-        committed !== undefined && topicsByName.get(topic)?.partitions[partition] !== undefined,
-    );
-  }
-
-  #allOf(topic: string): readonly number[] {
-    const known = this.#deps.image().topicsByName.get(topic);
-    if (known !== undefined) return known.partitions.map((_, partition) => partition);
-    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', `topic "${topic}" does not exist`);
-  }
-
-  async #bounds(topic: string, partition: number, to: ResetTarget): Promise<LogBounds> {
-    const { offsets } = this.#deps;
-    const atTime =
-      to.kind === 'time' ? await offsets.find(topic, partition, to.timestampMs) : LATEST;
-    const [earliest, latest] = await Promise.all([
-      offsets.find(topic, partition, EARLIEST),
-      offsets.find(topic, partition, LATEST),
-    ]);
-    return { earliest, latest, atTime };
-  }
-
   async #commit(
     group: string,
     offsets: readonly CommittedOffset[],
@@ -237,13 +138,3 @@ export class GroupAdmin {
     return refused;
   }
 }
-
-function checkTarget(to: ResetTarget): void {
-  const wrong =
-    (to.kind === 'offset' && to.offset < 0 && `offset ${to.offset} is below 0`) ||
-    (to.kind === 'time' && to.timestampMs < 0 && `time ${to.timestampMs} is before 1970`);
-  if (wrong) throw new ApiError('INVALID_REQUEST', wrong);
-}
-
-const nothingChanged = ({ topic, partition, error, message }: ResetPartition): ApiError =>
-  new ApiError(error, `${partitionName(topic, partition)}: ${message}. No offset was changed`);

@@ -118,7 +118,8 @@ export class GroupMonitor {
     };
     const counted = new Map<string, number>();
     let partitions = 0;
-    for (const { group } of await groups.listHere()) {
+    for (const { group, type } of await groups.listHere()) {
+      if (type === 'share') continue;
       // It may have been deleted, or have moved to another broker.
       const found = await groups.callHere('describeGroup', { group }).catch(() => undefined);
       await new Promise<void>((resume) => timers.soon(resume));

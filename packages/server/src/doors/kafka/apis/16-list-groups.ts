@@ -52,7 +52,7 @@ export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
   });
 
 /** To Kafka, a group that never had members is a classic one. */
-const typeOf = ({ type }: GroupSummary): string => (type === 'consumer' ? 'consumer' : 'classic');
+const typeOf = ({ type }: GroupSummary): string => (type === 'offsets' ? 'classic' : type);
 
 /** No names: everything is wanted. */
 function filterOf(names: readonly string[]): (name: string) => boolean {

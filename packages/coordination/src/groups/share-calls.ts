@@ -1,0 +1,78 @@
+/** What the group coordinator can be asked about share groups (KIP-932). Any broker passes these calls on. */
+import type { Caller } from './callers.ts';
+import type { TopicPartitions } from './group-calls.ts';
+
+/**
+ * Refusals:
+ *
+ * - UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH: join again with epoch 0. The member keeps its records.
+ * - GROUP_ID_NOT_FOUND: the id belongs to a consumer group.
+ * - GROUP_MAX_SIZE_REACHED, and the retriable codes of coordinators.
+ */
+export interface ShareHeartbeat {
+  readonly group: string;
+  /** Chosen by the member. */
+  readonly memberId: string;
+  /** 0 joins, and -1 leaves; both can be repeated. Otherwise the epoch of the last answer. */
+  readonly memberEpoch: number;
+  /** Undefined: unchanged. */
+  readonly rack: string | undefined;
+  /** Required to join. Undefined: unchanged. */
+  readonly topics: readonly string[] | undefined;
+  readonly caller: Caller;
+}
+
+export interface ShareHeartbeatAnswer {
+  readonly memberId: string;
+  readonly memberEpoch: number;
+  readonly heartbeatIntervalMs: number;
+  readonly sessionTimeoutMs: number;
+  /** All partitions of the member's topics. Undefined: unchanged. */
+  readonly assignment: readonly TopicPartitions[] | undefined;
+}
+
+export interface ShareMemberDescription {
+  readonly memberId: string;
+  readonly memberEpoch: number;
+  readonly caller: Caller;
+  readonly rack: string | undefined;
+  readonly topics: readonly string[];
+  readonly assignment: readonly TopicPartitions[];
+  /** Time since its last heartbeat. */
+  readonly silentMs: number;
+}
+
+export interface ShareGroupDescription {
+  readonly group: string;
+  readonly state: 'Empty' | 'Stable';
+  readonly epoch: number;
+  readonly members: readonly ShareMemberDescription[];
+}
+
+export interface LockShareGroup {
+  readonly group: string;
+  /** Topics for which the group gets offsets. If there are any, a missing group is created. */
+  readonly topicIds: readonly string[];
+}
+
+export interface ShareGroupCalls {
+  readonly shareHeartbeat: [ShareHeartbeat, ShareHeartbeatAnswer];
+  readonly describeShareGroup: [{ readonly group: string }, ShareGroupDescription];
+  /**
+   * Keeps members out of an empty group while an operator changes its offsets. The lock ends by itself after 30 s, or
+   * when the coordinator changes. Refused with NON_EMPTY_GROUP.
+   */
+  readonly lockShareGroup: [LockShareGroup, { readonly exists: boolean }];
+  /** Ends one lock. `deletes`: also deletes the group. */
+  readonly unlockShareGroup: [{ readonly group: string; readonly deletes: boolean }, undefined];
+}
+
+const SHARE_CALLS: Readonly<Record<keyof ShareGroupCalls, true>> = {
+  shareHeartbeat: true,
+  describeShareGroup: true,
+  lockShareGroup: true,
+  unlockShareGroup: true,
+};
+
+export const isShareCall = (kind: string): kind is keyof ShareGroupCalls =>
+  Object.hasOwn(SHARE_CALLS, kind);

@@ -1,0 +1,115 @@
+/** The state of share groups, and its records in `__consumer_offsets`. They have Kafka's formats. */
+import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka/coordinator-record';
+import type { RecordKind } from '@relevo/kafka/coordinator-record';
+import {
+  shareGroupCurrentMemberAssignmentRecord as ASSIGNMENT,
+  shareGroupMemberMetadataRecord as MEMBER,
+  shareGroupMetadataRecord as EPOCH,
+  shareGroupStatePartitionMetadataRecord as TOPICS,
+} from '@relevo/kafka/gen/record-kinds';
+import type { ShareGroupCurrentMemberAssignmentValue } from '@relevo/kafka/gen/share-group-current-member-assignment-value';
+import type { ShareGroupMemberMetadataValue } from '@relevo/kafka/gen/share-group-member-metadata-value';
+import type { CoordinatorRecord } from '../shard.ts';
+import { recordOf } from './consumer-group-records.ts';
+import type { TopicPartitions } from './group-calls.ts';
+
+export type ShareMemberFacts = ShareGroupMemberMetadataValue;
+export type ShareAssignment = Omit<ShareGroupCurrentMemberAssignmentValue, 'state'>;
+
+export interface ShareGroup {
+  readonly id: string;
+  /** Grows when a member joins, leaves or changes. */
+  epoch: number;
+  /** When the epoch last grew, ms since 1970. */
+  changedMs: number;
+  /** The topics for which the share coordinator may have state of the group. */
+  topicIds: ReadonlySet<string>;
+  /** Both by member id. A decision writes or deletes both. */
+  readonly members: Map<string, ShareMemberFacts>;
+  readonly assignments: Map<string, ShareAssignment>;
+}
+
+/** Kafka's number. Members of share groups never wait for each other. */
+const STABLE = 0;
+
+export const shareEpochRecord = (groupId: string, epoch: number): CoordinatorRecord =>
+  recordOf(EPOCH, { groupId }, { epoch, metadataHash: 0 });
+
+/** Without `member`, they delete it. */
+export const shareMemberRecords = (
+  groupId: string,
+  memberId: string,
+  member?: ShareMemberFacts & ShareAssignment,
+): CoordinatorRecord[] => [
+  recordOf(MEMBER, { groupId, memberId }, member),
+  recordOf(ASSIGNMENT, { groupId, memberId }, member && { ...member, state: STABLE }),
+];
+
+export function shareTopicsRecord(
+  groupId: string,
+  topics: readonly TopicPartitions[],
+): CoordinatorRecord {
+  const initializedTopics = topics.map((one) => ({ ...one, topicName: one.topic }));
+  return recordOf(
+    TOPICS,
+    { groupId },
+    { initializingTopics: [], initializedTopics, deletingTopics: [] },
+  );
+}
+
+/** For a group without members. */
+export const shareGroupDeletion = (groupId: string): CoordinatorRecord[] => [
+  recordOf(TOPICS, { groupId }, undefined),
+  recordOf(EPOCH, { groupId }, undefined),
+];
+
+export const SHARE_RECORD_TYPES: ReadonlySet<number> = new Set(
+  [ASSIGNMENT, MEMBER, EPOCH, TOPICS].map(({ type }) => type),
+);
+
+/** After compaction any record of a group can be its first, and a tombstone can be its only one. */
+export function replayShareRecord(
+  groups: Map<string, ShareGroup>,
+  type: number,
+  record: CoordinatorRecord,
+  timestampMs: number,
+): void {
+  const on = <Key extends { readonly groupId: string }, Value>(
+    kind: RecordKind<Key, Value>,
+    apply: (group: ShareGroup, value: Value | undefined, key: Key) => void,
+  ): void => {
+    if (kind.type !== type) return;
+    const key = decodeRecordKey(kind, record.key);
+    const value = record.value === null ? undefined : decodeRecordValue(kind, record.value);
+    const { groupId } = key;
+    if (value !== undefined && !groups.has(groupId)) groups.set(groupId, newShareGroup(groupId));
+    const group = groups.get(groupId);
+    if (group !== undefined) apply(group, value, key);
+  };
+  on(MEMBER, ({ members }, value, { memberId }) => setOrDelete(members, memberId, value));
+  on(ASSIGNMENT, ({ assignments }, value, { memberId }) =>
+    setOrDelete(assignments, memberId, value),
+  );
+  on(TOPICS, (group, value) => {
+    group.topicIds = new Set(value?.initializedTopics.map(({ topicId }) => topicId));
+  });
+  on(EPOCH, (group, value) => {
+    if (value === undefined) groups.delete(group.id);
+    group.epoch = value?.epoch ?? 0;
+    group.changedMs = timestampMs;
+  });
+}
+
+export const newShareGroup = (id: string): ShareGroup => ({
+  id,
+  epoch: 0,
+  changedMs: 0,
+  topicIds: new Set(),
+  members: new Map(),
+  assignments: new Map(),
+});
+
+function setOrDelete<Value>(map: Map<string, Value>, key: string, value: Value | undefined): void {
+  if (value === undefined) map.delete(key);
+  else map.set(key, value);
+}

@@ -1,0 +1,66 @@
+/** Reads and changes the settings of share groups, on any broker. The group need not exist. */
+import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
+import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group-config';
+import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import type { ControllerAdminClient } from '../../controller/admin-client.ts';
+import type { Admin } from '../admin.ts';
+import { SETTINGS_MAX, checkCount } from '../request-limits.ts';
+
+export interface QueueSettingsDeps {
+  readonly image: () => ClusterImage;
+  readonly controller: Pick<ControllerAdminClient, 'alterGroupConfig'>;
+  readonly admin: Pick<Admin, 'untilImage'>;
+  /** See `Standing.untilCurrent`. */
+  readonly untilCurrent: () => Promise<void>;
+  readonly defaults: ShareSettings;
+}
+
+export interface QueueSettingsChange {
+  readonly group: string;
+  readonly set: ReadonlyMap<string, string>;
+  /** Settings to reset to their defaults. `others`: all that are not in `set`. Default: none. */
+  readonly unset?: readonly string[] | 'others';
+  /** `set` leaves the values that the group already has. Default: false. */
+  readonly onlyIfUnset?: boolean;
+  /** Checks the change without making it. Default: false. */
+  readonly validateOnly?: boolean;
+}
+
+export class QueueSettings {
+  readonly #deps: QueueSettingsDeps;
+
+  constructor(deps: QueueSettingsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The effective settings, as far as this broker knows. */
+  of(group: string): ShareSettings {
+    return shareSettingsOf(this.#deps.image(), group, this.#deps.defaults);
+  }
+
+  async describe(group: string): Promise<readonly DescribedGroupSetting[]> {
+    checkGroupId(group);
+    await this.#deps.untilCurrent();
+    return describeGroupSettings(this.#deps.image(), group, this.#deps.defaults);
+  }
+
+  /**
+   * Makes the whole change or nothing. Resolves when this broker has it; others may lag behind. A change without an
+   * effect writes nothing. Rejects with INVALID_CONFIG for an unknown setting or an invalid value.
+   */
+  async change(wanted: QueueSettingsChange): Promise<void> {
+    const { image, controller, admin, untilCurrent } = this.#deps;
+    const { group, set, unset = [], onlyIfUnset = false } = wanted;
+    await untilCurrent();
+    const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
+    const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
+    checkCount('settings', set.size + reset.length, SETTINGS_MAX);
+    const change = { group, set, unset: reset, onlyIfUnset };
+    const { records } = decideAlterGroupConfig(image(), change);
+    if (wanted.validateOnly === true || records.length === 0) return;
+    const changedAt = await controller.alterGroupConfig(change);
+    await admin.untilImage(({ index }) => index >= changedAt);
+  }
+}
