@@ -85,6 +85,8 @@ export class Coordinator {
   readonly log: CoordinatorRecord[] = [];
   /** Members that were told to send a heartbeat, since the last look. */
   notices: GroupNotice[] = [];
+  /** The number of markers written. `failOver` does not know transactions. */
+  markers = 0;
   nowMs = 0;
   shareTimes = { sessionTimeoutMs: 45_000, heartbeatIntervalMs: 1000 };
   shard: GroupShard;
@@ -199,8 +201,12 @@ export class Coordinator {
   #apply(decision: Decision<unknown, GroupNotice>): void {
     const at = { timestampMs: this.now.wallMs, producerId: -1, producerEpoch: -1 };
     for (const record of decision.records) {
-      this.shard.replay(record, { ...at, offset: this.log.length });
+      this.shard.replay(record, { ...at, ...decision.producer, offset: this.log.length });
       this.log.push(record);
+    }
+    if (decision.marker !== undefined) {
+      this.shard.replayMarker(decision.marker);
+      this.markers += 1;
     }
     this.notices.push(...decision.notices);
     for (const { to, outcome } of decision.replies) {

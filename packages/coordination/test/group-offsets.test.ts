@@ -1,4 +1,8 @@
-import type { CommitOffsets, CommittedOffset } from '@relevo/coordination/groups/group-calls';
+import type {
+  CommitInTransaction,
+  CommitOffsets,
+  CommittedOffset,
+} from '@relevo/coordination/groups/group-calls';
 import type { GroupSettings } from '@relevo/coordination/groups/group-settings';
 import { describe, expect, test } from 'vitest';
 import { ClassicConsumer } from './classic-consumer.ts';
@@ -374,4 +378,91 @@ test('records of unknown types do no harm', () => {
   const at0 = { offset: 0, timestampMs: 0, producerId: -1, producerEpoch: -1 };
   coordinator.shard.replay(record, at0);
   coordinator.shard.replay({ ...record, value: null }, at0);
+});
+
+describe('offsets in a transaction', () => {
+  const by7 = (request: CommitOffsets, producerEpoch = 0): CommitInTransaction => ({
+    ...request,
+    producer: { producerId: 7, producerEpoch },
+    isAnonymous: false,
+  });
+  const COMMIT = {
+    producerId: 7,
+    producerEpoch: 1,
+    result: 'commit',
+    coordinatorEpoch: 3,
+    transactionVersion: 2,
+  } as const;
+  const unstable = (coordinator: Coordinator, partitions?: number[]): number[] => {
+    const topics = partitions && [{ topic: 'orders', partitions }];
+    return coordinator
+      .call('fetchOffsets', { ...commit(), topics, requireStable: true })
+      .flatMap(({ partition, isUnstable }) => (isUnstable === true ? [partition] : []));
+  };
+
+  test.for([
+    ['commit', ['orders-0: 5', 'orders-1: 6']],
+    ['abort', ['orders-0: 1']],
+  ] as const)('are invisible and unstable until the marker: %s', ([result, expected]) => {
+    const coordinator = withOrders();
+    coordinator.call('commitOffsets', commit(at(0, 1)));
+    coordinator.call('commitInTransaction', by7(commit(at(0, 5), at(1, 6))));
+    expect(stored(coordinator)).toEqual(['orders-0: 1']);
+    expect(unstable(coordinator)).toEqual([0, 1]);
+    expect(unstable(coordinator, [1, 2])).toEqual([1]);
+    coordinator.call('writeMarker', { ...COMMIT, result });
+    expect(stored(coordinator)).toEqual(expected);
+    expect(unstable(coordinator)).toEqual([]);
+  });
+
+  test('do not replace offsets that were written after them', () => {
+    const coordinator = withOrders();
+    coordinator.call('commitInTransaction', by7(commit(at(0, 5), at(1, 5), at(2, 5))));
+    coordinator.call('commitOffsets', commit(at(0, 8)));
+    const producer = { producerId: 8, producerEpoch: 0 };
+    coordinator.call('commitInTransaction', { ...by7(commit(at(1, 9))), producer });
+    coordinator.call('writeMarker', { ...COMMIT, producerId: 8 });
+    coordinator.call('writeMarker', COMMIT);
+    expect(stored(coordinator)).toEqual(['orders-0: 8', 'orders-1: 9', 'orders-2: 5']);
+  });
+
+  test('are not ended by a repeated marker or a deposed coordinator', () => {
+    const coordinator = withOrders();
+    coordinator.call('commitInTransaction', by7(commit(at(0, 5))));
+    coordinator.call('writeMarker', COMMIT);
+    expect(coordinator.refusal('commitInTransaction', by7(commit(at(0, 6))))).toMatch(
+      /^INVALID_PRODUCER_EPOCH/,
+    );
+    coordinator.call('commitInTransaction', by7(commit(at(0, 9)), 1));
+    coordinator.call('writeMarker', COMMIT);
+    const deposed = { ...COMMIT, transactionVersion: 1, coordinatorEpoch: 2 };
+    expect(coordinator.refusal('writeMarker', deposed)).toMatch(/^TRANSACTION_COORDINATOR_FENCED/);
+    expect([coordinator.markers, stored(coordinator)]).toEqual([1, ['orders-0: 5']]);
+  });
+
+  test('need a current member, unless the client is too old to name one', () => {
+    const coordinator = withOrders();
+    const member = new Member(coordinator, 'a').join();
+    const request = by7(by(member, at(0, 5)));
+    const refusal = (more: Partial<CommitInTransaction>): string =>
+      coordinator.refusal('commitInTransaction', { ...request, ...more });
+    expect(refusal({ memberId: 'zombie' })).toMatch(/^UNKNOWN_MEMBER_ID/);
+    expect(refusal({ memberEpoch: member.epoch + 1 })).toMatch(/^STALE_MEMBER_EPOCH/);
+    expect(refusal({})).toBe('accepted');
+    expect(refusal({ memberId: '', memberEpoch: -1, isAnonymous: true })).toBe('accepted');
+  });
+
+  test('outlast the expiry of the offset before them, but not the deletion of the group', () => {
+    const coordinator = withOrders();
+    coordinator.call('commitOffsets', commit(at(0, 1)));
+    coordinator.advance(6 * DAY_MS);
+    coordinator.call('commitInTransaction', by7(commit(at(0, 5))));
+    coordinator.advance(2 * DAY_MS);
+    coordinator.call('writeMarker', COMMIT);
+    expect(stored(coordinator)).toEqual(['orders-0: 5']);
+    coordinator.call('commitInTransaction', by7(commit(at(1, 5)), 1));
+    coordinator.call('deleteGroup', { group: 'billing' });
+    coordinator.call('writeMarker', { ...COMMIT, producerEpoch: 2 });
+    expect(stored(coordinator)).toEqual([]);
+  });
 });

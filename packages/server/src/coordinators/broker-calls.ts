@@ -8,7 +8,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Channel, MessageStream, Ports, Route, TimerHandle } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { BrokerImage } from '@relevo/controller/image';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import type { Component } from '../component.ts';
@@ -31,7 +31,9 @@ export type BrokerCall<Request, Response> = (
 ) => Promise<Response>;
 
 export interface BrokerCallsDeps extends Pick<Ports, 'timers' | 'logger' | 'transport'> {
-  readonly image: () => ClusterImage;
+  readonly image: () => {
+    readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
+  };
 }
 
 interface Waiting {
