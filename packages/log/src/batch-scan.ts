@@ -8,6 +8,8 @@ import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { verifyCrc } from '@relevo/record/validate';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
+import { markerOf, mayBeMarker } from './markers.ts';
+import type { Marker } from './markers.ts';
 import { PAUSE, runNow } from './steps.ts';
 import type { Step, Steps } from './steps.ts';
 
@@ -79,6 +81,8 @@ export interface ScanOptions {
   readonly to: number;
   /** If set, the CRC of every batch is checked. */
   readonly crc32c?: Crc32c;
+  /** If set, the CRC of markers is checked. The visitor only gets markers that were checked. */
+  readonly markerCrc32c?: Crc32c | undefined;
 }
 
 /** Where a scan ended: at `to`, where the visitor stopped it, or at invalid bytes. */
@@ -87,7 +91,7 @@ export interface ScanEnd {
   readonly error?: BatchError;
 }
 
-type Visit = (header: BatchHeader, position: number) => boolean | void;
+type Visit = (header: BatchHeader, position: number, marker: Marker | undefined) => boolean | void;
 
 /** Like `scanSteps`, but blocking. */
 export const scanBatches = (options: ScanOptions, visit: Visit): ScanEnd =>
@@ -95,7 +99,7 @@ export const scanBatches = (options: ScanOptions, visit: Visit): ScanEnd =>
 
 /** Calls `visit` for every batch in order. If it returns false, the scan ends before that batch. */
 export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
-  const { file, from, to, crc32c } = options;
+  const { file, from, to, crc32c, markerCrc32c } = options;
   const window = new FileWindow(file, to);
   let position = from;
   let readAhead = crc32c === undefined ? WINDOW_BYTES : CRC_WINDOW_BYTES;
@@ -117,17 +121,20 @@ export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
       if (error instanceof BatchError) return { position, error };
       throw error;
     }
-    if (crc32c !== undefined) {
-      const rest = window.missing(position, header.sizeInBytes, CRC_WINDOW_BYTES);
+    const check = crc32c ?? (mayBeMarker(header) ? markerCrc32c : undefined);
+    let marker: Marker | undefined;
+    if (check !== undefined) {
+      const size = header.sizeInBytes;
+      const rest = window.missing(position, size, readAhead);
       if (rest !== undefined) yield rest;
+      const bytes = window.view(position, size, readAhead);
+      if (bytes.length !== size || !verifyCrc(bytes, 0, size, check)) {
+        const error = new BatchError('BAD_CRC', `CRC mismatch in a batch of ${size} bytes`);
+        return { position, error };
+      }
+      marker = markerOf(header, bytes);
     }
-    try {
-      if (crc32c !== undefined) checkCrc(window, position, header, crc32c);
-    } catch (error) {
-      if (error instanceof BatchError) return { position, error };
-      throw error;
-    }
-    if (visit(header, position) === false) return { position };
+    if (visit(header, position, marker) === false) return { position };
     if (crc32c === undefined) {
       readAhead = header.sizeInBytes > SKIPPED_BATCH_BYTES ? HEADER_WINDOW_BYTES : WINDOW_BYTES;
     }
@@ -140,11 +147,4 @@ function checkExtent(header: BatchHeader, available: number): void {
   if (header.sizeInBytes <= available) return;
   const message = `the batch has ${header.sizeInBytes} bytes, but only ${available} are left`;
   throw new BatchError('TRUNCATED', message);
-}
-
-function checkCrc(window: FileWindow, position: number, header: BatchHeader, crc32c: Crc32c): void {
-  const size = header.sizeInBytes;
-  const bytes = window.view(position, size, CRC_WINDOW_BYTES);
-  if (bytes.length === size && verifyCrc(bytes, 0, size, crc32c)) return;
-  throw new BatchError('BAD_CRC', `CRC mismatch in a batch of ${size} bytes`);
 }

@@ -147,8 +147,7 @@ export function* compactRecords(
   if (hasTombstone && horizonMs !== undefined && !isOver) rules.onTombstonesKept(horizonMs);
   // Only now are the older records of these keys removed.
   if (hasTombstone && horizonMs === undefined && areMapped) {
-    const wantedMs = rules.nowMs + rules.deleteRetentionMs;
-    const deleteHorizonMs = Math.min(wantedMs, TIMESTAMP_MAX_MS);
+    const deleteHorizonMs = newHorizon(rules);
     rules.onTombstonesKept(deleteHorizonMs);
     const changed = yield* withBaseTimestamp(batch, runs, deleteHorizonMs);
     return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
@@ -158,6 +157,30 @@ export function* compactRecords(
   copyRuns(cursor.bytes, runs, left.subarray(BATCH_OVERHEAD));
   return { kind: 'some', batch: left, count, maxTimestamp, deleteHorizonMs: undefined };
 }
+
+/**
+ * A marker whose transaction has no batches left expires like a tombstone. `isListed`: the index of
+ * aborted transactions still has it, and Kafka's consumers need the marker to see where that ends.
+ */
+export function* compactMarker(
+  batch: OpenedBatch,
+  rules: CompactionRules,
+  isListed: boolean,
+): Work<LeftRecords> {
+  const horizonMs = horizonOf(batch.header);
+  const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs;
+  if (isOver && rules.dropsTombstones && !isListed) return { kind: 'none' };
+  const deleteHorizonMs = horizonMs ?? newHorizon(rules);
+  // An overdue marker that is listed must not cause pass after pass.
+  if (!isOver || !isListed) rules.onTombstonesKept(deleteHorizonMs);
+  if (horizonMs !== undefined) return { kind: 'all' };
+  const { recordCount: count, maxTimestamp } = batch.header;
+  const changed = yield* withBaseTimestamp(batch, [0, Infinity], deleteHorizonMs);
+  return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
+}
+
+const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
+  Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MAX_MS);
 
 const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefined =>
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;

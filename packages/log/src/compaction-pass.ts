@@ -6,7 +6,7 @@
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
-import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
@@ -16,13 +16,21 @@ import type { Durability } from './durability.ts';
 import {
   RECORDS_PER_STEP,
   Scratch,
+  compactMarker,
   compactRecords,
   noteKeys,
   withRecords,
   withoutRecords,
 } from './compacted-batch.ts';
-import type { CompactionRules, SomeRecords } from './compacted-batch.ts';
+import type {
+  CompactionRules,
+  LeftRecords,
+  OpenedBatch,
+  SomeRecords,
+  Work,
+} from './compacted-batch.ts';
 import { CompactedFile } from './compacted-file.ts';
+import { CompactedTransactions } from './compacted-transactions.ts';
 import { groupSegments } from './compaction-plan.ts';
 import type { Dirt } from './compaction-plan.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from './file-names.ts';
@@ -60,8 +68,8 @@ export interface CompactionHost extends ScrubHost {
   roll(): void;
   /** Segments were replaced: running reads must start again. */
   replaced(): void;
-  /** If `run` throws a DiskError, takes the log offline and throws a LogError. */
-  orOffline<Result>(what: string, run: () => Result): Result;
+  /** See `LogCheckpoints`. */
+  dropAbortedBelow(offset: Offset): void;
 }
 
 export interface CompactionTools {
@@ -73,7 +81,7 @@ export interface CompactionTools {
   readonly nowMs: number;
   /**
    * Whether tombstones may be removed when their time is over. False while a replica is missing: it
-   * would keep older records of the key, and never learn that they were deleted.
+   * would keep older records of the key, and never learn that they were deleted. The same holds for markers.
    */
   readonly dropsTombstones: boolean;
 }
@@ -100,6 +108,12 @@ interface PassResults {
   done(horizonMs: number): void;
 }
 
+/** What is written if a batch must stay. A marker always stays whole. */
+interface Remnant {
+  readonly header: BatchHeader;
+  readonly bytes: Uint8Array;
+}
+
 type Pieces<Result> = AsyncGenerator<CompactedPiece, Result, void>;
 
 const NOTHING: CompactedPiece = { bytesRead: 0, bytesWritten: 0 };
@@ -115,6 +129,7 @@ export class CompactionPass {
   readonly #check: BatchCheck;
   readonly #map: OffsetMap;
   readonly #lastBatches: LastBatches;
+  readonly #transactions: CompactedTransactions;
   readonly #scratch: Scratch = new Scratch();
   #generation: number;
 
@@ -128,6 +143,7 @@ export class CompactionPass {
     const bytes = Math.min(tools.mapBytes, OffsetMap.bytesFor(keysMax));
     this.#map = new OffsetMap(bytes, tools.secret);
     this.#lastBatches = new LastBatches(host.producers, dirt.upTo);
+    this.#transactions = new CompactedTransactions(host.producers.transactions.aborted);
     this.#generation = host.generation();
   }
 
@@ -184,6 +200,8 @@ export class CompactionPass {
     }
     this.#assertCurrent();
     await gapsFile.noteCompacted(upTo);
+    this.#assertCurrent();
+    this.#host.dropAbortedBelow(upTo);
     this.#results.done(firstHorizonMs);
     return { kind: 'done', upTo, bytes, left };
   }
@@ -198,6 +216,13 @@ export class CompactionPass {
     if (!this.#isCurrent()) throw new Interruption();
   }
 
+  #beginPiece(segment: Segment, piece: readonly { readonly header: BatchHeader }[]): void {
+    this.#assertCurrent();
+    // Retention has deleted it, and the index no longer says which of its batches are aborted.
+    if (segment.isRemoved) throw new Interruption();
+    this.#transactions.prepare(piece);
+  }
+
   // ------------------------------------------------------------------------------ the keys
 
   /** Returns the offset up to which all keys are in the map. */
@@ -206,16 +231,16 @@ export class CompactionPass {
     let end = from;
     const isNew = ({ nextOffset }: BatchHeader): boolean => nextOffset > from;
     for (const segment of segments) {
-      const stored = this.#read(segment, (header) => isNew(header) && hasKeys(header));
+      const stored = this.#read(segment, (header) => isNew(header) && !header.isControl);
       try {
         for (let piece = await stored.next(); piece.length > 0; piece = await stored.next()) {
-          this.#assertCurrent();
+          this.#beginPiece(segment, piece);
           let records = 0;
           for (const [at, { header }] of piece.entries()) {
             if (!isNew(header)) continue;
             this.#lastBatches.note(header);
             records += header.recordCount;
-            if (hasKeys(header)) {
+            if (!header.isControl && !this.#transactions.isAborted(header)) {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
@@ -278,35 +303,42 @@ export class CompactionPass {
   async *#copy(segment: Segment, rules: CompactionRules, file: CompactedFile): Pieces<void> {
     const { crc32c } = this.#host.deps;
     const isCompacted = (header: BatchHeader): boolean =>
-      hasKeys(header) && header.baseOffset < rules.upTo;
-    /** The header of the last batch, if its records are gone. */
-    let dropped: { readonly bytes: Uint8Array; readonly epoch: LeaderEpoch } | undefined;
+      (!header.isControl || header.isTransactional) && header.baseOffset < rules.upTo;
+    const keep = ({ header, bytes }: Remnant): void => {
+      file.add(bytes);
+      this.#transactions.kept(header);
+    };
+    /** The last batch, if its records are gone. */
+    let dropped: Remnant | undefined;
     const stored = this.#read(segment, isCompacted);
     try {
       for (let piece = await stored.next(); piece.length > 0; piece = await stored.next()) {
-        this.#assertCurrent();
+        this.#beginPiece(segment, piece);
         const before = file.sizeBytes;
         let records = 0;
         for (const [at, { header, bytes }] of piece.entries()) {
           const { partitionLeaderEpoch: epoch } = header;
           // The last batch of an epoch stays.
-          if (dropped !== undefined && dropped.epoch !== epoch) file.add(dropped.bytes);
+          if (dropped !== undefined && dropped.header.partitionLeaderEpoch !== epoch) keep(dropped);
           dropped = undefined;
           if (!isCompacted(header)) {
             file.add(bytes);
             continue;
           }
-          const work = compactRecords(await stored.open(at), rules, this.#scratch);
+          const work = this.#compact(await stored.open(at), rules);
           let next = work.next();
           for (; next.done !== true; next = work.next()) yield NOTHING;
           const left = next.value;
-          if (left.kind === 'all') file.add(bytes);
+          if (left.kind === 'all') keep({ header, bytes });
           else if (left.kind === 'some') {
             await file.addChanged(bytes, this.#changed(bytes, header, left));
+            this.#transactions.kept(header);
           } else {
-            const empty = withoutRecords(bytes, header, crc32c);
-            if (this.#lastBatches.has(header)) file.add(empty);
-            else dropped = { bytes: empty, epoch };
+            const rest = header.isControl
+              ? Uint8Array.from(bytes)
+              : withoutRecords(bytes, header, crc32c);
+            if (this.#lastBatches.has(header)) keep({ header, bytes: rest });
+            else dropped = { header, bytes: rest };
           }
           records += header.recordCount;
           if (records < RECORDS_PER_STEP) continue;
@@ -318,10 +350,20 @@ export class CompactionPass {
         yield { bytesRead: stored.pieceBytes, bytesWritten: file.sizeBytes - before };
       }
       // The last batch of a segment stays.
-      if (dropped !== undefined && !isMutated('compacted-ends-dropped')) file.add(dropped.bytes);
+      if (dropped !== undefined && !isMutated('compacted-ends-dropped')) keep(dropped);
     } finally {
       stored.close();
     }
+  }
+
+  *#compact(batch: OpenedBatch, rules: CompactionRules): Work<LeftRecords> {
+    const { header } = batch;
+    const isAborted = this.#transactions.isAborted(header);
+    if (!header.isControl) {
+      return isAborted ? { kind: 'none' } : yield* compactRecords(batch, rules, this.#scratch);
+    }
+    if (this.#transactions.end(header)) return { kind: 'all' };
+    return yield* compactMarker(batch, rules, isAborted);
   }
 
   /** The batch with the records that are left, compressed as before. */
@@ -349,13 +391,6 @@ export class CompactionPass {
     });
   }
 }
-
-/**
- * Control batches have no keys. Records of transactions stay as they are: whether they count is
- * decided by a later control batch.
- */
-const hasKeys = ({ isControl, isTransactional }: BatchHeader): boolean =>
-  !isControl && !isTransactional;
 
 const sizeOf = (segments: readonly Segment[]): number =>
   segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);

@@ -9,6 +9,8 @@ import type { Offset } from '@relevo/base/ids';
 export const LOG_SUFFIX = '.log';
 export const OFFSET_INDEX_SUFFIX = '.index';
 export const TIME_INDEX_SUFFIX = '.timeindex';
+/** The aborted transactions whose markers are in the segment; see `aborted-index.ts`. */
+export const TRANSACTION_INDEX_SUFFIX = '.txnindex';
 export const SNAPSHOT_SUFFIX = '.snapshot';
 /** Proves that everything before the segment of that number was synced; see `known-extent.ts`. */
 export const SYNCED_SUFFIX = '.synced';
@@ -41,7 +43,8 @@ export const TRUNCATION_FILE = 'truncation-checkpoint';
 export const COMPACTION_FILE = 'compaction-checkpoint';
 
 const OFFSET_DIGITS = 20;
-const OFFSET_NAME = /^(\d{20})(\.log|\.index|\.timeindex|\.snapshot|\.synced|\.recovery)$/;
+const OFFSET_NAME =
+  /^(\d{20})(\.log|\.index|\.timeindex|\.txnindex|\.snapshot|\.synced|\.recovery)$/;
 const PARTITION_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN})-(0|[1-9]\\d{0,9})$`);
 
 /** `00000000000000000042.log` */

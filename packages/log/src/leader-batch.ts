@@ -2,12 +2,15 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import {
+  ATTRIBUTES_AT,
+  CONTROL_BIT,
   patchBatch,
   patchLogAppendTime,
   readBatchHeader,
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
+import { int16At } from '@relevo/record/ints';
 import { TIMESTAMP_AFTER_MAX_MS } from './log-config.ts';
 import type { LogConfig } from './log-config.ts';
 import { LogError } from './log-error.ts';
@@ -24,7 +27,8 @@ export function prepareBatch(
   crc32c: Crc32c,
 ): BatchHeader {
   const { maxMessageBytes, timestampType } = config;
-  if (batch.length > maxMessageBytes) {
+  // No setting may keep a transaction from ending.
+  if (batch.length > maxMessageBytes && (int16At(batch, ATTRIBUTES_AT) & CONTROL_BIT) === 0) {
     const message = `the batch has ${batch.length} bytes, max.message.bytes is ${maxMessageBytes}`;
     throw new LogError('tooLarge', message);
   }
@@ -46,7 +50,7 @@ export function prepareBatch(
 }
 
 function checkTimestamp(header: BatchHeader, nowMs: number, config: LogConfig): void {
-  if (config.timestampType === 'LogAppendTime') return;
+  if (config.timestampType === 'LogAppendTime' || header.isControl) return;
   if (header.timestampType !== 'createTime') {
     throw new LogError(
       'badTimestamp',

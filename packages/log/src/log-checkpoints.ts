@@ -18,6 +18,7 @@ import type { RecoveryPoint } from './recovery-point.ts';
 import type { RecoveryStarts } from './recovery-start.ts';
 import { safeSnapshotOffset } from './recovery.ts';
 import type { SegmentList } from './segment-list.ts';
+import { runNow } from './steps.ts';
 
 const ZERO = 0 as Offset;
 /**
@@ -100,8 +101,7 @@ export class LogCheckpoints {
   /** Writes the producer state at the end of the log. Throws a DiskError. */
   writeSnapshot(): void {
     const { snapshots, producers, durability } = this.#host;
-    const path = snapshots.write(this.#host.logEnd(), producers);
-    if (path !== undefined) durability.replaced(path);
+    for (const path of snapshots.write(this.#host.logEnd(), producers)) durability.replaced(path);
     this.prune();
   }
 
@@ -132,6 +132,21 @@ export class LogCheckpoints {
     const point = Math.min(recoveryPoint.durableOffset, this.#highWatermark) as Offset;
     snapshots.prune(safeSnapshotOffset(point, segments.first.baseOffset));
     starts.prune(point);
+    this.dropAbortedBelow(segments.first.baseOffset);
+  }
+
+  /** The log durably has no aborted records below `offset`. Throws a DiskError. */
+  dropAbortedBelow(offset: Offset): void {
+    const { aborted } = this.#host.producers.transactions;
+    aborted.dropBelow(offset);
+    this.#host.snapshots.indexFiles.removeUnused(aborted);
+  }
+
+  /** Loads the producer state for the end of a log that was truncated. Blocking. */
+  reloadProducers(): void {
+    const { snapshots, producers, segments, logEnd } = this.#host;
+    runNow(snapshots.load(producers, segments.first, segments.all, logEnd()));
+    this.dropAbortedBelow(segments.first.baseOffset);
   }
 
   /** The log was truncated and now ends at `end`. */
@@ -143,6 +158,9 @@ export class LogCheckpoints {
 
   /** The log was emptied. */
   emptied(): void {
+    this.#host.snapshots.clear();
+    this.#host.producers.clear();
+    this.dropAbortedBelow(ZERO);
     this.#host.starts.clear();
     this.#highWatermark = ZERO;
     this.#start = undefined;

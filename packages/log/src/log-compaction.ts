@@ -40,20 +40,21 @@ export class LogCompaction {
   }
 
   /**
-   * What could be compacted. `stable`: the high watermark, or the last stable offset if that is
-   * lower. Throws a LogError if the log is not online.
+   * What could be compacted. Compaction stops at the last stable offset.
+   * Throws a LogError if the log is not online.
    */
-  dirt(stable: Offset, nowMs: number): Dirt {
+  dirt(highWatermark: Offset, nowMs: number): Dirt {
     const { segments, gapsFile, syncedSegment, recoveryPoint, config } = this.#host;
     this.#host.range();
     // After a crash, the segments from these offsets on must look as they were synced.
     const known = Math.min(syncedSegment.offset ?? 0, recoveryPoint.durableOffset);
+    const stable = this.#host.producers.transactions.lastStableOffset(highWatermark);
     const end = Math.min(stable, known) as Offset;
     const { compactedTo } = gapsFile.gaps;
     this.#firstLookMs ??= nowMs;
     // Passes of an earlier run may have left tombstones. By then their time is over.
     const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
-    return this.#host.orOffline('could not read a segment', () =>
+    return this.#host.health.reading(() =>
       findDirt(segments.all, { config: config(), compactedTo, end, horizonMs, nowMs }),
     );
   }

@@ -16,6 +16,9 @@ export type LogErrorKind =
   | 'duplicateSequence'
   | 'oldProducerEpoch'
   | 'unknownProducer'
+  | 'oldCoordinator'
+  | 'inTransaction'
+  | 'mustWait'
   | 'oldLeaderEpoch'
   | 'notNext'
   | 'foreign'
@@ -52,6 +55,18 @@ export const LOG_ERRORS: Readonly<Record<LogErrorKind, LogErrorFacts>> = {
   ),
   oldProducerEpoch: facts('INVALID_PRODUCER_EPOCH', 'a newer producer uses this producer id'),
   unknownProducer: facts('UNKNOWN_PRODUCER_ID', 'an unknown producer must start at sequence 0'),
+  oldCoordinator: facts(
+    'TRANSACTION_COORDINATOR_FENCED',
+    'a newer coordinator has written a marker for this producer',
+  ),
+  inTransaction: facts(
+    'INVALID_TXN_STATE',
+    'the producer has an open transaction, but the batch is not transactional',
+  ),
+  mustWait: facts(
+    'CONCURRENT_TRANSACTIONS',
+    'another transaction must end before this one can begin',
+  ),
   oldLeaderEpoch: facts(
     'FENCED_LEADER_EPOCH',
     'the leader epoch is older than the latest in the log',

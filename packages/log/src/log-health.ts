@@ -113,6 +113,16 @@ export class LogHealth {
     else this.#logger.error('log went offline', { reason: reason.message });
     return reason;
   }
+
+  /** If `read` throws a DiskError, takes the log offline and throws a LogError instead. */
+  reading<Result>(read: () => Result): Result {
+    try {
+      return read();
+    } catch (error) {
+      if (error instanceof DiskError) throw this.fail('could not read a segment', error, 'read');
+      throw error;
+    }
+  }
 }
 
 const isDamage = (cause: unknown): boolean =>

@@ -42,11 +42,12 @@ import type {
   PartitionLogOptions,
   SegmentInfo,
 } from './log-types.ts';
+import { markerOf } from './markers.ts';
 import { OldSegments } from './old-segments.ts';
 import { decodeSnapshot, encodeSnapshot, snapshotBelow } from './producer-snapshot.ts';
 import type { ProducerSnapshots } from './producer-snapshots.ts';
 import { duplicateOf } from './producer-state.ts';
-import type { ProducerState } from './producer-state.ts';
+import type { LogProducers, ProducerState } from './producer-state.ts';
 import { RecentWrites, WriteCount } from './recent-writes.ts';
 import { RecoveryPoint } from './recovery-point.ts';
 import { recoverLog } from './recovery.ts';
@@ -62,6 +63,8 @@ import { runNow } from './steps.ts';
 import type { Steps } from './steps.ts';
 import { SyncedSegment } from './synced-segment.ts';
 import type { TimestampedOffset } from './time-lookup.ts';
+import { storedIn } from './transaction-state.ts';
+import type { TransactionState } from './transaction-state.ts';
 import { YOUNG_LOG_BYTES } from './young-logs.ts';
 
 const ZERO = 0 as Offset;
@@ -72,7 +75,8 @@ export class PartitionLog {
   readonly directory: string;
   readonly topicId: Uuid;
   readonly compaction: LogCompaction;
-  readonly producers: Pick<ProducerState, 'admit' | 'entries' | 'isNew' | 'knows'>;
+  readonly producers: LogProducers;
+  readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
   readonly #deps: PartitionLogDeps;
   readonly #segments: SegmentList;
   readonly #epochs: LeaderEpochCache;
@@ -138,6 +142,7 @@ export class PartitionLog {
     this.#epochs = recovered.epochs;
     this.#producers = recovered.producers;
     this.producers = recovered.producers;
+    this.transactions = recovered.producers.transactions;
     this.#snapshots = recovered.snapshots;
     this.#recoveryPoint = new RecoveryPoint(disk, directory, recovered);
     this.#syncedSegment = new SyncedSegment(disk, directory, recovered.syncedSegment);
@@ -242,7 +247,7 @@ export class PartitionLog {
       sync: () => this.#commit.request(),
       roll: () => this.#writer.roll(),
       replaced: () => this.#generation++,
-      orOffline: (what, run) => this.#orOffline(what, run),
+      dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
     });
   }
 
@@ -331,7 +336,7 @@ export class PartitionLog {
    * replicas, except for expired producers (I3).
    */
   producerSnapshot(): Uint8Array {
-    return encodeSnapshot(this.#producers.entries(), this.#deps.crc32c);
+    return encodeSnapshot(this.#producers.entriesBelow(Infinity), this.#deps.crc32c);
   }
 
   /**
@@ -384,7 +389,7 @@ export class PartitionLog {
    * Appends one batch that has passed `validateBatch`. Sets its base offset and epoch in place, and
    * with `LogAppendTime` its timestamps too. Throws a LogError and leaves the log unchanged:
    * `oldLeaderEpoch`, `tooLarge`, `badBatch`, `badTimestamp`, `diskFull`, `offline`, or an error of
-   * the producer's sequence.
+   * the producer's sequence or transaction. Check a marker with `producers.checkMarker` first.
    */
   appendAsLeader(batch: Uint8Array, epoch: LeaderEpoch, nowMs: number): AppendResult {
     this.#health.assertOnline();
@@ -438,11 +443,13 @@ export class PartitionLog {
       logEndOffset: this.#endOffset,
     });
     const segment = this.#writer.write(bytes, last.lastOffset, first.maxTimestamp);
+    let at = 0;
     for (const header of headers) {
       segment.note(header);
       // If there is a gap before the batch, the removed ones had the same epoch (`gaps.ts`).
       this.#epochs.begin(header.partitionLeaderEpoch, this.#endOffset);
-      this.#producers.note(header);
+      this.#producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
+      at += header.sizeInBytes;
       this.#endOffset = header.nextOffset;
     }
     this.#durability.changed(segment);
@@ -547,7 +554,7 @@ export class PartitionLog {
 
   /** The latest timestamp in the log. */
   get latestTimestamp(): number | undefined {
-    return this.#orOffline('could not read a segment', () => this.#segments.latestTimestamp());
+    return this.#health.reading(() => this.#segments.latestTimestamp());
   }
 
   // ---------------------------------------------------------------------------- truncating the end
@@ -593,7 +600,7 @@ export class PartitionLog {
     this.#endOffset = offset;
     this.#epochs.truncateTo(offset);
     this.#recent.truncateTo(offset);
-    runNow(this.#snapshots.load(this.#producers, this.#segments.all, offset));
+    this.#checkpoints.reloadProducers();
     if (!this.#files.isYoung) this.#durability.namesChanged();
   }
 
@@ -610,7 +617,6 @@ export class PartitionLog {
       this.#recoveryPoint.beforeEmptying();
       this.#syncedSegment.truncatedTo(ZERO);
       this.#generation++;
-      this.#snapshots.clear();
       this.#checkpoints.emptied();
       this.#segments.restartAt(offset);
     } catch (error) {
@@ -620,7 +626,6 @@ export class PartitionLog {
     this.#startOffset = offset;
     this.#endOffset = offset;
     this.#epochs.clear();
-    this.#producers.clear();
     const known = producers.length === 0 ? [] : decodeSnapshot(producers, this.#deps.crc32c);
     if (known !== undefined && known.length > 0) {
       this.#producers.restore(known);
@@ -664,7 +669,7 @@ export class PartitionLog {
     this.#health.assertOnline();
     this.#checkpoints.noteHighWatermark(highWatermark);
     this.#producers.sweep();
-    const count = this.#orOffline('could not read a segment', () => {
+    const count = this.#health.reading(() => {
       const config = this.#config;
       const { active } = this.#segments;
       const isCommitted = active.sizeBytes > 0 && this.#endOffset <= highWatermark;
@@ -674,16 +679,6 @@ export class PartitionLog {
     });
     if (count > 0) this.#dropOldest(count);
     return count;
-  }
-
-  /** If `run` throws a DiskError, takes the log offline and throws a LogError instead. */
-  #orOffline<Result>(what: string, run: () => Result): Result {
-    try {
-      return run();
-    } catch (error) {
-      if (error instanceof DiskError) throw this.#health.fail(what, error, 'read');
-      throw error;
-    }
   }
 
   #dropOldest(count: number): void {

@@ -8,17 +8,21 @@
  * one may copy records that are days old while another sends new ones. A replica that did not see
  * the append (a follower, or a log that was opened again) counts from the moment when it read the
  * batch. So it never forgets a producer earlier than the leader that accepted the batch.
+ * Markers count as batches, and a producer with an open transaction never expires.
  */
-import { assert } from '@relevo/base/assert';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import { SEQUENCE_MAX, sequenceAfter } from '@relevo/record/batch-header';
+import { NO_SEQUENCE, SEQUENCE_MAX, sequenceAfter } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError } from './log-error.ts';
 import type { Duplicate } from './log-types.ts';
+import { EPOCH_BUMP_VERSION, NO_COORDINATOR_EPOCH } from './markers.ts';
+import type { LastMarker, NewMarker } from './markers.ts';
 import { PAUSE, runNow } from './steps.ts';
 import type { Steps } from './steps.ts';
+import { TransactionState } from './transaction-state.ts';
+import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
 
 /** How many batches a producer may have in flight, and repeat. */
 export const REMEMBERED_BATCHES = 5;
@@ -26,6 +30,8 @@ export const REMEMBERED_BATCHES = 5;
  * Maximum number of producers per partition. Above it, the one that was silent longest is removed.
  */
 export const PRODUCERS_MAX = 50_000;
+/** Maximum number of open transactions per partition. Their producers cannot be removed. */
+const OPEN_TRANSACTIONS_MAX = 20_000;
 
 /** Entries between two pauses of a restore: about a millisecond. */
 const PAUSE_ENTRIES = 5_000;
@@ -41,11 +47,24 @@ export interface ProducerBatch {
 export interface ProducerEntry {
   readonly producerId: ProducerId;
   readonly epoch: ProducerEpoch;
-  /** Oldest first, one to five. */
+  /** Oldest first, up to five. Only those of this epoch that have sequence numbers. */
   readonly batches: ProducerBatch[];
+  marker?: LastMarker | undefined;
   /** When this replica received the last batch, on the monotonic clock. */
   receivedMs: number;
 }
+
+/** A producer as a snapshot stores it. */
+export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
+  /** The first offset of its open transaction. */
+  readonly openFrom?: Offset | undefined;
+}
+
+/** What the owner of a log may do with its producers. */
+export type LogProducers = Pick<
+  ProducerState,
+  'admit' | 'checkMarker' | 'entries' | 'entryOf' | 'isInTransaction' | 'isNew' | 'knows'
+>;
 
 export type ProducerBatchHeader = Pick<
   BatchHeader,
@@ -57,9 +76,20 @@ export type ProducerBatchHeader = Pick<
   | 'lastOffset'
   | 'maxTimestamp'
   | 'isControl'
+  | 'isTransactional'
 >;
 
+/** From which offsets on the batches must be replayed after a snapshot was restored. */
+export interface ReplayStart {
+  readonly producers: Offset;
+  /** Lower than `producers` if the transactions must be rebuilt. */
+  readonly transactions: Offset;
+}
+
+export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 as Offset };
+
 export class ProducerState {
+  readonly transactions: TransactionState = new TransactionState();
   readonly #expirationMs: number;
   readonly #monotonicMs: () => number;
   /** Least recently appended first, so in the order of `receivedMs`. */
@@ -82,17 +112,29 @@ export class ProducerState {
     return [...this.#entries.values()].filter((entry) => !this.#isExpired(entry, nowMs));
   }
 
-  /** Like `entries`, but only with batches below `offset`. */
-  entriesBelow(offset: Offset): Omit<ProducerEntry, 'receivedMs'>[] {
-    return this.entries().flatMap(({ producerId, epoch, batches }) => {
-      const below = batches.filter(({ lastOffset }) => lastOffset < offset);
-      return below.length === 0 ? [] : [{ producerId, epoch, batches: below }];
+  /** Like `entries`, for a snapshot: only with what is below `offset`. */
+  entriesBelow(offset: number): SnapshotEntry[] {
+    return this.entries().flatMap(({ producerId, epoch, batches: all, marker: last }) => {
+      const batches = all.filter(({ lastOffset }) => lastOffset < offset);
+      const marker = last !== undefined && last.offset < offset ? last : undefined;
+      const first = this.transactions.open.get(producerId)?.firstOffset;
+      const openFrom = first !== undefined && first < offset ? first : undefined;
+      if (batches.length === 0 && marker === undefined && openFrom === undefined) return [];
+      return [{ producerId, epoch, batches, marker, openFrom }];
     });
   }
 
-  /** The last batches of a producer that has not expired, oldest first. */
-  batchesOf(producerId: ProducerId): readonly ProducerBatch[] | undefined {
-    return this.#live(producerId, this.#monotonicMs())?.batches;
+  /** Undefined: the producer is unknown or has expired. */
+  entryOf(producerId: number): ProducerEntry | undefined {
+    return this.#live(producerId as ProducerId, this.#monotonicMs());
+  }
+
+  /** Whether it has an open transaction at this epoch. Throws a LogError if the epoch is old. */
+  isInTransaction(producerId: number, epoch: number): boolean {
+    const entry = this.entryOf(producerId);
+    if (entry === undefined) return false;
+    if (epoch < entry.epoch) throw oldEpoch(`producer ${producerId} (epoch ${epoch})`, entry);
+    return epoch === entry.epoch && this.transactions.open.has(entry.producerId);
   }
 
   /** Whether it has appended something and has not expired. */
@@ -101,31 +143,95 @@ export class ProducerState {
   }
 
   /** From a snapshot; in the order that `entries` gave. */
-  restore(entries: readonly Omit<ProducerEntry, 'receivedMs'>[]): void {
-    runNow(this.restoreSteps(entries));
+  restore(entries: readonly SnapshotEntry[]): void {
+    runNow(this.restoreSteps(entries, []));
   }
 
-  *restoreSteps(entries: readonly Omit<ProducerEntry, 'receivedMs'>[]): Steps<void> {
+  *restoreSteps(
+    entries: readonly SnapshotEntry[],
+    ended: readonly EndedTransaction[],
+  ): Steps<void> {
     this.clear();
     const receivedMs = this.#monotonicMs();
-    for (const [at, { producerId, epoch, batches }] of entries.entries()) {
+    const open: [ProducerId, OpenTransaction][] = [];
+    for (const [at, { producerId, epoch, batches, marker, openFrom }] of entries.entries()) {
       if (at % PAUSE_ENTRIES === 0) yield PAUSE;
-      this.#entries.set(producerId, { producerId, epoch, batches, receivedMs });
+      this.#entries.set(producerId, { producerId, epoch, batches, marker, receivedMs });
+      if (openFrom !== undefined) open.push([producerId, { firstOffset: openFrom, receivedMs }]);
     }
+    this.transactions.restore(open, ended);
   }
 
   clear(): void {
     this.#entries.clear();
+    this.transactions.clear();
   }
 
   /**
    * Checks whether a batch may be appended next. If it repeats one of the last five, returns that
    * one. Throws a LogError for a gap, an old epoch, an older repeat, or an unknown producer that
-   * does not start at 0, unless the batch was admitted.
+   * does not start at 0, unless the batch was admitted. Also if the batch does not fit the
+   * producer's open transaction. Markers are checked by `checkMarker`, and batches without sequence
+   * numbers by the coordinator that writes them.
    */
   check(batch: ProducerBatchHeader): ProducerBatch | undefined {
-    if (batch.producerId === NO_PRODUCER_ID || batch.isControl) return undefined;
+    if (batch.producerId === NO_PRODUCER_ID || batch.isControl || !hasSequence(batch))
+      return undefined;
     const entry = this.#live(batch.producerId, this.#monotonicMs());
+    if (entry !== undefined && batch.producerEpoch < entry.epoch)
+      throw oldEpoch(nameOf(batch), entry);
+    const repeat = this.#checkOrder(batch, entry);
+    if (repeat === undefined) this.#checkTransaction(batch, entry);
+    return repeat;
+  }
+
+  /**
+   * Checks whether a marker may be appended next. If it repeats the producer's last one, returns
+   * that. Throws a LogError: `oldProducerEpoch` or `oldCoordinator`.
+   */
+  checkMarker(marker: NewMarker): Duplicate | undefined {
+    const { producerId, producerEpoch, coordinatorEpoch } = marker;
+    const entry = this.entryOf(producerId);
+    if (entry === undefined) return undefined;
+    const name = (): string => `the marker of producer ${producerId} (epoch ${producerEpoch})`;
+    if (producerEpoch < entry.epoch) throw oldEpoch(name(), entry);
+    const last = entry.marker;
+    const latest = last?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
+    if (coordinatorEpoch !== NO_COORDINATOR_EPOCH && coordinatorEpoch < latest) {
+      const message = `${name()} has coordinator epoch ${coordinatorEpoch}, the latest is ${latest}`;
+      throw new LogError('oldCoordinator', message);
+    }
+    if (producerEpoch > entry.epoch) return undefined;
+    const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
+    if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
+      // An open transaction at the marker's epoch is the next one, and must stay open.
+      if (isSame) return repeatOf(last);
+      throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
+    }
+    // A new coordinator's marker is appended, so that the old one cannot end the next transaction.
+    const isNeeded = this.transactions.open.has(entry.producerId) || coordinatorEpoch > latest;
+    return isSame && !isNeeded ? repeatOf(last) : undefined;
+  }
+
+  #checkTransaction(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): void {
+    const { open } = this.transactions;
+    const from = open.get(batch.producerId)?.firstOffset;
+    if (from === undefined) {
+      if (!batch.isTransactional || open.size < OPEN_TRANSACTIONS_MAX) return;
+      const message = `${open.size} transactions are open, which is the limit: try again later`;
+      throw new LogError('mustWait', message);
+    }
+    if (batch.isTransactional && batch.producerEpoch === entry?.epoch) return;
+    const what = `${nameOf(batch)} has an open transaction from offset ${from} on`;
+    throw batch.isTransactional
+      ? new LogError('mustWait', `${what}, at an older epoch: try again when it has ended`)
+      : new LogError('inTransaction', `${what}: end it before you write without a transaction`);
+  }
+
+  #checkOrder(
+    batch: ProducerBatchHeader,
+    entry: ProducerEntry | undefined,
+  ): ProducerBatch | undefined {
     if (entry === undefined) {
       if (batch.baseSequence === 0 || this.#isAdmitted(batch)) return undefined;
       throw new LogError(
@@ -133,18 +239,15 @@ export class ProducerState {
         `${nameOf(batch)} is unknown and must start at sequence 0`,
       );
     }
-    if (batch.producerEpoch < entry.epoch) {
-      const message = `${nameOf(batch)} has an old producer epoch, the latest is ${entry.epoch}`;
-      throw new LogError('oldProducerEpoch', message);
-    }
-    if (batch.producerEpoch > entry.epoch) {
+    const last = entry.batches.at(-1);
+    if (batch.producerEpoch > entry.epoch || last === undefined) {
       if (batch.baseSequence === 0) return undefined;
       throw new LogError(
         'outOfOrderSequence',
         `${nameOf(batch)} must start a new producer epoch at sequence 0`,
       );
     }
-    return this.#checkSequence(batch, entry);
+    return this.#checkSequence(batch, entry, sequenceAfter(last.lastSequence, 1));
   }
 
   /**
@@ -174,10 +277,11 @@ export class ProducerState {
     }
   }
 
-  #checkSequence(batch: ProducerBatchHeader, entry: ProducerEntry): ProducerBatch | undefined {
-    const last = entry.batches.at(-1);
-    assert(last !== undefined, 'a producer entry has a batch', { id: entry.producerId });
-    const expected = sequenceAfter(last.lastSequence, 1);
+  #checkSequence(
+    batch: ProducerBatchHeader,
+    entry: ProducerEntry,
+    expected: number,
+  ): ProducerBatch | undefined {
     if (batch.baseSequence === expected) return undefined;
     const repeat = entry.batches.find(
       ({ firstSequence, lastSequence }) =>
@@ -192,29 +296,49 @@ export class ProducerState {
   }
 
   /** Records a batch that is in the log, without checks. Batches must come in offset order. */
-  note(batch: ProducerBatchHeader): void {
-    if (batch.producerId === NO_PRODUCER_ID || batch.isControl) return;
+  note(batch: ProducerBatchHeader, marker?: StoredMarker): void {
+    const { producerId, producerEpoch: epoch, maxTimestamp: timestamp } = batch;
+    if (producerId === NO_PRODUCER_ID || (batch.isControl && marker === undefined)) return;
     this.#admitted = undefined;
     const receivedMs = this.#monotonicMs();
-    const entry = this.#live(batch.producerId, receivedMs);
-    const noted: ProducerBatch = {
-      firstSequence: batch.baseSequence,
-      lastSequence: batch.lastSequence,
-      firstOffset: batch.baseOffset,
-      lastOffset: batch.lastOffset,
-      timestamp: batch.maxTimestamp,
-    };
-    this.#entries.delete(batch.producerId);
-    if (entry !== undefined && entry.epoch === batch.producerEpoch) {
-      entry.batches.push(noted);
+    const known = this.#live(producerId, receivedMs);
+    const entry: ProducerEntry =
+      known?.epoch === epoch
+        ? known
+        : { producerId, epoch, batches: [], marker: known?.marker, receivedMs };
+    entry.receivedMs = receivedMs;
+    if (marker !== undefined) {
+      const before = entry.marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
+      entry.marker = {
+        result: marker.result,
+        coordinatorEpoch: Math.max(marker.coordinatorEpoch, before),
+        producerEpoch: epoch,
+        offset: batch.baseOffset,
+        timestamp,
+      };
+    } else if (hasSequence(batch)) {
+      const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
+      entry.batches.push({
+        firstSequence,
+        lastSequence,
+        firstOffset: baseOffset,
+        lastOffset,
+        timestamp,
+      });
       if (entry.batches.length > REMEMBERED_BATCHES) entry.batches.shift();
-      entry.receivedMs = receivedMs;
-      this.#entries.set(batch.producerId, entry);
-    } else {
-      const { producerId, producerEpoch: epoch } = batch;
-      this.#entries.set(producerId, { producerId, epoch, batches: [noted], receivedMs });
     }
+    this.#entries.delete(producerId);
+    this.#entries.set(producerId, entry);
+    this.transactions.note(batch, marker, receivedMs);
     this.#evict(receivedMs);
+  }
+
+  /** Like `note`, while a log is loaded: skips what a snapshot has provided. */
+  replay(batch: ProducerBatchHeader, marker: StoredMarker | undefined, from: ReplayStart): void {
+    if (batch.baseOffset >= from.producers) this.note(batch, marker);
+    else if (batch.baseOffset >= from.transactions) {
+      this.transactions.note(batch, marker, this.#monotonicMs());
+    }
   }
 
   /** Removes expired producers. Call it regularly, because otherwise only appends do this. */
@@ -228,6 +352,10 @@ export class ProducerState {
   }
 
   #isExpired(entry: ProducerEntry, nowMs: number): boolean {
+    return this.#isSilent(entry, nowMs) && !this.transactions.open.has(entry.producerId);
+  }
+
+  #isSilent(entry: ProducerEntry, nowMs: number): boolean {
     if (isMutated('producers-expire-by-record-time')) {
       const newest = Math.max(...[...this.#entries.values()].map(timestampOf));
       return timestampOf(entry) < newest - this.#expirationMs;
@@ -238,11 +366,25 @@ export class ProducerState {
   /** Expired entries come first. */
   #evict(nowMs: number): void {
     for (const [producerId, entry] of this.#entries) {
-      if (this.#entries.size <= PRODUCERS_MAX && !this.#isExpired(entry, nowMs)) return;
-      this.#entries.delete(producerId);
+      if (this.#entries.size <= PRODUCERS_MAX && !this.#isSilent(entry, nowMs)) return;
+      if (!this.transactions.open.has(producerId)) this.#entries.delete(producerId);
     }
   }
 }
+
+/** Markers have no sequence numbers, and neither have the transactional batches of coordinators. */
+export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
+  baseSequence !== NO_SEQUENCE;
+
+const oldEpoch = (name: string, { epoch }: ProducerEntry): LogError =>
+  new LogError('oldProducerEpoch', `${name} has an old producer epoch, the latest is ${epoch}`);
+
+const repeatOf = ({ offset, timestamp }: LastMarker): Duplicate => ({
+  kind: 'duplicate',
+  baseOffset: offset,
+  nextOffset: (offset + 1) as Offset,
+  timestamp,
+});
 
 const timestampOf = (entry: ProducerEntry): number => entry.batches.at(-1)?.timestamp ?? 0;
 

@@ -14,7 +14,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { ScanEnd } from './batch-scan.ts';
-import { parentOf, readHint } from './checkpoint-file.ts';
+import { parentOf } from './checkpoint-file.ts';
 import {
   DELETED_SUFFIX,
   EPOCH_FILE,
@@ -26,6 +26,7 @@ import {
   SYNCED_SUFFIX,
   TEMPORARY_SUFFIX,
   TIME_INDEX_SUFFIX,
+  TRANSACTION_INDEX_SUFFIX,
   TRUNCATION_FILE,
   offsetFileName,
   parseOffsetFileName,
@@ -38,16 +39,20 @@ import { LogError } from './log-error.ts';
 import type { RecoveryOptions } from './log-types.ts';
 import { readTopicId, writeTopicId } from './partition-metadata.ts';
 import { ProducerSnapshots } from './producer-snapshots.ts';
-import { ProducerState } from './producer-state.ts';
+import { ProducerState, WHOLE_LOG } from './producer-state.ts';
+import type { ReplayStart } from './producer-state.ts';
+import { loadEpochs } from './recovered-epochs.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import { RecoveryStarts } from './recovery-start.ts';
 import { readTruncation } from './recovery-point.ts';
 import type { Truncation } from './recovery-point.ts';
 import { Segment } from './segment.ts';
-import { corrupt, walkHeaders } from './segment-walk.ts';
+import type { AcceptBatch } from './segment.ts';
+import { corrupt } from './segment-walk.ts';
 import { syncDirectoryStep, syncFileStep, syncStep } from './steps.ts';
 import type { Step, Steps } from './steps.ts';
 import { judgeTailSteps } from './torn-tail.ts';
+import { storedIn } from './transaction-state.ts';
 
 export interface RecoveryDeps {
   readonly disk: Disk;
@@ -103,8 +108,8 @@ class Recovery {
   #starts: RecoveryStarts;
   /** File names in the directory. Avoids the cost of opening files that do not exist. */
   readonly #names: Set<string> = new Set();
-  /** A snapshot has already provided the producer state below this offset. */
-  #producersUpTo: Offset = ZERO;
+  /** A snapshot has already provided the producer state below these offsets. */
+  #replay: ReplayStart = WHOLE_LOG;
   #known: KnownExtent;
   #truncation: Truncation | undefined;
   #gaps: Gaps = new Gaps();
@@ -121,7 +126,11 @@ class Recovery {
       options.config.producerIdExpirationMs,
       clock === undefined ? () => 0 : () => clock.monotonicMs(),
     );
-    this.#snapshots = new ProducerSnapshots(options.directory, [], deps);
+    this.#snapshots = new ProducerSnapshots(
+      options.directory,
+      { snapshots: [], indexes: [] },
+      deps,
+    );
     this.#starts = new RecoveryStarts(options.directory, [], deps);
     this.#known = this.#extent();
   }
@@ -149,7 +158,10 @@ class Recovery {
     this.#assertSegments(bases);
     this.#removeOldest(bases);
     const taken = cleanShutdown ? yield* this.#openClosed(bases) : undefined;
-    return taken ?? (yield* this.#scan(bases));
+    const recovered = taken ?? (yield* this.#scan(bases));
+    const { aborted } = this.#producers.transactions;
+    for (const path of this.#snapshots.indexFiles.write(aborted)) yield syncFileStep(disk, path);
+    return recovered;
   }
 
   #extent(): KnownExtent {
@@ -264,6 +276,7 @@ class Recovery {
     const bases: Offset[] = [];
     const snapshots: Offset[] = [];
     const starts: Offset[] = [];
+    const indexes: Offset[] = [];
     for (const { name } of disk.list(directory)) {
       if (name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX)) {
         disk.remove(`${directory}/${name}`);
@@ -273,13 +286,15 @@ class Recovery {
       const parsed = parseOffsetFileName(name);
       if (parsed?.suffix === LOG_SUFFIX) bases.push(parsed.offset);
       if (parsed?.suffix === SNAPSHOT_SUFFIX) snapshots.push(parsed.offset);
+      if (parsed?.suffix === TRANSACTION_INDEX_SUFFIX) indexes.push(parsed.offset);
       if (parsed?.suffix === RECOVERY_SUFFIX) starts.push(parsed.offset);
       if (parsed?.suffix === SYNCED_SUFFIX) this.#syncedSegments.push(parsed.offset);
     }
     this.#syncedSegments.sort(ascending);
     if (this.#names.has(TRUNCATION_FILE)) this.#truncation = readTruncation(disk, directory);
     this.#gaps = readGaps(disk, directory);
-    this.#snapshots = new ProducerSnapshots(directory, snapshots.sort(ascending), this.#deps);
+    const files = { snapshots: snapshots.sort(ascending), indexes: indexes.sort(ascending) };
+    this.#snapshots = new ProducerSnapshots(directory, files, this.#deps);
     this.#starts = new RecoveryStarts(directory, starts.sort(ascending), this.#deps);
     return bases.sort(ascending);
   }
@@ -306,7 +321,7 @@ class Recovery {
     }
     yield* this.#loadEpochs(segments);
     this.#epochs.truncateTo(end);
-    yield* this.#snapshots.load(this.#producers, segments, end);
+    yield* this.#snapshots.load(this.#producers, segments[0] ?? active, segments, end);
     this.#starts.truncateTo(end);
     this.#dropMarks(end);
     return this.#result(segments, true, end);
@@ -330,7 +345,7 @@ class Recovery {
       this.#epochs.truncateTo(first.baseOffset);
     }
     const safe = safeSnapshotOffset(recoveryPoint, bases[0] ?? ZERO);
-    this.#producersUpTo = yield* this.#snapshots.load(this.#producers, below, safe);
+    this.#replay = yield* this.#snapshots.load(this.#producers, segments[0] ?? first, below, safe);
     const kept = segments.slice(0, firstScanned);
     let foundBytes = 0;
     let keptBytes = 0;
@@ -341,8 +356,11 @@ class Recovery {
         kept.length > firstScanned && previous?.nextOffset !== segment.baseOffset;
       if (isTornBefore) continue;
       const next = segments[kept.length + 1];
-      const take = (header: BatchHeader): boolean =>
-        this.#acceptBatch(header, segment.nextOffset, next);
+      const take: AcceptBatch = (header, marker) => {
+        if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
+        this.#producers.replay(header, storedIn(segment.baseOffset, marker), this.#replay);
+        return true;
+      };
       const { crc32c } = this.#deps;
       const end = yield* segment === first && resumed
         ? segment.scanRest(crc32c, take)
@@ -398,9 +416,9 @@ class Recovery {
    * Same as when a segment is sealed: retention may delete the segment before the next snapshot.
    */
   *#snapshotAt(end: Offset): Steps<void> {
-    if (end < this.#producersUpTo) return;
-    const path = yield* this.#snapshots.writeSteps(end, this.#producers);
-    if (path !== undefined) yield syncFileStep(this.#deps.disk, path);
+    if (end < this.#replay.producers) return;
+    const paths = yield* this.#snapshots.writeSteps(end, this.#producers);
+    for (const path of paths) yield syncFileStep(this.#deps.disk, path);
   }
 
   /** Deletes N.synced files of truncated segments. They must not become valid again. */
@@ -429,7 +447,6 @@ class Recovery {
     if (next !== undefined && header.nextOffset > next.baseOffset) return false;
     if (header.partitionLeaderEpoch < this.#epochs.latestEpoch) return false;
     this.#epochs.begin(header.partitionLeaderEpoch, after);
-    if (header.baseOffset >= this.#producersUpTo) this.#producers.note(header);
     return true;
   }
 
@@ -501,35 +518,9 @@ class Recovery {
 
   // ---------------------------------------------------------------------------- epochs and results
 
-  /**
-   * Reads the epochs from the file. If it is missing or damaged, reads them from the batch headers.
-   */
   *#loadEpochs(segments: readonly Segment[]): Steps<void> {
-    const { directory } = this.#options;
-    const path = `${directory}/${EPOCH_FILE}`;
-    const isThere = this.#names.has(EPOCH_FILE);
-    const bytes = isThere ? readHint(this.#deps.disk, path) : undefined;
-    const decoded = bytes === undefined ? undefined : LeaderEpochCache.decode(bytes);
-    if (decoded !== undefined) {
-      this.#epochs = decoded;
-      return;
-    }
-    if (isThere)
-      this.#deps.logger.warn('rebuilding a damaged leader epoch checkpoint', { directory });
-    for (const segment of segments) {
-      let end = segment.baseOffset;
-      yield* walkHeaders(segment, 0, (header) => {
-        const { partitionLeaderEpoch: epoch, baseOffset } = header;
-        if (epoch < this.#epochs.latestEpoch) {
-          throw corrupt(
-            segment.path(LOG_SUFFIX),
-            `the leader epoch decreases at offset ${baseOffset}`,
-          );
-        }
-        this.#epochs.begin(epoch, end);
-        end = header.nextOffset;
-      });
-    }
+    const place = { directory: this.#options.directory, hasFile: this.#names.has(EPOCH_FILE) };
+    this.#epochs = yield* loadEpochs(place, segments, this.#deps);
   }
 
   /** The log start. If the log was emptied, the checkpoint is outdated. */

@@ -1,7 +1,9 @@
+import type { Crc32c } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { scanSteps } from './batch-scan.ts';
 import { LOG_SUFFIX } from './file-names.ts';
 import { LogError } from './log-error.ts';
+import type { Marker } from './markers.ts';
 import type { Segment } from './segment.ts';
 import type { Steps } from './steps.ts';
 
@@ -15,16 +17,17 @@ export const corrupt = (place: string, what: string): LogError =>
 
 /**
  * Calls `visit` with the headers of a segment's batches from `position` on. Throws a LogError if
- * one is damaged.
+ * one is damaged. With `markerCrc32c`, markers are read and checked too.
  */
 export function* walkHeaders(
   segment: Segment,
   position: number,
-  visit: (header: BatchHeader) => void,
+  visit: (header: BatchHeader, marker: Marker | undefined) => void,
+  markerCrc32c?: Crc32c,
 ): Steps<void> {
-  const options = { file: segment.file(), from: position, to: segment.sizeBytes };
-  const end = yield* scanSteps(options, (header) => {
-    visit(header);
+  const options = { file: segment.file(), from: position, to: segment.sizeBytes, markerCrc32c };
+  const end = yield* scanSteps(options, (header, _, marker) => {
+    visit(header, marker);
   });
   if (end.error === undefined) return;
   throw corrupt(`${segment.path(LOG_SUFFIX)} at byte ${end.position}`, end.error.message);

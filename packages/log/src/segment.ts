@@ -22,6 +22,7 @@ import {
 } from './file-names.ts';
 import type { Gaps } from './gaps.ts';
 import { LogError, isDiskError } from './log-error.ts';
+import type { Marker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { PositionHints } from './position-hints.ts';
 import { lastEpochOf } from './recovery-start.ts';
@@ -45,6 +46,8 @@ export interface SegmentOptions {
   readonly cache: SegmentCache;
   readonly gaps: Gaps;
 }
+
+export type AcceptBatch = (header: BatchHeader, marker: Marker | undefined) => boolean;
 
 interface Resumed {
   readonly end: ScanEnd;
@@ -184,18 +187,18 @@ export class Segment {
    * previous one, or for which `visit` returns false. During `visit`, `nextOffset` is where the
    * previous one ends.
    */
-  *scan(crc32c: Crc32c, visit: (header: BatchHeader) => boolean): Steps<ScanEnd> {
+  *scan(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
     this.#reset();
     return yield* this.scanRest(crc32c, visit);
   }
 
   /** Like `scan`, but starts where `resumeAt` ended. */
-  *scanRest(crc32c: Crc32c, visit: (header: BatchHeader) => boolean): Steps<ScanEnd> {
+  *scanRest(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
     const file = this.file();
     const { indexes } = this;
     const from = this.#sizeBytes;
-    return yield* scanSteps({ file, from, to: file.size(), crc32c }, (header, position) => {
-      if (!this.#continues(this.#nextOffset, header) || !visit(header)) return false;
+    return yield* scanSteps({ file, from, to: file.size(), crc32c }, (header, position, marker) => {
+      if (!this.#continues(this.#nextOffset, header) || !visit(header, marker)) return false;
       this.#trackBatch(indexes, header, position);
       return true;
     });

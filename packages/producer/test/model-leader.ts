@@ -228,6 +228,7 @@ export class ModelLeader {
       lastOffset: offset(first + count - 1),
       maxTimestamp: 0,
       isControl: false,
+      isTransactional: false,
     };
   }
 

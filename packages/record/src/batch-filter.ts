@@ -31,10 +31,14 @@ export class BatchFilter {
   }
 
   /** False for markers and aborted batches. A reader must still move its position past them. */
-  isVisible({ isControl, isTransactional, producerId, baseOffset }: Batch): boolean {
-    if (isControl) return false;
+  isVisible(batch: Batch): boolean {
+    return !batch.isControl && !this.isAborted(batch);
+  }
+
+  /** Whether the batch belongs to one of the aborted transactions. Their markers do too. */
+  isAborted({ isTransactional, producerId, baseOffset }: Batch): boolean {
     const aborted = isTransactional ? this.#byProducer.get(producerId) : undefined;
-    if (aborted === undefined) return true;
+    if (aborted === undefined) return false;
     let low = 0;
     let high = aborted.length;
     while (low < high) {
@@ -42,6 +46,6 @@ export class BatchFilter {
       if ((aborted[middle]?.lastOffset ?? Infinity) < baseOffset) low = middle + 1;
       else high = middle;
     }
-    return baseOffset < (aborted[low]?.firstOffset ?? Infinity);
+    return baseOffset >= (aborted[low]?.firstOffset ?? Infinity);
   }
 }

@@ -130,7 +130,8 @@ function checkProducer(header: BatchHeader): void {
   if (producerEpoch < 0) {
     throw new BatchError('BAD_SEQUENCE', `producer ${producerId} has epoch ${producerEpoch}`);
   }
-  if (!isControl && baseSequence === NO_SEQUENCE) {
+  // Coordinators write transactional batches without sequence numbers.
+  if (!isControl && !isTransactional && baseSequence === NO_SEQUENCE) {
     throw new BatchError('BAD_SEQUENCE', `producer ${producerId} sent no sequence number`);
   }
 }

@@ -23,7 +23,9 @@ import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
 import { LogError } from '@relevo/log/log-error';
+import type { AppendResult } from '@relevo/log/log-types';
 import { BatchError } from '@relevo/record/batch-error';
+import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
@@ -37,18 +39,23 @@ import type {
   AppendOutcome,
   AppendRefusal,
   PartitionAddress,
+  TransactionMarker,
+  Verification,
 } from './partition-io.ts';
 import type { AnswerAppend, LeaderRole, Partition, WaitingAppend } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { ReturningProducers } from './returning-producers.ts';
 import { refusalOf } from './refusals.ts';
+import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
 
 /**
  * The shortest timeout without `acks=all`, as long as clients usually wait. The timeout of a request is about the other
  * replicas: if a slow sync of this one ended it, a producer without numbers would write the batch twice.
  */
 const OWN_TIMEOUT_MIN_MS = 30_000;
+/** Transactions always wait for all in-sync replicas. */
+const IN_TRANSACTION = { acks: -1, leaderEpoch: -1 } as const;
 
 export interface AppendsDeps {
   readonly clock: Clock;
@@ -73,6 +80,13 @@ type Done = (outcome: AppendOutcome) => void;
 interface CheckedAppend extends CheckedBatch {
   readonly at: PartitionAddress;
   readonly options: AppendOptions;
+  readonly done: Done;
+}
+
+interface Wait extends Pick<AppendOptions, 'acks'> {
+  /** The time of the append. */
+  readonly wallMs: number;
+  readonly deadlineMs: number;
   readonly done: Done;
 }
 
@@ -108,7 +122,7 @@ export class Appends {
         needsKeys: partition.log.config.isCompacted,
       };
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
-      checkKind(header);
+      checkKind(header, options, this.#deps.image());
       this.#checkProducer(header);
       this.#checkInSync(partition, options, header);
       const { acks, timeoutMs } = options;
@@ -117,11 +131,60 @@ export class Appends {
       const mayGoOn = header.compression === 'none' && partition.log.takes(batch.length);
       if (mayGoOn && !this.#lanes.isBusy(partition)) {
         this.#checkReturning(partition, options, header);
-        this.#append(partition, batch, options, deadlineMs, done);
+        this.#append(partition, batch, header, options, deadlineMs, done);
         return;
       }
       const checked = { bytes: batch, header, limits, deadlineMs, at, options, done };
       this.#lanes.put(partition, checked);
+    } catch (error) {
+      const refusal = this.#refusalFor(error, at);
+      if (refusal === undefined) throw error;
+      done(refusal);
+    }
+  }
+
+  /** See `PartitionIo.verify`. */
+  verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification {
+    try {
+      this.#deps.prioritize(at.topicId, at.partition);
+      const partition = this.#led(at, IN_TRANSACTION);
+      if (partition.log.producers.isInTransaction(producerId, producerEpoch)) return 'ongoing';
+      return roleOf(partition).guards.take(producerId, producerEpoch);
+    } catch (error) {
+      const refusal = this.#refusalFor(error, at);
+      if (refusal === undefined) throw error;
+      return refusal;
+    }
+  }
+
+  /**
+   * See `PartitionIo.appendMarker`. A marker overtakes batches that are being checked. Those of its
+   * transaction were not acknowledged, and are refused afterwards.
+   */
+  appendMarker(
+    at: PartitionAddress,
+    marker: TransactionMarker,
+    timeoutMs: number,
+    done: Done,
+  ): void {
+    const { clock, crc32c, image } = this.#deps;
+    const options: AppendOptions = { ...IN_TRANSACTION, origin: 'service', timeoutMs };
+    try {
+      this.#deps.prioritize(at.topicId, at.partition);
+      const partition = this.#led(at, options);
+      const wallMs = clock.wallMs();
+      const batch = encodeMarker(marker, wallMs, crc32c);
+      const header = readBatchHeader(batch);
+      checkKind(header, options, image());
+      this.#checkProducer(header);
+      const { log } = partition;
+      const { guards, replica } = roleOf(partition);
+      const repeat = log.producers.checkMarker(marker);
+      guards.markerArrived(marker);
+      if (repeat === undefined) this.#checkInSync(partition, options, header);
+      const result = repeat ?? log.appendAsLeader(batch, replica.leaderEpoch, wallMs);
+      const deadlineMs = clock.monotonicMs() + timeoutMs;
+      this.#replicate(partition, batch, result, { acks: -1, wallMs, deadlineMs, done });
     } catch (error) {
       const refusal = this.#refusalFor(error, at);
       if (refusal === undefined) throw error;
@@ -141,7 +204,7 @@ export class Appends {
       const led = this.#led(at, options);
       this.#checkInSync(led, options, header);
       this.#checkReturning(led, options, header);
-      this.#append(led, bytes, options, deadlineMs, done);
+      this.#append(led, bytes, header, options, deadlineMs, done);
     } catch (error) {
       const refusal = this.#refusalFor(error, at);
       if (refusal !== undefined) {
@@ -174,7 +237,10 @@ export class Appends {
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
-  #led(at: PartitionAddress, { leaderEpoch, acks }: AppendOptions): Partition {
+  #led(
+    at: PartitionAddress,
+    { leaderEpoch, acks }: Pick<AppendOptions, 'leaderEpoch' | 'acks'>,
+  ): Partition {
     if (this.#stopping) {
       throw new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another broker');
     }
@@ -220,7 +286,8 @@ export class Appends {
   #append(
     partition: Partition,
     batch: Uint8Array,
-    { acks, baseOffset: wanted }: AppendOptions,
+    header: BatchHeader,
+    { acks, origin, guard, baseOffset: wanted }: AppendOptions,
     deadlineMs: number,
     done: Done,
   ): void {
@@ -230,9 +297,23 @@ export class Appends {
       throw new ApiError('OUT_OF_ORDER_SEQUENCE_NUMBER', message);
     }
     const role = roleOf(partition);
-    const { replica } = role;
+    if (header.isTransactional && origin === 'client') checkGuard(partition, role, header, guard);
     const wallMs = this.#deps.clock.wallMs();
-    const result = log.appendAsLeader(batch, replica.leaderEpoch, wallMs);
+    const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs);
+    if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
+    this.#replicate(partition, batch, result, { acks, wallMs, deadlineMs, done });
+  }
+
+  /** Sends a new batch to the followers, and answers when `acks` is satisfied. */
+  #replicate(
+    partition: Partition,
+    batch: Uint8Array,
+    result: AppendResult,
+    { acks, wallMs, deadlineMs, done }: Wait,
+  ): void {
+    const { log } = partition;
+    const role = roleOf(partition);
+    const { replica } = role;
     const { baseOffset, nextOffset } = result;
     const isRepeat = result.kind === 'duplicate';
     let logAppendTimeMs = -1;
@@ -357,9 +438,3 @@ const AFTER_APPEND: Partial<Record<ErrorCode, string>> = {
 
 const roleOf = (partition: Partition): LeaderRole =>
   defined(partition.leader, 'a partition that is not refused is led here');
-
-function checkKind(header: BatchHeader): void {
-  if (!header.isControl && !header.isTransactional) return;
-  const kind = header.isControl ? 'control batches' : 'transactional batches';
-  throw new BatchError('BAD_ATTRIBUTES', `producers may not send ${kind}`);
-}

@@ -61,7 +61,10 @@ export interface Refusal {
 export type Acks = -1 | 0 | 1;
 
 export interface AppendOptions {
-  /** Only services of the brokers write to internal topics. */
+  /**
+   * Only services of the brokers write to internal topics. They may append markers, and transactional
+   * batches without sequence numbers; the producer epochs of these are not checked.
+   */
   readonly origin: 'client' | 'service';
   readonly acks: Acks;
   /** The leader epoch that the client knows; -1: do not check. */
@@ -135,6 +138,9 @@ export interface AppendRefusal extends Refusal {
 
 export type AppendOutcome = Appended | AppendRefusal;
 
+/** How far a client reads: to the last stable offset (read_committed), or to the high watermark. */
+export type ReadEnd = 'stable' | 'committed';
+
 export interface ReadOptions {
   readonly offset: number;
   /** The leader epoch that the client knows; -1: do not check. */
@@ -152,7 +158,7 @@ export interface ReadOptions {
    * and wait until it is committed. `stable`: only below the last stable offset, for
    * read_committed. Default: committed.
    */
-  readonly upTo?: 'stable' | 'committed' | 'logEnd';
+  readonly upTo?: ReadEnd | 'logEnd';
   /** Returns the memory for the batches; it may be called more than once. Default: new memory. */
   readonly allocate?: Allocate;
 }
@@ -204,7 +210,7 @@ export interface OffsetQuery extends LogQuery {
    */
   readonly spec: 'earliest' | 'latest' | 'latestTimestamp' | number;
   /** `stable`: the log ends at the last stable offset, for read_committed. Default: committed. */
-  readonly upTo?: 'stable' | 'committed';
+  readonly upTo?: ReadEnd;
 }
 
 export interface FoundOffset extends Found {
@@ -247,7 +253,7 @@ export interface KnownProducer {
 /** Where and when a transaction began in a partition. */
 export interface TransactionStart {
   readonly firstOffset: Offset;
-  /** When this replica first saw it, in ms since 1970. Record timestamps are not used. */
+  /** When this replica appended or last loaded it, in ms since 1970. Record timestamps are not used. */
   readonly startedMs: number;
 }
 
@@ -272,7 +278,12 @@ export interface PartitionWatcher {
    * The high watermark has advanced, so `bytes` more of batches can be read. The last stable offset
    * only passes records together with such a call.
    */
-  committed?(partition: HeldPartition, highWatermark: Offset, bytes: number): void;
+  committed?(
+    partition: HeldPartition,
+    highWatermark: Offset,
+    bytes: number,
+    lastStableOffset: Offset,
+  ): void;
   /**
    * This broker no longer leads the partition: another broker does, the log has failed, or the
    * topic was deleted. Pending appends were refused before this call.
@@ -301,8 +312,9 @@ export interface PartitionIo {
   /**
    * Call it before a transactional batch is appended. If it returns a guard, ask the coordinator
    * whether the partition is in the transaction, then append with the guard. Calls for the same
-   * producer and epoch share a guard. An old epoch is refused with INVALID_PRODUCER_EPOCH, and a new
-   * one with CONCURRENT_TRANSACTIONS while the transaction before it has no marker here.
+   * producer share a guard. An old epoch is refused with INVALID_PRODUCER_EPOCH. The version 2 marker
+   * of the transaction before does not void the guard, but the append is refused with
+   * CONCURRENT_TRANSACTIONS until that marker is here.
    */
   verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification;
 

@@ -52,6 +52,7 @@ import type {
   TransactionMarker,
   Verification,
 } from './partition-io.ts';
+import { openTransactions } from './known-producers.ts';
 import type { Lease } from './lease.ts';
 import { LogStarts } from './log-starts.ts';
 import { logSizes } from './log-sizes.ts';
@@ -279,26 +280,21 @@ export class PartitionManager implements PartitionIo {
     this.#appends.append(at, batch, options, done);
   }
 
-  verify(_at: PartitionAddress, _producerId: number, _producerEpoch: number): Verification {
-    return { kind: 'guard' };
+  verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification {
+    return this.#appends.verify(at, producerId, producerEpoch);
   }
 
   appendMarker(
-    _at: PartitionAddress,
-    _marker: TransactionMarker,
-    _timeoutMs: number,
+    at: PartitionAddress,
+    marker: TransactionMarker,
+    timeoutMs: number,
     done: (outcome: AppendOutcome) => void,
   ): void {
-    done({
-      kind: 'refused',
-      code: 'INVALID_REQUEST',
-      message: 'the log takes no markers',
-      written: 'no',
-    });
+    this.#appends.appendMarker(at, marker, timeoutMs, done);
   }
 
   openTransactions(): readonly OpenTransaction[] {
-    return [];
+    return openTransactions(this.#table, this.#deps.clock);
   }
 
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {

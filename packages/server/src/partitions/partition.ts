@@ -32,6 +32,7 @@ import type { PartitionMetrics } from './partition-metrics.ts';
 import { endOfRecords, isAhead } from './log-ends.ts';
 import type { LoopTurn } from './loop-turn.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
+import { VerificationGuards } from './verification-guards.ts';
 
 /** An appended batch that is not answered yet. */
 export interface WaitingAppend {
@@ -111,6 +112,7 @@ export class LeaderRole {
   readonly subscribers: Set<Subscriber> = new Set();
   /** Where the logs of followers durably start, as far as they have said. */
   readonly followerStarts: Map<BrokerId, Offset> = new Map();
+  readonly guards: VerificationGuards = new VerificationGuards();
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
 
@@ -225,6 +227,12 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
   get highWatermark(): Offset {
     return this.#highWatermark;
+  }
+  /** Not below the log start: retention may delete the first records of an open transaction. */
+  get lastStableOffset(): Offset {
+    const { transactions, logStartOffset } = this.log;
+    const stable = Math.max(transactions.lastStableOffset(this.#highWatermark), logStartOffset);
+    return Math.min(stable, this.#highWatermark) as Offset;
   }
   get logStartOffset(): Offset {
     return this.log.logStartOffset;
@@ -495,6 +503,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   followerMoved(role: FollowerRole): void {
     if (this.#follower !== role) return;
     this.#highWatermark = role.replica.highWatermark;
+    this.log.transactions.noteHighWatermark(this.#highWatermark);
     if (!role.replica.hasAnswer) return;
     this.#isConfirmed = true;
     this.#longer = undefined;
@@ -577,6 +586,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     });
     if (highWatermark === this.#highWatermark) return;
     this.#highWatermark = highWatermark;
+    this.log.transactions.noteHighWatermark(highWatermark);
     this.#isConfirmed ||= highWatermark > role.replica.epochStartOffset;
     role.waitingForAll.reach(highWatermark, this.#acknowledge);
     let bytes = 0;

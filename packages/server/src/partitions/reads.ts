@@ -8,12 +8,16 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import type { Timers } from '@relevo/base/ports';
+import type { Clock, Timers } from '@relevo/base/ports';
 import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
 import { LogError } from '@relevo/log/log-error';
+import { NONE_ABORTED } from '@relevo/record/batch-filter';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
+import { endOffsetOf } from '@relevo/record/validate';
 import type { DamageChecks } from './damage-checks.ts';
+import { knownProducers } from './known-producers.ts';
 import { outOfTouch } from './lease.ts';
 import type { Lease } from './lease.ts';
 import type {
@@ -31,7 +35,7 @@ import type {
   ReadRefusal,
   Refusal,
 } from './partition-io.ts';
-import type { Partition } from './partition.ts';
+import type { LeaderRole, Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { refusalOf } from './refusals.ts';
 
@@ -43,7 +47,15 @@ const NOT_EXPLAINED: Refusal = { code: 'UNKNOWN_SERVER_ERROR', message: '' };
 
 type Led<Answer> = Answer & { readonly kind: 'found'; readonly leaderEpoch: LeaderEpoch };
 
+/** The state of a partition at the start of a read. The whole answer is based on it. */
+interface ReadStart {
+  readonly leader: LeaderRole | undefined;
+  readonly highWatermark: Offset;
+  readonly lastStableOffset: Offset;
+}
+
 export interface ReadsDeps {
+  readonly clock: Clock;
   readonly timers: Timers;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
@@ -69,7 +81,7 @@ export class Reads {
       leaderEpoch: replica.leaderEpoch,
       logStartOffset,
       highWatermark,
-      lastStableOffset: highWatermark,
+      lastStableOffset: held.lastStableOffset,
       logEndOffset,
       isr: replica.isr,
       hasEnoughInSync: replica.hasEnoughInSync,
@@ -84,7 +96,8 @@ export class Reads {
     if (refusal !== undefined || partition === undefined) {
       return refused(refusal ?? NOT_EXPLAINED);
     }
-    const { highWatermark } = partition;
+    const { leader, highWatermark, lastStableOffset } = partition;
+    const start = { leader, highWatermark, lastStableOffset };
     const offset = options.offset as Offset;
     try {
       const from = this.#divergence(partition, options);
@@ -94,12 +107,12 @@ export class Reads {
           kind: 'diverging',
           from,
           highWatermark,
-          lastStableOffset: highWatermark,
+          lastStableOffset,
           logStartOffset: partition.logStartOffset,
         };
       }
       this.#checkRange(partition, offset);
-      const end = options.upTo === 'logEnd' ? partition.logEndOffset : highWatermark;
+      const end = endOf(partition, options.upTo);
       const isNothing = offset >= end || (options.maxBytes === 0 && !options.atLeastOne);
       const { maxBytes, atLeastOne, allocate } = options;
       const batches = isNothing
@@ -107,11 +120,11 @@ export class Reads {
         : partition.log.read(offset, maxBytes, end, atLeastOne, allocate);
       if (batches instanceof Promise) {
         return batches.then(
-          (bytes) => this.#records(at, options, partition, highWatermark, bytes),
+          (bytes) => this.#records(at, options, partition, start, bytes),
           (error: unknown) => notRead(partition, offset, error),
         );
       }
-      return this.#records(at, options, partition, highWatermark, batches);
+      return this.#records(at, options, partition, start, batches);
     } catch (error) {
       return notRead(partition, offset, error);
     }
@@ -119,7 +132,7 @@ export class Reads {
 
   /** See `PartitionIo.offsetsFor`. */
   offsetsFor(queries: readonly OffsetQuery[]): Promise<OffsetOutcome[]> {
-    return this.#findAll(queries, ({ spec }, partition) => offsetIn(partition, spec));
+    return this.#findAll(queries, (query, partition) => offsetIn(partition, query));
   }
 
   /** See `PartitionIo.epochEnds`. */
@@ -132,21 +145,7 @@ export class Reads {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#refusal(at, ANY_EPOCH, partition);
     if (refusal !== undefined || partition === undefined) return refused(refusal ?? NOT_EXPLAINED);
-    return partition.log.producers.entries().flatMap(({ producerId, epoch, batches }) => {
-      const last = batches.at(-1);
-      if (last === undefined) return [];
-      const { lastSequence, timestamp: lastTimestampMs } = last;
-      return [
-        {
-          producerId,
-          producerEpoch: epoch,
-          lastSequence,
-          lastTimestampMs,
-          coordinatorEpoch: -1,
-          transaction: undefined,
-        },
-      ];
-    });
+    return knownProducers(partition, this.#deps.clock);
   }
 
   async #findAll<Query extends LogQuery, Answer extends object>(
@@ -208,22 +207,27 @@ export class Reads {
 
   #records(
     at: PartitionAddress,
-    { leaderEpoch }: ReadOptions,
+    { leaderEpoch, offset, upTo }: ReadOptions,
     partition: Partition,
-    highWatermark: Offset,
+    { leader, highWatermark, lastStableOffset }: ReadStart,
     batches: Uint8Array,
   ): ReadOutcome {
     // Leadership may have changed during the read, and the log may have been truncated.
     const refusal = this.#refusal(at, leaderEpoch, partition);
     if (refusal !== undefined) return refused(refusal);
-    const { logStartOffset } = partition;
+    const { logStartOffset, name } = partition;
+    // The index of aborted transactions must still describe the batches that were read.
+    if (upTo === 'stable' && (partition.leader !== leader || offset < logStartOffset)) {
+      const message = `the log of ${name} has changed during the read: try again`;
+      return refused({ code: 'OFFSET_NOT_AVAILABLE', message });
+    }
     return {
       kind: 'records',
       held: partition,
       batches,
       highWatermark,
-      lastStableOffset: highWatermark,
-      aborted: [],
+      lastStableOffset,
+      aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED,
       logStartOffset,
     };
   }
@@ -294,19 +298,35 @@ export class Reads {
   }
 }
 
+function endOf(partition: Partition, upTo: ReadOptions['upTo']): Offset {
+  if (upTo === 'stable') return partition.lastStableOffset;
+  return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
+}
+
+/** Transactions that were aborted during the read begin after the batches, so they are not listed. */
+function abortedIn(
+  { log }: Partition,
+  from: number,
+  batches: Uint8Array,
+): readonly AbortedTransaction[] {
+  const { aborted } = log.transactions;
+  if (aborted.parts.length === 0) return NONE_ABORTED;
+  return aborted.between(from, endOffsetOf(batches) ?? from);
+}
+
 type OffsetAnswer = Pick<FoundOffset, 'offset' | 'timestampMs' | 'recordEpoch'>;
 
-async function offsetIn(partition: Partition, spec: OffsetQuery['spec']): Promise<OffsetAnswer> {
-  const { log, highWatermark } = partition;
+async function offsetIn(partition: Partition, { spec, upTo }: OffsetQuery): Promise<OffsetAnswer> {
+  const end = endOf(partition, upTo);
   if (spec === 'earliest') return boundOf(partition, partition.logStartOffset);
   if (typeof spec === 'number' && spec < 0) {
     const message = `${spec} is not a valid time: use earliest, latest, or ms since 1970 (0 or greater)`;
     throw new ApiError('INVALID_REQUEST', message);
   }
   assertKnowsLatest(partition);
-  if (spec === 'latest') return boundOf(partition, highWatermark);
+  if (spec === 'latest') return boundOf(partition, end);
   const wanted = spec === 'latestTimestamp' ? 'latest' : spec;
-  const found = await log.offsetForTimestamp(wanted, highWatermark);
+  const found = await partition.log.offsetForTimestamp(wanted, end);
   if (found === undefined) return { offset: -1, timestampMs: -1, recordEpoch: NO_LEADER_EPOCH };
   const { offset, timestamp: timestampMs, leaderEpoch: recordEpoch } = found;
   return { offset, timestampMs, recordEpoch };

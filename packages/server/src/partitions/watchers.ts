@@ -15,8 +15,9 @@ export class Watchers {
   }
 
   committed(partition: Partition, bytes: number): void {
+    const { highWatermark, lastStableOffset } = partition;
     for (const watcher of this.#watchers) {
-      watcher.committed?.(partition, partition.highWatermark, bytes);
+      watcher.committed?.(partition, highWatermark, bytes, lastStableOffset);
     }
   }
 

@@ -6,6 +6,8 @@
  *                    ↑                  └─> wait in the purgatory
  *                    └── woken by newly committed records, a leader change, or the deadline
  *
+ * With read_committed, records only wake a request when the last stable offset passes them.
+ *
  * Back-pressure: nothing is read for a client that does not accept its responses.
  */
 import { assert } from '@relevo/base/assert';
@@ -17,6 +19,7 @@ import type {
   HeldPartition,
   PartitionAddress,
   PartitionIo,
+  ReadEnd,
   ReadOutcome,
 } from '../partitions/partition-io.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
@@ -28,6 +31,10 @@ export const FETCH_BYTES_MAX: number = 8 * 1024 * 1024 - 64 * 1024;
 /** Default limit for one partition. */
 export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
+/** With read_committed. The list of aborted transactions needs room too, and its size is not known before. */
+const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
+/** The most that one aborted transaction adds to a response. */
+const ABORTED_BYTES = 32;
 
 export interface FetchTarget extends PartitionAddress {
   readonly offset: number;
@@ -51,6 +58,8 @@ export interface FetchRequest {
   readonly minBytes: number;
   /** For the whole response. The first batch is returned even if it is larger. 0: the default. */
   readonly maxBytes: number;
+  /** Default: committed. */
+  readonly upTo?: ReadEnd;
 }
 
 export interface FetchedPart {
@@ -121,13 +130,21 @@ class Fetch implements WaitingFetch<HeldPartition> {
 interface Gathered {
   readonly parts: FetchedPart[];
   bytes: number;
+  /** The size of the lists of aborted transactions. */
+  abortedBytes: number;
   /** An error or a divergence, which is returned at once. */
   mustRespond: boolean;
   /** The memory that the batches are in. */
   readonly memory: Uint8Array[];
 }
 
-const nothingYet = (): Gathered => ({ parts: [], bytes: 0, mustRespond: false, memory: [] });
+const nothingYet = (): Gathered => ({
+  parts: [],
+  bytes: 0,
+  abortedBytes: 0,
+  mustRespond: false,
+  memory: [],
+});
 
 export interface FetchesDeps {
   readonly clock: Clock;
@@ -139,7 +156,12 @@ export interface FetchesDeps {
 
 export class Fetches {
   readonly #deps: FetchesDeps;
-  readonly #purgatory = new FetchPurgatory<HeldPartition, Fetch>();
+  readonly #purgatories = {
+    committed: new FetchPurgatory<HeldPartition, Fetch>(),
+    stable: new FetchPurgatory<HeldPartition, Fetch>(),
+  };
+  /** The last stable offsets that are below the high watermark; -1: unknown. */
+  readonly #heldAt = new WeakMap<HeldPartition, number>();
   readonly #requests: Counter;
   readonly #bytes: Counter;
   readonly #unwatch: () => void;
@@ -159,17 +181,30 @@ export class Fetches {
       'relevo_fetch_bytes_total',
       'Bytes of batches sent to consumers.',
     );
-    const wake = (partition: HeldPartition): void => this.#purgatory.wake(partition, this.#serve);
+    const { committed, stable } = this.#purgatories;
+    const wake = (partition: HeldPartition): void => {
+      this.#heldAt.set(partition, -1);
+      committed.wake(partition, this.#serve);
+      stable.wake(partition, this.#serve);
+    };
     this.#unwatch = deps.partitions.watch({
       led: wake,
       lost: wake,
-      committed: (partition, _, bytes) => this.#purgatory.advanced(partition, bytes, this.#serve),
+      committed: (partition, highWatermark, bytes, lastStableOffset) => {
+        const before = this.#heldAt.get(partition);
+        if (lastStableOffset < highWatermark) this.#heldAt.set(partition, lastStableOffset);
+        else if (before !== undefined) this.#heldAt.delete(partition);
+        committed.advanced(partition, bytes, this.#serve);
+        if (before === undefined) stable.advanced(partition, bytes, this.#serve);
+        // The size of the records that were held back is not known.
+        else if (before !== lastStableOffset) stable.wake(partition, this.#serve);
+      },
     });
   }
 
   /** Number of requests that wait for records. */
   get waiting(): number {
-    return this.#purgatory.size;
+    return this.#purgatories.committed.size + this.#purgatories.stable.size;
   }
 
   /**
@@ -188,7 +223,7 @@ export class Fetches {
     this.#serve(fetch);
     return () => {
       fetch.cancelled = true;
-      this.#purgatory.remove(fetch);
+      this.#purgatoryOf(request).remove(fetch);
     };
   }
 
@@ -220,7 +255,9 @@ export class Fetches {
   #replyOrWait(fetch: Fetch, found: Gathered, release: () => void): boolean {
     if (fetch.cancelled || this.#closed) return false;
     const { request } = fetch;
-    const isEnough = found.bytes >= Math.max(1, request.minBytes) || found.parts.some(hasMore);
+    const isEnough =
+      found.bytes >= Math.max(1, request.minBytes) ||
+      found.parts.some((part) => hasMore(request, part));
     const isLate = this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
@@ -231,7 +268,7 @@ export class Fetches {
       return true;
     }
     // More may have been committed during an asynchronous read.
-    if (found.parts.some((part) => this.#hasMoved(part))) {
+    if (found.parts.some((part) => this.#hasMoved(request, part))) {
       this.#serve(fetch);
       return false;
     }
@@ -239,15 +276,19 @@ export class Fetches {
       outcome.kind === 'records' ? [outcome.held] : [],
     );
     fetch.missingBytes = Math.max(1, request.minBytes) - found.bytes;
-    this.#purgatory.add(fetch);
+    this.#purgatoryOf(request).add(fetch);
     this.#watchDeadlines();
     return false;
   }
 
-  #hasMoved({ target, outcome }: FetchedPart): boolean {
+  #purgatoryOf({ upTo = 'committed' }: FetchRequest): FetchPurgatory<HeldPartition, Fetch> {
+    return this.#purgatories[upTo];
+  }
+
+  #hasMoved(request: FetchRequest, { target, outcome }: FetchedPart): boolean {
     if (outcome.kind !== 'records') return true;
     const led = this.#deps.partitions.led(target);
-    return led?.held !== outcome.held || led.highWatermark !== outcome.highWatermark;
+    return led?.held !== outcome.held || endFor(request, led) !== endFor(request, outcome);
   }
 
   /**
@@ -276,10 +317,12 @@ export class Fetches {
   #read(
     request: FetchRequest,
     target: FetchTarget,
-    { bytes, memory }: Gathered,
+    { bytes, abortedBytes, memory }: Gathered,
   ): ReadOutcome | Promise<ReadOutcome> {
+    const { upTo = 'committed' } = request;
+    const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
     // 0 means no preference.
-    const left = Math.min(request.maxBytes || FETCH_BYTES_MAX, FETCH_BYTES_MAX) - bytes;
+    const left = Math.min(request.maxBytes || limit, limit) - bytes;
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array => {
@@ -288,7 +331,7 @@ export class Fetches {
       return taken;
     };
     const atLeastOne = bytes === 0;
-    const options = { offset, leaderEpoch, lastEpoch, maxBytes, atLeastOne, allocate };
+    const options = { offset, leaderEpoch, lastEpoch, maxBytes, atLeastOne, upTo, allocate };
     return this.#deps.partitions.read(target, options);
   }
 
@@ -297,7 +340,8 @@ export class Fetches {
   }
 
   #watchDeadlines(): void {
-    const next = this.#purgatory.earliestDeadlineMs;
+    const { committed, stable } = this.#purgatories;
+    const next = Math.min(committed.earliestDeadlineMs, stable.earliestDeadlineMs);
     if (next >= this.#timerMs || this.#closed) return;
     this.#timer?.cancel();
     this.#timerMs = next;
@@ -307,19 +351,27 @@ export class Fetches {
 
   readonly #expire = (): void => {
     this.#timerMs = Infinity;
-    this.#purgatory.expire(this.#deps.clock.monotonicMs(), this.#serve);
-    if (this.#purgatory.size > 0) this.#watchDeadlines();
+    const nowMs = this.#deps.clock.monotonicMs();
+    for (const purgatory of Object.values(this.#purgatories)) purgatory.expire(nowMs, this.#serve);
+    if (this.waiting > 0) this.#watchDeadlines();
   };
 }
 
+const endFor = (
+  { upTo }: FetchRequest,
+  ends: { readonly highWatermark: number; readonly lastStableOffset: number },
+): number => (upTo === 'stable' ? ends.lastStableOffset : ends.highWatermark);
+
 /** The response is full: there are more records than it can hold, so it need not wait for any. */
-function hasMore({ target, outcome }: FetchedPart): boolean {
+function hasMore(request: FetchRequest, { target, outcome }: FetchedPart): boolean {
   if (outcome.kind !== 'records') return false;
-  return (endOffsetOf(outcome.batches) ?? target.offset) < outcome.highWatermark;
+  return (endOffsetOf(outcome.batches) ?? target.offset) < endFor(request, outcome);
 }
 
 function add(found: Gathered, target: FetchTarget, outcome: ReadOutcome): void {
   found.parts.push({ target, outcome });
-  if (outcome.kind === 'records') found.bytes += outcome.batches.length;
-  else found.mustRespond = true;
+  if (outcome.kind === 'records') {
+    found.bytes += outcome.batches.length;
+    found.abortedBytes += outcome.aborted.length * ABORTED_BYTES;
+  } else found.mustRespond = true;
 }

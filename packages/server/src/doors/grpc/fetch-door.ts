@@ -21,11 +21,17 @@ import {
   type ListOffsetsPartition,
   type ListedOffset,
 } from '@relevo/rpc/gen/client/fetch';
-import type { OffsetOutcome, OffsetQuery, PartitionIo } from '../../partitions/partition-io.ts';
+import type {
+  OffsetOutcome,
+  OffsetQuery,
+  PartitionIo,
+  ReadEnd,
+} from '../../partitions/partition-io.ts';
 import { FetchOutlet } from '../../services/fetches.ts';
 import type { FetchReply, FetchedPart, Fetches } from '../../services/fetches.ts';
 import { checkCount } from '../../services/request-limits.ts';
 import { leaderOn } from './current-leader.ts';
+import { readEndOf } from './isolation.ts';
 
 /** Concurrent requests on a stream. At this limit the stream is paused. */
 export const FETCHES_PER_STREAM_MAX = 16;
@@ -51,9 +57,11 @@ export class FetchDoor {
   routes(): Route[] {
     return [
       route(methods.stream, (stream, { listener }) => this.#open(stream, listener)),
-      route(methods.listOffsets, async ({ partitions }, { listener }) => {
+      route(methods.listOffsets, async ({ partitions, isolation }, { listener }) => {
         checkCount('partitions', partitions.length);
-        const outcomes = await this.#deps.partitions.offsetsFor(partitions.map(queryOf));
+        const upTo = readEndOf(isolation, 'committed');
+        const queries = partitions.map((target) => queryOf(target, upTo));
+        const outcomes = await this.#deps.partitions.offsetsFor(queries);
         return listOffsetsResponse({
           partitions: partitions.flatMap((target, at) => {
             const outcome = outcomes[at];
@@ -103,6 +111,7 @@ export class FetchDoor {
     };
     return {
       onMessage: (request) => {
+        const upTo = readEndOf(request.isolation, 'committed');
         underWay.add(request);
         const { correlationId } = request;
         const answer: FetchReply = (parts, release) => {
@@ -114,7 +123,7 @@ export class FetchDoor {
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();
         };
-        const cancel = this.#deps.fetches.fetch(request, answer, outlet);
+        const cancel = this.#deps.fetches.fetch({ ...request, upTo }, answer, outlet);
         // The request may have been answered within that call.
         if (underWay.has(request)) cancels.set(request, cancel);
         if (underWay.size >= FETCHES_PER_STREAM_MAX) stream.pause();
@@ -149,8 +158,15 @@ export class FetchDoor {
       };
     }
     if (outcome.kind === 'diverging') {
-      const { from: diverging, highWatermark, logStartOffset } = outcome;
-      return fetchedPartition({ topicId, partition, highWatermark, logStartOffset, diverging });
+      const { from: diverging, highWatermark, lastStableOffset, logStartOffset } = outcome;
+      return fetchedPartition({
+        topicId,
+        partition,
+        highWatermark,
+        lastStableOffset,
+        logStartOffset,
+        diverging,
+      });
     }
     const led = this.#deps.partitions.led(target);
     return fetchedPartition({
@@ -159,6 +175,7 @@ export class FetchDoor {
       error: ERRORS[outcome.code].number,
       message: outcome.message,
       highWatermark: led?.highWatermark ?? -1,
+      lastStableOffset: led?.lastStableOffset ?? -1,
       logStartOffset: led?.logStartOffset ?? -1,
       currentLeader: leaderOn(this.#deps.image(), listener, target),
     });
@@ -183,13 +200,11 @@ export class FetchDoor {
   }
 }
 
-function queryOf({
-  topicId,
-  partition,
-  leaderEpoch,
-  timestampMs,
-}: ListOffsetsPartition): OffsetQuery {
+function queryOf(
+  { topicId, partition, leaderEpoch, timestampMs }: ListOffsetsPartition,
+  upTo: ReadEnd,
+): OffsetQuery {
   const spec =
     timestampMs === EARLIEST ? 'earliest' : timestampMs === LATEST ? 'latest' : timestampMs;
-  return { topicId, partition, leaderEpoch, spec };
+  return { topicId, partition, leaderEpoch, spec, upTo };
 }

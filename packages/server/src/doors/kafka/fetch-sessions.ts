@@ -57,7 +57,10 @@ export class ReadPartition implements FetchTarget {
     return this;
   }
 
-  /** Notes what the client is told now. True: it did not know that yet. */
+  /**
+   * Notes what the client is told now. True: it did not know that yet. The last stable offset only
+   * changes together with one of the two.
+   */
   tell(highWatermark: number, logStart: number): boolean {
     const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
     this.toldHighWatermark = highWatermark;

@@ -18,9 +18,9 @@ import type { Endpoints } from '../endpoints.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { FetchSessions, ReadPartition } from '../fetch-sessions.ts';
 import type { FetchAsked, FetchSessionsDeps } from '../fetch-sessions.ts';
+import { readEndOf } from '../isolation.ts';
 import { codeForName } from '../topic-names.ts';
 
-const READ_COMMITTED = 1;
 const NO_RECORDS = new Uint8Array(0);
 
 export interface FetchDeps extends FetchSessionsDeps {
@@ -43,8 +43,9 @@ export function fetch(deps: FetchDeps): KafkaApi {
       }
       const { minBytes, maxBytes } = request;
       const maxWaitMs = minBytes > 0 ? request.maxWaitMs : 0;
+      const upTo = readEndOf(request.isolationLevel);
       const cancel = deps.fetches.fetch(
-        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes },
+        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo },
         (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
       );
       call.onGone(cancel);
@@ -64,11 +65,11 @@ function responseOf(
     { readonly topic: string; readonly partitions: PartitionData[] }
   >();
   const leaders = new Set<number>();
-  const abortedTransactions = isolationLevel === READ_COMMITTED ? [] : null;
+  const listsAborted = readEndOf(isolationLevel) === 'stable';
   for (const part of parts) {
     const { target } = part;
     if (!(target instanceof ReadPartition)) continue;
-    const data = dataOf(deps, target, part.outcome, abortedTransactions);
+    const data = dataOf(deps, target, part.outcome, listsAborted);
     const { leaderId } = data.currentLeader;
     if (leaderId >= 0) leaders.add(leaderId);
     if (!tell(target, data) && isIncremental) continue;
@@ -102,8 +103,10 @@ function dataOf(
   { partitions, endpoints }: FetchDeps,
   target: ReadPartition,
   outcome: ReadOutcome,
-  abortedTransactions: PartitionData['abortedTransactions'],
+  listsAborted: boolean,
 ): PartitionData {
+  const aborted = outcome.kind === 'records' ? outcome.aborted : [];
+  const abortedTransactions = listsAborted ? aborted : null;
   const which = { partitionIndex: target.partition, abortedTransactions };
   if (outcome.kind === 'refused') {
     const led = partitions.led(target);
@@ -112,13 +115,14 @@ function dataOf(
       ...which,
       errorCode: errorNumber(code),
       highWatermark: led?.highWatermark ?? -1,
+      lastStableOffset: led?.lastStableOffset ?? -1,
       logStartOffset: led?.logStartOffset ?? -1,
       ...(MOVED.has(code) && { currentLeader: endpoints.leader(target) }),
       records: NO_RECORDS,
     });
   }
-  const { highWatermark, logStartOffset } = outcome;
-  const known = { ...which, highWatermark, lastStableOffset: highWatermark, logStartOffset };
+  const { highWatermark, lastStableOffset, logStartOffset } = outcome;
+  const known = { ...which, highWatermark, lastStableOffset, logStartOffset };
   if (outcome.kind === 'records') return partitionData({ ...known, records: outcome.batches });
   const { epoch, endOffset } = outcome.from;
   return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });

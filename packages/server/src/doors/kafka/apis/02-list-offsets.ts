@@ -16,6 +16,7 @@ import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
+import { readEndOf } from '../isolation.ts';
 import { codeForName, idOfTopic } from '../topic-names.ts';
 
 /** In `timestamp`. */
@@ -48,7 +49,7 @@ export const listOffsets = (deps: ListOffsetsDeps): KafkaApi =>
     key: 2,
     request: ListOffsetsRequestCodec,
     response: ListOffsetsResponseCodec,
-    handle: async ({ topics }, { version }) => {
+    handle: async ({ topics, isolationLevel }, { version }) => {
       const image = deps.image();
       const queries = topics.flatMap(({ name, partitions }) =>
         partitions.map((one): OffsetQuery => {
@@ -57,6 +58,7 @@ export const listOffsets = (deps: ListOffsetsDeps): KafkaApi =>
             topicId: idOfTopic(image, name),
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
+            upTo: readEndOf(isolationLevel),
             // The partition must be led here also if there is nothing to look up.
             spec: spec === 'none' ? 'earliest' : spec,
           };

@@ -1,4 +1,4 @@
-/** DescribeProducers: which idempotent producers have written to partitions lately (KIP-664). */
+/** DescribeProducers: the recent producers of partitions, and their open transactions (KIP-664). */
 import type { Logger } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { DescribeProducersRequestCodec } from '@relevo/kafka/gen/describe-producers-request';
@@ -78,13 +78,11 @@ function describe(
   }
   return partitionResponse({
     partitionIndex,
-    activeProducers: found.map(({ producerId, producerEpoch, lastSequence, lastTimestampMs }) =>
+    activeProducers: found.map(({ lastTimestampMs, transaction, ...producer }) =>
       producerState({
-        producerId,
-        producerEpoch,
-        lastSequence,
+        ...producer,
         lastTimestamp: lastTimestampMs,
-        coordinatorEpoch: -1,
+        currentTxnStartOffset: transaction?.firstOffset ?? -1,
       }),
     ),
   });

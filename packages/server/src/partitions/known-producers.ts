@@ -1,0 +1,48 @@
+/** Describes the producers and open transactions of partitions to operators (KIP-664). */
+import type { Clock } from '@relevo/base/ports';
+import { NO_COORDINATOR_EPOCH } from '@relevo/log/markers';
+import type { ProducerEntry } from '@relevo/log/producer-state';
+import { NO_SEQUENCE, NO_TIMESTAMP } from '@relevo/record/batch-header';
+import type { KnownProducer, OpenTransaction } from './partition-io.ts';
+import type { Partition } from './partition.ts';
+import type { PartitionTable } from './partition-table.ts';
+
+/** See `PartitionIo.producers`. */
+export const knownProducers = (partition: Partition, clock: Clock): KnownProducer[] =>
+  partition.log.producers.entries().map((entry) => describe(partition, entry, clock));
+
+/** See `PartitionIo.openTransactions`. It does not visit the other producers. */
+export function openTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
+  const found: OpenTransaction[] = [];
+  for (const held of table.values()) {
+    if (held.leader === undefined) continue;
+    for (const producerId of held.log.transactions.open.keys()) {
+      const entry = held.log.producers.entryOf(producerId);
+      if (entry === undefined) continue;
+      const { transaction, ...producer } = describe(held, entry, clock);
+      if (transaction !== undefined) found.push({ ...producer, transaction, held });
+    }
+  }
+  return found;
+}
+
+function describe({ log }: Partition, entry: ProducerEntry, clock: Clock): KnownProducer {
+  const { producerId, epoch, batches, marker } = entry;
+  const open = log.transactions.open.get(producerId);
+  const transaction = open && {
+    firstOffset: open.firstOffset,
+    startedMs: Math.round(clock.wallMs() - (clock.monotonicMs() - open.receivedMs)),
+  };
+  const batch = batches.at(-1);
+  const isBatchLast = batch !== undefined && batch.lastOffset > (marker?.offset ?? -1);
+  // Batches of services have no sequence numbers, so the log does not remember them.
+  const otherMs = transaction?.startedMs ?? marker?.timestamp ?? NO_TIMESTAMP;
+  return {
+    producerId,
+    producerEpoch: epoch,
+    lastSequence: batch?.lastSequence ?? NO_SEQUENCE,
+    lastTimestampMs: isBatchLast ? batch.timestamp : otherMs,
+    coordinatorEpoch: marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH,
+    transaction,
+  };
+}

@@ -1,0 +1,83 @@
+/** The leader's checks for transactional batches and markers. Each throws an ApiError or a BatchError. */
+import { ApiError } from '@relevo/base/errors';
+import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
+import type { Crc32c } from '@relevo/base/ports';
+import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { NO_COORDINATOR_EPOCH } from '@relevo/log/markers';
+import { BatchError } from '@relevo/record/batch-error';
+import { NO_SEQUENCE } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { encodeControlBatch } from '@relevo/record/control-batch';
+import type { AppendOptions, TransactionMarker, VerificationGuard } from './partition-io.ts';
+import type { LeaderRole, Partition } from './partition.ts';
+
+const INT16_MAX = 2 ** 15 - 1;
+const INT32_MAX = 2 ** 31 - 1;
+
+/** Whether this sender may append a batch with these attributes. */
+export function checkKind(header: BatchHeader, options: AppendOptions, image: ClusterImage): void {
+  const isFromClient = options.origin === 'client';
+  if (header.isControl && (isFromClient || !header.isTransactional)) {
+    throw new BatchError('BAD_ATTRIBUTES', 'producers may not send control batches');
+  }
+  if (!header.isTransactional) return;
+  if (isFromClient && header.baseSequence === NO_SEQUENCE) {
+    throw new BatchError('BAD_SEQUENCE', `producer ${header.producerId} sent no sequence number`);
+  }
+  if (options.acks !== -1) {
+    const message = `a transactional batch was sent with acks=${options.acks}: use acks=all`;
+    throw new ApiError('INVALID_REQUIRED_ACKS', message);
+  }
+  const level = levelOf(image.features, METADATA_VERSION);
+  if (level >= TRANSACTIONS_LEVEL) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `transactions need metadata.version ${TRANSACTIONS_LEVEL}, but the cluster has ${level}: upgrade all brokers`,
+  );
+}
+
+/** A client's batch may only begin a transaction with a valid guard. Call it right before the append. */
+export function checkGuard(
+  { name, log }: Partition,
+  { guards }: LeaderRole,
+  header: BatchHeader,
+  guard: VerificationGuard | undefined,
+): void {
+  const { producerId, producerEpoch } = header;
+  if (log.producers.isInTransaction(producerId, producerEpoch)) return;
+  if (guards.isValid(producerId, producerEpoch, guard)) return;
+  // A repeated batch appends nothing.
+  if (!log.producers.isNew(header)) return;
+  throw new ApiError(
+    'INVALID_TXN_STATE',
+    `producer ${producerId} (epoch ${producerEpoch}) has no open transaction in ${name}, or it has just ` +
+      'ended: nothing was written; abort the transaction and begin a new one',
+  );
+}
+
+/** The control batch for a marker, which may come from an operator. */
+export function encodeMarker(
+  { producerId, producerEpoch, coordinatorEpoch, result }: TransactionMarker,
+  timestampMs: number,
+  crc32c: Crc32c,
+): Uint8Array {
+  checkRange('producer id', producerId, 0, Number.MAX_SAFE_INTEGER);
+  checkRange('producer epoch', producerEpoch, 0, INT16_MAX);
+  checkRange('coordinator epoch', coordinatorEpoch, NO_COORDINATOR_EPOCH, INT32_MAX);
+  return encodeControlBatch(
+    { type: result, coordinatorEpoch },
+    {
+      producerId: producerId as ProducerId,
+      producerEpoch: producerEpoch as ProducerEpoch,
+      timestampMs,
+    },
+    crc32c,
+  );
+}
+
+function checkRange(name: string, value: number, min: number, max: number): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return;
+  const message = `the marker has ${name} ${value}: use a number from ${min} to ${max}`;
+  throw new ApiError('INVALID_REQUEST', message);
+}

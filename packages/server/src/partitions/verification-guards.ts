@@ -1,0 +1,51 @@
+/**
+ * Keeps a late batch from opening a transaction that nobody will end (KIP-890):
+ *
+ *     take a guard ──> the coordinator confirms the transaction ──> append, if the guard is valid
+ *                          a marker in between voids the guard
+ *
+ * The guards belong to one leadership of one partition. A leader never truncates its log, so no
+ * guard outlives a truncation.
+ */
+import { EPOCH_BUMP_VERSION } from '@relevo/log/markers';
+import type { TransactionMarker, VerificationGuard } from './partition-io.ts';
+
+/** Above this number the oldest guard is void. Guards of refused batches are never used. */
+const GUARDS_MAX = 10_000;
+
+interface Guard extends VerificationGuard {
+  /** The highest producer epoch that it was taken for. */
+  epoch: number;
+}
+
+export class VerificationGuards {
+  readonly #byProducer = new Map<number, Guard>();
+
+  take(producerId: number, epoch: number): VerificationGuard {
+    const guard = this.#byProducer.get(producerId) ?? { kind: 'guard', epoch };
+    guard.epoch = Math.max(guard.epoch, epoch);
+    this.#byProducer.delete(producerId);
+    this.#byProducer.set(producerId, guard);
+    if (this.#byProducer.size > GUARDS_MAX) {
+      const [oldest = producerId] = this.#byProducer.keys();
+      this.#byProducer.delete(oldest);
+    }
+    return guard;
+  }
+
+  isValid(producerId: number, epoch: number, guard: VerificationGuard | undefined): boolean {
+    const current = this.#byProducer.get(producerId);
+    return current !== undefined && current === guard && epoch <= current.epoch;
+  }
+
+  /** The producer's transaction has begun or ended in the log. */
+  remove(producerId: number): void {
+    this.#byProducer.delete(producerId);
+  }
+
+  /** A marker of version 2 has the epoch of the next transaction, whose guard stays valid. */
+  markerArrived({ producerId, producerEpoch, transactionVersion }: TransactionMarker): void {
+    const epoch = this.#byProducer.get(producerId)?.epoch ?? -1;
+    if (transactionVersion < EPOCH_BUMP_VERSION || epoch < producerEpoch) this.remove(producerId);
+  }
+}
