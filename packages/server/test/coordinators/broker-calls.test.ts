@@ -47,7 +47,7 @@ test('each call gets its own answer or error', () =>
       { reason: { code: 'PRODUCER_FENCED', message: 'refused' } },
       { status: 'fulfilled', value: undefined },
       { reason: { code: 'MESSAGE_TOO_LARGE' } },
-      { value: Uint8Array.of(3) },
+      { value: Buffer.from([3]) },
     ]);
   }));
 
