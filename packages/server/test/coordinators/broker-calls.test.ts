@@ -40,7 +40,7 @@ async function withTwoBrokers(
 
 test('each call gets its own answer or error', () =>
   withTwoBrokers(async (call) => {
-    const nested = { list: [{ bytes: Uint8Array.of(1, 2) }, null], text: 'ä' };
+    const nested = { list: [{ bytes: Buffer.from([1, 2]) }, null], text: 'ä' };
     const requests = [nested, 'refuse', undefined, 'too much', Buffer.from([3])];
     expect(await Promise.allSettled(requests.map((each) => call(OTHER, each)))).toMatchObject([
       { value: nested },
