@@ -44,6 +44,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show groups of consumers and their lag, move their offsets',
     load: async () => (await import('./commands/group.ts')).groupCommand,
   },
+  transaction: {
+    summary: 'show transactions and producers, abort those that block readers',
+    load: async () => (await import('./commands/transaction.ts')).transactionCommand,
+  },
   cluster: {
     summary: 'show the cluster, move leadership',
     load: async () => (await import('./commands/cluster.ts')).clusterCommand,

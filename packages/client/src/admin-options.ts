@@ -1,5 +1,7 @@
 /** Checks of the arguments of admin calls: unknown names and values of the wrong type. */
 import { RelevoError } from './errors.ts';
+import { checkedIsolation } from './isolation.ts';
+import type { Isolation } from './isolation.ts';
 import {
   checkMethods,
   checkNames,
@@ -50,6 +52,8 @@ export interface OffsetsQuery extends AdminCallOptions {
   readonly partitions?: readonly number[];
   /** Start or end of the log, or a time in ms since 1970 for the first record at or after it. Default: latest. */
   readonly at?: 'earliest' | 'latest' | number;
+  /** With `read_committed`, the log ends where its oldest open transaction begins. Default: read_uncommitted. */
+  readonly isolation?: Isolation;
 }
 
 export interface RecordsDeletion extends AdminCallOptions {
@@ -88,7 +92,13 @@ const NEW_TOPIC: NamesOf<NewTopic> = {
   ...CALL,
 };
 const CHANGE: NamesOf<ConfigChange> = { topic: true, set: true, unset: true, ...CALL };
-const OFFSETS: NamesOf<OffsetsQuery> = { topic: true, partitions: true, at: true, ...CALL };
+const OFFSETS: NamesOf<OffsetsQuery> = {
+  topic: true,
+  partitions: true,
+  at: true,
+  isolation: true,
+  ...CALL,
+};
 const DELETION: NamesOf<RecordsDeletion> = {
   topic: true,
   partitions: true,
@@ -98,8 +108,13 @@ const DELETION: NamesOf<RecordsDeletion> = {
 const ELECTION: NamesOf<ElectionRequest> = { topic: true, partitions: true, ...CALL };
 const LOG_DIRS: NamesOf<LogDirsQuery> = { topics: true, ...CALL };
 
-export function checkCall(what: string, options: AdminCallOptions): void {
-  checkNames(what, options, CALL);
+/** `names`: the options besides those of every call. */
+export function checkCall(
+  what: string,
+  options: AdminCallOptions,
+  names: Readonly<Record<string, true>> = {},
+): void {
+  checkNames(what, options, { ...names, ...CALL });
   checkCallValues(options);
 }
 
@@ -129,6 +144,7 @@ export function checkConfigChange(options: ConfigChange): void {
 
 export function checkOffsetsQuery(options: OffsetsQuery): void {
   checkNames('call of listOffsets', options, OFFSETS);
+  if (options.isolation !== undefined) checkedIsolation(options.isolation);
   checkCallValues(options);
   checkTopic(options.topic);
   checkNumbers('partitions', options.partitions ?? []);

@@ -65,10 +65,12 @@ import {
   EARLIEST_TIMESTAMP,
   LATEST_TIMESTAMP,
   deletionOf,
+  listingOf,
   lookUpOffsets,
   whyNotRead,
 } from './offset-lookup.ts';
 import type { AskLeader, FoundOffset, OffsetQuery } from './offset-lookup.ts';
+import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
 
 export interface CreatedTopic {
@@ -164,12 +166,15 @@ const SEEN_TIMEOUT_MS = 5_000;
 const ATTEMPT_MS = 15_000;
 
 export class Admin {
+  /** Lists, describes and aborts transactions. */
+  readonly transactions: TransactionAdmin;
   readonly #deps: AdminDeps;
   readonly #groups: GroupsAdmin;
 
   /** Created by `Relevo`. */
   constructor(deps: AdminDeps) {
     this.#deps = deps;
+    this.transactions = new TransactionAdmin(deps.metadata.anyBroker);
     this.#groups = new GroupsAdmin((method, request, what, { timeoutMs = TIMEOUT_MS, signal }) =>
       deps.metadata.anyBroker.call(method, request, {
         what,
@@ -409,7 +414,8 @@ export class Admin {
   /** Sorted by partition. */
   async listOffsets(options: OffsetsQuery): Promise<readonly ListedOffset[]> {
     checkOffsetsQuery(options);
-    return this.#askLeaders(options, wireTime(options.at ?? 'latest'));
+    const { at = 'latest', isolation = 'read_uncommitted' } = options;
+    return this.#askLeaders(options, wireTime(at), listingOf(isolation));
   }
 
   /**
@@ -427,7 +433,7 @@ export class Admin {
   async #askLeaders(
     options: AdminCallOptions & Pick<OffsetsQuery, 'topic' | 'partitions'>,
     timestampMs: number,
-    ask?: AskLeader,
+    ask: AskLeader,
   ): Promise<readonly ListedOffset[]> {
     const { topic, timeoutMs = TIMEOUT_MS, signal } = options;
     const view = await this.#deps.metadata.waitForTopic(topic, { timeoutMs, signal });
@@ -442,7 +448,7 @@ export class Admin {
       throw new RelevoError('UNKNOWN_TOPIC_OR_PARTITION', message);
     });
     const found = new Map<OffsetQuery, FoundOffset>();
-    const within = { timeoutMs, signal, needsController: true, ...(ask && { ask }) };
+    const within = { timeoutMs, signal, needsController: true, ask };
     await lookUpOffsets(this.#deps, queries, within, (query, offset) => found.set(query, offset));
     return queries.map((query) => {
       const answer = found.get(query) ?? { offset: -1, timestamp: -1, leaderEpoch: -1 };

@@ -15,6 +15,7 @@ export type OwnErrorCode =
   | 'INVALID_ARGUMENT'
   | 'SERIALIZATION_FAILED'
   | 'CORRUPT_RECORDS'
+  | 'TRANSACTION_ABORTED'
   | 'HANDLER_FAILED';
 
 export type RelevoErrorCode = OwnErrorCode | ErrorCode;
@@ -30,6 +31,7 @@ export const OWN_ERRORS: Readonly<Record<OwnErrorCode, string>> = {
   INVALID_ARGUMENT: 'an option or argument is invalid',
   SERIALIZATION_FAILED: 'a key or value could not be serialized or deserialized',
   CORRUPT_RECORDS: 'fetched records do not match their checksum or cannot be decompressed',
+  TRANSACTION_ABORTED: 'the transaction timed out, or the cluster aborted it; it can be run again',
   HANDLER_FAILED: 'a callback failed, or all attempts of a handler that has no dead-letter topic',
 };
 
@@ -64,6 +66,7 @@ export class RelevoError extends Error {
       ? ERRORS[this.code].retriable
       : this.code === 'NO_BROKER' ||
           this.code === 'TIMED_OUT' ||
+          this.code === 'TRANSACTION_ABORTED' ||
           this.code === 'DELIVERY_TIMED_OUT';
   }
 }

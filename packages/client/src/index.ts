@@ -5,6 +5,7 @@ export type { ClientLogger } from './client-logger.ts';
 export type { ConnectionStatus, StatusListener } from './connection-status.ts';
 export type { AcknowledgementTimes, ClientMetrics } from './figures.ts';
 export type { MetricsRegistry } from './prometheus.ts';
+export type { Isolation } from './isolation.ts';
 export { stringHeaders } from './headers.ts';
 export { RelevoError } from './errors.ts';
 export type { RelevoErrorCode, OwnErrorCode } from './errors.ts';
@@ -20,6 +21,22 @@ export type {
   Receipt,
   RecordHeaders,
 } from './producer/producer-options.ts';
+export type { Transaction, TransactionOptions } from './transactions/transaction-options.ts';
+export { TRANSACTION_STATES } from './transactions/transaction-admin.ts';
+export type {
+  DescribedProducer,
+  DescribedTransaction,
+  HangingAbort,
+  HangingQuery,
+  ListedTransaction,
+  ListedTransactions,
+  ProducersQuery,
+  TransactionAdmin,
+  TransactionState,
+  TransactionsQuery,
+} from './transactions/transaction-admin.ts';
+export type { Processor } from './processor/processor.ts';
+export type { ProcessorContext, ProcessorOptions } from './processor/processor-options.ts';
 export type { Consumer, PartitionOffset, RecordStream } from './consumer/consumer.ts';
 export type { InvalidRecord, InvalidRecordPolicy } from './consumer/invalid-records.ts';
 export type {

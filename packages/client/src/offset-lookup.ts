@@ -15,6 +15,8 @@ import { RpcError } from '@relevo/base/ports';
 import type { Channel } from '@relevo/base/ports';
 import { RelevoError, brokerError, callError, isRetriable } from './errors.ts';
 import type { RelevoErrorCode } from './errors.ts';
+import { wireIsolation } from './isolation.ts';
+import type { Isolation } from './isolation.ts';
 import { CONTROLLER_WAIT_MS } from './metadata.ts';
 import type { Metadata } from './metadata.ts';
 
@@ -47,8 +49,8 @@ export interface OffsetLookupOptions {
   readonly signal?: AbortSignal | undefined;
   /** Give up after 5 s if there is no active controller: then leaders that are down are not replaced. */
   readonly needsController?: boolean;
-  /** Default: `Fetch.ListOffsets`. */
-  readonly ask?: AskLeader;
+  /** `listingOf` or `deletionOf`. */
+  readonly ask: AskLeader;
   /** Called for each failed query, after each attempt. */
   readonly onRefused?: (query: OffsetQuery, code: ErrorCode, message: string) => void;
 }
@@ -60,9 +62,13 @@ export type AskLeader = (
   deadlineMs: number,
 ) => Promise<readonly ListedOffset[]>;
 
-const listOffsets: AskLeader = async (channel, partitions, deadlineMs) =>
-  (await channel.call(FetchService.listOffsets, { partitions, isolation: 0 }, { deadlineMs }))
-    .partitions;
+/** Lists the offsets that a reader with this isolation sees. */
+export const listingOf =
+  (isolation: Isolation): AskLeader =>
+  async (channel, partitions, deadlineMs) => {
+    const request = { partitions, isolation: wireIsolation(isolation) };
+    return (await channel.call(FetchService.listOffsets, request, { deadlineMs })).partitions;
+  };
 
 export interface LookupDeps {
   readonly ports: ClientPorts;
@@ -107,7 +113,7 @@ export async function lookUpOffsets(
     const groups = byLeader(metadata, open);
     const rounds = await Promise.all(
       [...groups].map(([address, group]) => {
-        const ask: AskLeader = options.ask ?? listOffsets;
+        const { ask } = options;
         return askLeader(deps, { address, group, attemptMs, ask }, onFound);
       }),
     );

@@ -9,7 +9,7 @@ import type { ClientPorts } from './client-ports.ts';
 import type { ConnectionStatus, StatusListener } from './connection-status.ts';
 import { Connections } from './connections.ts';
 import { Consumer } from './consumer/consumer.ts';
-import type { OpenConsumer } from './consumer/consumer.ts';
+import type { ConsumerDeps, OpenConsumer } from './consumer/consumer.ts';
 import type { ConsumerOptions, DefaultData } from './consumer/consumer-options.ts';
 import { RelevoError, closedError } from './errors.ts';
 import { Figures } from './figures.ts';
@@ -19,6 +19,10 @@ import type { ClientMetrics } from './figures.ts';
 import { Metadata } from './metadata.ts';
 import { checkMethods, checkNames, flag, invalid, list, oneOf, text, within } from './options.ts';
 import type { NamesOf } from './options.ts';
+import { Processor } from './processor/processor.ts';
+import { processorSettings } from './processor/processor-options.ts';
+import type { ProcessorOptions } from './processor/processor-options.ts';
+import { HandlerTransform } from './processor/transform.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
@@ -168,19 +172,20 @@ export class Relevo {
   consumer<Key, Value>(
     options: ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>,
   ): Consumer<Key, Value> | GroupConsumer<Key, Value> {
-    const deps = {
-      ...this.#deps(),
-      onOpened: (consumer: OpenConsumer) => {
-        this.#checkOpen();
-        this.#consumers.add(consumer);
-      },
-      onClosed: (consumer: OpenConsumer) => {
-        this.#consumers.delete(consumer);
-      },
-    };
-    return isOfGroup(options)
-      ? new GroupConsumer(options, { ...deps, clientId: this.clientId })
-      : new Consumer(options, deps);
+    const deps = this.#consumerDeps();
+    return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
+  }
+
+  /**
+   * Reads topics as a member of a group, and writes the outputs of `handler` for each record exactly once, whatever fails.
+   * Instances with the same group share the work. Start it with `run`.
+   */
+  processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
+    options: ProcessorOptions<Key, Value, OutKey, OutValue>,
+  ): Processor {
+    const settings = processorSettings(options);
+    const deps = { ...this.#consumerDeps(), admin: this.admin };
+    return new Processor(settings, new HandlerTransform(options, settings, deps), deps);
   }
 
   /** What this client has done since it connected. */
@@ -242,8 +247,22 @@ export class Relevo {
     if (this.#closing !== undefined) throw closedError('the client');
   }
 
+  #consumerDeps(): ConsumerDeps & { readonly clientId: string } {
+    return {
+      ...this.#deps(),
+      onOpened: (consumer: OpenConsumer) => {
+        this.#checkOpen();
+        this.#consumers.add(consumer);
+      },
+      onClosed: (consumer: OpenConsumer) => {
+        this.#consumers.delete(consumer);
+      },
+    };
+  }
+
   #deps(): Omit<ProducerDeps, 'onClosed'> {
     return {
+      clientId: this.clientId,
       ports: this.#ports,
       metadata: this.#metadata,
       connections: this.#connections,

@@ -92,3 +92,18 @@ export function bounded<Value>(wait: Deferred<Value>, options: WaitOptions): Pro
     stopListening();
   });
 }
+
+/** Waits for `work`, at most `ms`. False: the time is over. */
+export async function isDoneWithin(
+  timers: Timers,
+  ms: number,
+  work: Promise<unknown>,
+): Promise<boolean> {
+  const late = deferred<boolean>();
+  const timer = timers.after(Math.max(0, ms), () => late.resolve(false));
+  try {
+    return await Promise.race([work.then(() => true), late.promise]);
+  } finally {
+    timer.cancel();
+  }
+}

@@ -540,7 +540,11 @@ export class ModelBroker {
     const named = { topicId, partition, currentLeader: this.#hint(topicId, partition) };
     if (refusal !== undefined) return fetchedPartition({ ...named, error: ERRORS[refusal].number });
     const model = this.#model(wanted);
-    const bounds = { highWatermark: model.endOffset, logStartOffset: model.startOffset };
+    const bounds = {
+      highWatermark: model.endOffset,
+      lastStableOffset: model.endOffset,
+      logStartOffset: model.startOffset,
+    };
     if (wanted.offset < model.startOffset || wanted.offset > model.endOffset) {
       const error = ERRORS.OFFSET_OUT_OF_RANGE.number;
       return fetchedPartition({ ...named, ...bounds, error });

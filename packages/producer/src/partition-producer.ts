@@ -41,6 +41,7 @@ export interface ProducerIdentity {
 /** The producer fields of a batch. */
 export interface BatchNumbers extends ProducerIdentity {
   readonly baseSequence: number;
+  readonly isTransactional?: true;
 }
 
 /** What is read from a `ProduceResponse`. */
@@ -56,6 +57,11 @@ export interface PartitionProducerOptions<Batch> {
   readonly isIdempotent?: boolean;
   /** False: the numbers are given, so the batch fails if the leader refuses them. Default: true. */
   readonly canRestart?: boolean;
+  /**
+   * True: the epoch never changes, because the next one belongs to the next transaction (KIP-890). A batch with an invalid
+   * record is split too, so that the failure names the record that aborts the transaction. Default: false.
+   */
+  readonly isTransactional?: boolean;
   /** Splits a batch that is too large; undefined if it cannot be split. */
   readonly split?: (batch: Batch) => readonly Batch[] | undefined;
 }
@@ -195,6 +201,7 @@ export class PartitionProducer<
   /** Removes a batch that must not be sent again. `isInDoubt` says whether it may be in the log. */
   giveUp(pending: Pending<Batch, Answer>): void {
     this.#remove(pending);
+    if (this.#options.isTransactional === true) return;
     // Its numbers may be missing in the log. Later batches that have numbers find out.
     const isLast = this.#queue[0]?.numbers === undefined;
     if (pending.numbers !== undefined && isLast) this.#restart(false);
@@ -220,7 +227,9 @@ export class PartitionProducer<
       this.sendAgain();
       return 'retry';
     }
-    if (code === 'MESSAGE_TOO_LARGE' && !pending.isInDoubt && this.#split(pending)) return 'split';
+    const splits =
+      this.#options.isTransactional === true ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
+    if (splits && !pending.isInDoubt && this.#split(pending)) return 'split';
     this.giveUp(pending);
     return 'failed';
   }
@@ -232,7 +241,7 @@ export class PartitionProducer<
   ): 'restart' | 'failed' {
     this.#nothingWritten(wasInDoubt && code !== 'OUT_OF_ORDER_SEQUENCE_NUMBER');
     const canRestart = this.#options.canRestart !== false && this.#restartsInARow < RESTARTS_MAX;
-    if (pending.isInDoubt || !canRestart) {
+    if (pending.isInDoubt || !canRestart || this.#options.isTransactional === true) {
       this.giveUp(pending);
       return 'failed';
     }
@@ -274,7 +283,7 @@ export class PartitionProducer<
     assert(this.#identity !== undefined, 'a producer id is needed before a batch is sent');
     const numbers = { ...this.#identity, baseSequence: this.#nextSequence };
     this.#nextSequence = sequenceAfter(this.#nextSequence, recordCount);
-    return numbers;
+    return this.#options.isTransactional === true ? { ...numbers, isTransactional: true } : numbers;
   }
 
   /** The parts share the numbers of the batch. */
@@ -309,6 +318,10 @@ export class PartitionProducer<
     return pending;
   }
 }
+
+/** Whether the leader refused a batch because of a record in it, and will always do so. */
+export const isRecordRefused = (code: string): boolean =>
+  code === 'MESSAGE_TOO_LARGE' || code === 'INVALID_RECORD' || code === 'INVALID_TIMESTAMP';
 
 const NUMBERS_REFUSED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'OUT_OF_ORDER_SEQUENCE_NUMBER',

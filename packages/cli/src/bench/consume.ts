@@ -10,7 +10,7 @@ export async function benchConsume(
   recordsMax: number,
 ): Promise<Figures> {
   const starts = await relevo.admin.listOffsets({ topic, at: 'earliest' });
-  const ends = await relevo.admin.listOffsets({ topic, at: 'latest' });
+  const ends = await relevo.admin.listOffsets({ topic, at: 'latest', isolation: 'read_committed' });
   const left = new Map(
     ends
       .filter(({ partition, offset }) =>
@@ -23,17 +23,13 @@ export async function benchConsume(
   try {
     if (left.size === 0) return figuresOf('consume', topic, meter, undefined);
     const consumer = relevo.consumer({
-      partitions: [...left.keys()].map((partition) => ({ topic, partition })),
+      partitions: [...left].map(([partition, until]) => ({ topic, partition, until })),
       from: 'earliest',
       signal: context.signal,
     });
     for await (const records of consumer.batches()) {
       for (const { key, value } of records) meter.add((key?.length ?? 0) + (value?.length ?? 0));
-      const last = records.at(-1);
-      if (last !== undefined && last.offset + 1 >= (left.get(last.partition) ?? Infinity)) {
-        left.delete(last.partition);
-      }
-      if (left.size === 0 || meter.records >= recordsMax) break;
+      if (meter.records >= recordsMax) break;
     }
     meter.stop();
   } finally {

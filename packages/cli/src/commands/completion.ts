@@ -37,6 +37,10 @@ export async function printSuggestions(
       fromCluster(host, given, async (admin) =>
         (await admin.listGroups(WITHIN)).groups.map(({ group }) => group),
       ),
+    transactionalIds: (given) =>
+      fromCluster(host, given, async (admin) =>
+        (await admin.transactions.list(WITHIN)).transactions.map((each) => each.transactionalId),
+      ),
     profiles: () => orNothing(() => Object.keys(readProfiles(host.env).profiles)),
   });
   host.stdout.write(linesOf(found));

@@ -1,6 +1,7 @@
 /** `relevo consume`: prints records on stdout. */
 import { Command, Option } from 'commander';
-import type { Consumer, Gap, Relevo, Stall } from '@relevo/client';
+import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
+import { narrowToLast } from '../consume/last-records.ts';
 import { NewestRecords } from '../consume/newest.ts';
 import { rangesOf, type Range, type Wanted } from '../consume/ranges.ts';
 import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
@@ -24,6 +25,7 @@ interface ConsumeOptions {
   readonly from: string;
   readonly until?: string;
   readonly last?: number;
+  readonly isolation?: Isolation;
   readonly partition?: readonly number[];
   readonly max?: number;
   readonly follow?: boolean;
@@ -67,6 +69,12 @@ export function consumeCommand(host: Host): Command {
           'read as a member of this consumer group, until Ctrl-C; starts at the committed offsets, or at --from if there are none',
         ).conflicts(['until', 'last', 'partition']),
       )
+      .addOption(
+        new Option(
+          '--isolation <level>',
+          'read_committed (default) skips aborted transactions, and stops before open ones',
+        ).choices(['read_committed', 'read_uncommitted']),
+      )
       .option(
         '--format <format>',
         `json, or text with %o offset %p partition %t topic %k key %v value %h headers %T time in ms ` +
@@ -94,81 +102,76 @@ async function consume(
     partitions: options.partition,
     from: parsePosition(options.from, nowMs),
     until: parsePosition(options.until ?? 'latest', nowMs, '--until'),
-    last: options.last,
+    isolation: options.isolation ?? 'read_committed',
   };
   const relevo = await context.connect(context.signal);
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity);
+  const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
   if (options.group !== undefined) await share(context, relevo, wanted, writer, options.group);
   else if (options.last !== undefined) {
     const ranges = await rangesOf(relevo.admin, wanted);
-    await readNewest(context, relevo, ranges, writer, options.last);
+    await writeNewest(context, read, ranges, writer, options.last);
     const rest: Wanted = { ...wanted, from: 'latest' };
     if (options.follow === true) await follow(context, relevo, rest, writer, ranges);
   } else if (options.follow === true) await follow(context, relevo, wanted, writer);
-  else {
-    const ranges = await rangesOf(relevo.admin, wanted);
-    await readRanges(context, relevo, ranges, (records) => writer.write(records), writer);
-  }
+  else await writeAll(read(await rangesOf(relevo.admin, wanted)), writer);
   await writer.flush();
   if (context.out.progressTerminal) context.out.note(plural(writer.records, 'record'));
 }
 
+type Batches = AsyncIterable<readonly RawRecord[]>;
+type ReadRanges = (ranges: readonly Range[]) => Batches;
+
+async function writeAll(source: Batches, writer: RecordWriter): Promise<void> {
+  if (writer.done) return;
+  for await (const records of source) {
+    await writer.write(records);
+    if (writer.done) return;
+  }
+}
+
 /** Writes the newest `count` records of all ranges, oldest first. */
-async function readNewest(
+async function writeNewest(
   context: CommandContext,
-  relevo: Relevo,
+  read: ReadRanges,
   ranges: readonly Range[],
   writer: RecordWriter,
   count: number,
 ): Promise<void> {
-  if (ranges.length === 1) {
-    await readRanges(context, relevo, ranges, (records) => writer.write(records), writer);
-    return;
-  }
+  const last = read(await narrowToLast(ranges, count, read));
+  if (ranges.length === 1) return writeAll(last, writer);
   const newest = new NewestRecords(count, writer.format);
-  const keep = (records: readonly RawRecord[]): Promise<void> =>
-    Promise.resolve(newest.add(records));
-  await readRanges(context, relevo, ranges, keep, writer);
+  for await (const records of last) newest.add(records);
   // Stopped early, these are not the newest records.
   if (context.signal.aborted) return;
   await writer.writeAll(newest.texts(), (text) => text);
 }
 
-/** Passes the records of the ranges to `take`, those of each partition in order, until `writer` is done. */
-async function readRanges(
+/** The records of the ranges, those of each partition in order. */
+async function* readRanges(
   context: CommandContext,
   relevo: Relevo,
   ranges: readonly Range[],
-  take: (records: readonly RawRecord[]) => Promise<void>,
-  writer: RecordWriter,
-): Promise<void> {
-  const left = new Map(
-    ranges.filter(({ start, end }) => start < end).map((range) => [range.partition, range]),
-  );
-  if (left.size === 0 || writer.done) return;
+  isolation: Isolation,
+): Batches {
+  const partitions = ranges
+    .filter(({ start, end }) => start < end)
+    .map(({ start, end, ...place }) => ({ ...place, from: { offset: start }, until: end }));
+  if (partitions.length === 0 || context.signal.aborted) return;
   const consumer = relevo.consumer({
-    partitions: [...left.values()].map(({ topic, partition: one, start }) => ({
-      topic,
-      partition: one,
-      from: { offset: start },
-    })),
+    partitions,
+    isolation,
     onStalled: (stall) => context.out.note(stallText(stall)),
     signal: stopSignal(context),
   });
-  for await (const records of batches(context, consumer)) {
-    const range = left.get(records[0]?.partition ?? -1);
-    if (range === undefined) continue;
-    await take(records.filter(({ offset }) => offset < range.end));
-    if ((records.at(-1)?.offset ?? -1) + 1 >= range.end) left.delete(range.partition);
-    if (left.size === 0 || writer.done) return;
-  }
+  yield* batches(context, consumer);
 }
 
 /** Reads until it is stopped. `after`: start at the ends of these ranges. */
 async function follow(
   context: CommandContext,
   relevo: Relevo,
-  { topic, partitions, from }: Wanted,
+  { topic, partitions, from, isolation }: Wanted,
   writer: RecordWriter,
   after: readonly Range[] = [],
 ): Promise<void> {
@@ -178,6 +181,7 @@ async function follow(
       ? { topics: [topic] }
       : { partitions: partitions.map((one) => ({ topic, partition: one })) }),
     from,
+    isolation,
     // Retention may delete records before a slow reader gets them. If the user gave an offset, that is an error.
     onOutOfRange: typeof from === 'object' && 'offset' in from ? 'error' : 'earliest',
     onGap: (gap) => context.out.note(gapText(gap)),
@@ -187,17 +191,14 @@ async function follow(
   for (const { partition: one, end } of after) {
     await consumer.seek({ topic, partition: one, offset: end });
   }
-  for await (const records of batches(context, consumer)) {
-    await writer.write(records);
-    if (writer.done) return;
-  }
+  await writeAll(batches(context, consumer), writer);
 }
 
 /** Reads as a member of a group. What stdout has taken counts as processed, also if it is still in a pipe. */
 async function share(
   context: CommandContext,
   relevo: Relevo,
-  { topic, from }: Wanted,
+  { topic, from, isolation }: Wanted,
   writer: RecordWriter,
   group: string,
 ): Promise<void> {
@@ -205,7 +206,7 @@ async function share(
   // A group can wait for a topic that does not exist yet, but the name is more likely to be wrong.
   await relevo.admin.describeTopic(topic);
   const consumer = relevo.consumer({
-    ...{ group, topics: [topic], from, autoCommit: false },
+    ...{ group, topics: [topic], from, isolation, autoCommit: false },
     onGap: (gap) => context.out.note(gapText(gap)),
     onStalled: (stall) => context.out.note(stallText(stall)),
     signal: stopSignal(context),
@@ -220,7 +221,9 @@ async function share(
     if (last !== undefined) {
       const { partition: one, offset, leaderEpoch } = last;
       try {
-        await consumer.commit([{ topic, partition: one, offset: offset + 1, leaderEpoch }]);
+        // Without arguments, the commit also passes the markers after the batch.
+        if (last === records.at(-1)) await consumer.commit();
+        else await consumer.commit([{ topic, partition: one, offset: offset + 1, leaderEpoch }]);
       } catch (thrown) {
         if (!isFenced(thrown)) throw thrown;
         context.out.note(

@@ -16,6 +16,7 @@ export interface Lookups {
   /** `given`: the options so far, by their long names. */
   readonly topics: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly groups: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
+  readonly transactionalIds: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly profiles: () => readonly string[];
 }
 
@@ -122,7 +123,7 @@ async function valuesOf(
 async function operandsOf(
   argument: Argument,
   command: Command,
-  { topics, groups, profiles }: Lookups,
+  { topics, groups, transactionalIds, profiles }: Lookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (argument.argChoices !== undefined) return named(argument.argChoices);
@@ -132,6 +133,8 @@ async function operandsOf(
       return command.name() === 'create' ? [] : named(await topics(given), 'topic');
     case 'group':
       return named(await groups(given), 'group');
+    case 'transactional-id':
+      return named(await transactionalIds(given), 'transactional id');
     case 'dir':
     case 'file':
       return 'files';

@@ -1,6 +1,6 @@
-/** Which offsets `consume` reads, from --from, --until and --last, before it reads anything. */
+/** Which offsets `consume` reads, from --from and --until, before it reads anything. */
 import { ApiError } from '@relevo/base/errors';
-import type { Admin, StartPosition } from '@relevo/client';
+import type { Admin, Isolation, StartPosition } from '@relevo/client';
 
 /** Time limit for looking up the start and end offsets. */
 const BOUNDS_TIMEOUT_MS = 10_000;
@@ -14,8 +14,7 @@ export interface Wanted {
   readonly from: StartPosition;
   /** The first record that is not read any more. */
   readonly until: StartPosition;
-  /** Start at most this many records before the end of each partition. It replaces `from`. */
-  readonly last: number | undefined;
+  readonly isolation: Isolation;
 }
 
 /** The offsets to read of one partition: from `start` to `end - 1`. */
@@ -29,6 +28,7 @@ export interface Range {
 interface Query {
   readonly topic: string;
   readonly partitions?: readonly number[];
+  readonly isolation?: Isolation;
   readonly timeoutMs: number;
 }
 
@@ -36,25 +36,26 @@ type OffsetOf = (partition: number) => number;
 
 /** The ranges are fixed here: records that are written later are not in them. */
 export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly Range[]> {
-  const { topic, partitions, from, until, last } = wanted;
+  const { topic, partitions, from, until, isolation } = wanted;
   const query: Query = {
     topic,
     timeoutMs: BOUNDS_TIMEOUT_MS,
     ...(partitions !== undefined && { partitions }),
   };
   const logEnds = await admin.listOffsets({ ...query, at: 'latest' });
-  if (last === undefined && typeof from === 'object' && 'offset' in from) {
+  if (typeof from === 'object' && 'offset' in from) {
     const short = logEnds.filter(({ offset }) => from.offset > offset);
     if (short.length > 0) throw await beyondEnd(admin, query, from.offset, short);
   }
-  const starts = await offsetsAt(admin, query, last === undefined ? from : 'earliest');
+  const starts = await offsetsAt(admin, query, from);
+  const readableEnds = await offsetsAt(admin, { ...query, isolation }, 'latest');
   const ends = until === 'latest' ? undefined : await offsetsAt(admin, query, until);
   return logEnds.map(({ partition, offset: logEnd }) => {
     // -1: no record is that recent, so the position is the end of the log.
     const at = (offset: number): number => (offset < 0 ? logEnd : Math.min(offset, logEnd));
-    const end = at(ends?.(partition) ?? logEnd);
+    const end = Math.min(at(ends?.(partition) ?? logEnd), readableEnds(partition));
     const start = at(starts(partition));
-    return { topic, partition, end, start: Math.max(start, last === undefined ? 0 : end - last) };
+    return { topic, partition, end, start };
   });
 }
 

@@ -1,5 +1,6 @@
 /** Where `group reset-offsets` moves the offsets, and which. */
 import type { ResetPosition, TopicPartitions } from '@relevo/client';
+import { parseDuration } from '../duration.ts';
 import { usageError } from '../exit-codes.ts';
 import { parsePosition } from '../position.ts';
 
@@ -19,27 +20,9 @@ export function resetPosition({ to, shiftBy, byDuration }: Target, nowMs: number
     );
   }
   if (shiftBy !== undefined) return { shiftBy };
-  if (byDuration !== undefined) return { timestamp: nowMs - durationMs(byDuration) };
+  if (byDuration !== undefined)
+    return { timestamp: nowMs - parseDuration(byDuration, '--by-duration') };
   return parsePosition(to ?? '', nowMs, '--to');
-}
-
-const UNITS_MS: readonly (readonly [name: string, ms: number])[] = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1000],
-];
-
-/** `90s`, `15m`, `2h`, `1d`, or ISO 8601 as Kafka's tool takes it: `P1DT2H`. */
-function durationMs(text: string): number {
-  const short = /^(\d+)([smhd])$/.exec(text);
-  const iso = /^P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)S)?)?$/.exec(text);
-  const amounts =
-    short === null ? iso?.slice(1) : UNITS_MS.map(([name]) => (name === short[2] ? short[1] : '0'));
-  if (amounts === undefined || amounts.every((amount) => amount === undefined)) {
-    throw usageError(`--by-duration ${text}: use 90s, 15m, 2h, 1d or PT2H`);
-  }
-  return UNITS_MS.reduce((sum, [, ms], at) => sum + Number(amounts[at] ?? 0) * ms, 0);
 }
 
 /** `orders` or `orders:0,3`. */

@@ -2,6 +2,8 @@ import type { Buffer } from 'node:buffer';
 import type { ErrorCode } from '@relevo/base/errors';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import { RelevoError } from '../errors.ts';
+import { checkedIsolation } from '../isolation.ts';
+import type { Isolation } from '../isolation.ts';
 import type { InvalidRecordPolicy } from './invalid-records.ts';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../offset-lookup.ts';
 import {
@@ -34,6 +36,11 @@ export type StartPosition =
 export interface PartitionStart extends TopicPartition {
   /** Default: the consumer's `from`. */
   readonly from?: StartPosition;
+  /**
+   * Read only the records below this offset. The loop ends when all partitions have reached theirs. Use this instead of
+   * waiting for the record at `until - 1`: that offset may be the marker of a transaction. Default: no end.
+   */
+  readonly until?: number;
 }
 
 export interface ConsumedRecord<Key, Value> {
@@ -72,6 +79,8 @@ export interface Stall extends TopicPartition {
 export interface ReadingOptions<Key, Value> {
   /** Default: latest. Partitions that are added to a topic later are read from their beginning. */
   readonly from?: StartPosition;
+  /** Whether records of open and aborted transactions are returned. Default: read_committed, which hides them. */
+  readonly isolation?: Isolation;
   /** Maximum size of prefetched records, in bytes, 64 KiB to 1 GiB. Default: 16 MiB. */
   readonly bufferBytes?: number;
   /** Maximum size of one partition's records in one answer, in bytes. Default: 1 MiB. */
@@ -131,6 +140,7 @@ export type DefaultData = Buffer | null;
 
 export interface ConsumerSettings {
   readonly from: StartPosition;
+  readonly isolation: Isolation;
   readonly bufferBytes: number;
   readonly fetchBytes: number;
   readonly maxWaitMs: number;
@@ -145,6 +155,7 @@ const MIB = 1024 * KIB;
 
 export const READING_NAMES: NamesOf<ReadingOptions<never, never>> = {
   from: true,
+  isolation: true,
   bufferBytes: true,
   fetchBytes: true,
   maxWaitMs: true,
@@ -165,7 +176,12 @@ const NAMES: NamesOf<Omit<ConsumerOptions<never, never>, 'group'>> = {
   partitions: true,
   ...READING_NAMES,
 };
-const START_NAMES: NamesOf<PartitionStart> = { topic: true, partition: true, from: true };
+const START_NAMES: NamesOf<PartitionStart> = {
+  topic: true,
+  partition: true,
+  from: true,
+  until: true,
+};
 const PARTITION_MAX = 2 ** 31 - 1;
 
 /** Throws INVALID_ARGUMENT. */
@@ -193,6 +209,7 @@ export function readingSettings<Key, Value>(
   const { onOutOfRange = 'error', onTruncation = 'error', checkCrc = true } = options;
   return {
     from: checkedStart(options.from ?? 'latest'),
+    isolation: checkedIsolation(options.isolation ?? 'read_committed'),
     bufferBytes: wholeWithin('bufferBytes', bufferBytes, 64 * KIB, 1024 * MIB),
     fetchBytes: wholeWithin('fetchBytes', fetchBytes, KIB, 256 * MIB),
     maxWaitMs: wholeWithin('maxWaitMs', maxWaitMs, 0, 60_000),
@@ -238,6 +255,7 @@ function checkWhat({ topics, partitions }: WhatIsRead): void {
     text('the topic of a partition', start.topic);
     wholeWithin(`a partition of ${start.topic}`, start.partition, 0, PARTITION_MAX);
     if (start.from !== undefined) checkedStart(start.from);
+    if (start.until !== undefined) checkedOffset(start.until);
   }
   if ((topics ?? partitions ?? []).length === 0) {
     throw new RelevoError('INVALID_ARGUMENT', 'a consumer needs at least one topic or partition');

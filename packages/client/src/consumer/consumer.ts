@@ -12,7 +12,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { TopicView, ViewChange } from '../cluster-view.ts';
 import { RelevoError, abortedError, callError, closedError } from '../errors.ts';
 import { highWaterMarkOf } from '../options.ts';
-import { lookUpOffsets, queryOf } from '../offset-lookup.ts';
+import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { onAbort } from '../waiting.ts';
@@ -94,6 +94,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#options = options;
     this.#settings = consumerSettings(options);
     this.#partitions = new PartitionSet(options, this.#settings, deps, {
+      onEmpty: () => this.#closeAtEnd(),
       onFailed: () => this.#detach(),
       onNoStart: (_, error) => this.#close(error),
     });
@@ -152,13 +153,17 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     if (this.#partitions.hasFailedAt(reader)) this.#recover();
   }
 
-  /** The offset after the last returned record; undefined until the start offset is known. */
+  /**
+   * The offset after the last returned record, and after the markers and aborted records that follow it. Undefined until the
+   * start offset is known.
+   */
   position(partition: TopicPartition): number | undefined {
-    return this.#readerOrNone(partition)?.position;
+    const reader = this.#readerOrNone(partition);
+    return reader?.position === undefined ? undefined : Math.min(reader.position, reader.until);
   }
 
   /**
-   * The number of committed records after the position, from the leader's last answer. Undefined if it is not known:
+   * The number of readable offsets after the position, from the leader's last answer. Undefined if it is not known:
    * before the first answer, and while the partition cannot be read.
    */
   lag(partition: TopicPartition): number | undefined {
@@ -178,7 +183,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     const found = new Map<OffsetQuery, FoundOffset>();
     const { readers } = this.#partitions;
     const queries = readers.map((reader) => queryOf(reader, timestampMs));
-    const options = { timeoutMs: OFFSETS_TIMEOUT_MS, signal: this.#abort.signal };
+    const ask = listingOf(this.#settings.isolation);
+    const options = { timeoutMs: OFFSETS_TIMEOUT_MS, ask, signal: this.#abort.signal };
     await lookUpOffsets(this.#deps, queries, options, (query, offset) => found.set(query, offset));
     return readers.map(({ topic, partition }, index) => {
       const query = queries[index];
@@ -233,6 +239,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
       this.#checkPausedAhead();
       this.#started = true;
       this.#partitions.resolveStarts(this.#partitions.readers);
+      this.#partitions.serve();
     } catch (error) {
       const failure = callError('starting the consumer', error);
       // Fail the waiting reads; the next read tries to start again.
@@ -252,7 +259,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   async #assign(partitions: readonly PartitionStart[]): Promise<void> {
-    for (const { topic, partition, from } of partitions) {
+    for (const { topic, partition, from, until = Infinity } of partitions) {
       const view = await this.#topic(topic);
       if (!Number.isInteger(partition) || partition < 0 || partition >= view.partitionCount) {
         throw new RelevoError(
@@ -260,7 +267,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
           `topic "${topic}" has partitions 0 to ${view.partitionCount - 1}, not ${partition}`,
         );
       }
-      this.#addReader(view, partition, checkedStart(from ?? this.#settings.from));
+      const reader = this.#addReader(view, partition, checkedStart(from ?? this.#settings.from));
+      if (reader !== undefined) reader.until = until;
     }
   }
 
@@ -305,6 +313,12 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
       if (!this.#subscribed.has(view.topicId)) continue;
       this.#partitions.resolveStarts(this.#addPartitions(view, 'earliest'));
     }
+  }
+
+  #closeAtEnd(): void {
+    if (!this.#started || this.#partitions.failure() !== undefined) return;
+    const isAtEnd = ({ position = -1, until }: PartitionReader): boolean => position >= until;
+    if (this.#partitions.readers.every(isAtEnd)) this.#close(undefined);
   }
 
   #onDeleted(topic: string): void {

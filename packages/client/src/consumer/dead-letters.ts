@@ -2,8 +2,11 @@
 import type { Buffer } from 'node:buffer';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError, callError } from '../errors.ts';
-import { Producer } from '../producer/producer.ts';
-import type { ProducerDeps } from '../producer/producer.ts';
+import { Accumulator } from '../producer/accumulator.ts';
+import type { AccumulatorDeps } from '../producer/accumulator.ts';
+import { CoarseClock } from '../producer/coarse-clock.ts';
+import { RecordPreparer } from '../producer/prepared-record.ts';
+import { producerSettings } from '../producer/producer-options.ts';
 import type { HeaderValue, ProducerRecord } from '../producer/producer-options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 
@@ -22,23 +25,30 @@ export interface DeadLetter extends TopicPartition {
 
 /** Dead letters wait for the cluster as long as the consumer does: a day, the longest delivery timeout. */
 const DELIVERY_TIMEOUT_MS = 86_400_000;
+const SETTINGS = producerSettings({
+  deliveryTimeoutMs: DELIVERY_TIMEOUT_MS,
+  maxRecordBytes: BATCH_BYTES_MAX,
+  lingerMs: 0,
+});
 
 export class DeadLetters {
-  readonly #deps: Omit<ProducerDeps, 'onClosed'>;
-  #producer: Producer | undefined;
+  readonly #deps: AccumulatorDeps;
+  #accumulator: Accumulator | undefined;
+  readonly #preparer: RecordPreparer<Uint8Array | null, Uint8Array | null>;
 
-  constructor(deps: Omit<ProducerDeps, 'onClosed'>) {
+  constructor(deps: AccumulatorDeps) {
     this.#deps = deps;
+    this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), {});
   }
 
   /** Resolves when the record is in the topic. */
   async write(letter: DeadLetter, deadLetterTopic: string): Promise<void> {
-    this.#producer ??= new Producer(
-      { deliveryTimeoutMs: DELIVERY_TIMEOUT_MS, maxRecordBytes: BATCH_BYTES_MAX, lingerMs: 0 },
-      { ...this.#deps, onClosed: () => undefined },
-    );
+    const accumulator = (this.#accumulator ??= new Accumulator({ settings: SETTINGS }, this.#deps));
     try {
-      await this.#producer.send(recordOf(letter, deadLetterTopic));
+      const record = this.#preparer.prepare(deadLetterRecord(letter, deadLetterTopic));
+      await new Promise((resolve, reject) =>
+        accumulator.submit(record, { resolve, reject, timestamp: 0 }),
+      );
     } catch (error) {
       const { topic, partition, offset } = letter;
       const what = `${topic}-${partition}: could not write the record at offset ${offset} to the dead-letter topic`;
@@ -49,13 +59,13 @@ export class DeadLetters {
 
   /** Frees everything. It can be used again. */
   close(): void {
-    void this.#producer?.close({ timeoutMs: 0 });
-    this.#producer = undefined;
+    void this.#accumulator?.close(0);
+    this.#accumulator = undefined;
   }
 }
 
 /** The timestamp is new, so that the retention does not remove an old record at once. */
-function recordOf(
+export function deadLetterRecord(
   { topic, partition, offset, timestamp, key, value, headers, error, handling }: DeadLetter,
   deadLetterTopic: string,
 ): ProducerRecord<Uint8Array | null, Uint8Array | null> {

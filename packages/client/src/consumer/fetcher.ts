@@ -14,6 +14,7 @@ import type { PartitionView } from '../cluster-view.ts';
 import type { Connections } from '../connections.ts';
 import { RelevoError, brokerError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
+import { wireIsolation } from '../isolation.ts';
 import type { Metadata } from '../metadata.ts';
 import type { ConsumerSettings } from './consumer-options.ts';
 import { FetchChannel } from './fetch-channel.ts';
@@ -141,7 +142,7 @@ export class Fetcher {
     const { metadata } = this.#deps;
     const offset = reader.fetchOffset;
     if (offset === undefined || reader.isFetching || reader.isPaused) return undefined;
-    if (reader.retryTimer !== undefined) return undefined;
+    if (reader.retryTimer !== undefined || offset >= reader.until) return undefined;
     const view = metadata.view.partition(reader.topicId, reader.partition);
     const address = view === undefined ? undefined : metadata.leaderAddress(view);
     if (view === undefined || address === undefined) {
@@ -166,7 +167,7 @@ export class Fetcher {
     };
     for (const { reader } of group) reader.isFetching = true;
     channel.send(sent, {
-      isolation: 0,
+      isolation: wireIsolation(this.#settings.isolation),
       minBytes: 1,
       maxBytes,
       partitions: group.map(({ reader, view, offset }) => ({
@@ -237,10 +238,11 @@ export class Fetcher {
         this.#events.onDiverging(reader, answer.diverging);
         return;
       }
-      reader.highWatermark = answer.highWatermark;
+      const isCommitted = this.#settings.isolation === 'read_committed';
+      reader.endOffset = isCommitted ? answer.lastStableOffset : answer.highWatermark;
       if (answer.batches.length === 0) return;
       this.#deps.figures.bytesFetched += answer.batches.length;
-      reader.push(answer.batches);
+      reader.push(answer.batches, answer.aborted);
       this.#events.onData(reader);
     } else if (code === 'OFFSET_OUT_OF_RANGE') {
       const { logStartOffset, highWatermark } = answer;
@@ -334,7 +336,7 @@ function inParts(group: readonly LedReader[]): LedReader[][] {
   const waiting: LedReader[] = [];
   let next = 0;
   for (const led of group) {
-    const isBehind = (led.reader.highWatermark ?? Infinity) > led.offset;
+    const isBehind = led.reader.endOffset > led.offset;
     if (isBehind) parts[next++ % parts.length]?.push(led);
     else waiting.push(led);
   }

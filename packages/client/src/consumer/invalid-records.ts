@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '../errors.ts';
-import type { ProducerDeps } from '../producer/producer.ts';
+import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { DeadLetters } from './dead-letters.ts';
 
@@ -26,7 +26,7 @@ export class InvalidRecords {
   readonly #policy: InvalidRecordPolicy;
   readonly #letters: DeadLetters;
 
-  constructor(policy: InvalidRecordPolicy, deps: Omit<ProducerDeps, 'onClosed'>) {
+  constructor(policy: InvalidRecordPolicy, deps: AccumulatorDeps) {
     this.#policy = policy;
     this.#letters = new DeadLetters(deps);
   }

@@ -3,6 +3,8 @@
  *
  *   fetched chunks (whole batches) -> one decompressed batch -> its records one by one
  *
+ * Markers and batches of aborted transactions are skipped, and the position moves past them.
+ *
  * `generation` increases when in-flight requests become irrelevant (a seek, a new leader). Answers to
  * requests of an older generation are dropped.
  */
@@ -12,6 +14,8 @@ import type { Crc32c, TimerHandle } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { BatchError } from '@relevo/record/batch-error';
+import { BatchFilter } from '@relevo/record/batch-filter';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
@@ -40,6 +44,7 @@ interface EpochStart {
 
 interface Chunk {
   readonly bytes: Buffer;
+  readonly filter: BatchFilter;
   readonly slices: Iterator<BatchSlice, void, undefined>;
 }
 
@@ -79,15 +84,20 @@ export class PartitionReader {
   failedInARow = 0;
   /** Since when the partition cannot be read, and when to report that next, monotonic ms. */
   stall: { readonly sinceMs: number; tellMs: number; isTold: boolean } | undefined;
-  /** From the leader's last answer. */
-  highWatermark = -1;
+  /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */
+  endOffset = -1;
+  /** Records from this offset on are not returned. */
+  until: number = Infinity;
   bufferedBytes = 0;
   readonly #deps: ReaderDeps;
-  readonly #chunks = new Fifo<Buffer>();
+  readonly #chunks = new Fifo<Chunk>();
   #chunk: Chunk | undefined;
   #batch: OpenBatch | undefined;
   #decompressing = false;
   #seeks = 0;
+  /** The offset after the last fetched batch, and after the last one that is not skipped. */
+  #fetchedEnd = 0;
+  #visibleEnd = 0;
   /** Leader epochs before the fetch offset with their start offsets, as far as known. */
   #epochs: EpochStart[] = [];
   /** The fetch offset that was out of range. */
@@ -184,11 +194,20 @@ export class PartitionReader {
     this.start = undefined;
     this.fetchOffset = offset;
     this.position = offset;
+    this.#fetchedEnd = offset;
+    this.#visibleEnd = offset;
     this.#chunks.clear();
     this.#chunk = undefined;
     this.#batch = undefined;
     this.#decompressing = false;
     this.bufferedBytes = 0;
+  }
+
+  /** Drops the fetched records and the position. Nothing is read until it has a new start. */
+  reset(): void {
+    this.moveTo(0);
+    this.position = undefined;
+    this.fetchOffset = undefined;
   }
 
   /** Drops the fetched records, and reads nothing more. The position stays. */
@@ -236,16 +255,21 @@ export class PartitionReader {
    * Adds fetched batches and moves the fetch offset past them, so that the next request can be sent before
    * they are read.
    */
-  push(batches: Uint8Array): void {
+  push(batches: Uint8Array, aborted: readonly AbortedTransaction[]): void {
+    const filter = new BatchFilter(aborted);
     const bytes = asBuffer(batches);
     let next = this.fetchOffset ?? 0;
     let end = 0;
     try {
-      for (const { at, sizeInBytes, complete } of batchesOf(bytes)) {
+      for (const slice of batchesOf(bytes)) {
+        const { at, sizeInBytes, complete } = slice;
         if (!complete) break;
-        const { nextOffset, baseOffset, partitionLeaderEpoch } = readBatchHeader(bytes, at);
+        const header = readBatchHeader(bytes, at);
+        const { nextOffset, baseOffset, partitionLeaderEpoch } = header;
         this.#noteEpoch(partitionLeaderEpoch, baseOffset);
         next = Math.max(next, nextOffset);
+        // A corrupt batch may only look like a marker. `load` must get to it.
+        if (filter.isVisible(header) || !this.#isIntact(bytes, slice)) this.#visibleEnd = next;
         end = at + sizeInBytes;
       }
     } catch (error) {
@@ -254,7 +278,9 @@ export class PartitionReader {
     if (end === 0) return;
     this.fetchOffset = next;
     this.bufferedBytes += end;
-    this.#chunks.push(bytes.subarray(0, end));
+    this.#fetchedEnd = next;
+    const whole = bytes.subarray(0, end);
+    this.#chunks.push({ bytes: whole, filter, slices: batchesOf(whole) });
   }
 
   /**
@@ -269,7 +295,7 @@ export class PartitionReader {
       // A fetch returns whole batches, so skip the records before the requested offset.
       const wanted = this.position ?? 0;
       while (batch.cursor.next()) {
-        if (batch.cursor.offset < wanted) continue;
+        if (batch.cursor.offset < wanted || batch.cursor.offset >= this.until) continue;
         batch.isOnRecord = true;
         return batch.cursor;
       }
@@ -290,7 +316,9 @@ export class PartitionReader {
     const batch = this.#batch;
     if (batch?.isOnRecord !== true) return;
     batch.isOnRecord = false;
-    this.position = batch.cursor.offset + 1;
+    const next = batch.cursor.offset + 1;
+    // If only skipped batches follow, the lag is 0 and a commit includes them, without another read.
+    this.position = next === this.#visibleEnd ? this.#fetchedEnd : next;
   }
 
   /** Opens the next batch with unread records. Throws CORRUPT_RECORDS. */
@@ -304,8 +332,10 @@ export class PartitionReader {
       try {
         const header = readBatchHeader(bytes, slice.at);
         if (header.nextOffset <= (this.position ?? 0)) continue;
-        this.#check(bytes, slice);
-        if (header.isControl) {
+        if (!this.#isIntact(bytes, slice)) {
+          throw new BatchError('BAD_CRC', `the batch at offset ${header.baseOffset}`);
+        }
+        if (!chunk.filter.isVisible(header)) {
           this.position = header.nextOffset;
           continue;
         }
@@ -329,9 +359,8 @@ export class PartitionReader {
       const next = this.#chunk?.slices.next();
       if (next?.done === false) return next.value;
       if (this.#chunk !== undefined) this.bufferedBytes -= this.#chunk.bytes.length;
-      const bytes = this.#chunks.shift();
-      this.#chunk = bytes === undefined ? undefined : { bytes, slices: batchesOf(bytes) };
-      if (bytes === undefined) return undefined;
+      this.#chunk = this.#chunks.shift();
+      if (this.#chunk === undefined) return undefined;
     }
   }
 
@@ -347,9 +376,8 @@ export class PartitionReader {
     this.#batch = { header, cursor, isOnRecord: false };
   }
 
-  #check(bytes: Buffer, { at, sizeInBytes }: BatchSlice): void {
-    if (!this.#deps.checkCrc || verifyCrc(bytes, at, sizeInBytes, this.#deps.crc32c)) return;
-    throw new BatchError('BAD_CRC', `the batch at offset ${readBatchHeader(bytes, at).baseOffset}`);
+  #isIntact(bytes: Buffer, { at, sizeInBytes }: BatchSlice): boolean {
+    return !this.#deps.checkCrc || verifyCrc(bytes, at, sizeInBytes, this.#deps.crc32c);
   }
 
   async #decompress(bytes: Buffer, at: number, header: BatchHeader): Promise<void> {

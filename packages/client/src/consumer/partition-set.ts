@@ -17,8 +17,6 @@ import { RelevoError, callError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
-import { serializersOf } from '../options.ts';
-import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type {
   ConsumedRecord,
@@ -26,6 +24,7 @@ import type {
   ReadingOptions,
   StartPosition,
 } from './consumer-options.ts';
+import { deserializersOf } from './deserializers.ts';
 import { Fetcher } from './fetcher.ts';
 import { InvalidRecords } from './invalid-records.ts';
 import { PartitionReader } from './partition-reader.ts';
@@ -45,6 +44,8 @@ export interface PartitionSetEvents {
   readonly mayRead?: () => boolean;
   /** A partition will start at this offset, the end of its log. Reading begins when the promise is fulfilled. */
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
+  /** A read has found no record. Positions may have moved past skipped batches. */
+  readonly onEmpty?: () => void;
   /** Reading has stopped with this error. */
   onFailed(error: RelevoError): void;
   /** These partitions cannot start. */
@@ -86,13 +87,11 @@ export class PartitionSet<Key, Value> {
     this.#options = options;
     this.#settings = settings;
     this.#events = events;
-    // The type parameters default to the types of this serializer.
-    const plain = bytesSerializer as Serializer<never, unknown>;
-    const { key, value } = serializersOf(options, 'deserialize');
-    this.#key = key ?? (plain as Serializer<never, Key>);
-    this.#value = value ?? (plain as Serializer<never, Value>);
+    const { key, value } = deserializersOf(options);
+    this.#key = key;
+    this.#value = value;
     this.#invalid = new InvalidRecords(settings.onInvalidRecord, deps);
-    this.#starts = new StartOffsets(deps, {
+    this.#starts = new StartOffsets(deps, settings.isolation, {
       onFound: (reader, offset) => this.#onStart(reader, offset),
       onRefused: (reader, code, message) => this.#fetcher.stalled(reader, code, message),
       onFailed: (readers, error) => events.onNoStart(readers, error),
@@ -121,10 +120,10 @@ export class PartitionSet<Key, Value> {
   }
 
   /** Undefined: not known, for example because the partition cannot be read at the moment. */
-  lag({ highWatermark, position, stall }: PartitionReader): number | undefined {
+  lag({ endOffset, position, stall }: PartitionReader): number | undefined {
     const isCut = stall !== undefined || this.#deps.metadata.contact.status.state !== 'connected';
-    if (isCut || highWatermark < 0 || position === undefined) return undefined;
-    return Math.max(0, highWatermark - position);
+    if (isCut || endOffset < 0 || position === undefined) return undefined;
+    return Math.max(0, endOffset - position);
   }
 
   hasFailedAt(reader: PartitionReader): boolean {
@@ -225,6 +224,7 @@ export class PartitionSet<Key, Value> {
     if (value !== undefined) return Promise.resolve({ done: false, value });
     const error = this.failure();
     if (error !== undefined) return Promise.reject(error);
+    if (this.#hasEnded) return Promise.resolve({ done: true, value: undefined });
     return this.#waiting.wait(take);
   }
 
@@ -271,7 +271,10 @@ export class PartitionSet<Key, Value> {
     if (this.#events.mayRead?.() === false) return undefined;
     for (;;) {
       const reader = this.#current ?? this.#line.shift();
-      if (reader === undefined) return undefined;
+      if (reader === undefined) {
+        this.#events.onEmpty?.();
+        return undefined;
+      }
       this.#current = reader;
       if (reader.isOpen) {
         if (this.#peek(reader) !== undefined) return reader;
@@ -413,6 +416,11 @@ export class PartitionSet<Key, Value> {
       this.#options.onGap?.({ topic, partition, ...gap });
     }
     this.#fetcher.pump();
+    // The partition may start at its `until`, so that no records will come.
+    if (offset >= reader.until) {
+      if (!reader.hasData) reader.moveTo(offset);
+      this.serve();
+    }
   }
 
   #onOutOfRange(reader: PartitionReader, error: RelevoError): void {

@@ -2,7 +2,8 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
-import { lookUpOffsets, queryOf } from '../offset-lookup.ts';
+import type { Isolation } from '../isolation.ts';
+import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { LookupDeps, OffsetQuery } from '../offset-lookup.ts';
 import { wireTimestamp } from './consumer-options.ts';
 import type { PartitionReader } from './partition-reader.ts';
@@ -18,11 +19,13 @@ export interface StartOffsetEvents {
 
 export class StartOffsets {
   readonly #deps: LookupDeps;
+  readonly #isolation: Isolation;
   readonly #events: StartOffsetEvents;
   #abort = new AbortController();
 
-  constructor(deps: LookupDeps, events: StartOffsetEvents) {
+  constructor(deps: LookupDeps, isolation: Isolation, events: StartOffsetEvents) {
     this.#deps = deps;
+    this.#isolation = isolation;
     this.#events = events;
   }
 
@@ -50,7 +53,7 @@ export class StartOffsets {
     /** The log has no record that is recent enough. */
     const late: PartitionReader[] = [];
     const options = {
-      ...{ timeoutMs: Infinity, signal },
+      ...{ timeoutMs: Infinity, signal, ask: listingOf(this.#isolation) },
       onRefused: (query: OffsetQuery, code: ErrorCode, message: string): void => {
         const reader = open.get(query);
         if (reader?.start !== undefined && !signal.aborted) {

@@ -12,7 +12,7 @@ import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.t
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
-import { deferred, sleep } from '../waiting.ts';
+import { deferred, isDoneWithin, sleep } from '../waiting.ts';
 import { Callbacks } from './callbacks.ts';
 import { Claim } from './claim.ts';
 import { EarlierRecords } from './earlier-records.ts';
@@ -60,6 +60,7 @@ export class Assignments<Key, Value> {
   #keeping: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
+  #dropped: string | undefined;
   /** For partitions that come later. */
   isPaused = false;
 
@@ -127,7 +128,10 @@ export class Assignments<Key, Value> {
   }
 
   find({ topic, partition }: TopicPartition): Claim | undefined {
-    return this.claims.find((claim) => claim.topic === topic && claim.partition === partition);
+    for (const claim of this.#claims.values()) {
+      if (claim.partition === partition && claim.topic === topic) return claim;
+    }
+    return undefined;
   }
 
   /**
@@ -154,7 +158,38 @@ export class Assignments<Key, Value> {
         ...reached,
       })),
     );
-    for (const { claim, reached } of news) claim.committed = reached;
+    for (const { claim, reached } of news) {
+      claim.committed = reached;
+      if (reached.offset === claim.reader.position) claim.hasNewRecords = false;
+    }
+  }
+
+  /** Reads these partitions again from their committed offsets, because a transaction has failed. */
+  rewind(claims: readonly Claim[]): void {
+    for (const claim of claims) {
+      this.#noteDropped(claim);
+      claim.rewinds++;
+      claim.restart();
+      claim.reader.reset();
+    }
+    const open = claims.filter(({ isOpen }) => isOpen);
+    if (open.length === 0) return;
+    this.#beginOrFail(
+      open,
+      this.#untilAnswered(open, () => this.offsets.fetch(open)),
+    );
+  }
+
+  /** A partition that was lost, given up or rewound since the last call, while the application had new records of it. */
+  takeDropped(): string | undefined {
+    const dropped = this.#dropped;
+    this.#dropped = undefined;
+    return dropped;
+  }
+
+  #noteDropped(claim: Claim): void {
+    if (claim.hasNewRecords) this.#dropped = claim.name;
+    claim.hasNewRecords = false;
   }
 
   /**
@@ -178,7 +213,10 @@ export class Assignments<Key, Value> {
     }
     this.#finished.resolve();
     await this.membership.leave();
-    for (const claim of this.claims) claim.lose();
+    for (const claim of this.claims) {
+      claim.lose();
+      this.#noteDropped(claim);
+    }
     this.#claims.clear();
   }
 
@@ -202,6 +240,10 @@ export class Assignments<Key, Value> {
       this.#listeners.onAssigned,
       this.#changeOf(claims, reason),
     );
+    this.#beginOrFail(claims, committed);
+  }
+
+  #beginOrFail(claims: readonly Claim[], committed: Promise<readonly CommittedOffset[]>): void {
     this.#begin(claims, committed).catch((error: unknown) => {
       if (claims.some(({ isOpen }) => isOpen)) {
         this.#events.onFailed(callError('starting to read new partitions', error));
@@ -310,7 +352,10 @@ export class Assignments<Key, Value> {
       // `end` is finishing their records. Until then, no other consumer may get them.
       const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
       await this.#isDone(this.#finished.promise, endMs);
-      for (const claim of claims) claim.lose();
+      for (const claim of claims) {
+        claim.lose();
+        this.#noteDropped(claim);
+      }
       return;
     }
     for (const claim of claims) claim.isClosing = true;
@@ -322,6 +367,7 @@ export class Assignments<Key, Value> {
       claim.isLost = true;
       this.#claims.delete(claim.reader);
       this.#earlier.add(claim);
+      this.#noteDropped(claim);
     }
   }
 
@@ -374,6 +420,7 @@ export class Assignments<Key, Value> {
     for (const claim of claims) {
       claim.lose();
       this.#earlier.add(claim);
+      this.#noteDropped(claim);
     }
     this.#partitions.remove(claims.map(({ reader }) => reader));
     this.#claims.clear();
@@ -398,15 +445,9 @@ export class Assignments<Key, Value> {
   }
 
   /** False: the time is over. */
-  async #isDone(work: Promise<unknown>, endMs: number): Promise<boolean> {
+  #isDone(work: Promise<unknown>, endMs: number): Promise<boolean> {
     const { clock, timers } = this.#deps.ports;
-    const late = deferred<boolean>();
-    const timer = timers.after(Math.max(0, endMs - clock.monotonicMs()), () => late.resolve(false));
-    try {
-      return await Promise.race([work.then(() => true), late.promise]);
-    } finally {
-      timer.cancel();
-    }
+    return isDoneWithin(timers, endMs - clock.monotonicMs(), work);
   }
 
   #commitLater(): void {

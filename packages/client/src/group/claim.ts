@@ -32,6 +32,10 @@ export class Claim implements AssignedPartition {
   isClosing = false;
   /** Other consumers may have it. */
   isLost = false;
+  /** How often a failed transaction has sent the reader back to the committed offset. */
+  rewinds = 0;
+  /** Records were returned whose offsets no transaction or commit has taken yet. */
+  hasNewRecords = false;
   #progress: Progress | undefined;
   #firstReturned = Infinity;
   /** The highest position before a seek. */
@@ -77,6 +81,7 @@ export class Claim implements AssignedPartition {
   /** These records were taken from the reader, and are or will be processed. */
   open(offset: number, leaderEpoch: number): OpenRecords {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
+    this.hasNewRecords = true;
     this.#progress ??= new Progress(this.reader.positionEpoch);
     return this.#progress.open(offset, leaderEpoch);
   }

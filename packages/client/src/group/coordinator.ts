@@ -11,11 +11,15 @@ export interface Coordinator {
   readonly leaderEpoch: number;
 }
 
-/** Undefined: the metadata does not say. */
-export function coordinatorIn(view: ClusterView, group: string): Coordinator | undefined {
-  const topic = view.topic(GROUPS_TOPIC);
+/** Undefined: the metadata does not say. With the topic of transactions, `key` is a transactional id. */
+export function coordinatorIn(
+  view: ClusterView,
+  key: string,
+  stateTopic: string = GROUPS_TOPIC,
+): Coordinator | undefined {
+  const topic = view.topic(stateTopic);
   if (topic === undefined || topic.partitionCount === 0) return undefined;
-  const partition = topic.partitions[groupPartition(group, topic.partitionCount)];
+  const partition = topic.partitions[groupPartition(key, topic.partitionCount)];
   if (partition === undefined || partition.leader < 0) return undefined;
   const address = view.addressOf(partition.leader);
   return address === undefined ? undefined : { address, leaderEpoch: partition.leaderEpoch };

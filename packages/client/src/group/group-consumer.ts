@@ -13,6 +13,7 @@ import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/co
 import { PartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import { RelevoError, abortedError, closedError } from '../errors.ts';
+import { invalid } from '../options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred, onAbort } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
@@ -22,6 +23,7 @@ import { checkOffsets, groupSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import { GroupStream } from './group-stream.ts';
 import { LastReturned } from './last-returned.ts';
+import { OffsetSnapshot } from './offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { runSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
@@ -272,6 +274,30 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       claim.committed = { offset, leaderEpoch };
       claim.committedByHand = offset;
     }
+  }
+
+  /** For `producer.transaction`: the offsets that `commit()` would commit now. Throws INVALID_ARGUMENT. */
+  static offsetsOfLoops(consumer: unknown): OffsetSnapshot {
+    if (!(consumer instanceof GroupConsumer))
+      throw invalid('consumer', 'a consumer of a group', consumer);
+    if (consumer.#settings.autoCommit || consumer.#runner !== undefined) {
+      const message =
+        'the consumer of a transaction needs autoCommit: false, and a loop instead of run; for handlers, use relevo.processor';
+      throw new RelevoError('INVALID_ARGUMENT', message);
+    }
+    const assignments = consumer.#assignments;
+    // A revocation that waits for the loop must now wait for the transaction.
+    const { claims } = assignments;
+    for (const claim of claims) claim.enter();
+    if (!assignments.callbacks.isInside) for (const last of consumer.#lastReturned) last.finish();
+    const offsets = new OffsetSnapshot(consumer.group, assignments, assignments.takeDropped());
+    for (const claim of claims) claim.leave();
+    return offsets;
+  }
+
+  /** For the processor. Applications only get the type of this class, so they cannot call it. */
+  static assignmentsOf<Key, Value>(consumer: GroupConsumer<Key, Value>): Assignments<Key, Value> {
+    return consumer.#assignments;
   }
 
   /** The committed offsets of the partitions of this consumer. Partitions without one are missing. */

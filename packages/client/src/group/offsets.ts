@@ -29,7 +29,7 @@ export interface OwnOffset extends GroupOffset {
 
 const TIMEOUT_MS = 30_000;
 /** Offsets per request, so that a request with long metadata is still small. */
-const PER_REQUEST_MAX = 200;
+export const OFFSETS_PER_REQUEST_MAX = 200;
 
 /** Codes of single partitions that are retriable, but not for a commit. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STALE_MEMBER_EPOCH']);
@@ -56,9 +56,9 @@ export class GroupOffsets {
     const { round, epoch } = this.#membership;
     const done = this.#last.then(async () => {
       let gone: RelevoError | undefined;
-      for (let at = 0; at < offsets.length; at += PER_REQUEST_MAX) {
+      for (let at = 0; at < offsets.length; at += OFFSETS_PER_REQUEST_MAX) {
         try {
-          await this.#commit(offsets.slice(at, at + PER_REQUEST_MAX), round, epoch);
+          await this.#commit(offsets.slice(at, at + OFFSETS_PER_REQUEST_MAX), round, epoch);
         } catch (error) {
           if (!(error instanceof RelevoError && isGone(error))) throw error;
           gone ??= error;
@@ -75,14 +75,14 @@ export class GroupOffsets {
     return this.#last;
   }
 
-  /** Partitions without a committed offset are missing. */
+  /** Partitions without a committed offset are missing. Waits while a transaction may still change an offset (KIP-447). */
   async fetch(partitions: readonly GroupPartition[]): Promise<readonly CommittedOffset[]> {
     const { round } = this.#membership;
     const { topics } = assignmentOf(partitions);
     const what = `reading the offsets of group "${this.#group}"`;
     return this.#retrying(what, round, async () => {
       const { memberId, epoch: memberEpoch, link } = this.#membership;
-      const request = { group: this.#group, memberId, memberEpoch, topics };
+      const request = { group: this.#group, memberId, memberEpoch, topics, requireStable: true };
       return (await link.call(GroupsService.fetchOffsets, request)).offsets;
     });
   }

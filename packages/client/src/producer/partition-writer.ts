@@ -10,7 +10,7 @@ import type { LeaderEpoch } from '@relevo/base/ids';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { PartitionProducer } from '@relevo/producer/partition-producer';
-import type { Decision, Pending } from '@relevo/producer/partition-producer';
+import type { Decision, Pending, ProducerIdentity } from '@relevo/producer/partition-producer';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { produceResponse } from '@relevo/rpc/gen/client/produce';
@@ -29,6 +29,13 @@ import { ProducerBatch } from './producer-batch.ts';
 import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
 import type { ProducerSettings } from './producer-options.ts';
 
+/** The producer of transactional batches. */
+export interface TransactionalIdentity {
+  readonly transactionalId: string;
+  /** The producer id and epoch of the open transaction. */
+  get(): ProducerIdentity | undefined;
+}
+
 /** What the writers of a producer share. */
 export interface WriterContext {
   readonly ports: ClientPorts;
@@ -36,7 +43,9 @@ export interface WriterContext {
   readonly figures: Figures;
   readonly settings: ProducerSettings;
   /** Undefined if the producer is not idempotent. */
-  readonly identity: IdentitySource | undefined;
+  readonly identity: Pick<IdentitySource, 'get'> | undefined;
+  /** Undefined if the batches are not transactional. */
+  readonly transactionalId: string | undefined;
   readonly deliver: DeliveryHandler;
   readonly pool: BufferPool;
   channel(address: string): ProduceChannel;
@@ -120,6 +129,7 @@ export class PartitionWriter implements ChannelUser {
     this.#producer = new PartitionProducer({
       maxInFlight: context.settings.maxInFlight,
       isIdempotent: context.identity !== undefined,
+      isTransactional: context.transactionalId !== undefined,
       split: (batch) => batch.split(),
     });
   }
@@ -352,7 +362,7 @@ export class PartitionWriter implements ChannelUser {
       leaderEpoch,
       acks: settings.acks,
       timeoutMs: settings.requestTimeoutMs,
-      transactionalId: '',
+      transactionalId: this.#context.transactionalId ?? '',
       batch: attempt.pending.batch.encode(attempt.numbers, ports.crc32c),
     });
     // The leader does not answer.

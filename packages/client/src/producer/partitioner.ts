@@ -4,7 +4,13 @@ import type { Clock, Random } from '@relevo/base/ports';
 import { murmur2, murmur2OfAscii, partitionForHash } from '@relevo/record/murmur2';
 import type { TopicView } from '../cluster-view.ts';
 import { RelevoError } from '../errors.ts';
-import type { PreparedRecord } from './prepared-record.ts';
+
+/** What a record says about its partition. */
+export interface PartitionChoice {
+  readonly partition: number | undefined;
+  /** Asks the user's partitioner; undefined: there is none, or the record names its partition. */
+  readonly choose: ((partitionCount: number) => number | undefined) | undefined;
+}
 
 /** How many random partitions are tried to find one with a leader. */
 const PROBES = 8;
@@ -15,7 +21,7 @@ const PROBES = 8;
  */
 export function namedPartition(
   { name, partitionCount }: TopicView,
-  record: PreparedRecord,
+  record: PartitionChoice,
 ): number | undefined {
   const { partition = record.choose?.(partitionCount) } = record;
   if (partition === undefined || partition < partitionCount) return partition;

@@ -4,12 +4,15 @@ import { messageOf } from '@relevo/base/errors';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
+import type { TopicView } from '../cluster-view.ts';
 import { RelevoError } from '../errors.ts';
 import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
+import { namedPartition } from './partitioner.ts';
+import type { PartitionChoice } from './partitioner.ts';
 import type {
   Partitioner,
   ProducerOptions,
@@ -17,15 +20,12 @@ import type {
   RecordHeaders,
 } from './producer-options.ts';
 
-export interface PreparedRecord {
+export interface PreparedRecord extends PartitionChoice {
   readonly topic: string;
   readonly key: FieldInput;
   readonly value: FieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
-  readonly partition: number | undefined;
-  /** Asks the user's partitioner; undefined: there is none, or the record names its partition. */
-  readonly choose: ((partitionCount: number) => number | undefined) | undefined;
 }
 
 /** Approximate overhead of a record in addition to its key and value. */
@@ -37,11 +37,21 @@ export const roughSize = (record: PreparedRecord): number =>
 
 const EMPTY = new BatchBuilder();
 
-/** Throws MESSAGE_TOO_LARGE if the record does not even fit into a batch of its own. */
-export function checkSize(record: PreparedRecord, maxRecordBytes: number): void {
+/**
+ * Throws MESSAGE_TOO_LARGE if the record does not even fit into a batch of its own. If its topic is known, this also asks the
+ * partitioner, and throws if the partition does not exist.
+ */
+export function checkedRecord(
+  record: PreparedRecord,
+  view: TopicView | undefined,
+  maxRecordBytes: number,
+): PreparedRecord {
   const { topic, key, value, headers, timestamp } = record;
-  if (EMPTY.hasRoomFor(key, value, headers, timestamp, maxRecordBytes)) return;
-  throw tooLargeError(`topic "${topic}"`, maxRecordBytes);
+  if (!EMPTY.hasRoomFor(key, value, headers, timestamp, maxRecordBytes)) {
+    throw tooLargeError(`topic "${topic}"`, maxRecordBytes);
+  }
+  if (view === undefined) return record;
+  return { ...record, partition: namedPartition(view, record), choose: undefined };
 }
 
 export const tooLargeError = (target: string, maxRecordBytes: number): RelevoError =>

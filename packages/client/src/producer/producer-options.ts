@@ -72,7 +72,7 @@ export interface ProducerOptions<Key, Value> {
   readonly acks?: 'all' | 'leader' | 'none';
   /** Avoids duplicates and keeps the order across retries. Requires acks "all". Default: true with acks "all". */
   readonly idempotent?: boolean;
-  /** How long a batch waits for more records, ms, 0 to 60,000. Default: 5. */
+  /** How long a batch waits for more records, ms, 0 to 60,000. Default: 5; in transactions 0. */
   readonly lingerMs?: number;
   /**
    * A batch is sent when it reaches this size, in bytes, 1 KiB to 8 MiB. While it waits for earlier batches it
@@ -105,6 +105,16 @@ export interface ProducerOptions<Key, Value> {
    * key as in Kafka.
    */
   readonly partitioner?: Partitioner<Key, Value>;
+  /**
+   * Names this producer's transactions, up to 1,024 characters. Its first transaction fences all earlier producers with the
+   * same id, and aborts the transaction that they left open. Default: a random id, which fences nobody.
+   */
+  readonly transactionalId?: string;
+  /**
+   * A transaction is aborted if it takes longer, ms, from 100 to transaction.max.timeout.ms of the brokers. If this process
+   * dies, consumers wait up to this long for its open transaction. Default: 30,000.
+   */
+  readonly transactionTimeoutMs?: number;
   /** Called once for each batch with enqueued records. Required for `enqueue`. */
   readonly onDelivery?: (delivery: Delivery) => void;
 }
@@ -145,6 +155,8 @@ const NAMES: NamesOf<ProducerOptions<never, never>> = {
   key: true,
   value: true,
   partitioner: true,
+  transactionalId: true,
+  transactionTimeoutMs: true,
   onDelivery: true,
 };
 

@@ -34,3 +34,8 @@ export function prepareAll<Input, Prepared>(
     }
   });
 }
+
+/** `Array.isArray` does not narrow read-only arrays. */
+export const isList = <Item extends object>(
+  input: Item | readonly Item[],
+): input is readonly Item[] => Array.isArray(input);

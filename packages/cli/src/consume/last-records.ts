@@ -1,0 +1,37 @@
+/**
+ * Finds where the last records of partitions begin, for --last. Not every offset has a record: markers, aborted transactions
+ * and compaction leave gaps. So it reads backwards from the end, in windows that double in size.
+ */
+import type { Range } from './ranges.ts';
+import type { RawRecord } from './record-writer.ts';
+
+/** Limits how many offsets of a partition are in memory. */
+const WINDOW_MAX = 200_000;
+
+/** Returns the parts of the ranges that have their last `count` records. */
+export async function narrowToLast(
+  ranges: readonly Range[],
+  count: number,
+  read: (windows: readonly Range[]) => AsyncIterable<readonly RawRecord[]>,
+): Promise<readonly Range[]> {
+  const searches = ranges.map((range) => ({ range, start: range.end, missing: count }));
+  for (let size = count; ; size = Math.min(2 * size, WINDOW_MAX)) {
+    const open = searches.filter(({ range, start, missing }) => missing > 0 && start > range.start);
+    if (open.length === 0) return searches.map(({ range, start }) => ({ ...range, start }));
+    const windows = open.map(({ range, start }) => ({
+      ...range,
+      start: Math.max(range.start, start - size),
+      end: start,
+    }));
+    const found = new Map<number, number[]>(windows.map(({ partition }) => [partition, []]));
+    for await (const records of read(windows)) {
+      for (const { partition, offset } of records) found.get(partition)?.push(offset);
+    }
+    for (const search of open) {
+      const offsets = found.get(search.range.partition) ?? [];
+      search.start =
+        offsets.at(-search.missing) ?? Math.max(search.range.start, search.start - size);
+      search.missing -= offsets.length;
+    }
+  }
+}

@@ -1,0 +1,22 @@
+import { serializersOf } from '../options.ts';
+import { bytes } from '../serializers.ts';
+import type { Serializer } from '../serializers.ts';
+import type { ReadingOptions } from './consumer-options.ts';
+
+export interface Deserializers<Key, Value> {
+  readonly key: Serializer<never, Key>;
+  readonly value: Serializer<never, Value>;
+}
+
+/** The default returns Buffers. Throws INVALID_ARGUMENT. */
+export function deserializersOf<Key, Value>(
+  options: Pick<ReadingOptions<Key, Value>, 'key' | 'value' | 'serializers'>,
+): Deserializers<Key, Value> {
+  // The type parameters default to the types of this serializer.
+  const plain = bytes as Serializer<never, unknown>;
+  const { key, value } = serializersOf(options, 'deserialize');
+  return {
+    key: key ?? (plain as Serializer<never, Key>),
+    value: value ?? (plain as Serializer<never, Value>),
+  };
+}

@@ -1,0 +1,97 @@
+/**
+ * The offsets that one transaction commits for a consumer. Until the transaction has ended, the consumer does not give up
+ * their partitions. The snapshot becomes invalid if one of them is lost, or read again from its committed offset.
+ */
+import { committedOffset } from '@relevo/rpc/gen/client/groups';
+import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
+import { RelevoError } from '../errors.ts';
+import type { Assignments } from './assignments.ts';
+import type { Claim } from './claim.ts';
+import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
+import type { Reached } from './progress.ts';
+
+interface Entry {
+  readonly claim: Claim;
+  readonly reached: Reached;
+  readonly rewinds: number;
+}
+
+type Source = Pick<Assignments<never, never>, 'claims' | 'membership' | 'rewind'>;
+
+export class OffsetSnapshot {
+  readonly group: string;
+  /** The partitions with something to commit. */
+  readonly entries: readonly Entry[];
+  readonly #source: Source;
+  readonly #dropped: string | undefined;
+
+  /** `dropped`: a partition whose records the transaction may have used, but whose offset it cannot commit. */
+  constructor(group: string, source: Source, dropped?: string) {
+    this.group = group;
+    this.#source = source;
+    this.#dropped = dropped;
+    this.entries = source.claims.flatMap((claim) => {
+      const reached = claim.isLost ? undefined : claim.reached();
+      if (reached === undefined) return [];
+      const isNews =
+        reached.offset !== claim.committed?.offset ||
+        (claim.hasNewRecords && claim.openCount === 0);
+      return isNews ? [{ claim, reached, rewinds: claim.rewinds }] : [];
+    });
+    for (const { claim } of this.entries) {
+      claim.hasNewRecords = claim.openCount > 0;
+      claim.enter();
+    }
+  }
+
+  get isEmpty(): boolean {
+    return this.entries.length === 0;
+  }
+
+  /** Throws FENCED_MEMBER_EPOCH if the snapshot is invalid. */
+  check(): void {
+    // Finds out whether the lease is over.
+    this.#source.membership.mayRead();
+    const name = this.#dropped ?? this.entries.find((entry) => !isValid(entry))?.claim.name;
+    if (name === undefined) return;
+    throw new RelevoError(
+      'FENCED_MEMBER_EPOCH',
+      `the consumer has lost or rewound ${name} since it returned the records, so the transaction was aborted; ` +
+        `read on: group "${this.group}" gets the records again`,
+    );
+  }
+
+  /** They carry an epoch in which the member has the partitions. Throws like `check`. */
+  requests(): CommitOffsetsRequest[] {
+    this.check();
+    const { memberId, epoch: memberEpoch } = this.#source.membership;
+    const all = this.entries.map(({ claim: { topicId, topic, partition }, reached }) =>
+      committedOffset({ topicId, topic, partition, ...reached }),
+    );
+    const requests: CommitOffsetsRequest[] = [];
+    while (all.length > 0) {
+      requests.push({
+        group: this.group,
+        memberId,
+        memberEpoch,
+        offsets: all.splice(0, OFFSETS_PER_REQUEST_MAX),
+      });
+    }
+    return requests;
+  }
+
+  committed(): void {
+    for (const { claim, reached } of this.entries) {
+      claim.committed = reached;
+      claim.leave();
+    }
+  }
+
+  /** The transaction was aborted, or its outcome is unknown. The group's coordinator knows where to continue. */
+  failed(): void {
+    this.#source.rewind(this.entries.filter(isValid).map(({ claim }) => claim));
+    for (const { claim } of this.entries) claim.leave();
+  }
+}
+
+const isValid = ({ claim, rewinds }: Entry): boolean => !claim.isLost && claim.rewinds === rewinds;

@@ -1,0 +1,264 @@
+/**
+ * Consume, transform, produce, exactly once (KIP-447).
+ *
+ *   consumer.run --> handler --> outbox of the partition --by time or size--> one transaction: outputs and offsets
+ *        ^------------------- if it fails: back to the committed offsets -------------------'
+ *
+ * Handlers run outside of the transaction, so it is open for a few round trips only, and the next records are handled
+ * meanwhile. A transaction takes each partition up to its first unfinished record.
+ */
+import { assert } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import { isRecordRefused } from '@relevo/producer/partition-producer';
+import type { Admin } from '../admin.ts';
+import type { ConsumerDeps } from '../consumer/consumer.ts';
+import { RelevoError, callError } from '../errors.ts';
+import type { AssignedPartition, Claim } from '../group/claim.ts';
+import { GroupConsumer } from '../group/group-consumer.ts';
+import type { GroupMemberIdentity } from '../group/group-consumer.ts';
+import { OffsetSnapshot } from '../group/offset-snapshot.ts';
+import type { HandlerContext } from '../group/run-options.ts';
+import { roughSize } from '../producer/prepared-record.ts';
+import { producerSettings } from '../producer/producer-options.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+import type { OpenTransaction } from '../transactions/open-transaction.ts';
+import { Transactor } from '../transactions/transactor.ts';
+import { deferred, isDoneWithin, sleep } from '../waiting.ts';
+import { abortOrphans, processorId } from './orphans.ts';
+import { Outbox } from './outbox.ts';
+import type { ProcessorSettings } from './processor-options.ts';
+import type { Outputs, RawRecord, Transform } from './transform.ts';
+
+interface ProcessorDeps extends ConsumerDeps {
+  readonly clientId: string;
+  readonly admin: Admin;
+}
+
+/** The records that were handled since the last transaction began. */
+class Round {
+  records = 0;
+  bytes = 0;
+  /** Resolve it to commit without waiting for the interval. */
+  readonly due = deferred<void>();
+  /** Its transaction has begun, and the next round takes records. */
+  readonly taken = deferred<void>();
+  /** Its transaction has ended, either way. */
+  readonly ended = deferred<void>();
+}
+
+export class Processor {
+  readonly group: string;
+  readonly #settings: ProcessorSettings;
+  readonly #transform: Transform;
+  readonly #deps: ProcessorDeps;
+  readonly #consumer: GroupConsumer;
+  readonly #outboxes = new WeakMap<Claim, Outbox>();
+  #round = new Round();
+  #running: Promise<void> | undefined;
+  #failure: RelevoError | undefined;
+  #failedInARow = 0;
+  #isOver = false;
+
+  /** Created by `Relevo.processor`. */
+  constructor(settings: ProcessorSettings, transform: Transform, deps: ProcessorDeps) {
+    const { input } = settings;
+    this.group = input.group;
+    this.#settings = settings;
+    this.#transform = transform;
+    this.#deps = deps;
+    this.#consumer = new GroupConsumer(
+      {
+        ...input,
+        autoCommit: false,
+        // Outputs of the lost records may be committed, so a person must decide.
+        onTruncation: 'error',
+        onAssigned: (change) => {
+          abortOrphans(deps.admin, this.group).catch((error: unknown) => {
+            deps.ports.logger.debug('could not abort transactions of former members', {
+              why: messageOf(error),
+            });
+          });
+          return input.onAssigned?.(change);
+        },
+        onRevoked: async (change) => {
+          this.#round.due.resolve();
+          await this.#round.ended.promise;
+          await input.onRevoked?.(change);
+        },
+      },
+      deps,
+    );
+  }
+
+  /**
+   * Joins the group and processes records. Resolves when the processor is closed. It keeps trying through failovers, timeouts
+   * and rebalances. It rejects if that cannot help: with HANDLER_FAILED if a record fails and there is no dead-letter topic, or
+   * with the error of an output that cannot be written, for example because its topic does not exist.
+   */
+  run(): Promise<void> {
+    if (this.#running !== undefined)
+      return Promise.reject(new RelevoError('INVALID_ARGUMENT', 'run was already called'));
+    this.#running = this.#run();
+    return this.#running;
+  }
+
+  /** This instance as the group sees it, for logs. */
+  get member(): GroupMemberIdentity {
+    return this.#consumer.member;
+  }
+
+  /** The partitions that this instance has at the moment, since when, and why. */
+  assignment(): readonly AssignedPartition[] {
+    return this.#consumer.assignment();
+  }
+
+  /** The number of unread offsets; undefined if it is not known, or this instance does not have the partition. */
+  lag(partition: TopicPartition): number | undefined {
+    return this.#consumer.lag(partition);
+  }
+
+  /** Finishes the running handlers, commits, and leaves the group, within 30 s. Do not wait for it in a handler. */
+  async close(): Promise<void> {
+    await this.#consumer.close();
+    // `run` reports the error.
+    await this.#running?.catch(() => undefined);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #run(): Promise<void> {
+    const settings = {
+      transactionalId: processorId(this.group, this.member.id),
+      isRandomId: true,
+      timeoutMs: this.#settings.transactionTimeoutMs,
+      // The size of outputs is checked in the handler. Dead letters may be larger.
+      producer: producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX }),
+    };
+    const transactor = new Transactor(settings, this.#deps);
+    const committing = this.#keepCommitting(transactor);
+    try {
+      await this.#consumer.run({
+        ...this.#settings.run,
+        handler: (record, context) => this.#handle(record, context),
+      });
+    } finally {
+      this.#isOver = true;
+      this.#round.due.resolve();
+      await transactor.close(0);
+      await committing;
+    }
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  async #handle(record: RawRecord, context: HandlerContext): Promise<void> {
+    const claim = GroupConsumer.assignmentsOf(this.#consumer).find(record);
+    assert(claim !== undefined, 'a handler starts only for an assigned partition');
+    const { rewinds } = claim;
+    while (this.#isFull()) await this.#round.taken.promise;
+    // In both cases the consumer does not count the record as processed.
+    if (context.signal.aborted || claim.rewinds !== rewinds) return;
+    const outbox = this.#outboxOf(claim);
+    const refusal = outbox.refused.get(record.offset);
+    const outputs =
+      refusal === undefined
+        ? await this.#transform.apply(record, context)
+        : this.#transform.deadLetter(record, refusal, context.attempt);
+    outbox.add(outputs, rewinds);
+    const round = this.#round;
+    round.records++;
+    for (const each of outputs.records) round.bytes += roughSize(each);
+    // By then, the consumer counts this record as processed.
+    if (this.#isFull()) this.#deps.ports.timers.soon(() => round.due.resolve());
+  }
+
+  #isFull(): boolean {
+    const { commitRecords, commitBytes } = this.#settings;
+    return this.#round.records >= commitRecords || this.#round.bytes >= commitBytes;
+  }
+
+  #outboxOf(claim: Claim): Outbox {
+    const outbox = this.#outboxes.get(claim) ?? new Outbox(claim);
+    this.#outboxes.set(claim, outbox);
+    return outbox;
+  }
+
+  async #keepCommitting(transactor: Transactor): Promise<void> {
+    const { clock, timers } = this.#deps.ports;
+    let beganMs = clock.monotonicMs();
+    while (!this.#isOver) {
+      const round = this.#round;
+      const leftMs = beganMs + this.#settings.commitIntervalMs - clock.monotonicMs();
+      await isDoneWithin(timers, leftMs, round.due.promise);
+      beganMs = clock.monotonicMs();
+      this.#round = new Round();
+      round.taken.resolve();
+      if (this.#failure === undefined) await this.#commit(transactor);
+      round.ended.resolve();
+    }
+  }
+
+  async #commit(transactor: Transactor): Promise<void> {
+    const offsets = new OffsetSnapshot(this.group, GroupConsumer.assignmentsOf(this.#consumer));
+    // After a failure, even an empty transaction is useful: it settles the last one, which blocks the committed offsets.
+    if (offsets.isEmpty && !transactor.isUnsettled) return;
+    const taken = offsets.entries.map(({ claim, reached }) => ({
+      claim,
+      all: this.#outboxOf(claim).takeBelow(reached.offset),
+    }));
+    const work = (open: OpenTransaction): void => {
+      for (const { claim, all } of taken)
+        for (const outputs of all) this.#add(open, claim, outputs);
+    };
+    try {
+      await transactor.run({ work, offsets });
+      for (const { claim, reached } of offsets.entries)
+        this.#outboxOf(claim).committed(reached.offset);
+      this.#failedInARow = 0;
+    } catch (error) {
+      await this.#onFailed(callError('committing', error));
+    }
+  }
+
+  #add(open: OpenTransaction, claim: Claim, { offset, records, isDeadLetter }: Outputs): void {
+    const reject = (cause: RelevoError, isCause: boolean): void => {
+      if (!isCause || !isRecordRefused(cause.code)) return;
+      if (!isDeadLetter) {
+        this.#outboxOf(claim).refused.set(offset, cause);
+        return;
+      }
+      const message = `${claim.name}: the dead-letter topic refuses the record at offset ${offset}: ${cause.message}`;
+      this.#fail(new RelevoError(cause.code, message, { cause }));
+    };
+    for (const record of records) open.add(record, { reject });
+  }
+
+  async #onFailed(error: RelevoError): Promise<void> {
+    const { logger, random, timers } = this.#deps.ports;
+    const { code, message: why, outcomeUnknown } = error;
+    if (this.#isOver || isRecordRefused(code)) return;
+    if (
+      !outcomeUnknown &&
+      code !== 'TRANSACTION_ABORTED' &&
+      code !== 'FENCED_MEMBER_EPOCH' &&
+      code !== 'TIMED_OUT'
+    ) {
+      this.#fail(error);
+      return;
+    }
+    logger.warn('a transaction failed, continuing at the committed offsets', {
+      group: this.group,
+      code,
+      why,
+    });
+    await sleep(timers, backoffMs(DEFAULT_RETRY, this.#failedInARow++, random));
+  }
+
+  #fail(error: RelevoError): void {
+    this.#failure ??= error;
+    void this.#consumer.close();
+  }
+}

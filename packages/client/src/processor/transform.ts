@@ -1,0 +1,124 @@
+/** Turns one input record of a processor into its outputs, or into a dead letter. It writes nothing. */
+import { messageOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
+import { deadLetterRecord } from '../consumer/dead-letters.ts';
+import { RelevoError } from '../errors.ts';
+import type { HandlerContext } from '../group/run-options.ts';
+import { deserializersOf } from '../consumer/deserializers.ts';
+import type { Deserializers } from '../consumer/deserializers.ts';
+import type { AccumulatorDeps } from '../producer/accumulator.ts';
+import { CoarseClock } from '../producer/coarse-clock.ts';
+import { RecordPreparer, checkedRecord } from '../producer/prepared-record.ts';
+import type { PreparedRecord } from '../producer/prepared-record.ts';
+import type { ProducerRecord } from '../producer/producer-options.ts';
+import { isList, prepareAll } from '../producer/send-all.ts';
+import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
+
+export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
+
+/** What to write for the input at an offset. */
+export interface Outputs {
+  readonly offset: number;
+  readonly records: readonly PreparedRecord[];
+  readonly isDeadLetter: boolean;
+}
+
+/** An error may quote the whole record, and the dead letter must still fit into its topic. */
+const ERROR_CHARACTERS_MAX = 1_000;
+
+export interface Transform {
+  /** Rejects if the record must be tried again, or if it has failed and there is no dead-letter topic. */
+  apply(record: RawRecord, context: HandlerContext): Promise<Outputs>;
+  /** Throws `error` if there is no dead-letter topic. */
+  deadLetter(record: RawRecord, error: unknown, attempts: number): Outputs;
+}
+
+export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform {
+  readonly #handler: ProcessorOptions<Key, Value, OutKey, OutValue>['handler'];
+  readonly #settings: ProcessorSettings;
+  readonly #deps: AccumulatorDeps;
+  readonly #input: Deserializers<Key, Value>;
+  readonly #outputs: RecordPreparer<OutKey, OutValue>;
+  readonly #letters: RecordPreparer<Uint8Array | null, Uint8Array | null>;
+
+  constructor(
+    options: ProcessorOptions<Key, Value, OutKey, OutValue>,
+    settings: ProcessorSettings,
+    deps: AccumulatorDeps,
+  ) {
+    const clock = new CoarseClock(deps.ports.clock);
+    this.#handler = options.handler;
+    this.#settings = settings;
+    this.#deps = deps;
+    this.#input = deserializersOf(options);
+    this.#outputs = new RecordPreparer(clock, options.output ?? {});
+    this.#letters = new RecordPreparer(clock, {});
+  }
+
+  async apply(raw: RawRecord, { signal, attempt }: HandlerContext): Promise<Outputs> {
+    let record: ConsumedRecord<Key, Value>;
+    try {
+      const { key, value } = this.#input;
+      record = { ...raw, key: key.deserialize(raw.key), value: value.deserialize(raw.value) };
+    } catch (cause) {
+      const message = `the record cannot be deserialized: ${messageOf(cause)}`;
+      return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
+    }
+    const records: PreparedRecord[] = [];
+    let isOver = false;
+    const send: ProcessorContext<OutKey, OutValue>['send'] = (output) => {
+      if (isOver) {
+        throw new RelevoError(
+          'CLOSED',
+          'send was called after its handler had finished; await all work in the handler',
+        );
+      }
+      if (!isList(output)) records.push(this.#prepare(output));
+      else for (const each of prepareAll(output, this.#prepare)) records.push(each);
+    };
+    try {
+      await this.#handler(record, { send, signal, attempt });
+      return { offset: raw.offset, records, isDeadLetter: false };
+    } catch (error) {
+      if (attempt < this.#settings.attempts || signal.aborted) throw error;
+      return this.deadLetter(raw, error, attempt);
+    } finally {
+      isOver = true;
+    }
+  }
+
+  deadLetter(raw: RawRecord, error: unknown, attempts: number): Outputs {
+    const { deadLetterTopic, input } = this.#settings;
+    if (deadLetterTopic === undefined) throw error;
+    const { offset } = raw;
+    const why = messageOf(error)
+      .slice(0, ERROR_CHARACTERS_MAX)
+      .replace(/\p{Surrogate}/gu, '\uFFFD');
+    const partition = partitionName(raw.topic, raw.partition);
+    this.#deps.ports.logger.warn('a record goes to the dead-letter topic', {
+      partition,
+      offset,
+      deadLetterTopic,
+      why,
+    });
+    const letter = { ...raw, error: why, handling: { group: input.group, attempts } };
+    const records = [this.#letters.prepare(deadLetterRecord(letter, deadLetterTopic))];
+    return { offset, records, isDeadLetter: true };
+  }
+
+  /** Copies the bytes, because the handler may reuse its buffers before the commit. */
+  readonly #prepare = (output: ProducerRecord<OutKey, OutValue>): PreparedRecord => {
+    const record = this.#outputs.prepare(output);
+    const topic = this.#deps.metadata.view.topic(record.topic);
+    return {
+      ...checkedRecord(record, topic, this.#settings.maxRecordBytes),
+      key: copyOf(record.key),
+      value: copyOf(record.value),
+      headers: record.headers.map(([name, value]) => [name, copyOf(value)]),
+    };
+  };
+}
+
+const copyOf = <Field>(field: Field): Field | Uint8Array =>
+  field instanceof Uint8Array ? new Uint8Array(field) : field;

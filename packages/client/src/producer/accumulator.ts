@@ -1,0 +1,483 @@
+/**
+ * Collects a producer's records in batches, one open batch per partition. The partition's writer sends a batch
+ * when it is full or its linger time is over.
+ *
+ * States of a record: *waiting* (its topic is being looked up, or the buffer is full), *buffered* (in a
+ * batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Waiting records keep
+ * the order of the calls. While one waits for memory, later ones queue behind it.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { TimerHandle } from '@relevo/base/ports';
+import type { ClientPorts } from '../client-ports.ts';
+import type { PartitionView, TopicView, ViewChange } from '../cluster-view.ts';
+import type { Connections } from '../connections.ts';
+import { RelevoError, callError, closedError } from '../errors.ts';
+import type { Figures } from '../figures.ts';
+import type { Metadata } from '../metadata.ts';
+import { bounded, deferred, isDoneWithin } from '../waiting.ts';
+import type { Deferred } from '../waiting.ts';
+import { BufferPool } from './buffer-pool.ts';
+import { IdentitySource } from './identity.ts';
+import { Linger } from './linger.ts';
+import { StickyPartition, keyedPartition, namedPartition } from './partitioner.ts';
+import { PartitionWriter, batchCapacity, grownBatchBytes } from './partition-writer.ts';
+import type { TransactionalIdentity, WriterContext } from './partition-writer.ts';
+import { checkedRecord, roughSize } from './prepared-record.ts';
+import type { PreparedRecord } from './prepared-record.ts';
+import { ProduceChannel } from './produce-channel.ts';
+import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
+import { StallReport } from './stall-report.ts';
+import type { Delivery, ProducerSettings } from './producer-options.ts';
+import { WaitingRoom } from './waiting-room.ts';
+import type { WaitingRecord } from './waiting-room.ts';
+
+export interface AccumulatorDeps {
+  readonly ports: ClientPorts;
+  readonly metadata: Metadata;
+  readonly connections: Connections;
+  readonly figures: Figures;
+}
+
+export interface AccumulatorOptions {
+  readonly settings: ProducerSettings;
+  /** Gets the outcome of records without a handle. */
+  readonly onDelivery?: DeliveryHandler | undefined;
+  /** Makes all batches transactional. */
+  readonly transactional?: TransactionalIdentity;
+}
+
+interface TopicState {
+  view: TopicView;
+  readonly sticky: StickyPartition;
+  readonly writers: (PartitionWriter | undefined)[];
+}
+
+/** `enqueue` rejects records when the buffer is exceeded by this factor. */
+const OVERFULL_FACTOR = 2;
+
+export class Accumulator {
+  readonly #ports: ClientPorts;
+  readonly #metadata: Metadata;
+  readonly #settings: ProducerSettings;
+  readonly #deps: AccumulatorDeps;
+  readonly #onDelivery: DeliveryHandler | undefined;
+  readonly #identity: IdentitySource | undefined;
+  readonly #context: WriterContext;
+  readonly #waiting: WaitingRoom;
+  readonly #linger: Linger;
+  readonly #topics = new Map<string, TopicState>();
+  readonly #channels = new Map<string, ProduceChannel>();
+  /** Writers with unsettled batches. */
+  readonly #active = new Set<PartitionWriter>();
+  readonly #stalls: StallReport;
+  /** Writers that got records while others waited for memory. */
+  readonly #grown = new Set<PartitionWriter>();
+  #wasShort = false;
+  #bufferedBytes = 0;
+  #flushing = 0;
+  #drained: Deferred<void> | undefined;
+  #expiryTimer: TimerHandle | undefined;
+  #closed = false;
+  readonly #abort = new AbortController();
+  readonly #stopListening: () => void;
+
+  constructor({ settings, onDelivery, transactional }: AccumulatorOptions, deps: AccumulatorDeps) {
+    const { ports, metadata } = deps;
+    this.#deps = deps;
+    this.#ports = ports;
+    this.#metadata = metadata;
+    this.#settings = settings;
+    this.#onDelivery = onDelivery;
+    this.#stalls = new StallReport(ports, metadata.contact, this.#active);
+    this.#linger = new Linger(ports, this.#settings.lingerMs);
+    const needsId = settings.idempotent && transactional === undefined;
+    this.#identity = needsId ? this.#newIdentity() : undefined;
+    this.#waiting = this.#newWaitingRoom();
+    this.#context = this.#newContext(transactional);
+    this.#stopListening = metadata.onChange((change) => this.#onMetadata(change));
+  }
+
+  /** Size of the unsettled records in the buffer, in bytes. */
+  get bufferedBytes(): number {
+    return this.#bufferedBytes;
+  }
+
+  /** Resolves when the buffer has room for `enqueue` again. */
+  async drained(): Promise<void> {
+    if (!this.isFull()) return;
+    this.#drained ??= deferred();
+    await this.#drained.promise;
+  }
+
+  /** Sends all records at once, and resolves when they are settled. */
+  async flush(signal?: AbortSignal): Promise<void> {
+    if (this.#closed) return;
+    const settled = bounded(this.#settledOfAll(), {
+      timers: this.#ports.timers,
+      // Every record has its own deadline. This one is only a safeguard.
+      timeoutMs: this.#settings.deliveryTimeoutMs * 2,
+      onTimeout: () =>
+        new RelevoError('TIMED_OUT', 'flush did not finish in time', { outcomeUnknown: true }),
+      signal,
+    });
+    await this.hurryUntil(settled);
+  }
+
+  /** Sends batches without lingering until `done` is settled. */
+  async hurryUntil(done: Promise<void>): Promise<void> {
+    this.#flushing++;
+    try {
+      this.#drainAll();
+      await done;
+    } finally {
+      this.#flushing--;
+    }
+  }
+
+  /** Fails all unsettled records. Later ones get the current producer epoch, and sequences from 0. */
+  reset(error: (outcomeUnknown: boolean) => RelevoError): void {
+    if (this.#waiting.bytes > 0) this.#waiting.refuseAll(error(false));
+    for (const { writers } of this.#topics.values()) this.#closeWriters(writers.splice(0), error);
+  }
+
+  /** Waits for the pending records, at most `timeoutMs`. The rest fails with CLOSED. */
+  async close(timeoutMs: number): Promise<void> {
+    if (timeoutMs > 0) {
+      await isDoneWithin(this.#ports.timers, timeoutMs, this.flush()).catch((error: unknown) => {
+        this.#ports.logger.warn('flush before close failed', { error: messageOf(error) });
+      });
+    }
+    this.#closed = true;
+    this.#abort.abort();
+    this.#identity?.close();
+    this.#stopListening();
+    this.#linger.close();
+    this.#stalls.close();
+    this.#expiryTimer?.cancel();
+    this.reset((outcomeUnknown) => closedError('the producer', outcomeUnknown));
+    await Promise.all([...this.#channels.values()].map((channel) => channel.close()));
+    this.#channels.clear();
+    this.#drained?.resolve();
+  }
+
+  // ----------------------------------------------------------------------------- records into batches
+
+  /** Makes all checks now that otherwise follow when the record gets into a batch. Throws if it is invalid. */
+  checked(record: PreparedRecord): PreparedRecord {
+    const view = this.#topics.get(record.topic)?.view ?? this.#metadata.view.topic(record.topic);
+    return checkedRecord(record, view, this.#settings.maxRecordBytes);
+  }
+
+  /** Throws if the record is rejected. */
+  submit(record: PreparedRecord, handle: SendHandle | undefined): void {
+    if (handle === undefined) this.#checkOverfull(record);
+    else handle.timestamp = record.timestamp;
+    const topic = this.#topics.get(record.topic);
+    if (topic !== undefined && !this.#mustWaitForMemory(record, handle)) {
+      this.#place(topic, record, handle);
+      return;
+    }
+    const deadlineMs = this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
+    this.#expireAt(deadlineMs);
+    if (topic === undefined) {
+      // Meanwhile, get the producer id that the first batch needs.
+      this.#identity?.get(undefined);
+      this.#waiting.waitForTopic(record, handle, deadlineMs);
+      return;
+    }
+    this.#waiting.waitForMemory(record, handle, deadlineMs);
+    this.#onWaitingMoved();
+  }
+
+  #mustWaitForMemory(record: PreparedRecord, handle: SendHandle | undefined): boolean {
+    if (this.#waiting.isShortOfMemory) return true;
+    return handle !== undefined && !this.#hasRoom(roughSize(record));
+  }
+
+  /** A record larger than the whole buffer is accepted when the buffer is empty. */
+  #hasRoom(size: number): boolean {
+    return this.#bufferedBytes === 0 || this.#bufferedBytes + size <= this.#settings.bufferBytes;
+  }
+
+  #place(topic: TopicState, record: PreparedRecord, handle: SendHandle | undefined): void {
+    const { key, value, headers, timestamp } = record;
+    const partition = choosePartition(topic, record);
+    const writer = topic.writers[partition] ?? this.#newWriter(topic, partition);
+    this.#bufferedBytes += writer.append(key, value, headers, timestamp, handle);
+    if (this.#waiting.isShortOfMemory) this.#grown.add(writer);
+  }
+
+  #newWriter(topic: TopicState, partition: number): PartitionWriter {
+    const { name, topicId } = topic.view;
+    const writer = new PartitionWriter(name, topicId, partition, this.#context);
+    while (topic.writers.length <= partition) topic.writers.push(undefined);
+    topic.writers[partition] = writer;
+    return writer;
+  }
+
+  #placeWaiting(waiting: WaitingRecord): void {
+    const { record, handle } = waiting;
+    const topic = this.#topics.get(record.topic);
+    try {
+      if (topic === undefined) throw this.#metadata.unknownTopic(record.topic);
+      this.#place(topic, record, handle);
+    } catch (error) {
+      this.#refuse(waiting, callError('sending a record', error));
+    }
+  }
+
+  #refuse(waiting: WaitingRecord, error: RelevoError): void {
+    const { record, handle } = waiting;
+    this.#deps.figures.recordsFailed++;
+    if (handle !== undefined) {
+      handle.reject(error);
+      return;
+    }
+    const partition = record.partition ?? -1;
+    this.#deliver({ topic: record.topic, partition, recordCount: 1, error });
+  }
+
+  // ------------------------------------------------------------------------------- memory and deadlines
+
+  #heldBytes(): number {
+    return this.#bufferedBytes + this.#waiting.bytes;
+  }
+
+  isFull(): boolean {
+    return (
+      !this.#closed && (this.#heldBytes() >= this.#settings.bufferBytes || this.#waiting.bytes > 0)
+    );
+  }
+
+  #checkOverfull(record: PreparedRecord): void {
+    const { bufferBytes } = this.#settings;
+    if (this.#heldBytes() + roughSize(record) <= bufferBytes * OVERFULL_FACTOR) return;
+    throw new RelevoError(
+      'BUFFER_FULL',
+      `${this.#heldBytes()} bytes are buffered, but bufferBytes is ${bufferBytes}; when enqueue ` +
+        'returns false, await drained() before you enqueue more',
+    );
+  }
+
+  /** While records wait for memory, open batches are sent without lingering. */
+  #onWaitingMoved(): void {
+    const isShort = this.#waiting.isShortOfMemory;
+    const writers = isShort && !this.#wasShort ? this.#active : this.#grown;
+    this.#wasShort = isShort;
+    if (isShort) for (const writer of [...writers]) writer.drain();
+    else this.#tellDrained();
+    this.#grown.clear();
+  }
+
+  #tellDrained(): void {
+    if (this.#drained === undefined || this.isFull()) return;
+    this.#drained.resolve();
+    this.#drained = undefined;
+  }
+
+  #drainAll(): void {
+    for (const writer of [...this.#active]) writer.drain();
+  }
+
+  #expireAt(deadlineMs: number): void {
+    if (this.#expiryTimer !== undefined || this.#closed || deadlineMs === Infinity) return;
+    const waitMs = Math.max(1, deadlineMs - this.#ports.clock.monotonicMs());
+    this.#expiryTimer = this.#ports.timers.after(waitMs, () => {
+      this.#expiryTimer = undefined;
+      const nowMs = this.#ports.clock.monotonicMs();
+      let earliest = this.#waiting.expire(nowMs, (waiting) => this.#notSentError(waiting));
+      for (const writer of [...this.#active]) earliest = Math.min(earliest, writer.expire(nowMs));
+      this.#expireAt(earliest);
+    });
+  }
+
+  #notSentError(waiting: WaitingRecord): RelevoError {
+    const { deliveryTimeoutMs, bufferBytes } = this.#settings;
+    const reason =
+      waiting.waitsFor === 'topic'
+        ? 'the topic could not be looked up'
+        : `the buffer (${bufferBytes} bytes) was full${this.whyLate()}`;
+    return new RelevoError(
+      'DELIVERY_TIMED_OUT',
+      `a record for topic "${waiting.record.topic}" could not be sent within ${deliveryTimeoutMs} ms and was ` +
+        `dropped: ${reason}`,
+    );
+  }
+
+  /** The end of an error message that says why records wait; empty: unknown. */
+  whyLate(): string {
+    for (const writer of this.#active) {
+      if (writer.lastError !== undefined) return `; ${writer.name}: ${writer.whyLate}`;
+    }
+    return '';
+  }
+
+  /** Resolves when all current records, waiting or buffered, are settled. */
+  #settledOfAll(): Deferred<void> {
+    const all = deferred<void>();
+    this.#waiting.onceGone(() => {
+      let left = 1;
+      const settled = (): void => {
+        if (--left === 0) all.resolve();
+      };
+      for (const writer of this.#active) {
+        for (const batch of writer.batches()) {
+          left++;
+          batch.onSettled(settled);
+        }
+      }
+      settled();
+    });
+    return all;
+  }
+
+  // ------------------------------------------------------------------------------------------- events
+
+  #onMetadata(change: ViewChange): void {
+    for (const deleted of change.deleted) this.#onDeleted(deleted);
+    for (const view of change.partitions) this.#writer(view)?.onLeader(view);
+    for (const view of change.inSync) this.#writer(view)?.retryNow();
+  }
+
+  #writer({ topicId, partition }: PartitionView): PartitionWriter | undefined {
+    const name = this.#metadata.view.topicById(topicId)?.name;
+    const state = name === undefined ? undefined : this.#topics.get(name);
+    return state?.view.topicId === topicId ? state.writers[partition] : undefined;
+  }
+
+  #onDeleted(topic: TopicView): void {
+    const state = this.#topics.get(topic.name);
+    if (state?.view.topicId !== topic.topicId) return;
+    this.#topics.delete(topic.name);
+    const message = `topic "${topic.name}" was deleted before the record was acknowledged`;
+    this.#closeWriters(
+      state.writers,
+      (outcomeUnknown) =>
+        new RelevoError('UNKNOWN_TOPIC_OR_PARTITION', message, { outcomeUnknown }),
+    );
+  }
+
+  #closeWriters(
+    writers: TopicState['writers'],
+    error: (outcomeUnknown: boolean) => RelevoError,
+  ): void {
+    for (const writer of writers) {
+      if (writer === undefined) continue;
+      this.#stalls.forget(writer);
+      writer.close(error);
+    }
+  }
+
+  #onSettled(writer: PartitionWriter, sizeInBytes: number): void {
+    this.#bufferedBytes -= sizeInBytes;
+    if (writer.isIdle) this.#active.delete(writer);
+    if (this.#waiting.isShortOfMemory) this.#waiting.admit();
+    else this.#tellDrained();
+  }
+
+  #deliver(delivery: Delivery): void {
+    try {
+      this.#onDelivery?.(delivery);
+    } catch (error) {
+      const { topic, partition } = delivery;
+      this.#ports.logger.error('onDelivery threw', {
+        partition: partitionName(topic, partition),
+        error: messageOf(error),
+      });
+    }
+  }
+
+  #onIdentityFailed(error: RelevoError): void {
+    this.#ports.logger.warn('could not get a producer id', { error: error.message });
+    if (error.retriable) {
+      for (const writer of this.#active) writer.noteError(error);
+      // Writers with pending batches request the id again.
+      this.#drainAll();
+      return;
+    }
+    for (const writer of [...this.#active]) {
+      writer.failAll(
+        (outcomeUnknown) =>
+          new RelevoError(error.code, error.message, { cause: error, outcomeUnknown }),
+      );
+    }
+  }
+
+  // ------------------------------------------------------------------------------------------- set-up
+
+  #newIdentity(): IdentitySource {
+    const timeoutMs = this.#settings.deliveryTimeoutMs;
+    const events = {
+      onReady: () => this.#drainAll(),
+      onFailed: (error: RelevoError) => this.#onIdentityFailed(error),
+    };
+    return new IdentitySource(this.#metadata.anyBroker, { timeoutMs }, events);
+  }
+
+  #newWaitingRoom(): WaitingRoom {
+    const timeoutMs = this.#settings.deliveryTimeoutMs;
+    const { signal } = this.#abort;
+    return new WaitingRoom({
+      lookUp: (topic) => this.#metadata.waitForTopic(topic, { timeoutMs, signal }),
+      onFound: (topic, view) => {
+        // The topic may have been deleted and created again in the meantime, so the view takes precedence.
+        const latest = this.#metadata.view.topic(topic) ?? view;
+        const sticky = new StickyPartition(this.#ports, this.#settings.batchBytes);
+        if (!this.#closed) this.#topics.set(topic, { view: latest, sticky, writers: [] });
+      },
+      hasRoom: (waiting) => waiting.handle === undefined || this.#hasRoom(waiting.size),
+      place: (waiting) => this.#placeWaiting(waiting),
+      refuse: (waiting, error) => this.#refuse(waiting, error),
+      onMoved: () => this.#onWaitingMoved(),
+    });
+  }
+
+  #newPool(): BufferPool {
+    const { batchBytes } = this.#settings;
+    const sizes = new Set([batchBytes, grownBatchBytes(this.#settings)]);
+    return new BufferPool([...sizes].map(batchCapacity));
+  }
+
+  #newContext(transactional: TransactionalIdentity | undefined): WriterContext {
+    const { requestTimeoutMs, acks } = this.#settings;
+    return {
+      ports: this.#ports,
+      metadata: this.#metadata,
+      figures: this.#deps.figures,
+      settings: this.#settings,
+      identity: transactional ?? this.#identity,
+      transactionalId: transactional?.transactionalId,
+      deliver: (delivery) => this.#deliver(delivery),
+      pool: this.#newPool(),
+      channel: (address) => {
+        const known = this.#channels.get(address);
+        if (known !== undefined) return known;
+        const channel = new ProduceChannel(address, this.#ports, this.#deps.connections, {
+          requestTimeoutMs,
+          answered: acks !== 0,
+          onTrouble: () => this.#metadata.refresh(),
+        });
+        this.#channels.set(address, channel);
+        return channel;
+      },
+      isHurried: () => this.#flushing > 0 || this.#waiting.isShortOfMemory,
+      onOpened: (writer, batch) => {
+        this.#active.add(writer);
+        this.#expireAt(batch.deadlineMs);
+        this.#linger.begin(writer, batch);
+        this.#stalls.watch();
+      },
+      onSealed: (writer, batchBytes) =>
+        this.#topics.get(writer.topic)?.sticky.sealed(writer.partition, batchBytes),
+      onWritten: (writer) => this.#stalls.written(writer),
+      onSettled: (writer, sizeInBytes) => this.#onSettled(writer, sizeInBytes),
+    };
+  }
+}
+
+function choosePartition({ view, sticky }: TopicState, record: PreparedRecord): number {
+  const partition = namedPartition(view, record);
+  if (partition !== undefined) return partition;
+  return record.key === null ? sticky.get(view) : keyedPartition(record.key, view.partitionCount);
+}

@@ -1,0 +1,100 @@
+/** Calls the coordinator of a transactional id or a group, and repeats the call through failovers. */
+import { RpcError } from '@relevo/base/ports';
+import type { Method } from '@relevo/base/ports';
+import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { RelevoError, callError, closedError, isRetriable } from '../errors.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import { coordinatorIn } from '../group/coordinator.ts';
+import { deferred, onAbort } from '../waiting.ts';
+
+export interface CoordinatorCall<Request, Response> {
+  /** Describes the call in errors. */
+  readonly what: string;
+  /** The internal topic of the coordinators. */
+  readonly topic: string;
+  /** The transactional id, or the group. */
+  readonly key: string;
+  /** It must be harmless to repeat. */
+  readonly method: Method<Request, Response, 'unary'>;
+  readonly request: NoInfer<Request>;
+  /** Throws if the response is a refusal. */
+  readonly check?: (response: Response) => void;
+  readonly timeoutMs: number;
+  /** Ends the call with CLOSED. */
+  readonly signal: AbortSignal;
+}
+
+const ATTEMPT_MS = 10_000;
+
+/**
+ * Rejects with the coordinator's final refusal, TIMED_OUT or CLOSED. `outcomeUnknown` is false only if the first attempt was
+ * refused: a coordinator that answers with a retriable error may have written its decision.
+ */
+export async function callCoordinator<Request, Response>(
+  deps: LinkDeps,
+  call: CoordinatorCall<Request, Response>,
+): Promise<Response> {
+  const { metadata, ports } = deps;
+  const { what, timeoutMs, signal } = call;
+  const endMs = ports.clock.monotonicMs() + timeoutMs;
+  const leftMs = (): number => endMs - ports.clock.monotonicMs();
+  for (let attempt = 0; !signal.aborted; attempt++) {
+    try {
+      const response = await callOnce(deps, call, Math.max(1, Math.min(ATTEMPT_MS, leftMs())));
+      deps.connections.answers++;
+      call.check?.(response);
+      return response;
+    } catch (error) {
+      const cause = callError(what, error);
+      if (!cause.retriable && !isRetriable(error)) {
+        const outcomeUnknown =
+          attempt > 0 || cause.outcomeUnknown || cause.code === 'UNKNOWN_SERVER_ERROR';
+        throw new RelevoError(cause.code, cause.message, { cause: error, outcomeUnknown });
+      }
+      const waitMs = backoffMs(FAILOVER_RETRY, attempt, ports.random);
+      if (waitMs >= leftMs()) {
+        const message = `${cause.message}; gave up after ${timeoutMs} ms; check that the brokers are running`;
+        throw new RelevoError('TIMED_OUT', message, { cause, outcomeUnknown: true });
+      }
+      if (cause.code !== 'CONCURRENT_TRANSACTIONS') metadata.refresh();
+      await metadata.nextChange(waitMs);
+    }
+  }
+  throw closedError('the producer', true);
+}
+
+/** Ends as soon as there is a new coordinator, because the old one may hang. */
+async function callOnce<Request, Response>(
+  { metadata, connections }: LinkDeps,
+  { what, topic, key, method, request, signal }: CoordinatorCall<Request, Response>,
+  deadlineMs: number,
+): Promise<Response> {
+  if (metadata.view.topic(topic) === undefined) {
+    // The broker creates the topic, and passes the call on.
+    return metadata.anyBroker.call(method, request, {
+      what,
+      timeoutMs: deadlineMs,
+      attemptMs: deadlineMs,
+      signal,
+    });
+  }
+  const current = (): string | undefined => coordinatorIn(metadata.view, key, topic)?.address;
+  const address = current();
+  if (address === undefined)
+    throw new RpcError('UNAVAILABLE', 'there is no coordinator at the moment');
+  const ended = deferred<never>();
+  const stopWatching = metadata.onChange(() => {
+    if (current() !== address)
+      ended.reject(new RpcError('CANCELLED', 'the coordinator has changed'));
+  });
+  const stopListening = onAbort(signal, () => ended.reject(closedError('the producer', true)));
+  try {
+    return await Promise.race([
+      connections.channel(address).call(method, request, { deadlineMs }),
+      ended.promise,
+    ]);
+  } finally {
+    stopWatching();
+    stopListening();
+  }
+}

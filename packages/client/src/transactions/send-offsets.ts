@@ -1,0 +1,56 @@
+/** Adds the offsets of a group to an open transaction (KIP-447). */
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { GroupsService } from '@relevo/rpc/gen/client/groups';
+import type {
+  CommitInTransactionRequest,
+  CommitOffsetsResponse,
+} from '@relevo/rpc/gen/client/groups';
+import { RelevoError, brokerError, callError } from '../errors.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
+import { isFenced, isGone } from '../group/offsets.ts';
+import { callCoordinator } from './coordinator-call.ts';
+
+interface SendOptions {
+  readonly producer: Omit<CommitInTransactionRequest, 'commit'>;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+}
+
+/** Rejects with FENCED_MEMBER_EPOCH if the member does not have all the partitions any more. */
+export async function sendOffsets(
+  deps: LinkDeps,
+  offsets: OffsetSnapshot,
+  { producer, ...within }: SendOptions,
+): Promise<void> {
+  const what = `committing offsets of group "${offsets.group}"`;
+  const check = ({ errors: [refused] }: CommitOffsetsResponse): void => {
+    if (refused === undefined) return;
+    throw asFenced(
+      brokerError(`${what}: ${refused.topic}-${refused.partition}`, refused.error, refused.message),
+    );
+  };
+  const call = {
+    ...within,
+    what,
+    check,
+    topic: GROUPS_TOPIC,
+    key: offsets.group,
+    method: GroupsService.commitInTransaction,
+  };
+  try {
+    await Promise.all(
+      offsets
+        .requests()
+        .map((commit) => callCoordinator(deps, { ...call, request: { ...producer, commit } })),
+    );
+  } catch (error) {
+    throw asFenced(callError(what, error));
+  }
+}
+
+/** Gives all ways to lose a partition one code, because the application does the same for all. */
+function asFenced(cause: RelevoError): RelevoError {
+  const isLost = isFenced(cause) || isGone(cause) || cause.code === 'STALE_MEMBER_EPOCH';
+  return isLost ? new RelevoError('FENCED_MEMBER_EPOCH', cause.message, { cause }) : cause;
+}

@@ -1,0 +1,232 @@
+/** Admin calls for transactions (KIP-664): `relevo.admin.transactions`. */
+import { TransactionAdminService as Service } from '@relevo/rpc/gen/client/transactions';
+import type {
+  PartitionProducer,
+  TransactionDescription,
+} from '@relevo/rpc/gen/client/transactions';
+import { checkCall } from '../admin-options.ts';
+import type { AdminCallOptions } from '../admin-options.ts';
+import type { AnyBroker, AnyBrokerCall } from '../any-broker.ts';
+import { list, oneOf, text, wholeWithin } from '../options.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+import { checkedTransactionalId } from './transaction-options.ts';
+
+export const TRANSACTION_STATES = [
+  'Empty',
+  'Ongoing',
+  'PrepareCommit',
+  'PrepareAbort',
+  'CompleteCommit',
+  'CompleteAbort',
+] as const;
+
+export type TransactionState = (typeof TRANSACTION_STATES)[number];
+
+/** A transactional id, with its open or last transaction. */
+export interface ListedTransaction {
+  readonly transactionalId: string;
+  /** One of `TRANSACTION_STATES`. */
+  readonly state: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  readonly timeoutMs: number;
+  /** Ms since 1970 UTC; undefined: there was no transaction yet. */
+  readonly startedMs: number | undefined;
+  /** When the state last changed, ms since 1970 UTC. */
+  readonly updatedMs: number;
+  /** The id of the broker. */
+  readonly coordinator: number;
+}
+
+export interface ListedTransactions {
+  /** Sorted by id. */
+  readonly transactions: readonly ListedTransaction[];
+  /** Coordinators that did not answer, so the list is incomplete. -1: some ids have no coordinator. */
+  readonly missingBrokers: readonly number[];
+}
+
+export interface DescribedTransaction extends ListedTransaction {
+  /** Those of the open transaction. */
+  readonly partitions: readonly TopicPartition[];
+}
+
+/** An idempotent or transactional producer, as one partition knows it. */
+export interface DescribedProducer extends TopicPartition {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  /** Undefined: it has written nothing in this epoch. */
+  readonly lastSequence: number | undefined;
+  /** Ms since 1970 UTC. */
+  readonly lastTimestampMs: number;
+  /** From the last marker; undefined: there was none. */
+  readonly coordinatorEpoch: number | undefined;
+  /** The offset and time (ms since 1970 UTC) of the first record of its open transaction; undefined: none is open. */
+  readonly transaction: { readonly startOffset: number; readonly startedMs: number } | undefined;
+}
+
+export interface TransactionsQuery extends AdminCallOptions {
+  /** Default: all. */
+  readonly states?: readonly TransactionState[] | undefined;
+  /** Default: all. */
+  readonly producerIds?: readonly number[] | undefined;
+  /** Only transactions that have been open for at least this long, ms. */
+  readonly minOpenMs?: number | undefined;
+}
+
+export interface ProducersQuery extends AdminCallOptions {
+  readonly topic: string;
+  /** Default: all. */
+  readonly partitions?: readonly number[] | undefined;
+}
+
+export interface HangingQuery extends AdminCallOptions {
+  /** Default: all. */
+  readonly topic?: string | undefined;
+  /** Only transactions that have been open for at least this long, ms. Default: 0. */
+  readonly minOpenMs?: number | undefined;
+}
+
+export interface HangingAbort extends AdminCallOptions, TopicPartition {
+  /** From `findHanging`. */
+  readonly startOffset: number;
+}
+
+const TIMEOUT_MS = 30_000;
+const ATTEMPT_MS = 15_000;
+
+export class TransactionAdmin {
+  readonly #brokers: AnyBroker;
+
+  /** Created by `Admin`. */
+  constructor(brokers: AnyBroker) {
+    this.#brokers = brokers;
+  }
+
+  /** The transactional ids that the coordinators know. */
+  async list(options: TransactionsQuery = {}): Promise<ListedTransactions> {
+    checkCall('call of transactions.list', options, {
+      states: true,
+      producerIds: true,
+      minOpenMs: true,
+    });
+    const { states = [], producerIds = [], minOpenMs } = options;
+    for (const state of list('states', states)) oneOf('a state', state, TRANSACTION_STATES);
+    for (const id of list('producerIds', producerIds)) checkNatural('a producer id', id);
+    checkNatural('minOpenMs', minOpenMs ?? 0);
+    const call = callOf('listing the transactions', options);
+    const answer = await this.#brokers.call(
+      Service.listTransactions,
+      { states, producerIds, minOpenMs },
+      call,
+    );
+    return { ...answer, transactions: answer.transactions.map(listed) };
+  }
+
+  /** Rejects with TRANSACTIONAL_ID_NOT_FOUND if the id is unknown or has expired. */
+  async describe(
+    transactionalId: string,
+    options: AdminCallOptions = {},
+  ): Promise<DescribedTransaction> {
+    checkCall('call of transactions.describe', options);
+    const call = callOf(`describing "${checkedTransactionalId(transactionalId)}"`, options);
+    return described(
+      await this.#brokers.call(Service.describeTransaction, { transactionalId }, call),
+    );
+  }
+
+  /**
+   * Aborts the open transaction of the id, as its timeout would. Its producer can go on with the next one. Rejects with
+   * INVALID_TXN_STATE if none is open.
+   */
+  async abort(
+    transactionalId: string,
+    options: AdminCallOptions = {},
+  ): Promise<DescribedTransaction> {
+    checkCall('call of transactions.abort', options);
+    const call = callOf(
+      `aborting the transaction of "${checkedTransactionalId(transactionalId)}"`,
+      options,
+    );
+    return described(await this.#brokers.call(Service.abortTransaction, { transactionalId }, call));
+  }
+
+  /** The producers that the partitions of a topic remember, sorted by partition and producer id. */
+  async producers(options: ProducersQuery): Promise<readonly DescribedProducer[]> {
+    checkCall('call of transactions.producers', options, { topic: true, partitions: true });
+    const { topic, partitions = [] } = options;
+    for (const partition of list('partitions', partitions)) checkPartition(partition);
+    const call = callOf(`describing the producers of topic "${text('topic', topic)}"`, options);
+    const answer = await this.#brokers.call(Service.describeProducers, { topic, partitions }, call);
+    return answer.producers.map(describedProducer);
+  }
+
+  /** Transactions that are open in a partition, but that no coordinator will end. They block read_committed consumers. */
+  async findHanging(options: HangingQuery = {}): Promise<readonly DescribedProducer[]> {
+    checkCall('call of transactions.findHanging', options, { topic: true, minOpenMs: true });
+    const topic = options.topic === undefined ? '' : text('topic', options.topic);
+    const { minOpenMs = 0 } = options;
+    checkNatural('minOpenMs', minOpenMs);
+    const call = callOf('looking for hanging transactions', options);
+    const answer = await this.#brokers.call(
+      Service.findHangingTransactions,
+      { topic, minOpenMs },
+      call,
+    );
+    return answer.producers.map(describedProducer);
+  }
+
+  /**
+   * Aborts a hanging transaction in one partition, and returns its producer as it was before. Rejects with INVALID_TXN_STATE if
+   * no open transaction starts at the offset, or if it does not hang.
+   */
+  async abortHanging(options: HangingAbort): Promise<DescribedProducer> {
+    checkCall('call of transactions.abortHanging', options, {
+      topic: true,
+      partition: true,
+      startOffset: true,
+    });
+    const { topic, partition, startOffset } = options;
+    checkPartition(partition);
+    checkNatural('startOffset', startOffset);
+    const call = callOf(`aborting a transaction in ${text('topic', topic)}-${partition}`, options);
+    const request = { topic, partition, startOffset };
+    return describedProducer(
+      await this.#brokers.call(Service.abortHangingTransaction, request, call),
+    );
+  }
+}
+
+const callOf = (
+  what: string,
+  { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions,
+): AnyBrokerCall => ({ what, timeoutMs, signal, attemptMs: ATTEMPT_MS });
+
+const checkNatural = (name: string, value: number): number =>
+  wholeWithin(name, value, 0, Number.MAX_SAFE_INTEGER);
+
+const checkPartition = (value: number): number => wholeWithin('a partition', value, 0, 2 ** 31 - 1);
+
+const known = (value: number): number | undefined => (value < 0 ? undefined : value);
+
+const listed = ({ topics: _, ...rest }: TransactionDescription): ListedTransaction => ({
+  ...rest,
+  startedMs: known(rest.startedMs),
+});
+
+const described = (description: TransactionDescription): DescribedTransaction => ({
+  ...listed(description),
+  partitions: description.topics.flatMap(({ topic, partitions }) =>
+    partitions.map((partition) => ({ topic, partition })),
+  ),
+});
+
+const describedProducer = ({
+  transactionStartOffset: startOffset,
+  transactionStartedMs: startedMs,
+  ...rest
+}: PartitionProducer): DescribedProducer => ({
+  ...rest,
+  lastSequence: known(rest.lastSequence),
+  coordinatorEpoch: known(rest.coordinatorEpoch),
+  transaction: startOffset < 0 ? undefined : { startOffset, startedMs },
+});

@@ -1,0 +1,133 @@
+/** `producer.transaction`: checks the calls of the application, and gives its function a `Transaction`. */
+import { uuidFromBytes } from '@relevo/base/ids';
+import { RelevoError, callError } from '../errors.ts';
+import { GroupConsumer } from '../group/group-consumer.ts';
+import type { AccumulatorDeps } from '../producer/accumulator.ts';
+import type { PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
+import { producerSettings } from '../producer/producer-options.ts';
+import type {
+  ProducerOptions,
+  ProducerRecord,
+  ProducerSettings,
+  Receipt,
+} from '../producer/producer-options.ts';
+import { isList, prepareAll } from '../producer/send-all.ts';
+import type { OpenTransaction } from './open-transaction.ts';
+import {
+  checkTransaction,
+  checkedTransactionTimeout,
+  checkedTransactionalId,
+} from './transaction-options.ts';
+import type { Transaction, TransactionOptions } from './transaction-options.ts';
+import { TransactionScope } from './transaction-scope.ts';
+import { Transactor } from './transactor.ts';
+
+type Deps = AccumulatorDeps & { readonly clientId: string };
+
+const TIMEOUT_MS = 30_000;
+
+export class TransactionCalls<Key, Value> {
+  readonly #id: string | undefined;
+  readonly #timeoutMs: number;
+  readonly #producer: ProducerSettings;
+  readonly #preparer: RecordPreparer<Key, Value>;
+  readonly #deps: Deps;
+  readonly #scope = new TransactionScope();
+  /** Made by the first transaction. */
+  #transactor: Transactor | undefined;
+
+  /** Throws INVALID_ARGUMENT. */
+  constructor(
+    options: ProducerOptions<Key, Value>,
+    preparer: RecordPreparer<Key, Value>,
+    deps: Deps,
+  ) {
+    const { transactionalId, transactionTimeoutMs = TIMEOUT_MS, lingerMs = 0 } = options;
+    this.#id = transactionalId === undefined ? undefined : checkedTransactionalId(transactionalId);
+    this.#timeoutMs = checkedTransactionTimeout(transactionTimeoutMs);
+    this.#producer = producerSettings({ ...options, lingerMs });
+    this.#preparer = preparer;
+    this.#deps = deps;
+    if (this.#id !== undefined) this.#checkIdempotent();
+  }
+
+  get bufferedBytes(): number {
+    return this.#transactor?.bufferedBytes ?? 0;
+  }
+
+  /** Throws if the function of a transaction calls its own producer. A send would bypass it, and a transaction wait for it. */
+  checkOutside(): void {
+    if (!this.#scope.isInside) return;
+    const message =
+      'the function of a transaction cannot send with its producer, or begin another transaction; use tx.send, or a second producer';
+    throw new RelevoError('INVALID_ARGUMENT', message);
+  }
+
+  async run<Result>(
+    work: (tx: Transaction<Key, Value>) => Result | PromiseLike<Result>,
+    options: TransactionOptions,
+  ): Promise<Result> {
+    checkTransaction(work, options);
+    this.#checkIdempotent();
+    this.checkOutside();
+    const { consumer, attempts, signal } = options;
+    this.#transactor ??= this.#newTransactor();
+    return this.#transactor.run({
+      work: (open) => this.#scope.run(() => work(transactionOf(open, this.#preparer))),
+      offsets: consumer === undefined ? undefined : GroupConsumer.offsetsOfLoops(consumer),
+      attempts,
+      signal,
+    });
+  }
+
+  async close(timeoutMs: number): Promise<void> {
+    await this.#transactor?.close(timeoutMs);
+  }
+
+  #checkIdempotent(): void {
+    if (this.#producer.idempotent) return;
+    throw new RelevoError(
+      'INVALID_ARGUMENT',
+      'transactions need an idempotent producer with acks "all"',
+    );
+  }
+
+  #newTransactor(): Transactor {
+    const settings = {
+      transactionalId:
+        this.#id ?? `${this.#deps.clientId}-${uuidFromBytes(this.#deps.ports.random.bytes(16))}`,
+      isRandomId: this.#id === undefined,
+      timeoutMs: this.#timeoutMs,
+      producer: this.#producer,
+    };
+    return new Transactor(settings, this.#deps);
+  }
+}
+
+function transactionOf<Key, Value>(
+  open: OpenTransaction,
+  preparer: RecordPreparer<Key, Value>,
+): Transaction<Key, Value> {
+  type Input = ProducerRecord<Key, Value>;
+  const prepare = (input: Input): PreparedRecord => preparer.prepare(input);
+  const add = (record: PreparedRecord): Promise<Receipt> =>
+    new Promise((resolve, reject) => open.add(record, { resolve, reject }));
+  const start = (input: Input | readonly Input[]): Promise<Receipt | Receipt[]> => {
+    try {
+      return isList(input) ? Promise.all(prepareAll(input, prepare).map(add)) : add(prepare(input));
+    } catch (thrown) {
+      const error = callError('sending a record', thrown);
+      open.fail(error);
+      return Promise.reject(error);
+    }
+  };
+  function send(input: Input): Promise<Receipt>;
+  function send(input: readonly Input[]): Promise<Receipt[]>;
+  function send(input: Input | readonly Input[]): Promise<Receipt | Receipt[]> {
+    const sent = start(input);
+    // The transaction reports the failure. Once it is complete it cannot, and the lost record must not go unnoticed.
+    if (!open.isComplete) sent.catch(() => undefined);
+    return sent;
+  }
+  return { send, signal: open.signal, attempt: open.attempt };
+}

@@ -1,0 +1,57 @@
+/** What applications see of transactions, and the checks of their options. */
+import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
+import type { GroupConsumer } from '../group/group-consumer.ts';
+import { checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
+import type { NamesOf } from '../options.ts';
+import type { ProducerRecord, Receipt } from '../producer/producer-options.ts';
+
+/** An open transaction. It ends when the function that got it has finished. */
+export interface Transaction<Key, Value> {
+  /**
+   * Adds records to the transaction. You need not await this: the commit waits for all records. If one fails, the transaction
+   * is aborted, even if you catch the error. A receipt says where a record is; consumers get it after the commit. Rejects with
+   * CLOSED if the transaction has ended.
+   */
+  send(record: ProducerRecord<Key, Value>): Promise<Receipt>;
+  send(records: readonly ProducerRecord<Key, Value>[]): Promise<Receipt[]>;
+  /** Aborted when a failure or the timeout dooms the transaction while its function runs. */
+  readonly signal: AbortSignal;
+  /** 1 for the first call of the function; see `attempts`. */
+  readonly attempt: number;
+}
+
+export interface TransactionOptions {
+  /**
+   * Commits this consumer's offsets in the transaction (KIP-447): those of all records that it has returned before this call.
+   * It needs `autoCommit: false`. If the transaction fails, the consumer goes back to the committed offsets: drop the records
+   * that you hold, and read on. The error is FENCED_MEMBER_EPOCH if some records may belong to another consumer by now.
+   */
+  readonly consumer?: Pick<GroupConsumer, 'group' | 'member'>;
+  /**
+   * How often the function may run, 1 to 1,000. It runs again, in a new transaction, only after TRANSACTION_ABORTED. Requests
+   * are always repeated through failovers, without running it again. Default: 1, because it may have other effects.
+   */
+  readonly attempts?: number;
+  /** Aborts the transaction with ABORTED, unless the commit has begun. A call that waits for its turn fails when it gets it. */
+  readonly signal?: AbortSignal;
+}
+
+const NAMES: NamesOf<TransactionOptions> = { consumer: true, attempts: true, signal: true };
+const DAY_MS = 86_400_000;
+
+/** Throws INVALID_ARGUMENT, like the other checks. */
+export function checkTransaction(work: unknown, options: TransactionOptions): void {
+  if (typeof work !== 'function')
+    throw invalid('the first argument of transaction', 'a function', work);
+  checkNames('transaction', options, NAMES);
+  checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
+  wholeWithin('attempts', options.attempts ?? 1, 1, 1_000);
+}
+
+export function checkedTransactionalId(id: string): string {
+  if (text('transactionalId', id).length <= TRANSACTIONAL_ID_LENGTH_MAX) return id;
+  throw invalid('transactionalId', `at most ${TRANSACTIONAL_ID_LENGTH_MAX} characters`, id);
+}
+
+export const checkedTransactionTimeout = (timeoutMs: number): number =>
+  wholeWithin('transactionTimeoutMs', timeoutMs, 100, DAY_MS);

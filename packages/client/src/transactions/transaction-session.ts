@@ -1,0 +1,176 @@
+/**
+ * A producer's conversation with its transaction coordinator. Each transaction has its own epoch (KIP-890), so brokers refuse
+ * a late batch of an earlier one. `#due` is the call that must succeed before the next transaction can begin:
+ *
+ *   call             answer                   due next
+ *   any              a new epoch              nothing
+ *   any              none in time             the same call
+ *   any              PRODUCER_FENCED          the session is over; with a random id: init, as a new producer
+ *   commit           TRANSACTION_ABORTABLE    abort
+ *   commit, abort    another refusal          init, with the current epoch (KIP-360)
+ */
+import { assert } from '@relevo/base/assert';
+import { producerEpoch, producerId } from '@relevo/base/ids';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import type { ProducerIdentity } from '@relevo/producer/partition-producer';
+import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
+import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
+import { RelevoError, callError } from '../errors.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { ProducerSettings } from '../producer/producer-options.ts';
+import { callCoordinator } from './coordinator-call.ts';
+
+export interface TransactionSettings {
+  readonly transactionalId: string;
+  /** No other producer has this id. Only an operator, or a late copy of an own request, can fence it. */
+  readonly isRandomId: boolean;
+  readonly timeoutMs: number;
+  readonly producer: ProducerSettings;
+}
+
+type Call = 'init' | 'commit' | 'abort';
+
+const VERBS = { init: 'beginning', commit: 'committing', abort: 'aborting' } as const;
+
+export class TransactionSession {
+  readonly transactionalId: string;
+  readonly #settings: TransactionSettings;
+  readonly #deps: LinkDeps;
+  readonly #closed = new AbortController();
+  #identity: ProducerIdentity | undefined;
+  #due: Call | undefined = 'init';
+  #fenced: RelevoError | undefined;
+
+  constructor(settings: TransactionSettings, deps: LinkDeps) {
+    this.transactionalId = settings.transactionalId;
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  /** Undefined while no transaction can be open. */
+  get(): ProducerIdentity | undefined {
+    return this.#due === undefined ? this.#identity : undefined;
+  }
+
+  /** The error of all further transactions, if a newer producer has the id. */
+  get fenced(): RelevoError | undefined {
+    return this.#fenced;
+  }
+
+  /** Whether the last transaction still needs its commit or abort. */
+  get isUnsettled(): boolean {
+    return this.#due === 'commit' || this.#due === 'abort';
+  }
+
+  /** Settles the last transaction if necessary, and returns the id and epoch for the next one. */
+  async begin(): Promise<ProducerIdentity> {
+    while (this.#due !== undefined) {
+      if (this.#fenced !== undefined) throw this.#fenced;
+      const call = this.#due;
+      const cause = await this.#make(call, this.#settings.producer.deliveryTimeoutMs);
+      if (cause !== undefined && this.#due === call) {
+        throw (
+          this.#fenced ??
+          new RelevoError(cause.code, `${cause.message}; the new transaction has not begun`, {
+            cause,
+          })
+        );
+      }
+      if (call !== 'commit') continue;
+      const outcome = cause?.message ?? 'committed';
+      const { transactionalId } = this;
+      this.#deps.ports.logger.info('the unanswered commit is settled', {
+        transactionalId,
+        outcome,
+      });
+    }
+    assert(this.#identity !== undefined, 'every successful call returns an epoch');
+    return this.#identity;
+  }
+
+  /** Rejects with `outcomeUnknown` if the transaction may be committed (invariant C1). */
+  async commit(): Promise<void> {
+    const cause = await this.#make('commit', this.#settings.producer.deliveryTimeoutMs);
+    if (cause === undefined) return;
+    if (cause.outcomeUnknown && cause.code !== 'TRANSACTION_ABORTABLE') {
+      const message = `${cause.message}; the transaction may be committed, so check before you repeat it`;
+      throw new RelevoError(cause.code, message, { cause, outcomeUnknown: true });
+    }
+    throw this.#fenced ?? abortedTransaction(cause);
+  }
+
+  /** Does not fail: without an answer, the next transaction or the timeout aborts it. */
+  async abort(): Promise<void> {
+    const error = await this.#make('abort', this.#settings.producer.requestTimeoutMs);
+    if (error !== undefined) this.#deps.ports.logger.debug('abort failed', { why: error.message });
+  }
+
+  close(): void {
+    this.#closed.abort();
+  }
+
+  /** Returns the error, if the call fails. */
+  async #make(call: Call, timeoutMs: number): Promise<RelevoError | undefined> {
+    const what = `${VERBS[call]} a transaction of "${this.transactionalId}"`;
+    this.#due = call;
+    try {
+      const next = await this.#send(call, { what, timeoutMs });
+      this.#identity = {
+        producerId: producerId(next.producerId),
+        producerEpoch: producerEpoch(next.producerEpoch),
+      };
+      this.#due = undefined;
+      return undefined;
+    } catch (thrown) {
+      const error = callError(what, thrown);
+      if (error.code !== 'TIMED_OUT') this.#onRefused(call, error);
+      return error;
+    }
+  }
+
+  #onRefused(call: Call, cause: RelevoError): void {
+    this.#due = call === 'commit' && cause.code === 'TRANSACTION_ABORTABLE' ? 'abort' : 'init';
+    if (this.#settings.isRandomId) {
+      if (this.#due === 'init') this.#identity = undefined;
+    } else if (cause.code === 'PRODUCER_FENCED') {
+      const message = `a newer producer has the transactional id "${this.transactionalId}"; close this one, or give each running instance its own id`;
+      this.#fenced = new RelevoError('PRODUCER_FENCED', message, { cause });
+    }
+  }
+
+  #send(
+    call: Call,
+    options: { readonly what: string; readonly timeoutMs: number },
+  ): Promise<TransactionalProducer> {
+    const { transactionalId, timeoutMs: transactionTimeoutMs } = this.#settings;
+    const current = this.#identity;
+    const to = {
+      ...options,
+      topic: TRANSACTIONS_TOPIC,
+      key: transactionalId,
+      signal: this.#closed.signal,
+    };
+    if (call === 'init') {
+      const request = { transactionalId, transactionTimeoutMs, current };
+      return callCoordinator(this.#deps, {
+        ...to,
+        method: TransactionsService.initTransactions,
+        request,
+      });
+    }
+    assert(current !== undefined, 'only a transaction that has begun can end');
+    const request = { transactionalId, ...current, commit: call === 'commit' };
+    return callCoordinator(this.#deps, {
+      ...to,
+      method: TransactionsService.endTransaction,
+      request,
+    });
+  }
+}
+
+export const abortedTransaction = (cause: RelevoError): RelevoError =>
+  new RelevoError(
+    'TRANSACTION_ABORTED',
+    `the transaction was aborted, and you can run it again: ${cause.message}`,
+    { cause },
+  );

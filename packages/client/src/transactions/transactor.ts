@@ -1,0 +1,197 @@
+/**
+ * Runs the transactions of one transactional id, one after the other:
+ *
+ *   get the epoch --> run the function --> write records and offsets, at the same time --> commit | abort
+ */
+import { RelevoError, abortedError, closedError } from '../errors.ts';
+import type { RelevoErrorCode } from '../errors.ts';
+import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
+import { Accumulator } from '../producer/accumulator.ts';
+import type { AccumulatorDeps } from '../producer/accumulator.ts';
+import type { ProducerIdentity } from '@relevo/producer/partition-producer';
+import { deferred, isDoneWithin, onAbort } from '../waiting.ts';
+import { OpenTransaction } from './open-transaction.ts';
+import { sendOffsets } from './send-offsets.ts';
+import { TransactionSession, abortedTransaction } from './transaction-session.ts';
+import type { TransactionSettings } from './transaction-session.ts';
+
+export interface TransactionRequest<Result> {
+  readonly work: (open: OpenTransaction) => Result | PromiseLike<Result>;
+  /** They are told how the transaction has ended. */
+  readonly offsets?: OffsetSnapshot | undefined;
+  /** Default: 1. */
+  readonly attempts?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+const WAITING_MAX = 10_000;
+/** How long `close` waits for the answer to its abort. */
+const CLOSE_ABORT_MS = 1_000;
+
+/** Failures of a write that say nothing against another attempt with a new epoch. */
+const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
+  'TRANSACTION_ABORTABLE',
+  'INVALID_TXN_STATE',
+  'INVALID_PRODUCER_EPOCH',
+  'INVALID_PRODUCER_ID_MAPPING',
+  'PRODUCER_FENCED',
+  'UNKNOWN_PRODUCER_ID',
+  'OUT_OF_ORDER_SEQUENCE_NUMBER',
+  'DELIVERY_TIMED_OUT',
+  'TIMED_OUT',
+]);
+
+export class Transactor {
+  readonly #settings: TransactionSettings;
+  readonly #deps: AccumulatorDeps;
+  readonly #session: TransactionSession;
+  readonly #accumulator: Accumulator;
+  /** Resolves when all transactions have ended. */
+  #last: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+  #isClosed = false;
+  /** Fails the open transaction without waiting for its function. */
+  #interrupt: ((error: RelevoError) => void) | undefined;
+
+  constructor(settings: TransactionSettings, deps: AccumulatorDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+    this.#session = new TransactionSession(settings, deps);
+    this.#accumulator = new Accumulator(
+      { settings: settings.producer, transactional: this.#session },
+      deps,
+    );
+  }
+
+  get bufferedBytes(): number {
+    return this.#accumulator.bufferedBytes;
+  }
+
+  /** Whether the next transaction must first settle the last one. */
+  get isUnsettled(): boolean {
+    return this.#session.isUnsettled;
+  }
+
+  /** See `Producer.transaction`. */
+  run<Result>(request: TransactionRequest<Result>): Promise<Result> {
+    if (this.#waiting >= WAITING_MAX) {
+      request.offsets?.failed();
+      const message = `${WAITING_MAX} transactions wait for their turn; await them, or use more producers`;
+      return Promise.reject(new RelevoError('BUFFER_FULL', message));
+    }
+    this.#waiting++;
+    const done = this.#last.then(() => this.#runWithAttempts(request));
+    this.#last = done.catch(() => undefined);
+    return done;
+  }
+
+  /** Waits for the transactions, at most `timeoutMs`, and aborts the rest. */
+  async close(timeoutMs: number): Promise<void> {
+    const { timers } = this.#deps.ports;
+    await isDoneWithin(timers, timeoutMs, this.#last);
+    this.#isClosed = true;
+    this.#interrupt?.(closedError('the producer'));
+    await isDoneWithin(timers, CLOSE_ABORT_MS, this.#last);
+    this.#session.close();
+    await this.#accumulator.close(0);
+  }
+
+  async #runWithAttempts<Result>(request: TransactionRequest<Result>): Promise<Result> {
+    const { offsets, attempts = 1 } = request;
+    this.#waiting--;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        const result = await this.#runOnce(request, attempt);
+        offsets?.committed();
+        return result;
+      } catch (error) {
+        const wasAborted = error instanceof RelevoError && error.code === 'TRANSACTION_ABORTED';
+        if (wasAborted && attempt < attempts) continue;
+        offsets?.failed();
+        throw error;
+      }
+    }
+  }
+
+  async #runOnce<Result>(request: TransactionRequest<Result>, attempt: number): Promise<Result> {
+    this.#checkWanted(request);
+    const identity = await this.#session.begin();
+    this.#checkWanted(request);
+    const open = new OpenTransaction(this.#accumulator, attempt);
+    let result: Result;
+    try {
+      result = await this.#write(open, identity, request);
+    } catch (error) {
+      const { failure } = open;
+      open.fail(endedError());
+      this.#accumulator.reset(endedError);
+      if (open.hasWrites) await this.#session.abort();
+      throw failure !== undefined && error === failure ? this.#errorAfterAbort(failure) : error;
+    }
+    this.#accumulator.reset(endedError);
+    if (open.hasWrites) await this.#session.commit();
+    return result;
+  }
+
+  #checkWanted({ signal, offsets }: TransactionRequest<unknown>): void {
+    if (this.#isClosed) throw closedError('the producer');
+    if (signal?.aborted === true) throw abortedError('the transaction', { cause: signal.reason });
+    offsets?.check();
+  }
+
+  /** Resolves when the transaction can be committed. */
+  async #write<Result>(
+    open: OpenTransaction,
+    identity: ProducerIdentity,
+    { work, offsets, signal }: TransactionRequest<Result>,
+  ): Promise<Result> {
+    const { transactionalId, timeoutMs } = this.#settings;
+    const interrupted = deferred<never>();
+    const interrupt = (error: RelevoError): void => {
+      open.fail(error);
+      interrupted.reject(open.failure ?? error);
+    };
+    this.#interrupt = interrupt;
+    const timer = this.#deps.ports.timers.after(timeoutMs, () => interrupt(this.#timedOut()));
+    const stopListening = onAbort(signal, () =>
+      interrupt(abortedError('the transaction', { cause: signal?.reason })),
+    );
+    try {
+      const working = new Promise<Result>((resolve) => resolve(work(open)));
+      const result = await Promise.race([working, interrupted.promise]);
+      if (offsets !== undefined && !offsets.isEmpty) {
+        const producer = { transactionalId, ...identity };
+        open.addOffsets(() =>
+          sendOffsets(this.#deps, offsets, { producer, timeoutMs, signal: open.signal }),
+        );
+      }
+      const drained = open.drain();
+      if (open.failure === undefined) await this.#accumulator.hurryUntil(drained);
+      if (open.failure !== undefined) throw open.failure;
+      // Whoever gets the partitions from now on waits for the pending offsets. Before, this very member may have lost them,
+      // joined again, and read the old offsets.
+      offsets?.check();
+      return result;
+    } finally {
+      this.#interrupt = undefined;
+      timer.cancel();
+      stopListening();
+    }
+  }
+
+  #timedOut(): RelevoError {
+    const { timeoutMs } = this.#settings;
+    return new RelevoError(
+      'TIMED_OUT',
+      `it took longer than transactionTimeoutMs (${timeoutMs} ms)${this.#accumulator.whyLate()}`,
+    );
+  }
+
+  /** The outcome of a write may be unknown, but that of the transaction is not. */
+  #errorAfterAbort(cause: RelevoError): RelevoError {
+    if (TRANSIENT.has(cause.code)) return this.#session.fenced ?? abortedTransaction(cause);
+    return new RelevoError(cause.code, `${cause.message}; nothing was committed`, { cause });
+  }
+}
+
+const endedError = (): RelevoError => new RelevoError('CLOSED', 'the transaction was aborted');
