@@ -74,7 +74,6 @@ export type ErrorCode =
   | 'DUPLICATE_SEQUENCE_NUMBER'
   | 'INVALID_PRODUCER_EPOCH'
   | 'UNKNOWN_PRODUCER_ID'
-  | 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'
   | 'STORAGE_ERROR'
   | 'FETCH_SESSION_ID_NOT_FOUND'
   | 'INVALID_FETCH_SESSION_EPOCH'
@@ -225,12 +224,6 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
   DUPLICATE_SEQUENCE_NUMBER: facts(46, false, 'ALREADY_EXISTS', 'this batch was already appended'),
   INVALID_PRODUCER_EPOCH: facts(47, false, 'ABORTED', 'a newer producer uses this id'),
   UNKNOWN_PRODUCER_ID: facts(59, false, 'NOT_FOUND', 'the broker has no state for this producer'),
-  TRANSACTIONAL_ID_AUTHORIZATION_FAILED: facts(
-    53,
-    false,
-    'PERMISSION_DENIED',
-    'the producer may not use transactions',
-  ),
   STORAGE_ERROR: facts(56, true, 'UNAVAILABLE', 'a disk of the broker failed'),
   FETCH_SESSION_ID_NOT_FOUND: facts(
     70,

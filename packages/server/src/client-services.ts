@@ -10,6 +10,7 @@ import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
+import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from './lifecycle/controller-client.ts';
@@ -21,6 +22,7 @@ import type { Admin } from './services/admin.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import type { LogsOfNode } from './services/log-dirs.ts';
 import { createRecordServices } from './services/record-services.ts';
+import { createTransactions } from './transactions/create-transactions.ts';
 
 /** `transport` authenticates as a member of the cluster. */
 export interface ClientServicesDeps extends NodeDeps {
@@ -51,14 +53,20 @@ export function clientServices(
     lookUp: (address, at) => recordsDoor.plain.offsets.lookUp(address, at),
   });
   const { groups, component: groupCoordinators } = createGroups(config, deps);
+  const { component: transactionCoordinators, ...transactionServices } = createTransactions(
+    config,
+    { ...deps, groups },
+  );
   return [
     brokerCalls,
     records.component,
     recordsDoor.component,
     ...(options.components?.(deps) ?? []),
     groupCoordinators,
+    transactionCoordinators,
+    transactionsOverGrpc(config, transactionServices),
     groupsOverGrpc({ ...deps, groups }),
     groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
-    overKafka(config, { ...deps, groups }),
+    overKafka(config, { ...deps, ...transactionServices, groups }),
   ];
 }

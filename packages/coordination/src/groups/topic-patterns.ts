@@ -22,6 +22,10 @@ const STEPS_PER_NAME = 500;
 const KEPT_SIZE_MAX = 50_000;
 const KEPT_SIZE_MIN = 50;
 
+/** The work of matching one name, in the worst case. */
+export const stepsToMatch = (instructions: number, name: string): number =>
+  STEPS_PER_NAME + instructions * name.length;
+
 export class TopicPatterns {
   readonly #compiled = new Map<string, { readonly compiled: RE2JS; readonly size: number }>();
   #keptSize = 0;
@@ -120,7 +124,7 @@ export class PatternSearch {
     let left = steps;
     while (!this.isComplete && left > 0) {
       const name = this.#names[this.#next++] ?? '';
-      left -= STEPS_PER_NAME + this.#instructions * name.length;
+      left -= stepsToMatch(this.#instructions, name);
       // Without a matcher, re2js builds an automaton of up to 8 MiB, and keeps it with the pattern.
       const matches = topics.find(name) !== undefined && this.#compiled.matcher(name).matches();
       if (matches) this.found.add(name);

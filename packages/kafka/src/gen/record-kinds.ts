@@ -68,6 +68,8 @@ import {
   type ConsumerGroupRegularExpressionValue,
   ConsumerGroupRegularExpressionValueCodec,
 } from './consumer-group-regular-expression-value.ts';
+import { type FormerProducerKey, FormerProducerKeyCodec } from './former-producer-key.ts';
+import { type FormerProducerValue, FormerProducerValueCodec } from './former-producer-value.ts';
 import { type GroupMemberJoinKey, GroupMemberJoinKeyCodec } from './group-member-join-key.ts';
 import { type GroupMemberJoinValue, GroupMemberJoinValueCodec } from './group-member-join-value.ts';
 import { type GroupRebalanceKey, GroupRebalanceKeyCodec } from './group-rebalance-key.ts';
@@ -191,6 +193,12 @@ export const consumerGroupRegularExpressionRecord: RecordKind<
   type: 16,
   key: ConsumerGroupRegularExpressionKeyCodec,
   value: ConsumerGroupRegularExpressionValueCodec,
+};
+
+export const formerProducerRecord: RecordKind<FormerProducerKey, FormerProducerValue> = {
+  type: 10020,
+  key: FormerProducerKeyCodec,
+  value: FormerProducerValueCodec,
 };
 
 export const groupMemberJoinRecord: RecordKind<GroupMemberJoinKey, GroupMemberJoinValue> = {

@@ -3,6 +3,7 @@ import {
   type Decoder,
   type Encoder,
   type MessageCodec,
+  type Mutable,
   messageCodec,
   readInt32,
   sizeInt32,
@@ -11,12 +12,20 @@ import {
 
 export interface TransactionLogValue {
   readonly producerId: number;
+  /** From version 1. */
+  readonly previousProducerId: number;
+  /** From version 1. */
+  readonly nextProducerId: number;
   readonly producerEpoch: number;
+  /** From version 1. */
+  readonly nextProducerEpoch: number;
   readonly transactionTimeoutMs: number;
   readonly transactionStatus: number;
   readonly transactionPartitions: readonly PartitionsSchema[] | null;
   readonly transactionLastUpdateTimestampMs: number;
   readonly transactionStartTimestampMs: number;
+  /** From version 1. */
+  readonly clientTransactionVersion: number;
 }
 
 /** Missing fields become null if they can, else they get Kafka's defaults. */
@@ -24,12 +33,16 @@ export const transactionLogValue = (
   init: Partial<TransactionLogValue> = {},
 ): TransactionLogValue => ({
   producerId: init.producerId ?? 0,
+  previousProducerId: init.previousProducerId ?? -1,
+  nextProducerId: init.nextProducerId ?? -1,
   producerEpoch: init.producerEpoch ?? 0,
+  nextProducerEpoch: init.nextProducerEpoch ?? -1,
   transactionTimeoutMs: init.transactionTimeoutMs ?? 0,
   transactionStatus: init.transactionStatus ?? 0,
   transactionPartitions: init.transactionPartitions ?? null,
   transactionLastUpdateTimestampMs: init.transactionLastUpdateTimestampMs ?? 0,
   transactionStartTimestampMs: init.transactionStartTimestampMs ?? 0,
+  clientTransactionVersion: init.clientTransactionVersion ?? 0,
 });
 
 function sizeTransactionLogValue(
@@ -41,6 +54,18 @@ function sizeTransactionLogValue(
   size += encoder.listSize(message.transactionPartitions, sizePartitionsSchema, version);
   if (version >= 1) {
     size += 1;
+    if (message.previousProducerId !== -1) {
+      size += 1 + encoder.close(encoder.open(), 8);
+    }
+    if (message.nextProducerId !== -1) {
+      size += 1 + encoder.close(encoder.open(), 8);
+    }
+    if (message.clientTransactionVersion !== 0) {
+      size += 1 + encoder.close(encoder.open(), 2);
+    }
+    if (message.nextProducerEpoch !== -1) {
+      size += 1 + encoder.close(encoder.open(), 2);
+    }
   }
   return size;
 }
@@ -58,22 +83,67 @@ function writeTransactionLogValue(
   encoder.int64(message.transactionLastUpdateTimestampMs);
   encoder.int64(message.transactionStartTimestampMs);
   if (version >= 1) {
-    encoder.varint(0);
+    encoder.varint(
+      (message.previousProducerId !== -1 ? 1 : 0) +
+        (message.nextProducerId !== -1 ? 1 : 0) +
+        (message.clientTransactionVersion !== 0 ? 1 : 0) +
+        (message.nextProducerEpoch !== -1 ? 1 : 0),
+    );
+    if (message.previousProducerId !== -1) {
+      encoder.tagged(0);
+      encoder.int64(message.previousProducerId);
+    }
+    if (message.nextProducerId !== -1) {
+      encoder.tagged(1);
+      encoder.int64(message.nextProducerId);
+    }
+    if (message.clientTransactionVersion !== 0) {
+      encoder.tagged(2);
+      encoder.int16(message.clientTransactionVersion);
+    }
+    if (message.nextProducerEpoch !== -1) {
+      encoder.tagged(3);
+      encoder.int16(message.nextProducerEpoch);
+    }
   }
 }
 
 function readTransactionLogValue(decoder: Decoder, version: number): TransactionLogValue {
-  const message: TransactionLogValue = {
+  const message: Mutable<TransactionLogValue> = {
     producerId: decoder.int64(),
+    previousProducerId: -1,
+    nextProducerId: -1,
     producerEpoch: decoder.int16(),
+    nextProducerEpoch: -1,
     transactionTimeoutMs: decoder.int32(),
     transactionStatus: decoder.int8(),
     transactionPartitions: decoder.nullableList(readPartitionsSchema, version),
     transactionLastUpdateTimestampMs: decoder.int64(),
     transactionStartTimestampMs: decoder.int64(),
+    clientTransactionVersion: 0,
   };
   if (version >= 1) {
-    decoder.skipTagged();
+    for (let left = decoder.varint(); left > 0; left--) {
+      const tag = decoder.varint();
+      const end = decoder.end();
+      switch (tag) {
+        case 0:
+          message.previousProducerId = decoder.int64();
+          break;
+        case 1:
+          message.nextProducerId = decoder.int64();
+          break;
+        case 2:
+          message.clientTransactionVersion = decoder.int16();
+          break;
+        case 3:
+          message.nextProducerEpoch = decoder.int16();
+          break;
+        default:
+          decoder.skipTo(end);
+      }
+      decoder.close(end);
+    }
   }
   return message;
 }

@@ -33,6 +33,8 @@ import {
   oneOf,
   text,
 } from './setting-types.ts';
+import { transactionFields } from './transaction-config.ts';
+import type { TransactionConfig } from './transaction-config.ts';
 
 /** Lists one mistake per line, each with the key and what to set it to. */
 export class ConfigError extends Error {
@@ -129,6 +131,7 @@ const fields = {
   'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
   'log.young.bytes.max': integer(0, 1024 * MIB).default(YOUNG_BYTES_MAX),
   ...groupFields,
+  ...transactionFields,
   ...protocolFields,
   'metrics.topics.max': integer(0, 100_000).default(200),
   'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
@@ -142,7 +145,7 @@ export interface Voter {
 }
 
 /** The settings under the keys of the file. Durations in ms, sizes in bytes. */
-export interface NodeConfig extends GroupConfig, ProtocolsConfig {
+export interface NodeConfig extends GroupConfig, TransactionConfig, ProtocolsConfig {
   /** The name of the cluster; nodes of different clusters refuse each other. No default. */
   readonly 'cluster.id': string;
   /** The id of the node, unique in the cluster. No default. */
@@ -311,6 +314,7 @@ export interface NodeConfig extends GroupConfig, ProtocolsConfig {
 
 type Derived =
   | 'offsets.topic.replication.factor'
+  | 'transaction.state.log.replication.factor'
   | 'advertised.grpc'
   | 'inter.broker.listener.name'
   | 'cluster.listener.names'
@@ -404,6 +408,9 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     'advertised.grpc': advertised(settings),
     'offsets.topic.replication.factor':
       settings['offsets.topic.replication.factor'] ??
+      Math.min(3, settings['default.replication.factor']),
+    'transaction.state.log.replication.factor':
+      settings['transaction.state.log.replication.factor'] ??
       Math.min(3, settings['default.replication.factor']),
     'inter.broker.listener.name': interBrokerListener(settings),
     'cluster.listener.names': settings['cluster.listener.names'] ?? clusterListeners(settings),

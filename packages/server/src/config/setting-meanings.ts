@@ -115,6 +115,19 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'metrics.groups.max':
     'The maximum number of groups with metrics of their own, on each broker that coordinates groups. If there are more, the first ones by name have them.',
   'metrics.groups.interval.ms': 'How often coordinators compute the metrics of their groups.',
+  'transaction.state.log.num.partitions':
+    'Partitions of `__transaction_state`, the topic with the state of all transactions. Only used when the topic is created. The transactions of a partition share their syncs, so one per broker is enough.',
+  'transaction.state.log.replication.factor':
+    'Replicas of `__transaction_state`. Transactions work once this many brokers are up, because only then the topic is created. A lower `default.replication.factor` also applies here.',
+  'transaction.state.log.segment.bytes':
+    'The segment size of `__transaction_state`, set when it is created. Small segments are compacted sooner, so a new coordinator loads faster.',
+  'transaction.max.timeout.ms': 'The highest transaction timeout that producers may ask for.',
+  'transaction.stall.ms':
+    'A transaction counts as stalled if it has held back the last stable offset of a partition for this long. A log line, a metric and an alert then name it.',
+  'transactional.id.expiration.ms':
+    'Coordinators forget a transactional id this long after its last transaction.',
+  'transactional.ids.per.partition.max':
+    'The maximum number of transactional ids in one partition of `__transaction_state`. New ids above it are refused.',
   'listener.kafka':
     'Where clients of the Kafka protocol connect: one address, or a named one for each network that they come from, or `none`.',
   'advertised.kafka':

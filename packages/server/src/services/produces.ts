@@ -34,8 +34,21 @@ export interface ProduceRequest extends PartitionAddress {
   readonly timeoutMs: number;
   /** See `AppendOptions`. */
   readonly goesOn?: boolean;
+  /** For a batch of a transaction. Default, or empty: none. */
+  readonly transactionalId?: string;
+  /** The producer adds partitions to its transaction itself (transaction.version 1). Default: false. */
+  readonly verifyOnly?: boolean;
   /** One record batch. The broker owns it from now on. */
   readonly batch: Uint8Array;
+}
+
+/** Appends a batch that has a transactional id, once its coordinator agrees. */
+interface TransactionalPath {
+  append(
+    request: ProduceRequest,
+    options: AppendOptions,
+    done: (outcome: AppendOutcome) => void,
+  ): void;
 }
 
 /** A producer's connection or stream. */
@@ -108,6 +121,7 @@ export class Produces {
    * ever answer.
    */
   readonly #appended: Gate;
+  #transactional: TransactionalPath | undefined;
 
   constructor(deps: ProducesDeps) {
     this.#deps = deps;
@@ -133,6 +147,11 @@ export class Produces {
       'Bytes of batches received and not answered yet.',
       () => [{ value: this.#inHand.bytes }],
     );
+  }
+
+  /** Called once, before the node starts. Without it, partitions refuse all transactional batches. */
+  useTransactions(path: TransactionalPath): void {
+    this.#transactional = path;
   }
 
   get inHandBytes(): number {
@@ -194,7 +213,12 @@ export class Produces {
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
       goesOn: request.goesOn === true,
     };
-    this.#deps.partitions.append(request, request.batch, options, settled);
+    const { transactionalId = '' } = request;
+    if (transactionalId === '' || this.#transactional === undefined) {
+      this.#deps.partitions.append(request, request.batch, options, settled);
+    } else {
+      this.#transactional.append(request, options, settled);
+    }
   }
 }
 

@@ -1,5 +1,6 @@
 /** One listener for Kafka clients with APIs that the test answers, and clients that send bytes. */
 import type { LogFields, Logger, Ports, Socket } from '@relevo/base/ports';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { FrameReader, requestFrame } from '@relevo/kafka/frames';
 import {
   ApiVersionsRequestCodec,
@@ -110,9 +111,11 @@ export class DoorWorld {
     this.#client = await boot('client');
     const logger = this.#logger();
     const apis: ReadonlyMap<number, KafkaApi> = new Map(
-      [this.#produce(), this.#heartbeat(), apiVersions({ logger, apis: () => apis.values() })].map(
-        (api) => [api.key, api],
-      ),
+      [
+        this.#produce(),
+        this.#heartbeat(),
+        apiVersions({ logger, image: () => EMPTY_IMAGE, apis: () => apis.values() }),
+      ].map((api) => [api.key, api]),
     );
     await sockets.listen(ADDRESS, (socket) => {
       const options = { listener: 'kafka:default', onlyBroker: undefined };

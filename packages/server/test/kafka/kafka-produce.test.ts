@@ -139,7 +139,6 @@ describe('a produce from a Kafka client is refused, with a message that says wha
         ['UNSUPPORTED_FOR_MESSAGE_FORMAT', old],
         ['CORRUPT_MESSAGE', damaged],
         ['CORRUPT_MESSAGE', batch().subarray(0, 14)],
-        ['UNSUPPORTED_VERSION', batch(), { transactionalId: 'payments' }],
         ['INVALID_REQUIRED_ACKS', batch(), { acks: 2 }],
         ['UNKNOWN_TOPIC_OR_PARTITION', batch(), { partition: 3 }],
       ];
@@ -193,7 +192,7 @@ describe('a produce from a Kafka client is refused, with a message that says wha
 });
 
 describe('an idempotent Kafka producer', () => {
-  test('gets a new id whenever it asks, also with an old one; transactions are refused', () =>
+  test('gets a new id whenever it asks, also with an old one', () =>
     withOrders(async (kafka) => {
       const ask = async (
         more: Partial<InitProducerIdRequest>,
@@ -204,7 +203,6 @@ describe('an idempotent Kafka producer', () => {
       const again = await ask({ producerId: first?.producerId ?? -1, producerEpoch: 0 });
       expect(again).toMatchObject({ errorCode: 0, producerEpoch: 0 });
       expect(again?.producerId).not.toBe(first?.producerId);
-      expect(await ask({ transactionalId: 'payments' })).toMatchObject({ errorCode: 35 });
     }));
 
   test.each([

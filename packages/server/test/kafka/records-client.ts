@@ -172,6 +172,9 @@ export class RecordsClient {
       ...broker.ports,
       ...broker,
       partitions: broker.manager,
+      transactions: {
+        initProducer: () => Promise.reject(new Error('this world has no coordinators')),
+      },
       image,
       endpoints: new Endpoints({ image, brokerId: broker.id, usesDialedHost: () => false }),
     };

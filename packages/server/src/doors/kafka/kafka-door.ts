@@ -26,6 +26,7 @@ import type { Fetches } from '../../services/fetches.ts';
 import type { LogsOfNode } from '../../services/log-dirs.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
+import type { TransactionServices } from '../../transactions/create-transactions.ts';
 import type { KafkaApi } from './api.ts';
 import { produce } from './apis/00-produce.ts';
 import { fetch } from './apis/01-fetch.ts';
@@ -46,6 +47,10 @@ import { deleteTopics } from './apis/20-delete-topics.ts';
 import { deleteRecords } from './apis/21-delete-records.ts';
 import { initProducerId } from './apis/22-init-producer-id.ts';
 import { offsetForLeaderEpoch } from './apis/23-offset-for-leader-epoch.ts';
+import { addPartitionsToTxn } from './apis/24-add-partitions-to-txn.ts';
+import { addOffsetsToTxn } from './apis/25-add-offsets-to-txn.ts';
+import { endTxn } from './apis/26-end-txn.ts';
+import { writeTxnMarkers } from './apis/27-write-txn-markers.ts';
 import { describeConfigs } from './apis/32-describe-configs.ts';
 import { alterConfigs } from './apis/33-alter-configs.ts';
 import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
@@ -59,6 +64,8 @@ import { describeQuorum } from './apis/55-describe-quorum.ts';
 import { describeCluster } from './apis/60-describe-cluster.ts';
 import { describeProducers } from './apis/61-describe-producers.ts';
 import { unregisterBroker } from './apis/64-unregister-broker.ts';
+import { describeTransactions } from './apis/65-describe-transactions.ts';
+import { listTransactions } from './apis/66-list-transactions.ts';
 import { CONSUMER_GROUP_HEARTBEAT } from './apis/68-consumer-group-heartbeat.ts';
 import { consumerGroupDescribe } from './apis/69-consumer-group-describe.ts';
 import { listConfigResources } from './apis/74-list-config-resources.ts';
@@ -69,7 +76,7 @@ import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 
-export interface KafkaDoorDeps {
+export interface KafkaDoorDeps extends TransactionServices {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -152,6 +159,10 @@ function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, Ka
       deleteRecords(parts),
       initProducerId(parts),
       offsetForLeaderEpoch(parts),
+      addPartitionsToTxn(parts),
+      addOffsetsToTxn(parts),
+      endTxn(parts),
+      writeTxnMarkers(parts),
       describeConfigs(parts),
       alterConfigs(parts),
       describeLogDirs(parts),
@@ -163,6 +174,8 @@ function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, Ka
       describeCluster(parts),
       describeProducers(parts),
       unregisterBroker(parts),
+      describeTransactions(parts),
+      listTransactions(parts),
       listConfigResources(parts),
       describeTopicPartitions(parts),
       deleteGroups(parts),

@@ -1,4 +1,5 @@
 /** Produce: record batches from producers, one for each partition. */
+import type { ErrorCode } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ProduceRequestCodec } from '@relevo/kafka/gen/produce-request';
@@ -31,12 +32,17 @@ import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
 import { codeForName } from '../topic-names.ts';
+import { codeForVersion } from '../transaction-api.ts';
 
 /** From this version on, requests have topic ids. */
 const IDS_FROM = 13;
 /** Clients that use older versions cannot read zstd. */
 const ZSTD_FROM = 7;
 const ZSTD = 4;
+/** From this version on, a batch adds its partition to the transaction (transaction.version 2). */
+const ADDS_PARTITIONS_FROM = 12;
+/** A fenced producer gets INVALID_PRODUCER_EPOCH in all versions. It then aborts, and the coordinator tells it more. */
+const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
 export interface ProduceDeps {
   readonly produces: Produces;
@@ -123,7 +129,12 @@ class Produced {
     const at = { topicId, partition, leaderEpoch: -1 };
     // 0 means "do not wait", not the default.
     const options = { acks, timeoutMs: Math.max(1, timeoutMs), goesOn: true };
-    this.#deps.produces.produce({ ...at, ...options, batch: records }, done);
+    const transactionalId = this.#request.transactionalId ?? '';
+    const verifyOnly = this.#call.version < ADDS_PARTITIONS_FROM;
+    this.#deps.produces.produce(
+      { ...at, ...options, transactionalId, verifyOnly, batch: records },
+      done,
+    );
   }
 
   /** Undefined: the request may be carried out. */
@@ -132,7 +143,6 @@ class Produced {
     topicId: string | undefined,
     name: string,
   ): Refusal | undefined {
-    if (this.#request.transactionalId !== null) return NO_TRANSACTIONS;
     if (topicId === undefined) {
       const message = `there is no topic "${shortened(name)}": create it, or check the name`;
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
@@ -170,7 +180,7 @@ class Produced {
     }
     this.#failure ??= outcome;
     const { code, message: errorMessage, records = [] } = outcome;
-    const errorCode = errorNumber(this.#call.version >= IDS_FROM ? code : codeForName(code));
+    const errorCode = errorNumber(codeFor(code, this.#call.version));
     const failed = { index, errorCode, errorMessage, baseOffset: -1 };
     if (records.length > 0) {
       const batchIndexErrorMessage = errorMessage;
@@ -202,12 +212,14 @@ class Produced {
   }
 }
 
+function codeFor(code: ErrorCode, version: number): ErrorCode {
+  // Older producers would not repeat the batch.
+  if (code === 'CONCURRENT_TRANSACTIONS' && version < ADDS_PARTITIONS_FROM)
+    return 'NOT_ENOUGH_REPLICAS';
+  return codeForVersion(version >= IDS_FROM ? code : codeForName(code), version, KNOWN_FROM);
+}
+
 const NO_RECORDS: Refusal = {
   code: 'INVALID_RECORD',
   message: 'there is no record batch for the partition: send exactly one',
-};
-
-const NO_TRANSACTIONS: Refusal = {
-  code: 'UNSUPPORTED_VERSION',
-  message: 'transactions are not supported: create the producer without transactional.id',
 };

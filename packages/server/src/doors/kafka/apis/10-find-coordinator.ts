@@ -1,4 +1,4 @@
-/** FindCoordinator: the broker that members of a group must talk to. */
+/** FindCoordinator: the broker that members of a group, or a transactional producer, must talk to. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { FindCoordinatorRequestCodec } from '@relevo/kafka/gen/find-coordinator-request';
@@ -14,6 +14,7 @@ import type {
 } from '@relevo/kafka/gen/find-coordinator-response';
 import type { GroupHost } from '../../../coordinators/group-host.ts';
 import { distinct } from '../../../services/request-limits.ts';
+import type { Transactions } from '../../../transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaClient } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
@@ -29,6 +30,7 @@ const TRANSACTION = 1;
 export interface FindCoordinatorDeps {
   readonly logger: Logger;
   readonly groups: Pick<GroupHost, 'locate'>;
+  readonly transactions: Pick<Transactions, 'locate'>;
   readonly endpoints: Endpoints;
 }
 
@@ -72,24 +74,18 @@ const nobody = (key: string, error: WireError): Coordinator =>
   coordinator({ ...error, key, nodeId: -1, port: -1 });
 
 async function find(
-  { groups, endpoints, logger }: FindCoordinatorDeps,
+  { groups, transactions, endpoints }: FindCoordinatorDeps,
   keyType: number,
   key: string,
   client: KafkaClient,
 ): Promise<Endpoint> {
-  if (keyType === TRANSACTION) {
-    // With other errors, clients look for the coordinator again and again.
-    const message = `transactions are not supported: remove transactional.id ("${key}") from the settings of the producer`;
-    logger.warn('a Kafka client wants transactions', { peer: client.peer, transactionalId: key });
-    throw new ApiError('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', message);
-  }
-  if (keyType !== GROUP) {
-    const message = `keys of type ${keyType} have no coordinator: only groups have one`;
+  if (keyType !== GROUP && keyType !== TRANSACTION) {
+    const message = `keys of type ${keyType} have no coordinator: only groups and transactional ids have one`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  const { brokerId } = await groups.locate(key);
+  const { brokerId } = await (keyType === GROUP ? groups : transactions).locate(key);
   const endpoint = endpoints.find(brokerId, client);
   if (endpoint !== undefined) return endpoint;
-  const message = `broker ${brokerId} coordinates the group, but its address for Kafka clients is not known here: check its listener.kafka, or try again shortly`;
+  const message = `broker ${brokerId} is the coordinator, but its address for Kafka clients is not known here: check its listener.kafka, or try again shortly`;
   throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
 }

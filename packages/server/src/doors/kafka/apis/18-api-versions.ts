@@ -1,6 +1,8 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
+import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
 import { responseFrame } from '@relevo/kafka/frames';
 import { ApiVersionsRequestCodec } from '@relevo/kafka/gen/api-versions-request';
 import type { ApiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
@@ -18,8 +20,13 @@ import type { KafkaApi } from '../api.ts';
 
 export const API_VERSIONS_KEY = 18;
 
-/** Consumer groups of KIP-848 are on. */
-const GROUP_VERSION = { name: 'group.version', level: 1 };
+/** Kafka's features. Each is on from a `metadata.version` of this cluster. */
+const FEATURES = [
+  // Consumer groups of KIP-848.
+  { name: 'group.version', level: 1, from: 0 },
+  // An epoch for each transaction (KIP-890).
+  { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
+];
 
 /** The versions in which clients give their names, and in which features may have level 0. */
 const NAMED_FROM = 3;
@@ -47,6 +54,7 @@ const announced = (apis: Iterable<KafkaApi>): readonly ApiVersion[] =>
 
 export interface ApiVersionsDeps {
   readonly logger: Logger;
+  readonly image: () => ClusterImage;
   /** All of them, this one too. */
   readonly apis: () => Iterable<KafkaApi>;
 }
@@ -58,16 +66,20 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
     response: ApiVersionsResponseCodec,
     handle: (request, { version }) => {
       if (version >= NAMED_FROM) checkSoftware(request);
-      const { name, level } = GROUP_VERSION;
+      const metadataVersion = levelOf(deps.image().features, METADATA_VERSION);
       // Older Java clients fail on 0.
       const minVersion = version < ZERO_LEVEL_FROM ? 1 : 0;
       return apiVersionsResponse({
         apiKeys: announced(deps.apis()),
-        supportedFeatures: [supportedFeatureKey({ name, minVersion, maxVersion: level })],
-        finalizedFeaturesEpoch: 0,
-        finalizedFeatures: [
-          finalizedFeatureKey({ name, minVersionLevel: level, maxVersionLevel: level }),
-        ],
+        supportedFeatures: FEATURES.map(({ name, level }) =>
+          supportedFeatureKey({ name, minVersion, maxVersion: level }),
+        ),
+        // Clients keep the features with the highest epoch.
+        finalizedFeaturesEpoch: metadataVersion,
+        finalizedFeatures: FEATURES.filter(({ from }) => metadataVersion >= from).map(
+          ({ name, level }) =>
+            finalizedFeatureKey({ name, minVersionLevel: level, maxVersionLevel: level }),
+        ),
       });
     },
     refuse: ({ errorCode }) => apiVersionsResponse({ errorCode }),

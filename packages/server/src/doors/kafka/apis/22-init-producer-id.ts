@@ -1,5 +1,5 @@
 /**
- * InitProducerId: who an idempotent producer is to the partitions.
+ * InitProducerId: who an idempotent or transactional producer is to the partitions.
  *
  * A producer may send its old id to get the next epoch (KIP-360). Without a transactional id it gets a new id instead, as
  * from Kafka: clients begin again at sequence 0 with whatever they get.
@@ -11,16 +11,20 @@ import {
   initProducerIdResponse,
 } from '@relevo/kafka/gen/init-producer-id-response';
 import type { ProducerIds } from '../../../services/producer-ids.ts';
+import type { Transactions } from '../../../transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
+import { coordinatorError, reachOf } from '../transaction-api.ts';
 
 /** Version 6 is for transactions with a second phase outside of Kafka. */
 const VERSION_MAX = 5;
+const KNOWN_FROM = { fenced: 4, abortable: 5 };
 
 export interface InitProducerIdDeps {
   readonly logger: Logger;
   readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly transactions: Pick<Transactions, 'initProducer'>;
 }
 
 export const initProducerId = (deps: InitProducerIdDeps): KafkaApi =>
@@ -29,14 +33,31 @@ export const initProducerId = (deps: InitProducerIdDeps): KafkaApi =>
     request: InitProducerIdRequestCodec,
     response: InitProducerIdResponseCodec,
     announced: [0, VERSION_MAX],
-    handle: async ({ transactionalId }) => {
-      // There are no transactions yet, and the response has no room for a message.
-      if (transactionalId !== null) return refused(errorNumber('UNSUPPORTED_VERSION'));
-      const { id: producerId, epoch: producerEpoch } = await deps.producerIds.take();
-      return initProducerIdResponse({ producerId, producerEpoch });
+    handle: async (request, call) => {
+      const {
+        transactionalId,
+        transactionTimeoutMs: timeoutMs,
+        producerId,
+        producerEpoch,
+      } = request;
+      if (transactionalId === null) {
+        const { id, epoch } = await deps.producerIds.take();
+        return initProducerIdResponse({ producerId: id, producerEpoch: epoch });
+      }
+      const isNew = producerId === -1 && producerEpoch === -1;
+      const current = isNew ? undefined : { producerId, producerEpoch };
+      return initProducerIdResponse(
+        await deps.transactions.initProducer(
+          { transactionalId, timeoutMs, current },
+          reachOf(call),
+        ),
+      );
     },
-    // As in Kafka. Clients would give up with other errors, but an id is only missing until a controller is there.
-    refuse: () => refused(errorNumber('COORDINATOR_LOAD_IN_PROGRESS')),
+    refuse: (error, { transactionalId }, { version }) => {
+      if (transactionalId !== null) return refused(coordinatorError(error, version, KNOWN_FROM));
+      // As in Kafka. Clients would give up with other errors, but an id is only missing until a controller is there.
+      return refused(errorNumber('COORDINATOR_LOAD_IN_PROGRESS'));
+    },
   });
 
 const refused = (errorCode: number): ReturnType<typeof initProducerIdResponse> =>

@@ -15,6 +15,8 @@ import { describeLogDirsResponse } from '@relevo/kafka/gen/describe-log-dirs-res
 import type { DescribeLogDirsResponse } from '@relevo/kafka/gen/describe-log-dirs-response';
 import { listGroupsResponse } from '@relevo/kafka/gen/list-groups-response';
 import type { ListGroupsResponse } from '@relevo/kafka/gen/list-groups-response';
+import { listTransactionsResponse } from '@relevo/kafka/gen/list-transactions-response';
+import type { ListTransactionsResponse } from '@relevo/kafka/gen/list-transactions-response';
 import type { OffsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
 import { offsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
 import type { OffsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
@@ -33,7 +35,7 @@ interface Deps extends AskAllDeps {
 }
 
 /** APIs whose requests have one group each. */
-const OF_ONE_GROUP: ReadonlySet<number> = new Set([8, 11, 12, 13, 14, 47, 68]);
+const OF_ONE_GROUP: ReadonlySet<number> = new Set([8, 11, 12, 13, 14, 28, 47, 68]);
 
 const UNREACHED: ConstructorParameters<typeof ApiError> = [
   'NOT_COORDINATOR',
@@ -141,6 +143,14 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
         ({ groupsNames }) => groupsNames,
         (_, wanted) => ({ groupsNames: [...wanted] }),
         (all) => deleteGroupsResponse({ results: all.flatMap(({ results }) => results) }),
+      );
+    case 66:
+      return toAll<ListTransactionsResponse>((all) =>
+        listTransactionsResponse({
+          errorCode: errorOf(all),
+          unknownStateFilters: all[0]?.unknownStateFilters ?? [],
+          transactionStates: all.flatMap(({ transactionStates }) => transactionStates),
+        }),
       );
     case 69:
       return perGroup<ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse>(

@@ -1,0 +1,64 @@
+/** What operators and metrics see of the transactions of a shard. */
+import { ApiError } from '@relevo/base/errors';
+import type {
+  TransactionCounts,
+  TransactionDescription,
+  TransactionFilter,
+} from './transaction-calls.ts';
+import type { LoggedTransaction, TransactionTable } from './transaction-table.ts';
+
+/** A list must fit into one message between brokers. This is room for about 20,000 ids. */
+const LIST_CHARACTERS_MAX = 4_000_000;
+const ENTRY_CHARACTERS = 170;
+
+export function describe(
+  transactionalId: string,
+  known: LoggedTransaction,
+): TransactionDescription {
+  const { state, producerId, producerEpoch, timeoutMs, startedMs, updatedMs, topics } = known;
+  return {
+    transactionalId,
+    state,
+    producerId,
+    producerEpoch,
+    timeoutMs,
+    startedMs,
+    updatedMs,
+    topics,
+  };
+}
+
+/** Throws INVALID_REQUEST if too many transactions pass the filter. */
+export function list(
+  table: TransactionTable,
+  filter: TransactionFilter,
+  wallMs: number,
+): readonly TransactionDescription[] {
+  const { minOpenMs, withTopics = false } = filter;
+  const states = new Set(filter.states);
+  const producerIds = new Set(filter.producerIds);
+  const found: TransactionDescription[] = [];
+  let characters = 0;
+  for (const [id, known] of minOpenMs === undefined ? table.all : table.open) {
+    if (states.size > 0 && !states.has(known.state)) continue;
+    if (producerIds.size > 0 && !producerIds.has(known.producerId)) continue;
+    if (ageMs(known, wallMs) < (minOpenMs ?? 0)) continue;
+    characters += ENTRY_CHARACTERS + id.length;
+    if (characters > LIST_CHARACTERS_MAX) {
+      const message = `more than ${found.length} transactional ids match: filter them by state, age or producer id`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    found.push(describe(id, withTopics ? known : { ...known, topics: [] }));
+  }
+  return found;
+}
+
+export function count({ all, open }: TransactionTable, wallMs: number): TransactionCounts {
+  let oldestMs = 0;
+  for (const known of open.values()) oldestMs = Math.max(oldestMs, ageMs(known, wallMs));
+  return { ids: all.size, open: open.size, oldestMs };
+}
+
+/** The clock of an earlier coordinator may have been ahead. */
+const ageMs = ({ startedMs }: LoggedTransaction, wallMs: number): number =>
+  Math.max(0, wallMs - startedMs);

@@ -1,0 +1,339 @@
+/**
+ * Coordinates the transactions of one partition of `__transaction_state`. `transitions.ts` has the rules. This file adds
+ * what is not in the log: deadlines, waiting calls, and the progress of markers.
+ *
+ * Markers are ordered with a notice. The runtime delivers it only when the decision is committed (T1).
+ */
+import { ApiError } from '@relevo/base/errors';
+import { DeadlineQueue } from '../deadline-queue.ts';
+import { NOTHING } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, Now, Reply, Shard } from '../shard.ts';
+import { isOpen, isPrepared, isValidIdentity } from './transaction.ts';
+import type { TopicPartitions, Transaction } from './transaction.ts';
+import { checkTransactionalId } from './transaction-calls.ts';
+import type {
+  AddPartitions,
+  InitProducer,
+  MarkerOrder,
+  TransactionRequest,
+  TransactionResponse,
+} from './transaction-calls.ts';
+import { count, describe, list } from './transaction-descriptions.ts';
+import { TransactionTable } from './transaction-table.ts';
+import { abort, addPartitions, complete, endTransaction, initProducer } from './transitions.ts';
+import type { Step } from './transitions.ts';
+import { WaitingCalls } from './waiting-calls.ts';
+
+/** Notices may be lost, so an order for markers is repeated this often. */
+const REORDER_MS = 1_000;
+/** The Complete record waits this long for the producer's next transaction, to share its append. No reader waits for it. */
+const COMPLETE_LINGER_MS = 50;
+/** A tick stops after this many deadlines, or bytes of records. */
+const TICK_DEADLINES_MAX = 1_000;
+const TICK_BYTES_MAX = 512 * 1024;
+
+export interface TransactionSettings {
+  /** `transaction.max.timeout.ms`. */
+  readonly timeoutMaxMs: number;
+  /** `transactional.id.expiration.ms`. */
+  readonly idExpirationMs: number;
+  /** `transactional.ids.per.partition.max`. */
+  readonly idsMax: number;
+}
+
+export interface TransactionShardDeps {
+  /** The name of the topic; undefined: this broker does not know the partition. */
+  readonly topicOf: (topicId: string, partition: number) => string | undefined;
+  /** A number that no shard of this process has got before. */
+  readonly newOrderId: () => number;
+}
+
+type Decided = Decision<TransactionResponse, MarkerOrder>;
+type CallOfId = Exclude<
+  TransactionRequest,
+  { kind: 'listTransactions' | 'countTransactions' | 'markersWritten' }
+>;
+
+/** A decision while it is made. */
+class Draft implements Decided {
+  readonly records: CoordinatorRecord[] = [];
+  readonly replies: Reply<TransactionResponse>[] = [];
+  readonly notices: MarkerOrder[] = [];
+  bytes = 0;
+
+  write(records: readonly CoordinatorRecord[]): void {
+    this.records.push(...records);
+    for (const { key, value } of records) this.bytes += key.length + (value?.length ?? 0);
+  }
+
+  reply(to: CallId, response: TransactionResponse): void {
+    this.replies.push({ to, outcome: { response } });
+  }
+
+  /** Anything but an ApiError is a bug, and is thrown again. */
+  refuse(to: CallId, error: unknown): void {
+    if (!(error instanceof ApiError)) throw error;
+    this.replies.push({ to, outcome: { refusal: { code: error.code, message: error.message } } });
+  }
+}
+
+export class TransactionShard implements Shard<
+  TransactionRequest,
+  TransactionResponse,
+  MarkerOrder
+> {
+  readonly #settings: TransactionSettings;
+  readonly #deps: TransactionShardDeps;
+  readonly #table = new TransactionTable();
+  readonly #waiting = new WaitingCalls<CallOfId>();
+  /** For each prepared transaction. */
+  readonly #markers = new Map<string, { readonly orderId: number; isWritten: boolean }>();
+  /**
+   * Deadlines are only put off, never removed, which costs least when transactions are short. One that does not fit the
+   * state of its id any more is ignored.
+   */
+  readonly #deadlines = {
+    timeout: new DeadlineQueue<string>(),
+    reorder: new DeadlineQueue<string>(),
+    complete: new DeadlineQueue<string>(),
+    expiry: new DeadlineQueue<string>(),
+  };
+
+  constructor(settings: TransactionSettings, deps: TransactionShardDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  replay(record: CoordinatorRecord): void {
+    this.#table.replay(record);
+  }
+
+  loaded(now: Now): Decided {
+    const draft = new Draft();
+    for (const id of this.#table.all.keys()) {
+      const known = this.#table.get(id);
+      if (known !== undefined) this.#entered(draft, id, known, now);
+    }
+    return draft;
+  }
+
+  handle(asked: TransactionRequest, call: CallId, now: Now): Decided {
+    const draft = new Draft();
+    try {
+      if (asked.kind === 'listTransactions') {
+        draft.reply(call, list(this.#table, asked.request, now.wallMs));
+      } else if (asked.kind === 'countTransactions') {
+        draft.reply(call, count(this.#table, now.wallMs));
+      } else if (asked.kind === 'markersWritten') {
+        draft.reply(call, undefined);
+        this.#markersWritten(draft, asked.request.transactionalId, asked.request.orderId, now);
+      } else {
+        checkTransactionalId(asked.request.transactionalId);
+        this.#advance(draft, asked.request.transactionalId, [{ call, asked }], now);
+      }
+    } catch (error) {
+      draft.refuse(call, error);
+    }
+    return draft;
+  }
+
+  forget(call: CallId): void {
+    this.#waiting.delete(call);
+  }
+
+  /** A deleted topic stays in its transactions. The broker skips its markers. */
+  topicsChanged(): Decided {
+    return NOTHING;
+  }
+
+  nextDeadlineMs(): number | undefined {
+    let nextMs = this.#waiting.oldest?.untilMs ?? Infinity;
+    for (const queue of Object.values(this.#deadlines)) {
+      nextMs = Math.min(nextMs, queue.nextMs() ?? Infinity);
+    }
+    return nextMs === Infinity ? undefined : nextMs;
+  }
+
+  tick(now: Now): Decided {
+    const draft = new Draft();
+    this.#refuseOverdue(draft, now);
+    let left = TICK_DEADLINES_MAX;
+    const eachDue = (
+      queue: DeadlineQueue<string>,
+      act: (id: string, known: Transaction) => void,
+    ): void => {
+      for (; left > 0 && draft.bytes < TICK_BYTES_MAX; left--) {
+        const id = queue.take(now.monotonicMs);
+        if (id === undefined) return;
+        const known = this.#table.get(id);
+        if (known !== undefined) act(id, known);
+      }
+    };
+    eachDue(this.#deadlines.timeout, (id, known) => {
+      if (known.state === 'Ongoing')
+        this.#change(draft, id, abort(known, 'timeout', now.wallMs), now);
+    });
+    eachDue(this.#deadlines.complete, (id) => this.#advance(draft, id, [], now));
+    eachDue(this.#deadlines.reorder, (id, known) => {
+      if (isPrepared(known)) this.#orderMarkers(draft, id, known, now);
+    });
+    eachDue(this.#deadlines.expiry, (id, known) => {
+      if (!isOpen(known)) draft.write(this.#table.recordsFor(id, undefined));
+    });
+    return draft;
+  }
+
+  // ----------------------------------------------------------------------------------------- calls
+
+  /** Completes the transaction if its markers are written, and then decides the calls in their order. */
+  #advance(
+    draft: Draft,
+    id: string,
+    calls: readonly { readonly call: CallId; readonly asked: CallOfId }[],
+    now: Now,
+  ): void {
+    let known = this.#table.get(id);
+    if (known !== undefined && isPrepared(known) && this.#markers.get(id)?.isWritten === true) {
+      this.#markers.delete(id);
+      known = complete(known, now.wallMs);
+      this.#change(draft, id, known, now);
+    }
+    const before = known;
+    for (const { call, asked } of calls) {
+      try {
+        const { next, answer } = this.#step(known, asked, now.wallMs);
+        known = next;
+        if (answer === 'wait') {
+          this.#waiting.add(call, id, asked, now.monotonicMs);
+          continue;
+        }
+        draft.reply(call, answer);
+      } catch (error) {
+        draft.refuse(call, error);
+      }
+      this.#waiting.delete(call);
+    }
+    if (known !== undefined && known !== before) this.#change(draft, id, known, now);
+  }
+
+  #step(
+    known: Transaction | undefined,
+    { kind, request }: CallOfId,
+    wallMs: number,
+  ): Step<TransactionResponse> {
+    const id = request.transactionalId;
+    if (kind === 'initProducer') {
+      this.#checkInit(request, known === undefined);
+      return initProducer(known, request, wallMs);
+    }
+    if (known === undefined) {
+      const what = `the transactional id "${id}" is unknown or has expired`;
+      throw 'producerId' in request
+        ? new ApiError('INVALID_PRODUCER_ID_MAPPING', `${what}: initialize the producer first`)
+        : new ApiError('TRANSACTIONAL_ID_NOT_FOUND', `${what}: see \`relevo transaction list\``);
+    }
+    if (kind === 'addPartitions')
+      return addPartitions(known, request, this.#named(request), wallMs);
+    if (kind === 'endTransaction') return endTransaction(known, request, wallMs);
+    if (kind === 'describeTransaction' || known.state === 'PrepareAbort') {
+      return { next: known, answer: describe(id, known) };
+    }
+    if (known.state !== 'Ongoing') {
+      const message = `"${id}" is in state ${known.state}: only a transaction that is Ongoing can be aborted`;
+      throw new ApiError('INVALID_TXN_STATE', message);
+    }
+    const next = abort(known, 'operator', wallMs);
+    return { next, answer: describe(id, next) };
+  }
+
+  #checkInit({ transactionalId, timeoutMs, current }: InitProducer, isNew: boolean): void {
+    const { timeoutMaxMs, idsMax } = this.#settings;
+    if (timeoutMs < 1 || timeoutMs > timeoutMaxMs) {
+      const message = `the transaction timeout of "${transactionalId}" is ${timeoutMs} ms: use 1 to ${timeoutMaxMs} (transaction.max.timeout.ms)`;
+      throw new ApiError('INVALID_TRANSACTION_TIMEOUT', message);
+    }
+    if (current !== undefined && !isValidIdentity(current)) {
+      const message = `producer id ${current.producerId} with epoch ${current.producerEpoch} is invalid: send both as the coordinator gave them, or neither`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    if (isNew && this.#table.all.size >= idsMax) {
+      const message = `the coordinator of "${transactionalId}" already has ${idsMax} transactional ids (transactional.ids.per.partition.max): reuse ids, or lower transactional.id.expiration.ms`;
+      throw new ApiError('POLICY_VIOLATION', message);
+    }
+  }
+
+  /**
+   * Only partitions that this broker knows can be added. Later coordinators have newer metadata, so a topic that is missing
+   * when the markers are due was deleted.
+   */
+  #named({ transactionalId, partitions }: AddPartitions): readonly TopicPartitions[] {
+    return partitions.map(({ topicId, partition }) => {
+      const topic = this.#deps.topicOf(topicId, partition);
+      if (topic !== undefined) return { topic, partitions: [partition] };
+      const message = `the coordinator of "${transactionalId}" does not know partition ${partition} of the topic with id ${topicId}: try again if it is new`;
+      throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+    });
+  }
+
+  #refuseOverdue(draft: Draft, now: Now): void {
+    for (let oldest = this.#waiting.oldest; oldest !== undefined; oldest = this.#waiting.oldest) {
+      if (oldest.untilMs > now.monotonicMs) return;
+      this.#waiting.delete(oldest.call);
+      const message = `the previous transaction of "${oldest.id}" is not complete, because one of its partitions cannot be written: try again`;
+      draft.refuse(oldest.call, new ApiError('CONCURRENT_TRANSACTIONS', message));
+    }
+  }
+
+  // --------------------------------------------------------------------------- states and markers
+
+  #change(draft: Draft, id: string, next: Transaction, now: Now): void {
+    draft.write(this.#table.recordsFor(id, next));
+    this.#entered(draft, id, next, now);
+  }
+
+  /** Starts what the state waits for. */
+  #entered(draft: Draft, id: string, known: Transaction, now: Now): void {
+    if (isPrepared(known)) {
+      this.#markers.set(id, { orderId: this.#deps.newOrderId(), isWritten: false });
+      this.#orderMarkers(draft, id, known, now);
+    } else if (known.state === 'Ongoing') {
+      this.#deadlines.timeout.set(id, deadlineMs(known.startedMs, known.timeoutMs, now));
+    } else {
+      this.#deadlines.expiry.set(
+        id,
+        deadlineMs(known.updatedMs, this.#settings.idExpirationMs, now),
+      );
+    }
+  }
+
+  #orderMarkers(draft: Draft, id: string, known: Transaction, now: Now): void {
+    const markers = this.#markers.get(id);
+    if (markers === undefined || markers.isWritten) return;
+    draft.notices.push({
+      orderId: markers.orderId,
+      transactionalId: id,
+      producerId: known.producerId,
+      producerEpoch: known.producerEpoch,
+      result: known.state === 'PrepareCommit' ? 'commit' : 'abort',
+      cause: known.former?.cause ?? 'producer',
+      version: known.version,
+      topics: known.topics,
+    });
+    this.#deadlines.reorder.set(id, now.monotonicMs + REORDER_MS);
+  }
+
+  #markersWritten(draft: Draft, id: string, orderId: number, now: Now): void {
+    const markers = this.#markers.get(id);
+    if (markers?.orderId !== orderId) return;
+    markers.isWritten = true;
+    const waiting = this.#waiting.of(id);
+    if (waiting.length > 0) this.#advance(draft, id, waiting, now);
+    else this.#deadlines.complete.set(id, now.monotonicMs + COMPLETE_LINGER_MS);
+  }
+}
+
+/** The monotonic time at which `durationMs` have passed since a stored time. A failover does not restart it. */
+function deadlineMs(sinceWallMs: number, durationMs: number, now: Now): number {
+  const passedMs = Math.max(0, now.wallMs - sinceWallMs);
+  return now.monotonicMs + Math.max(0, durationMs - passedMs);
+}

@@ -1,0 +1,123 @@
+/**
+ * The transactional ids of one shard, and their records. Each id has Kafka's TransactionLog record. Its former identity is
+ * in a record of our own, because Kafka keeps that in memory only and forgets it in a failover.
+ */
+import {
+  decodeRecordKey,
+  decodeRecordValue,
+  encodeRecordKey,
+  encodeRecordValue,
+  recordType,
+} from '@relevo/kafka/coordinator-record';
+import { formerProducerRecord, transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
+import type { CoordinatorRecord } from '../shard.ts';
+import { BUMP_CAUSES, TRANSACTION_STATES, isOpen } from './transaction.ts';
+import type { FormerIdentity, Transaction } from './transaction.ts';
+
+/** What Kafka's record has. */
+export type LoggedTransaction = Omit<Transaction, 'former'>;
+
+export class TransactionTable {
+  readonly #all = new Map<string, LoggedTransaction>();
+  readonly #open = new Map<string, LoggedTransaction>();
+  readonly #formers = new Map<string, FormerIdentity>();
+
+  get all(): ReadonlyMap<string, LoggedTransaction> {
+    return this.#all;
+  }
+
+  get open(): ReadonlyMap<string, LoggedTransaction> {
+    return this.#open;
+  }
+
+  get(id: string): Transaction | undefined {
+    const logged = this.#all.get(id);
+    return logged && { ...logged, former: this.#formers.get(id) };
+  }
+
+  /** The records that give `id` this state; undefined deletes it. */
+  recordsFor(transactionalId: string, next: Transaction | undefined): CoordinatorRecord[] {
+    const key = { transactionalId };
+    const records = [
+      {
+        key: encodeRecordKey(transactionLogRecord, key),
+        value: next ? encodeTransaction(next) : null,
+      },
+    ];
+    const former = next?.former;
+    if (former !== this.#formers.get(transactionalId)) {
+      records.push({
+        key: encodeRecordKey(formerProducerRecord, key),
+        value: former ? encodeFormer(former) : null,
+      });
+    }
+    return records;
+  }
+
+  replay({ key, value }: CoordinatorRecord): void {
+    const type = recordType(key);
+    if (type === transactionLogRecord.type) {
+      const { transactionalId } = decodeRecordKey(transactionLogRecord, key);
+      const logged = value && decodeTransaction(transactionalId, value);
+      put(this.#all, transactionalId, logged);
+      put(this.#open, transactionalId, logged !== null && isOpen(logged) ? logged : null);
+    } else if (type === formerProducerRecord.type) {
+      const { transactionalId } = decodeRecordKey(formerProducerRecord, key);
+      put(this.#formers, transactionalId, value && decodeFormer(value));
+    }
+  }
+}
+
+function put<Value>(map: Map<string, Value>, id: string, value: Value | null): void {
+  if (value === null) map.delete(id);
+  else map.set(id, value);
+}
+
+const encodeTransaction = (known: Transaction): Uint8Array =>
+  encodeRecordValue(transactionLogRecord, {
+    producerId: known.producerId,
+    previousProducerId: known.previousProducerId,
+    nextProducerId: known.nextProducerId,
+    producerEpoch: known.producerEpoch,
+    nextProducerEpoch: -1,
+    transactionTimeoutMs: known.timeoutMs,
+    transactionStatus: TRANSACTION_STATES.indexOf(known.state),
+    transactionPartitions:
+      known.state === 'Empty'
+        ? null
+        : known.topics.map(({ topic, partitions }) => ({ topic, partitionIds: partitions })),
+    transactionLastUpdateTimestampMs: known.updatedMs,
+    transactionStartTimestampMs: known.startedMs,
+    clientTransactionVersion: known.version,
+  });
+
+function decodeTransaction(id: string, bytes: Uint8Array): LoggedTransaction {
+  const value = decodeRecordValue(transactionLogRecord, bytes);
+  const state = TRANSACTION_STATES[value.transactionStatus];
+  if (state === undefined || state === 'Dead' || state === 'PrepareEpochFence') {
+    throw new RangeError(`the record of "${id}" has the invalid state ${value.transactionStatus}`);
+  }
+  return {
+    state,
+    producerId: value.producerId,
+    producerEpoch: value.producerEpoch,
+    previousProducerId: value.previousProducerId,
+    nextProducerId: value.nextProducerId,
+    timeoutMs: value.transactionTimeoutMs,
+    topics: (value.transactionPartitions ?? []).map(({ topic, partitionIds }) => ({
+      topic,
+      partitions: partitionIds,
+    })),
+    startedMs: value.transactionStartTimestampMs,
+    updatedMs: value.transactionLastUpdateTimestampMs,
+    version: value.clientTransactionVersion,
+  };
+}
+
+const encodeFormer = (former: FormerIdentity): Uint8Array =>
+  encodeRecordValue(formerProducerRecord, { ...former, cause: BUMP_CAUSES.indexOf(former.cause) });
+
+function decodeFormer(bytes: Uint8Array): FormerIdentity {
+  const { producerId, producerEpoch, cause } = decodeRecordValue(formerProducerRecord, bytes);
+  return { producerId, producerEpoch, cause: BUMP_CAUSES[cause] ?? 'producer' };
+}

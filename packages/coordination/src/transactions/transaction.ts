@@ -1,0 +1,87 @@
+/** The state of one transactional id, as its records describe it. `transitions.ts` says how it changes. */
+
+/** In the order of their numbers in Kafka's records. The last two are never stored: see `transitions.ts`. */
+export const TRANSACTION_STATES = [
+  'Empty',
+  'Ongoing',
+  'PrepareCommit',
+  'PrepareAbort',
+  'CompleteCommit',
+  'CompleteAbort',
+  'Dead',
+  'PrepareEpochFence',
+] as const;
+
+export type TransactionState = Exclude<
+  (typeof TRANSACTION_STATES)[number],
+  'Dead' | 'PrepareEpochFence'
+>;
+
+export const isTransactionState = (name: string): boolean =>
+  TRANSACTION_STATES.some((state) => state === name);
+
+export type TransactionResult = 'commit' | 'abort';
+
+/** The last epoch that a producer gets. The one above it is kept for markers. */
+export const PRODUCER_EPOCH_MAX = 32_766;
+
+export interface ProducerIdentity {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+/** Who has raised the epoch of a producer, in the order of their numbers in the records. */
+export const BUMP_CAUSES = ['producer', 'timeout', 'operator'] as const;
+export type BumpCause = (typeof BUMP_CAUSES)[number];
+
+/**
+ * The identity that the current producer had before its epoch was last raised. The producer may not know the new one: the
+ * answer was lost, or the coordinator has aborted its transaction. It may use this one to ask for it.
+ */
+export interface FormerIdentity extends ProducerIdentity {
+  readonly cause: BumpCause;
+}
+
+export interface TopicPartitions {
+  readonly topic: string;
+  readonly partitions: readonly number[];
+}
+
+export interface Transaction extends ProducerIdentity {
+  readonly state: TransactionState;
+  /** The producer id whose epochs were used up last; -1: none. */
+  readonly previousProducerId: number;
+  /** Replaces the producer id when the markers are written; -1: it stays. */
+  readonly nextProducerId: number;
+  readonly timeoutMs: number;
+  /** Empty unless the transaction is open. */
+  readonly topics: readonly TopicPartitions[];
+  /** In ms since 1970; -1: the producer has not started a transaction. */
+  readonly startedMs: number;
+  readonly updatedMs: number;
+  /** The `transaction.version` of the client. From 2 on, each transaction has its own epoch. */
+  readonly version: number;
+  /** Undefined: all earlier epochs are fenced. */
+  readonly former: FormerIdentity | undefined;
+}
+
+/** The result is decided, and markers are being written. */
+export const isPrepared = ({ state }: Pick<Transaction, 'state'>): boolean =>
+  state === 'PrepareCommit' || state === 'PrepareAbort';
+
+/** Partitions may still wait for a marker. */
+export const isOpen = (transaction: Pick<Transaction, 'state'>): boolean =>
+  transaction.state === 'Ongoing' || isPrepared(transaction);
+
+/** Undefined: nothing is decided. */
+export function resultOf({ state }: Transaction): TransactionResult | undefined {
+  if (state === 'PrepareCommit' || state === 'CompleteCommit') return 'commit';
+  return state === 'PrepareAbort' || state === 'CompleteAbort' ? 'abort' : undefined;
+}
+
+/** False: no coordinator gives this to a producer. */
+export const isValidIdentity = ({ producerId, producerEpoch }: ProducerIdentity): boolean =>
+  Number.isSafeInteger(producerId) &&
+  producerId >= 0 &&
+  producerEpoch >= 0 &&
+  producerEpoch <= PRODUCER_EPOCH_MAX;

@@ -1,0 +1,278 @@
+/**
+ * How the state of a transactional id changes (KIP-98, KIP-360, KIP-890). "Idle" is Empty, CompleteCommit or CompleteAbort.
+ *
+ *     from       event                      to               epoch
+ *     (none)     init                       Empty            0
+ *     idle       init                       Empty            + 1
+ *     idle       add partitions             Ongoing
+ *     idle       abort, version 2           CompleteAbort    + 1
+ *     idle       the id expires             (Dead)
+ *     Ongoing    add partitions             Ongoing
+ *     Ongoing    commit                     PrepareCommit    + 1 with version 2
+ *     Ongoing    abort                      PrepareAbort     + 1 with version 2
+ *     Ongoing    init, timeout, operator    PrepareAbort     + 1; the init then waits
+ *     Prepare…   all markers are written    Complete…
+ *     Prepare…   init, add partitions       the call waits for Complete…
+ *
+ * A repeated init or end changes nothing, and gets the first answer. After `PRODUCER_EPOCH_MAX` the producer gets a new
+ * producer id. Kafka has two more states, which it never stores: Dead is the tombstone here, and PrepareEpochFence is the
+ * step from Ongoing to PrepareAbort.
+ *
+ * The functions are pure. They throw an ApiError to refuse a call.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { PRODUCER_EPOCH_MAX, isPrepared, resultOf } from './transaction.ts';
+import type {
+  BumpCause,
+  FormerIdentity,
+  ProducerIdentity,
+  TopicPartitions,
+  Transaction,
+} from './transaction.ts';
+import type {
+  AddPartitions,
+  EndTransaction,
+  InitProducer,
+  ProducerClaim,
+} from './transaction-calls.ts';
+
+/** Limits of one transaction. They keep its record below 300 KB. */
+const TOPICS_MAX = 1_000;
+const PARTITIONS_MAX = 10_000;
+
+export interface Step<Response> {
+  /** The same object as before if nothing changes. */
+  readonly next: Transaction;
+  /** `wait`: decide the call again when the markers are written. */
+  readonly answer: Response | 'wait';
+}
+
+export function initProducer(
+  known: Transaction | undefined,
+  request: InitProducer,
+  wallMs: number,
+): Step<ProducerIdentity> {
+  const { transactionalId, current, timeoutMs, spareProducerId } = request;
+  const former = current && formerOf(current, 'producer');
+  const empty = {
+    state: 'Empty',
+    topics: [],
+    startedMs: -1,
+    updatedMs: wallMs,
+    timeoutMs,
+    former,
+  } as const;
+  if (known === undefined) {
+    const ids = { producerId: spareProducerId, previousProducerId: -1, nextProducerId: -1 };
+    return answered({ ...empty, ...ids, producerEpoch: 0, version: 0 });
+  }
+  if (current !== undefined && !isCurrent(known, current)) {
+    if (!isFormer(known, current)) throw fenced(known, { transactionalId, ...current });
+    if (known.state === 'Empty') return answered(known);
+  }
+  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  if (known.state === 'Ongoing') {
+    return { next: { ...abort(known, 'producer', wallMs), former }, answer: 'wait' };
+  }
+  const bumped = { ...known, ...empty, producerEpoch: known.producerEpoch + 1 };
+  return answered(withUsableEpoch(bumped, spareProducerId));
+}
+
+/** `topics`: the partitions of the request, by name. */
+export function addPartitions(
+  known: Transaction,
+  request: AddPartitions,
+  topics: readonly TopicPartitions[],
+  wallMs: number,
+): Step<undefined> {
+  const { transactionalId, verifyOnly, version } = request;
+  if (!isCurrent(known, request)) throw notCurrent(known, request);
+  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  const all = union([...known.topics, ...topics]);
+  if (countOf(all) === countOf(known.topics)) return { next: known, answer: undefined };
+  if (verifyOnly) {
+    const message = `"${transactionalId}" writes to a partition that is not in its open transaction: abort, and add each partition before writing to it`;
+    throw new ApiError('TRANSACTION_ABORTABLE', message);
+  }
+  if (all.length > TOPICS_MAX || countOf(all) > PARTITIONS_MAX) {
+    const message = `the transaction of "${transactionalId}" would have more than ${TOPICS_MAX} topics or ${PARTITIONS_MAX} partitions: abort it, and use smaller ones`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  const startedMs = known.state === 'Ongoing' ? known.startedMs : wallMs;
+  return {
+    next: { ...known, state: 'Ongoing', topics: all, startedMs, updatedMs: wallMs, version },
+    answer: undefined,
+  };
+}
+
+export const endTransaction = (
+  known: Transaction,
+  request: EndTransaction,
+  wallMs: number,
+): Step<ProducerIdentity> =>
+  request.version === 1
+    ? endInSameEpoch(known, request, wallMs)
+    : endWithNewEpoch(known, request, wallMs);
+
+/** Aborts an Ongoing transaction without its producer. The new epoch keeps the producer's late batches out. */
+export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Transaction => ({
+  ...known,
+  state: 'PrepareAbort',
+  producerEpoch: known.producerEpoch + 1,
+  former: formerOf(known, cause),
+  updatedMs: wallMs,
+});
+
+/** All markers of a prepared transaction are written. */
+export function complete(known: Transaction, wallMs: number): Transaction {
+  const state = known.state === 'PrepareCommit' ? 'CompleteCommit' : 'CompleteAbort';
+  const next: Transaction = { ...known, state, topics: [], nextProducerId: -1, updatedMs: wallMs };
+  return known.nextProducerId === -1 ? next : withUsableEpoch(next, known.nextProducerId);
+}
+
+const PREPARED = { commit: 'PrepareCommit', abort: 'PrepareAbort' } as const;
+
+function endInSameEpoch(
+  known: Transaction,
+  request: EndTransaction,
+  wallMs: number,
+): Step<ProducerIdentity> {
+  if (!isCurrent(known, request)) throw notCurrent(known, request);
+  if (resultOf(known) === request.result) return answered(known);
+  if (known.state !== 'Ongoing') throw cannotEnd(known, request);
+  const state = PREPARED[request.result];
+  return answered({ ...known, state, former: undefined, version: 1, updatedMs: wallMs });
+}
+
+function endWithNewEpoch(
+  known: Transaction,
+  request: EndTransaction,
+  wallMs: number,
+): Step<ProducerIdentity> {
+  const { result, spareProducerId } = request;
+  if (isFormer(known, request)) return endAgain(known, request);
+  if (!isCurrent(known, request)) throw notCurrent(known, request);
+  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  const prepared: Transaction = {
+    ...known,
+    state: PREPARED[result],
+    producerEpoch: known.producerEpoch + 1,
+    nextProducerId: known.producerEpoch === PRODUCER_EPOCH_MAX ? spareProducerId : -1,
+    former: formerOf(known, 'producer'),
+    version: 2,
+    updatedMs: wallMs,
+  };
+  if (known.state === 'Ongoing') return answered(prepared);
+  if (result === 'commit') throw cannotEnd(known, request);
+  // A batch may still be on its way. The new epoch keeps it out of the next transaction.
+  return answered(complete({ ...prepared, startedMs: wallMs }, wallMs));
+}
+
+/** The transaction of the request has ended already. */
+function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIdentity> {
+  if (resultOf(known) !== request.result) {
+    throw known.former?.cause === 'producer'
+      ? cannotEnd(known, request)
+      : notCurrent(known, request);
+  }
+  if (identityOf(known).producerEpoch <= PRODUCER_EPOCH_MAX) return answered(known);
+  // The coordinator has aborted in the last epoch, and had no spare producer id then.
+  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  return answered(withUsableEpoch(known, request.spareProducerId));
+}
+
+// -------------------------------------------------------------------------------------- identities
+
+/** What the producer uses for its next batch. */
+const identityOf = ({
+  producerId,
+  producerEpoch,
+  nextProducerId,
+}: Transaction): ProducerIdentity =>
+  nextProducerId === -1
+    ? { producerId, producerEpoch }
+    : { producerId: nextProducerId, producerEpoch: 0 };
+
+const answered = (next: Transaction): Step<ProducerIdentity> => ({
+  next,
+  answer: identityOf(next),
+});
+
+const formerOf = (
+  { producerId, producerEpoch }: ProducerIdentity,
+  cause: BumpCause,
+): FormerIdentity => ({ producerId, producerEpoch, cause });
+
+const isSame = (a: ProducerIdentity, b: ProducerIdentity): boolean =>
+  a.producerId === b.producerId && a.producerEpoch === b.producerEpoch;
+
+const isCurrent = (known: Transaction, claim: ProducerIdentity): boolean =>
+  claim.producerEpoch <= PRODUCER_EPOCH_MAX && isSame(identityOf(known), claim);
+
+/** A producer that has started a transaction knows its new identity, so the former one is stale then. */
+const isFormer = ({ state, former }: Transaction, claim: ProducerIdentity): boolean =>
+  state !== 'Ongoing' && former !== undefined && isSame(former, claim);
+
+const withUsableEpoch = (known: Transaction, spareProducerId: number): Transaction =>
+  known.producerEpoch <= PRODUCER_EPOCH_MAX
+    ? known
+    : {
+        ...known,
+        previousProducerId: known.producerId,
+        producerId: spareProducerId,
+        producerEpoch: 0,
+      };
+
+// -------------------------------------------------------------------------------------- partitions
+
+function union(topics: readonly TopicPartitions[]): readonly TopicPartitions[] {
+  const byName = new Map<string, Set<number>>();
+  for (const { topic, partitions } of topics) {
+    const numbers = byName.get(topic) ?? new Set();
+    for (const partition of partitions) numbers.add(partition);
+    byName.set(topic, numbers);
+  }
+  return Array.from(byName, ([topic, numbers]) => ({ topic, partitions: [...numbers] }));
+}
+
+const countOf = (topics: readonly TopicPartitions[]): number =>
+  topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
+
+// ---------------------------------------------------------------------------------------- refusals
+
+function notCurrent(known: Transaction, request: AddPartitions | EndTransaction): ApiError {
+  const { transactionalId, producerId, producerEpoch, version } = request;
+  const cause = isFormer(known, request) ? known.former?.cause : undefined;
+  if (cause === 'producer') {
+    const message = `epoch ${producerEpoch} of "${transactionalId}" has ended: use the epoch from the coordinator's last answer`;
+    return new ApiError('INVALID_PRODUCER_EPOCH', message);
+  }
+  if (cause !== undefined) {
+    const why =
+      cause === 'timeout' ? `after its timeout of ${known.timeoutMs} ms` : 'by an operator';
+    const what = `the transaction of "${transactionalId}" was aborted ${why}`;
+    // With version 1, the answer to an abort has no room for the new epoch.
+    return version === 1
+      ? new ApiError('INVALID_PRODUCER_EPOCH', `${what}: initialize the producer again`)
+      : new ApiError(
+          'TRANSACTION_ABORTABLE',
+          `${what}: abort it in the producer too, and run it again`,
+        );
+  }
+  const ids = [known.producerId, known.previousProducerId, known.nextProducerId];
+  if (producerId >= 0 && ids.includes(producerId)) return fenced(known, request);
+  const message = `producer id ${producerId} does not belong to the transactional id "${transactionalId}": use the one that it was initialized with`;
+  return new ApiError('INVALID_PRODUCER_ID_MAPPING', message);
+}
+
+const fenced = (known: Transaction, { transactionalId, producerEpoch }: ProducerClaim): ApiError =>
+  new ApiError(
+    'PRODUCER_FENCED',
+    `another producer has taken over the transactional id "${transactionalId}" (it has epoch ${known.producerEpoch}, this one ${producerEpoch}): close this producer, and give each running instance its own id`,
+  );
+
+const cannotEnd = ({ state }: Transaction, { transactionalId, result }: EndTransaction): ApiError =>
+  new ApiError(
+    'INVALID_TXN_STATE',
+    `"${transactionalId}" has no open transaction to ${result} (its state is ${state}): write a record to start one`,
+  );

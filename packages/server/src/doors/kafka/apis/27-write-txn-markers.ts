@@ -1,0 +1,87 @@
+/**
+ * WriteTxnMarkers: an operator aborts a hanging transaction in a partition (KIP-664). Coordinators do not use this API, so it
+ * refuses commits. It also refuses to abort a transaction that a coordinator still runs.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import { WriteTxnMarkersRequestCodec } from '@relevo/kafka/gen/write-txn-markers-request';
+import type {
+  WritableTxnMarker,
+  WriteTxnMarkersRequest,
+} from '@relevo/kafka/gen/write-txn-markers-request';
+import { WriteTxnMarkersResponseCodec } from '@relevo/kafka/gen/write-txn-markers-response';
+import type { WriteTxnMarkersResponse } from '@relevo/kafka/gen/write-txn-markers-response';
+import { checkCount } from '../../../services/request-limits.ts';
+import type { PartitionProducers } from '../../../transactions/partition-producers.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { wireErrorOf } from '../error-numbers.ts';
+
+/** Each costs a call to all coordinators. Kafka's tools send one. */
+const PARTITIONS_MAX = 100;
+
+export interface WriteTxnMarkersDeps {
+  readonly logger: Logger;
+  readonly partitionProducers: Pick<PartitionProducers, 'abortHanging'>;
+}
+
+export const writeTxnMarkers = (deps: WriteTxnMarkersDeps): KafkaApi =>
+  api(deps, {
+    key: 27,
+    request: WriteTxnMarkersRequestCodec,
+    response: WriteTxnMarkersResponseCodec,
+    handle: async (request) => {
+      const topics = request.markers.flatMap((marker) => marker.topics);
+      const count = topics.reduce((sum, { partitionIndexes }) => sum + partitionIndexes.length, 0);
+      checkCount('partitions', count, PARTITIONS_MAX);
+      const errors: number[] = [];
+      for (const marker of request.markers) {
+        for (const { name, partitionIndexes } of marker.topics) {
+          for (const partition of partitionIndexes)
+            errors.push(await abort(deps, marker, name, partition));
+        }
+      }
+      return responseOf(request, () => errors.shift() ?? 0);
+    },
+    refuse: ({ errorCode }, request) => responseOf(request, () => errorCode),
+  });
+
+/** Returns the error number. */
+async function abort(
+  { partitionProducers, logger }: WriteTxnMarkersDeps,
+  { producerId, producerEpoch, transactionResult: commits }: WritableTxnMarker,
+  topic: string,
+  partition: number,
+): Promise<number> {
+  try {
+    if (commits)
+      throw new ApiError(
+        'CLUSTER_AUTHORIZATION_FAILED',
+        'only its coordinator may commit a transaction',
+      );
+    await partitionProducers.abortHanging({ topic, partition, producerId, producerEpoch });
+    return 0;
+  } catch (thrown) {
+    const { errorCode, errorMessage: reason } = wireErrorOf(thrown, logger);
+    // The response has no room for a message.
+    logger.warn('a marker from a Kafka client was refused', { producerId, reason });
+    return errorCode;
+  }
+}
+
+/** `nextError` is called for each partition, in the order of the request. */
+const responseOf = (
+  { markers }: WriteTxnMarkersRequest,
+  nextError: () => number,
+): WriteTxnMarkersResponse => ({
+  markers: markers.map(({ producerId, topics }) => ({
+    producerId,
+    topics: topics.map(({ name, partitionIndexes }) => ({
+      name,
+      partitions: partitionIndexes.map((partitionIndex) => ({
+        partitionIndex,
+        errorCode: nextError(),
+      })),
+    })),
+  })),
+});

@@ -1,0 +1,124 @@
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { brokerId } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import { TRANSACTIONS_LEVEL } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  MarkerOrder,
+  TransactionCalls,
+} from '@relevo/coordination/transactions/transaction-calls';
+import { TransactionShard } from '@relevo/coordination/transactions/transaction-shard';
+import type { Component } from '../component.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import { Coordinators } from '../coordinators/coordinators.ts';
+import type { CoordinatorsDeps } from '../coordinators/coordinators.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import { limitedLogger } from '../security/limited-logger.ts';
+import type { ProducerIds } from '../services/producer-ids.ts';
+import type { Produces } from '../services/produces.ts';
+import { MarkerSender } from './marker-sender.ts';
+import { MarkerWriter } from './marker-writer.ts';
+import type { MarkerWriterDeps, OrderedMarker } from './marker-writer.ts';
+import { PartitionProducers } from './partition-producers.ts';
+import { TransactionAdmin } from './transaction-admin.ts';
+import { TransactionMonitor } from './transaction-monitor.ts';
+import { TransactionalAppends } from './transactional-appends.ts';
+import { Transactions } from './transactions.ts';
+import type { TransactionCoordinators } from './transactions.ts';
+
+/** About the memory that each partition adds to a waiting call. */
+const PARTITION_BYTES = 100;
+
+export interface CreateTransactionsDeps extends CoordinatorsDeps, Pick<MarkerWriterDeps, 'groups'> {
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly producerIds: ProducerIds;
+  readonly produces: Produces;
+}
+
+/** What the doors use. */
+export interface TransactionServices {
+  readonly transactions: Transactions;
+  readonly transactionAdmin: TransactionAdmin;
+  readonly partitionProducers: PartitionProducers;
+}
+
+export function createTransactions(
+  config: NodeConfig,
+  deps: CreateTransactionsDeps,
+): TransactionServices & { readonly component: Component } {
+  const coordinators = createCoordinators(config, deps, (order, shard) =>
+    sender.send(order, shard),
+  );
+  const markerWriter = new MarkerWriter(deps);
+  const sender: MarkerSender = new MarkerSender({
+    ...deps,
+    logger: limitedLogger(deps),
+    writeMarker: deps.brokerCalls.define('writeMarker', (ordered: OrderedMarker) =>
+      markerWriter.writeOrdered(ordered),
+    ),
+    coordinatorEpoch: (partition) =>
+      deps.partitions.led({ topicId: coordinators.topic?.id ?? '', partition })?.leaderEpoch,
+    report: (shard, order) => coordinators.callShard(shard, 'markersWritten', order),
+  });
+  const transactions = new Transactions({ ...deps, coordinators });
+  deps.produces.useTransactions(new TransactionalAppends({ ...deps, transactions }));
+  const transactionAdmin = new TransactionAdmin(coordinators);
+  const partitionProducers = new PartitionProducers({ ...deps, transactionAdmin, markerWriter });
+  const monitor = new TransactionMonitor(
+    { ...deps, coordinators, transactionAdmin },
+    config['transaction.stall.ms'],
+  );
+  const component: Component = {
+    name: 'coordinators of transactions',
+    start: () => monitor.start(),
+    stop: () => {
+      monitor.stop();
+      sender.stop();
+      coordinators.stop();
+    },
+  };
+  return { transactions, transactionAdmin, partitionProducers, component };
+}
+
+function createCoordinators(
+  config: NodeConfig,
+  deps: CoordinatorsDeps,
+  notify: (order: MarkerOrder, shard: number) => void,
+): TransactionCoordinators {
+  const settings = {
+    timeoutMaxMs: config['transaction.max.timeout.ms'],
+    idExpirationMs: config['transactional.id.expiration.ms'],
+    idsMax: config['transactional.ids.per.partition.max'],
+  };
+  let lastOrderId = 0;
+  return new Coordinators<TransactionCalls, MarkerOrder>(deps, {
+    topic: TRANSACTIONS_TOPIC,
+    brokerId: brokerId(config['node.id']),
+    level: TRANSACTIONS_LEVEL,
+    partitions: config['transaction.state.log.num.partitions'],
+    replicationFactor: config['transaction.state.log.replication.factor'],
+    segmentBytes: config['transaction.state.log.segment.bytes'],
+    names: {
+      feature: 'transactions',
+      key: 'transactional id',
+      replicationSetting: 'transaction.state.log.replication.factor',
+    },
+    newShard: () =>
+      new TransactionShard(settings, {
+        topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
+        newOrderId: () => ++lastOrderId,
+      }),
+    notify,
+    sizeOf: ({ kind, request }) =>
+      kind === 'addPartitions' ? request.partitions.length * PARTITION_BYTES : 0,
+  });
+}
+
+/** Of the internal topics, only the one with the offsets of groups can be in a transaction. */
+function topicOf(image: ClusterImage, topicId: string, partition: number): string | undefined {
+  // An invalid id is just not found.
+  const topic = image.topicsById.get(topicId as Uuid);
+  if (topic?.partitions[partition] === undefined) return undefined;
+  return topic.internal && topic.name !== GROUPS_TOPIC ? undefined : topic.name;
+}

@@ -1,0 +1,89 @@
+/** Writes transaction markers into the partitions that this broker leads. */
+import { ApiError } from '@relevo/base/errors';
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import type {
+  LedPartition,
+  PartitionAddress,
+  PartitionIo,
+  TransactionMarker,
+} from '../partitions/partition-io.ts';
+
+/** How long the replicas may take to commit a marker. */
+export const MARKER_TIMEOUT_MS = 3_000;
+/** Pairs of a producer and a partition whose last marker is remembered. */
+const REMEMBERED_MAX = 100_000;
+
+/** What a coordinator sends to the leader of a partition. */
+export interface OrderedMarker extends PartitionAddress {
+  readonly leaderEpoch: number;
+  /** Rises with each transaction, within one coordinator epoch. */
+  readonly orderId: number;
+  readonly marker: TransactionMarker;
+}
+
+export interface MarkerWriterDeps {
+  readonly partitions: Pick<PartitionIo, 'led' | 'appendMarker'>;
+  /** Only its coordinator may write to a partition of `__consumer_offsets`. */
+  readonly groups: { writeMarker(partition: number, marker: TransactionMarker): Promise<void> };
+}
+
+export class MarkerWriter {
+  readonly #deps: MarkerWriterDeps;
+  /**
+   * With transaction.version 1 all transactions of a producer have one epoch, so the log would take a late copy of a marker
+   * for the end of the next transaction. The last committed marker of each such producer is kept here, least recent first.
+   * Memory is enough, because a copy for an earlier leader epoch is refused.
+   */
+  readonly #committed = new Map<string, OrderedMarker>();
+
+  constructor(deps: MarkerWriterDeps) {
+    this.#deps = deps;
+  }
+
+  /** Like `write`, for coordinators. */
+  async writeOrdered(ordered: OrderedMarker): Promise<void> {
+    const { topicId, partition, leaderEpoch, marker } = ordered;
+    if (this.#led(ordered).leaderEpoch !== leaderEpoch) throw notLeader(ordered);
+    if (marker.transactionVersion >= 2) return this.write(ordered, marker);
+    const key = `${topicId} ${partition} ${marker.producerId}`;
+    if (!isNewer(ordered, this.#committed.get(key))) return;
+    await this.write(ordered, marker);
+    if (!isNewer(ordered, this.#committed.get(key))) return;
+    this.#committed.delete(key);
+    this.#committed.set(key, ordered);
+    if (this.#committed.size > REMEMBERED_MAX) {
+      const [oldest = key] = this.#committed.keys();
+      this.#committed.delete(oldest);
+    }
+  }
+
+  /** Resolves when the marker is committed. Rejects with an ApiError. */
+  async write(at: PartitionAddress, marker: TransactionMarker): Promise<void> {
+    const { partitions, groups } = this.#deps;
+    if (this.#led(at).held.topic === GROUPS_TOPIC) return groups.writeMarker(at.partition, marker);
+    return new Promise((resolve, reject) => {
+      partitions.appendMarker(at, marker, MARKER_TIMEOUT_MS, (outcome) => {
+        if (outcome.kind === 'appended') resolve();
+        else reject(new ApiError(outcome.code, outcome.message));
+      });
+    });
+  }
+
+  #led(at: PartitionAddress): LedPartition {
+    const led = this.#deps.partitions.led(at);
+    if (led === undefined) throw notLeader(at);
+    return led;
+  }
+}
+
+function isNewer(ordered: OrderedMarker, last: OrderedMarker | undefined): boolean {
+  if (last === undefined) return true;
+  const epochs = ordered.marker.coordinatorEpoch - last.marker.coordinatorEpoch;
+  return epochs === 0 ? ordered.orderId > last.orderId : epochs > 0;
+}
+
+const notLeader = ({ topicId, partition }: PartitionAddress): ApiError =>
+  new ApiError(
+    'NOT_LEADER_OR_FOLLOWER',
+    `the leader of partition ${partition} of the topic with id ${topicId} has changed: try again`,
+  );
