@@ -20,6 +20,7 @@ import type { NodeDeps, StartOptions } from './node-types.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Admin } from './services/admin.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
+import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
 import type { LogsOfNode } from './services/log-dirs.ts';
 import { createRecordServices } from './services/record-services.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
@@ -57,6 +58,7 @@ export function clientServices(
     config,
     { ...deps, groups },
   );
+  const transactionalOffsets = new TransactionalOffsets({ ...transactionServices, groups });
   return [
     brokerCalls,
     records.component,
@@ -65,8 +67,8 @@ export function clientServices(
     groupCoordinators,
     transactionCoordinators,
     transactionsOverGrpc(config, transactionServices),
-    groupsOverGrpc({ ...deps, groups }),
+    groupsOverGrpc({ ...deps, groups, transactionalOffsets }),
     groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
-    overKafka(config, { ...deps, ...transactionServices, groups }),
+    overKafka(config, { ...deps, ...transactionServices, transactionalOffsets, groups }),
   ];
 }

@@ -12,6 +12,7 @@ import {
 import type { Component } from '../../component.ts';
 import type { Groups } from '../../coordinators/groups.ts';
 import { addressOn } from '../../metadata/broker-address.ts';
+import type { TransactionalOffsets } from '../../services/groups/transactional-offsets.ts';
 import { commitAnswer, commitOf, fetchAnswer, fetchOf } from './group-messages.ts';
 import { MemberStream } from './member-stream.ts';
 import type { StreamMember } from './member-stream.ts';
@@ -22,6 +23,7 @@ export interface GroupDoorDeps {
   readonly logger: Logger;
   readonly image: () => ClusterImage;
   readonly groups: Groups;
+  readonly transactionalOffsets: TransactionalOffsets;
 }
 
 export function groupsOverGrpc(deps: GroupDoorDeps): Component {
@@ -52,13 +54,21 @@ class GroupDoor {
   }
 
   routes(): Route[] {
-    const { groups } = this.#deps;
+    const { groups, transactionalOffsets } = this.#deps;
     return [
       route(methods.findCoordinator, ({ group }, { listener }) => this.#find(group, listener)),
       route(methods.member, (stream, context) => this.#open(stream, context)),
       route(methods.commitOffsets, async (request) =>
         commitAnswer(await groups.callHere('commitOffsets', commitOf(request))),
       ),
+      route(methods.commitInTransaction, async ({ transactionalId, commit, ...producer }) => {
+        if (commit === undefined)
+          throw new ApiError('INVALID_REQUEST', 'the request has no commit');
+        const request = { ...commitOf(commit), producer, isAnonymous: false };
+        return commitAnswer(
+          await transactionalOffsets.commit(request, { transactionalId, adds: true }),
+        );
+      }),
       route(methods.fetchOffsets, async (request) =>
         fetchAnswer(await groups.callHere('fetchOffsets', fetchOf(request))),
       ),

@@ -23,6 +23,7 @@ import { limitedLogger } from '../../security/limited-logger.ts';
 import type { Admin } from '../../services/admin.ts';
 import { AutoTopics } from '../../services/auto-topics.ts';
 import type { Fetches } from '../../services/fetches.ts';
+import type { TransactionalOffsets } from '../../services/groups/transactional-offsets.ts';
 import type { LogsOfNode } from '../../services/log-dirs.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
@@ -51,6 +52,7 @@ import { addPartitionsToTxn } from './apis/24-add-partitions-to-txn.ts';
 import { addOffsetsToTxn } from './apis/25-add-offsets-to-txn.ts';
 import { endTxn } from './apis/26-end-txn.ts';
 import { writeTxnMarkers } from './apis/27-write-txn-markers.ts';
+import { txnOffsetCommit } from './apis/28-txn-offset-commit.ts';
 import { describeConfigs } from './apis/32-describe-configs.ts';
 import { alterConfigs } from './apis/33-alter-configs.ts';
 import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
@@ -93,6 +95,7 @@ export interface KafkaDoorDeps extends TransactionServices {
   readonly produces: Produces;
   readonly fetches: Fetches;
   readonly producerIds: ProducerIds;
+  readonly transactionalOffsets: TransactionalOffsets;
   readonly admin: Admin;
   readonly logs: LogsOfNode;
   readonly groups: GroupHost;
@@ -163,6 +166,7 @@ function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, Ka
       addOffsetsToTxn(parts),
       endTxn(parts),
       writeTxnMarkers(parts),
+      txnOffsetCommit(parts),
       describeConfigs(parts),
       alterConfigs(parts),
       describeLogDirs(parts),
