@@ -46,7 +46,7 @@ export class RelevoGroups {
   }
 
   static async start(): Promise<RelevoGroups> {
-    const cluster = await TestCluster.start();
+    const cluster = await TestCluster.start({ ownSessions: true });
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     await relevo.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS });
     await relevo.admin.createTopic({ topic: COMMITTED_TOPIC, partitions: COMMITTED_PARTITIONS });

@@ -38,7 +38,7 @@ export class RelevoSystem implements System {
   /** `root` is a workspace that is built. */
   static async start(root: string, brokers = 3): Promise<RelevoSystem> {
     const cli = join(root, 'packages', 'cli', 'bin', 'launch.cjs');
-    return new RelevoSystem(await TestCluster.start({ brokers, cli }));
+    return new RelevoSystem(await TestCluster.start({ brokers, cli, ownSessions: true }));
   }
 
   /** The addresses for clients of the Kafka protocol. */

@@ -45,6 +45,8 @@ export interface ClusterOptions {
   readonly secret?: boolean;
   /** Arguments for node itself, such as `--cpu-prof`, by broker id. */
   readonly nodeArguments?: (id: number) => readonly string[];
+  /** Each broker gets its own session, as those of peers do: Linux may share the CPU by session. Default: false. */
+  readonly ownSessions?: boolean;
   /** The built command line that runs the brokers. Default: this workspace's. */
   readonly cli?: string;
 }
@@ -65,6 +67,7 @@ export class BrokerProcess {
   readonly directory: string;
   readonly #cli: string;
   readonly #nodeArguments: readonly string[];
+  readonly #detached: boolean;
   #child: ChildProcess | undefined;
   #exit: Promise<number | null> = Promise.resolve(null);
 
@@ -78,6 +81,7 @@ export class BrokerProcess {
     directory: string;
     cli: string;
     nodeArguments: readonly string[];
+    detached: boolean;
   }) {
     this.id = facts.id;
     this.address = facts.address;
@@ -88,6 +92,7 @@ export class BrokerProcess {
     this.directory = facts.directory;
     this.#cli = facts.cli;
     this.#nodeArguments = facts.nodeArguments;
+    this.#detached = facts.detached;
   }
 
   get pid(): number | undefined {
@@ -106,7 +111,11 @@ export class BrokerProcess {
     const child = spawn(
       process.execPath,
       [...this.#nodeArguments, this.#cli, 'broker', '--config', this.configFile],
-      { stdio: ['ignore', 'pipe', 'pipe'], env: withoutSettings(process.env) },
+      {
+        stdio: ['ignore', 'pipe', 'pipe'],
+        env: withoutSettings(process.env),
+        detached: this.#detached,
+      },
     );
     const keep = (chunk: Buffer): void => appendFileSync(this.logFile, chunk);
     child.stdout.on('data', keep);
@@ -235,6 +244,7 @@ export class TestCluster {
         directory: String(settings['log.dir']),
         cli,
         nodeArguments: options.nodeArguments?.(id) ?? [],
+        detached: options.ownSessions === true,
       });
     });
     return new TestCluster(brokers, directory, cli);
