@@ -156,8 +156,7 @@ export class TransactionMonitor {
       offset: transaction.firstOffset,
       transactionalId,
       producerId,
-      sinceMs: transaction.startedMs,
-      openMs: this.#deps.clock.wallMs() - transaction.startedMs,
+      since: new Date(transaction.startedMs).toISOString(),
       do: 'see `relevo transaction describe` and `relevo transaction find-hanging`',
     });
   }
