@@ -11,6 +11,7 @@
  *      following   out of range                  truncating   restart
  *                  either, below the high        stopped      leaderLacks
  *                  watermark                                 or ownDamage
+ *                  markers may be missing        truncating   restart
  *                  any other error               refused      none, until the deadline
  *     following    append failed                 refused      none, until the deadline
  *     truncating   truncated                     preparing    sync
@@ -39,6 +40,11 @@ export interface LeaderStatement {
   readonly logStartOffset: Offset;
   readonly diverging: EpochEnd | undefined;
   readonly hasBatches: boolean;
+  /**
+   * The leader's compaction may have removed the marker of a transaction that is open in our log. That
+   * only happens to a replica that is being copied again, and got the records from another leader.
+   */
+  readonly mayLackMarkers?: boolean;
 }
 
 export type FollowerEffect =
@@ -96,6 +102,8 @@ export class FollowerReplica {
   #syncedEnd: Offset;
   #deadlineMs = Infinity;
   #refusals = 0;
+  /** This leader has, or will have, a marker for each transaction that is open in our log. */
+  #getsAllMarkers = false;
 
   constructor(start: FollowerStart) {
     this.leaderEpoch = start.leaderEpoch;
@@ -114,7 +122,7 @@ export class FollowerReplica {
   }
   /**
    * The minimum of the leader's high watermark and our durable end. Decreases only after an unclean
-   * election.
+   * election, or when the log is copied again.
    */
   get highWatermark(): Offset {
     return this.#highWatermark;
@@ -161,6 +169,9 @@ export class FollowerReplica {
     if (said.error === 'OFFSET_OUT_OF_RANGE') return this.#restart(said);
     if (said.error !== 'NONE') return this.#refused(nowMs);
     if (said.diverging !== undefined) return this.#diverged(said.diverging, log);
+    if (said.mayLackMarkers === true && !this.#getsAllMarkers)
+      return this.#restartAt(said.logStartOffset);
+    this.#getsAllMarkers ||= said.hasBatches;
     // If there are batches, they must be appended first.
     if (!said.hasBatches) this.#refusals = 0;
     if (this.#phase === 'subscribing') this.#enter('following');
@@ -239,6 +250,11 @@ export class FollowerReplica {
   #restart(said: LeaderStatement): FollowerEffect {
     const at = said.logStartOffset;
     if (!this.#mayFallTo(at)) return this.#leaderLacks(at);
+    return this.#restartAt(at);
+  }
+
+  #restartAt(at: Offset): FollowerEffect {
+    this.#getsAllMarkers = true;
     this.#fallTo(at);
     this.#enter('truncating');
     return { kind: 'restart', at };

@@ -11,12 +11,13 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { brokerId, uuid } from '@relevo/base/ids';
+import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/log-config';
 import { LogDirectory } from '@relevo/log/log-directory';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { encodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { relevo } from './host.ts';
@@ -323,4 +324,26 @@ describe('relevo log dump', () => {
     expect(exitCode).toBe(1);
     expect(stdout).toMatch(/0\.log has no valid batch from byte \d+ on: /);
   });
+});
+
+test('dump shows markers and the index of aborted transactions', async () => {
+  const data = join(root, 'transactions');
+  const directory = openDirectory(data);
+  const log = directory.openLog({ ...ORDERS, partition: 0 });
+  const producer = { producerId: producerId(7), producerEpoch: producerEpoch(0) };
+  const builder = new BatchBuilder();
+  builder.append('key', 'value', NO_HEADERS, NOW_MS);
+  const batches = [
+    builder.build({ ...producer, baseSequence: 0, isTransactional: true }, crc32c),
+    encodeControlBatch(
+      { type: 'abort', coordinatorEpoch: 4 },
+      { ...producer, timestampMs: NOW_MS },
+      crc32c,
+    ),
+  ];
+  for (const batch of batches) log.appendAsLeader(batch, 0 as LeaderEpoch, NOW_MS);
+  await directory.close(new Map());
+  expect((await relevo(['log', 'dump', data])).stdout).toContain('abort (coordinator epoch 4)');
+  const { stdout } = await relevo(['log', 'dump', data, '--aborted']);
+  expect(stdout).toContain('offsets 0 to 1  producer 7  aborted  last stable offset 2');
 });

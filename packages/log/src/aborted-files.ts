@@ -6,9 +6,9 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { ABORTED_ENTRY_BYTES, AbortedPart } from './aborted-index.ts';
-import type { AbortedIndex } from './aborted-index.ts';
-import { replaceFile } from './checkpoint-file.ts';
-import { TRANSACTION_INDEX_SUFFIX, offsetFileName } from './file-names.ts';
+import type { AbortedEntry, AbortedIndex } from './aborted-index.ts';
+import { readHint, replaceFile } from './checkpoint-file.ts';
+import { TRANSACTION_INDEX_SUFFIX, offsetFileName, offsetsOf } from './file-names.ts';
 import { isDiskError } from './log-error.ts';
 import { readHintSteps } from './steps.ts';
 import type { Steps } from './steps.ts';
@@ -46,6 +46,18 @@ export function listedPart(
   const part = new AbortedPart(baseOffset, bytes.subarray(0, length));
   part.isSaved = bytes.length === length;
   return crc32c(part.encoded()) === crc ? part : undefined;
+}
+
+/** The entries of all files of a log, as they are stored and without checks. For `relevo log dump`. */
+export function* storedAborts(
+  disk: Disk,
+  directory: string,
+): Generator<AbortedEntry & { readonly file: string }> {
+  for (const base of offsetsOf(disk, directory, TRANSACTION_INDEX_SUFFIX)) {
+    const file = offsetFileName(base, TRANSACTION_INDEX_SUFFIX);
+    const part = new AbortedPart(base, readHint(disk, `${directory}/${file}`));
+    for (let index = 0; index < part.count; index++) yield { file, ...part.entry(index) };
+  }
 }
 
 export class AbortedFiles {

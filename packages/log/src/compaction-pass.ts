@@ -132,6 +132,7 @@ export class CompactionPass {
   readonly #transactions: CompactedTransactions;
   readonly #scratch: Scratch = new Scratch();
   #generation: number;
+  #markersRemovedBelow: Offset = 0 as Offset;
 
   constructor(host: CompactionHost, dirt: Dirt, tools: CompactionTools, results: PassResults) {
     this.#host = host;
@@ -281,6 +282,7 @@ export class CompactionPass {
     try {
       for (const segment of group) yield* this.#copy(segment, rules, file);
       await file.sync();
+      await this.#host.gapsFile.allowBelow(this.#dirt.upTo, this.#markersRemovedBelow);
       this.#assertCurrent();
       const generation = await this.#results.replace(group, file);
       if (generation === undefined) throw new Interruption();
@@ -363,7 +365,9 @@ export class CompactionPass {
       return isAborted ? { kind: 'none' } : yield* compactRecords(batch, rules, this.#scratch);
     }
     if (this.#transactions.end(header)) return { kind: 'all' };
-    return yield* compactMarker(batch, rules, isAborted);
+    const left = yield* compactMarker(batch, rules, isAborted);
+    if (left.kind === 'none') this.#markersRemovedBelow = header.nextOffset;
+    return left;
   }
 
   /** The batch with the records that are left, compressed as before. */

@@ -5,6 +5,7 @@
  */
 import { TOPIC_NAME_PATTERN } from '@relevo/base/topic-name';
 import type { Offset } from '@relevo/base/ids';
+import type { Disk } from '@relevo/base/ports';
 
 export const LOG_SUFFIX = '.log';
 export const OFFSET_INDEX_SUFFIX = '.index';
@@ -60,6 +61,16 @@ export function parseOffsetFileName(
   const offset = Number(match[1]);
   if (!Number.isSafeInteger(offset)) return undefined;
   return { offset: offset as Offset, suffix: match[2] ?? '' };
+}
+
+/** The numbers of the files with this suffix, ascending. */
+export function offsetsOf(disk: Disk, directory: string, suffix: string): Offset[] {
+  const offsets: Offset[] = [];
+  for (const { name } of disk.list(directory)) {
+    const parsed = parseOffsetFileName(name);
+    if (parsed?.suffix === suffix) offsets.push(parsed.offset);
+  }
+  return offsets.sort((a, b) => a - b);
 }
 
 /** Whether a log creates files with this name in its directory. */

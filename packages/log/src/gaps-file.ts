@@ -23,11 +23,13 @@ export class GapsFile {
   readonly #host: GapsFileHost;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #wanted: Offset;
+  #wantedForMarkers: Offset;
 
   constructor(host: GapsFileHost) {
     this.gaps = host.gaps;
     this.#host = host;
     this.#wanted = host.gaps.below;
+    this.#wantedForMarkers = host.gaps.markersRemovedBelow;
   }
 
   /** Notes the end of a pass of compaction. Rejects like `allowBelow`. */
@@ -45,12 +47,16 @@ export class GapsFile {
     if (end >= this.gaps.compactedTo) return;
     const { disk, directory } = this.#host;
     this.gaps.compactedTo = 0 as Offset;
-    replaceFileNow(disk, `${directory}/${COMPACTION_FILE}`, encodeGaps(this.#wanted, 0 as Offset));
+    replaceFileNow(
+      disk,
+      `${directory}/${COMPACTION_FILE}`,
+      encodeGaps(this.#wanted, 0 as Offset, this.#wantedForMarkers),
+    );
   }
 
   /** See `PartitionLog.allowGapsBelow`. */
-  async allowBelow(offset: Offset): Promise<void> {
-    if (offset <= this.gaps.below) return;
+  async allowBelow(offset: Offset, markers: Offset = 0 as Offset): Promise<void> {
+    if (offset <= this.gaps.below && markers <= this.gaps.markersRemovedBelow) return;
     const { files, health } = this.#host;
     health.assertOnline();
     await files.make('ends');
@@ -58,6 +64,7 @@ export class GapsFile {
     // A truncation in the meantime may have kept a young log from getting its own files.
     files.makeNow();
     if (offset > this.#wanted) this.#wanted = offset;
+    if (markers > this.#wantedForMarkers) this.#wantedForMarkers = markers;
     await this.#commit.request();
   }
 
@@ -65,10 +72,11 @@ export class GapsFile {
     const { disk, directory, health } = this.#host;
     const path = `${directory}/${COMPACTION_FILE}`;
     const below = this.#wanted;
+    const markers = this.#wantedForMarkers;
     const { compactedTo } = this.gaps;
     const isCurrent = (): boolean => this.gaps.compactedTo === compactedTo;
     try {
-      await replaceFileDurably(disk, path, encodeGaps(below, compactedTo), isCurrent);
+      await replaceFileDurably(disk, path, encodeGaps(below, compactedTo, markers), isCurrent);
     } catch (error) {
       if (isDiskError(error, 'FULL')) throw noRoomFor(path, error);
       throw health.fail('could not write compaction-checkpoint', error);
@@ -76,5 +84,6 @@ export class GapsFile {
     // The log was truncated in the meantime.
     if (!isCurrent()) await this.#write();
     this.gaps.raise(below);
+    if (markers > this.gaps.markersRemovedBelow) this.gaps.markersRemovedBelow = markers;
   }
 }

@@ -6,10 +6,12 @@
  *
  *     gaps below 300
  *     compacted to 280
+ *     markers removed below 120
  *
  * The second line is for compaction itself: what follows from that offset on is new. It may be missing.
+ * The third one is only there if markers of transactions were removed.
  *
- * From there on, and in all logs without this file, a gap is still damage. The file is durable
+ * From the first offset on, and in all logs without this file, a gap is still damage. The file is durable
  * before the first gap exists, and is not removed: a topic may stop compacting, but its logs keep
  * their gaps until retention deletes those segments.
  *
@@ -33,8 +35,11 @@ export class Gaps {
   #below: Offset;
   /** The end of the last pass of compaction. */
   compactedTo: Offset;
+  /** Markers may be missing below this offset. Never above `below`. */
+  markersRemovedBelow: Offset;
 
-  constructor(below = 0, compactedTo = 0) {
+  constructor(below = 0, compactedTo = 0, markersRemovedBelow = 0) {
+    this.markersRemovedBelow = markersRemovedBelow as Offset;
     this.#below = below as Offset;
     this.compactedTo = compactedTo as Offset;
   }
@@ -56,20 +61,31 @@ export class Gaps {
   /** There are no gaps above the end of the log. */
   limitTo(logEnd: Offset): void {
     if (logEnd < this.#below) this.#below = logEnd;
+    if (logEnd < this.markersRemovedBelow) this.markersRemovedBelow = logEnd;
     if (logEnd < this.compactedTo) this.compactedTo = 0 as Offset;
   }
 }
 
-export const encodeGaps = (below: Offset, compactedTo: Offset): Uint8Array =>
-  encodeCheckpoint([`gaps below ${below}`, `compacted to ${compactedTo}`]);
+export const encodeGaps = (
+  below: Offset,
+  compactedTo: Offset,
+  markersRemovedBelow = 0,
+): Uint8Array =>
+  encodeCheckpoint([
+    `gaps below ${below}`,
+    `compacted to ${compactedTo}`,
+    ...(markersRemovedBelow > 0 ? [`markers removed below ${markersRemovedBelow}`] : []),
+  ]);
 
 /** If the file is damaged, gaps may be anywhere. */
 export function readGaps(disk: Disk, directory: string): Gaps {
   const path = `${directory}/${COMPACTION_FILE}`;
   if (!disk.exists(path)) return new Gaps();
-  const [first = '', second = ''] =
+  const [first = '', second = '', third = ''] =
     decodeCheckpoint(readHint(disk, path) ?? new Uint8Array(0)) ?? [];
   const below = /^gaps below (\d+)$/.exec(first)?.[1];
   const compactedTo = /^compacted to (\d+)$/.exec(second)?.[1];
-  return new Gaps(below === undefined ? ANYWHERE : Number(below), Number(compactedTo ?? 0));
+  const markers = /^markers removed below (\d+)$/.exec(third)?.[1];
+  if (below === undefined) return new Gaps(ANYWHERE, 0, ANYWHERE);
+  return new Gaps(Number(below), Number(compactedTo ?? 0), Number(markers ?? 0));
 }

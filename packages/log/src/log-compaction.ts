@@ -39,6 +39,11 @@ export class LogCompaction {
     this.#host = host;
   }
 
+  /** Compaction, here or on a leader that this log was copied from, may have removed markers below it. */
+  get markersRemovedBelow(): Offset {
+    return this.#host.gapsFile.gaps.markersRemovedBelow;
+  }
+
   /**
    * What could be compacted. Compaction stops at the last stable offset.
    * Throws a LogError if the log is not online.

@@ -379,8 +379,8 @@ export class PartitionLog {
    * Allows gaps below `offset`: before compaction removes batches, and before a follower appends
    * what the leader's compaction has left. Durable when it resolves. Rejects like `make`.
    */
-  allowGapsBelow(offset: Offset): Promise<void> {
-    return this.#gapsFile.allowBelow(offset);
+  allowGapsBelow(offset: Offset, markersRemovedBelow?: Offset): Promise<void> {
+    return this.#gapsFile.allowBelow(offset, markersRemovedBelow);
   }
 
   // ------------------------------------------------------------------------------------- appending

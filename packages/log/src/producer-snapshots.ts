@@ -159,7 +159,8 @@ export class ProducerSnapshots {
     yield* state.restoreSteps(entries, ended);
     const parts = yield* this.indexFiles.read(indexes, Math.max(baseOffset, gaps.compactedTo));
     // Retention or compaction may have removed the marker of a transaction that was open then.
-    const mayLackMarkers = transactions.open.size > 0 && at < Math.max(baseOffset, gaps.below);
+    const mayLackMarkers =
+      transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
     if (parts === undefined || mayLackMarkers) {
       transactions.clear();
       return { ...WHOLE_LOG, producers: at };

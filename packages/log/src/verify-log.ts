@@ -1,5 +1,5 @@
 /**
- * Checks a log's directory without changing it: all batches, both indexes, epochs and snapshots. No
+ * Checks a log's directory without changing it: all batches, indexes, epochs and snapshots. No
  * broker may have the log open.
  *
  *     damage   wrong batches; missing metadata or segments of a log that had records; epochs that
@@ -25,13 +25,11 @@ import {
   METADATA_FILE,
   OFFSET_INDEX_SUFFIX,
   RECOVERY_POINTS_FILE,
-  RECOVERY_SUFFIX,
-  SNAPSHOT_SUFFIX,
   SYNCED_SUFFIX,
   TIME_INDEX_SUFFIX,
   TRUNCATION_FILE,
   offsetFileName,
-  parseOffsetFileName,
+  offsetsOf,
 } from './file-names.ts';
 import type { LostLog, NotedLog } from './durable-logs.ts';
 import { readFailedLogs } from './failed-logs.ts';
@@ -46,12 +44,11 @@ import type { StoredOffsets } from './offset-checkpoint.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { identifyPartition, partitionDirectory } from './partition-directory.ts';
 import { readTopicId } from './partition-metadata.ts';
-import { decodeSnapshot } from './producer-snapshot.ts';
 import { readTruncation } from './recovery-point.ts';
-import { decodeRecoveryStart } from './recovery-start.ts';
 import { firstToScan } from './recovery.ts';
 import { TimeIndex } from './time-index.ts';
 import { judgeTail } from './torn-tail.ts';
+import { flawsOfHints } from './verify-hints.ts';
 
 const WINDOW_BYTES = 2 ** 20;
 /** Maximum number of findings listed per log. The rest is only counted. */
@@ -302,8 +299,10 @@ class Verification {
       );
     }
     this.#epochFile(endOffset);
-    this.#snapshots();
-    this.#recoveryStarts();
+    const deps = { disk: this.#disk, crc32c: this.#crc32c };
+    const neededFrom = Math.max(bases[0] ?? 0, this.#gaps.compactedTo);
+    for (const [path, message] of flawsOfHints(directory, neededFrom, deps))
+      this.#note(path, message);
     return {
       directory,
       topicId,
@@ -505,29 +504,6 @@ class Verification {
     }
   }
 
-  #snapshots(): void {
-    for (const at of offsetsOf(this.#disk, this.#directory, SNAPSHOT_SUFFIX)) {
-      const path = this.#path(at, SNAPSHOT_SUFFIX);
-      const bytes = readFile(this.#disk, path);
-      if (bytes !== undefined && decodeSnapshot(bytes, this.#crc32c) === undefined) {
-        this.#note(
-          path,
-          'damaged (CRC mismatch); it will be rebuilt from an older one and the log',
-        );
-      }
-    }
-  }
-
-  #recoveryStarts(): void {
-    for (const at of offsetsOf(this.#disk, this.#directory, RECOVERY_SUFFIX)) {
-      const path = this.#path(at, RECOVERY_SUFFIX);
-      const bytes = readFile(this.#disk, path);
-      if (bytes === undefined || decodeRecoveryStart(at, bytes, this.#crc32c) !== undefined)
-        continue;
-      this.#note(path, 'damaged (CRC mismatch); after a crash the whole segment will be read');
-    }
-  }
-
   #path(offset: Offset, suffix: string): string {
     return `${this.#directory}/${offsetFileName(offset, suffix)}`;
   }
@@ -584,13 +560,4 @@ class IndexCheck {
     if (this.#next === this.#entries) return 'right';
     return `entry ${this.#next} of ${this.#entries} does not belong to any batch`;
   }
-}
-
-function offsetsOf(disk: Disk, directory: string, suffix: string): Offset[] {
-  const offsets: Offset[] = [];
-  for (const { name } of disk.list(directory)) {
-    const parsed = parseOffsetFileName(name);
-    if (parsed?.suffix === suffix) offsets.push(parsed.offset);
-  }
-  return offsets.sort((a, b) => a - b);
 }

@@ -7,7 +7,6 @@ import type { Offset } from '@relevo/base/ids';
 import { utf8Decode } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
-import type { PassEnd } from '@relevo/log/compaction-pass';
 import { knownExtent } from '@relevo/log/known-extent';
 import type { LogConfig } from '@relevo/log/log-config';
 import type { PartitionLogOptions } from '@relevo/log/log-types';
@@ -24,11 +23,13 @@ import {
   NOW_MS,
   at,
   batch,
+  compact,
   config,
   epoch,
   newDisk,
   openLog,
   readAll,
+  settle,
 } from './support.ts';
 import type { BatchSpec } from './support.ts';
 
@@ -72,39 +73,6 @@ async function readRecords(log: PartitionLog): Promise<Found[]> {
 /** The last record of each key, by key. */
 const latestOf = (records: readonly Found[]): Map<string | null, Found> =>
   new Map(records.map((record) => [record.key, record]));
-
-/** Everything is synced, and would count as such after a crash. */
-async function settle(log: PartitionLog): Promise<void> {
-  await log.sync();
-  await log.advanceRecoveryPoint(log.logEndOffset);
-  log.checkpoint().written();
-}
-
-interface Options {
-  readonly nowMs?: number;
-  readonly stable?: Offset;
-  readonly mapBytes?: number;
-  readonly dropsTombstones?: boolean;
-  /** Called between the pieces. */
-  readonly meanwhile?: (piece: number) => void | Promise<void>;
-}
-
-/** Undefined: there is nothing to compact. */
-async function compact(log: PartitionLog, options: Options = {}): Promise<PassEnd | undefined> {
-  await settle(log);
-  const { nowMs = NOW_MS, stable = log.logEndOffset, mapBytes = 2 ** 20 } = options;
-  const dirt = log.compaction.dirt(stable, nowMs);
-  const { dropsTombstones = true } = options;
-  if (!dirt.isDue && !(dirt.areTombstonesDue && dropsTombstones)) return undefined;
-  const secret = new Uint8Array(16).fill(9);
-  const tools = { codecs: simulatedCodecs, secret, mapBytes, nowMs, dropsTombstones };
-  const pieces = log.compaction.begin(dirt, tools).run();
-  for (let piece = 0; ; piece++) {
-    const next = await pieces.next();
-    if (next.done === true) return next.value;
-    await options.meanwhile?.(piece);
-  }
-}
 
 /** Default: the epoch of the last batch. */
 const append = (log: PartitionLog, spec: BatchSpec, leader = 0): number =>

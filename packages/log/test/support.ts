@@ -3,6 +3,7 @@ import { uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Disk, LogFields, Logger } from '@relevo/base/ports';
+import type { PassEnd } from '@relevo/log/compaction-pass';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/log-config';
 import type { LogConfig } from '@relevo/log/log-config';
 import { LogError } from '@relevo/log/log-error';
@@ -10,9 +11,11 @@ import { PartitionLog } from '@relevo/log/partition-log';
 import type { PartitionLogDeps, PartitionLogOptions } from '@relevo/log/log-types';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { encodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import { Prng } from '@relevo/simulation/prng';
+import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 
 export const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
@@ -34,6 +37,7 @@ export interface BatchSpec {
   readonly producer?: number;
   readonly producerEpoch?: number;
   readonly sequence?: number;
+  readonly isTransactional?: boolean;
   readonly baseOffset?: number;
   readonly leaderEpoch?: number;
 }
@@ -64,6 +68,7 @@ export function batch(spec: BatchSpec = {}): Uint8Array {
             producerId: spec.producer as ProducerId,
             producerEpoch: (spec.producerEpoch ?? 0) as ProducerEpoch,
             baseSequence: spec.sequence ?? 0,
+            isTransactional: spec.isTransactional ?? false,
           }),
     },
     crc32c,
@@ -163,6 +168,58 @@ export const appendValues = (log: PartitionLog, values: readonly string[], leade
     const result = log.appendAsLeader(batch({ values: [text] }), epoch(leader), NOW_MS);
     return result.baseOffset;
   });
+
+/** Everything is synced, and would count as such after a crash. */
+export async function settle(log: PartitionLog): Promise<void> {
+  await log.sync();
+  await log.advanceRecoveryPoint(log.logEndOffset);
+  log.checkpoint().written();
+}
+
+interface CompactOptions {
+  readonly nowMs?: number;
+  readonly stable?: Offset;
+  readonly mapBytes?: number;
+  readonly dropsTombstones?: boolean;
+  /** Called between the pieces. */
+  readonly meanwhile?: (piece: number) => void | Promise<void>;
+}
+
+/** Undefined: there is nothing to compact. */
+export async function compact(
+  log: PartitionLog,
+  options: CompactOptions = {},
+): Promise<PassEnd | undefined> {
+  await settle(log);
+  const { nowMs = NOW_MS, stable = log.logEndOffset, mapBytes = 2 ** 20 } = options;
+  const dirt = log.compaction.dirt(stable, nowMs);
+  const { dropsTombstones = true } = options;
+  if (!dirt.isDue && !(dirt.areTombstonesDue && dropsTombstones)) return undefined;
+  const secret = new Uint8Array(16).fill(9);
+  const tools = { codecs: simulatedCodecs, secret, mapBytes, nowMs, dropsTombstones };
+  const pieces = log.compaction.begin(dirt, tools).run();
+  for (let piece = 0; ; piece++) {
+    const next = await pieces.next();
+    if (next.done === true) return next.value;
+    await options.meanwhile?.(piece);
+  }
+}
+
+export const markerBatch = (
+  type: 'commit' | 'abort',
+  producer: number,
+  producerEpoch = 0,
+  coordinatorEpoch = 0,
+): Uint8Array =>
+  encodeControlBatch(
+    { type, coordinatorEpoch },
+    {
+      producerId: producer as ProducerId,
+      producerEpoch: producerEpoch as ProducerEpoch,
+      timestampMs: NOW_MS,
+    },
+    crc32c,
+  );
 
 /** Kind and message of the LogError that `run` throws. */
 export const messageOf = (run: () => unknown): string => {

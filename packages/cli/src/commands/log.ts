@@ -8,6 +8,7 @@ import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
+import { storedAborts } from '@relevo/log/aborted-files';
 import { acceptLoss } from '@relevo/log/accept-loss';
 import type { AcceptedLoss } from '@relevo/log/accept-loss';
 import { DURABLE_LOGS_FILE, lostLogs, notedLog } from '@relevo/log/durable-logs';
@@ -23,6 +24,8 @@ import {
 } from '@relevo/log/file-names';
 import { identifyPartition, isPartitionDirectory } from '@relevo/log/partition-directory';
 import { LogError } from '@relevo/log/log-error';
+import { markerOf } from '@relevo/log/markers';
+import type { Marker } from '@relevo/log/markers';
 import {
   knownExtentOf,
   recordedFailure,
@@ -63,6 +66,7 @@ export function logCommand(host: Host): Command {
       .command('dump <dir>')
       .description('show the batches of a log, or of all logs in a data directory')
       .option('-r, --records', 'show the records too')
+      .option('--aborted', 'show the index of aborted transactions instead of the batches')
       .option(
         '--from <offset>',
         'start at this offset',
@@ -300,6 +304,7 @@ const nameIn = (directory: string, path: string): string =>
 
 interface DumpOptions {
   readonly records?: boolean;
+  readonly aborted?: boolean;
   readonly from: number;
   readonly max?: number;
 }
@@ -314,6 +319,10 @@ async function dump(
   for (const { path, disk } of findLogs(new NodeDisk(), directory).logs) {
     const log = nameIn(directory, path);
     if (!out.json) out.line(`log ${log}`);
+    if (options.aborted === true) {
+      showAborted(context, log, storedAborts(disk, path), options);
+      continue;
+    }
     let left = options.max ?? Infinity;
     for (const item of batchesOf(disk, path, options.from)) {
       if (left === 0 || !out.open) break;
@@ -328,6 +337,27 @@ async function dump(
   }
   return damages === 0 ? EXIT.ok : EXIT.failed;
 }
+
+function showAborted(
+  { out }: CommandContext,
+  log: string,
+  entries: ReturnType<typeof storedAborts>,
+  { from, max = Infinity }: DumpOptions,
+): void {
+  let left = max;
+  for (const entry of entries) {
+    const { file, producerId, firstOffset, lastOffset, lastStableOffset } = entry;
+    if (lastOffset < from) continue;
+    if (left-- === 0 || !out.open) return;
+    const text =
+      `offsets ${firstOffset} to ${lastOffset}  producer ${producerId}  aborted  ` +
+      `last stable offset ${lastStableOffset}  in ${file}`;
+    out.line(out.json ? JSON.stringify({ log, ...entry }) : text);
+  }
+}
+
+const markerIn = ({ header, bytes, error }: StoredBatch): Marker | undefined =>
+  error === undefined ? markerOf(header, bytes) : undefined;
 
 interface BadEnd {
   readonly path: string;
@@ -376,9 +406,11 @@ function showBatch(
     header.producerId < 0
       ? ''
       : `  producer ${header.producerId}/${header.producerEpoch} sequence ${header.baseSequence}`;
+  const marker = markerIn(batch);
   const kinds = [
     header.isControl ? 'control' : '',
     header.isTransactional ? 'transactional' : '',
+    marker === undefined ? '' : `${marker.result} (coordinator epoch ${marker.coordinatorEpoch})`,
     header.compression === 'none' ? '' : header.compression,
   ].filter((kind) => kind !== '');
   out.line(
@@ -411,6 +443,7 @@ const batchJson = (log: string, batch: StoredBatch): Readonly<Record<string, unk
     baseSequence: header.baseSequence,
     isTransactional: header.isTransactional,
     isControl: header.isControl,
+    marker: markerIn(batch),
     crc: header.crc,
     error: error?.message ?? null,
   };

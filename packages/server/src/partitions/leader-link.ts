@@ -40,7 +40,14 @@ import type {
   LeaderPart,
   PartitionKey,
 } from '@relevo/rpc/gen/cluster/replication';
-import { appendFromLeader, bytesOf, isDamage, makeReady } from './leader-parts.ts';
+import {
+  appendFromLeader,
+  bytesOf,
+  isDamage,
+  isReadyFor,
+  makeReady,
+  mayLackMarkers,
+} from './leader-parts.ts';
 import type { LogStarts } from './log-starts.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
@@ -341,8 +348,7 @@ export class LeaderLink {
       return true;
     }
     const { log } = followed.partition;
-    const isReady = log.takes(part.batches.length) && part.gapsBelow <= log.gapsBelow;
-    if (part.batches.length === 0 || isReady) return false;
+    if (part.batches.length === 0 || isReadyFor(log, part)) return false;
     const held = [part];
     followed.held = held;
     const { handle } = followed;
@@ -388,6 +394,7 @@ export class LeaderLink {
         logStartOffset: part.logStartOffset as Offset,
         diverging: part.diverging as EpochEnd | undefined,
         hasBatches: part.batches.length > 0,
+        mayLackMarkers: mayLackMarkers(partition.log, part),
       },
       partition,
       this.#deps.clock.monotonicMs(),

@@ -5,10 +5,22 @@ import type { PartitionLog } from '@relevo/log/partition-log';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 
+/** False: call `makeReady` before the part is appended. */
+export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
+  log.takes(part.batches.length) &&
+  part.gapsBelow <= log.gapsBelow &&
+  part.markersRemovedBelow <= log.compaction.markersRemovedBelow;
+
+/** Whether the leader may have removed the marker of a transaction that is open in this log. */
+export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
+  log.logEndOffset < part.markersRemovedBelow && log.transactions.open.size > 0;
+
 /** Prepares the log for these parts. More may be added while this runs. */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
   await log.make('ends');
-  for (const { gapsBelow } of parts) await log.allowGapsBelow(gapsBelow as Offset);
+  for (const { gapsBelow, markersRemovedBelow } of parts) {
+    await log.allowGapsBelow(gapsBelow as Offset, markersRemovedBelow as Offset);
+  }
 }
 
 /**

@@ -248,6 +248,7 @@ export class ReplicationSession {
         diverging: undefined,
         producers: NOTHING,
         gapsBelow,
+        markersRemovedBelow: Math.min(gapsBelow, partition.log.compaction.markersRemovedBelow),
         hasLess: false,
         batches,
       },

@@ -64,6 +64,7 @@ export async function withOrders(
   const world = new PartitionWorld();
   await world.run(async () => {
     await world.boot(...replicas);
+    if (config['cleanup.policy'] === 'compact') world.upgrade();
     world.createTopic('orders', [replicas], config);
     await world.world.until(
       'broker 1 leads',

@@ -10,6 +10,7 @@ import type { PartitionStatus } from '@relevo/server/services/groups/group-statu
 import { planReset } from '@relevo/server/services/groups/reset-plan';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../partitions/partition-world.ts';
+import { TransactionWriter } from '../partitions/transaction-writer.ts';
 import { withOrders } from '../gateway/plain-world.ts';
 
 const STALL_MS = 60_000;
@@ -70,6 +71,22 @@ test('lag is counted in records and in time, from the first record that the grou
     expect(behind.lagMs).toBeLessThan(2_000);
     expect(await statusOf(world, client, groupAt(0))).toMatchObject({ lag: 5 });
     expect(await statusOf(world, client, groupAt(5))).toMatchObject({ lag: 0, lagMs: 0 });
+  }));
+
+test('markers, aborted records and an open transaction do not make a group stalled', () =>
+  withOrders([1], async (world, client) => {
+    const later = async (): Promise<PartitionStatus> => {
+      await world.world.sleep(STALL_MS + 1_000);
+      return statusOf(world, client, groupAt(1));
+    };
+    const writer = await TransactionWriter.start(world, client);
+    await writer.transaction('read', 'commit');
+    await writer.transaction('hidden', 'abort');
+    expect(await later()).toMatchObject({ lag: 0, lagMs: 0, stall: undefined });
+    await writer.send('open');
+    expect(await later()).toMatchObject({ lag: 1, stall: undefined });
+    await writer.end('commit');
+    expect((await later()).stall).toBeDefined();
   }));
 
 test('a group is stalled if its offset does not move although its member is alive', () =>

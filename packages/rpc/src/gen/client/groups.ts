@@ -3027,6 +3027,8 @@ export interface GroupSubscribe {
   readonly maxUnprocessed: number;
   /** Records in one delivery; 0: 500. */
   readonly maxRecords: number;
+  /** Default: READ_COMMITTED. */
+  readonly isolation: number;
 }
 
 /** Creates a GroupSubscribe. Missing fields get proto3's default. */
@@ -3037,6 +3039,7 @@ export const groupSubscribe = (init: Partial<GroupSubscribe> = {}): GroupSubscri
   instanceId: init.instanceId ?? '',
   maxUnprocessed: init.maxUnprocessed ?? 0,
   maxRecords: init.maxRecords ?? 0,
+  isolation: init.isolation ?? 0,
 });
 
 export const GroupSubscribeCodec: MessageCodec<GroupSubscribe> = messageCodec(
@@ -3054,6 +3057,7 @@ function sizeGroupSubscribe(message: GroupSubscribe, encoder: Encoder): number {
   if (message.instanceId !== '') size += 1 + encoder.stringSize(message.instanceId);
   if (message.maxUnprocessed !== 0) size += 1 + uint32Size(message.maxUnprocessed);
   if (message.maxRecords !== 0) size += 1 + uint32Size(message.maxRecords);
+  if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
   return size;
 }
 
@@ -3083,6 +3087,10 @@ function writeGroupSubscribe(message: GroupSubscribe, encoder: Encoder): void {
     encoder.byte(48);
     encoder.uint32(message.maxRecords);
   }
+  if (message.isolation !== 0) {
+    encoder.byte(56);
+    encoder.int32(message.isolation);
+  }
 }
 
 function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
@@ -3092,6 +3100,7 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
   let instanceId: string = '';
   let maxUnprocessed: number = 0;
   let maxRecords: number = 0;
+  let isolation: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3113,12 +3122,15 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
       case 48:
         maxRecords = decoder.uint32();
         break;
+      case 56:
+        isolation = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, subscription, start, instanceId, maxUnprocessed, maxRecords };
+  return { group, subscription, start, instanceId, maxUnprocessed, maxRecords, isolation };
 }
 
 export interface GroupConsumedRecords {

@@ -202,6 +202,11 @@ export interface Backlog {
    */
   readonly timestampMs: number | undefined;
   readonly key: Uint8Array | undefined;
+  /**
+   * Present if there is nothing to read with read_committed: up to this offset there are only markers and aborted
+   * records. If it is below the high watermark, an open transaction holds the rest back.
+   */
+  readonly emptyTo: number | undefined;
 }
 
 /** Creates a Backlog. Missing fields get proto3's default. */
@@ -213,6 +218,7 @@ export const backlog = (init: Partial<Backlog> = {}): Backlog => ({
   highWatermark: init.highWatermark ?? 0,
   timestampMs: init.timestampMs,
   key: init.key,
+  emptyTo: init.emptyTo,
 });
 
 export const BacklogCodec: MessageCodec<Backlog> = messageCodec(
@@ -230,6 +236,7 @@ function sizeBacklog(message: Backlog, encoder: Encoder): number {
   if (message.highWatermark !== 0) size += 1 + int64Size(message.highWatermark);
   if (message.timestampMs !== undefined) size += 1 + int64Size(message.timestampMs);
   if (message.key !== undefined) size += 1 + bytesSize(message.key);
+  if (message.emptyTo !== undefined) size += 1 + int64Size(message.emptyTo);
   return size;
 }
 
@@ -262,6 +269,10 @@ function writeBacklog(message: Backlog, encoder: Encoder): void {
     encoder.byte(58);
     encoder.bytes(message.key);
   }
+  if (message.emptyTo !== undefined) {
+    encoder.byte(64);
+    encoder.int64(message.emptyTo);
+  }
 }
 
 function readBacklog(decoder: Decoder, end: number): Backlog {
@@ -272,6 +283,7 @@ function readBacklog(decoder: Decoder, end: number): Backlog {
   let highWatermark: number = 0;
   let timestampMs: number | undefined = undefined;
   let key: Uint8Array | undefined = undefined;
+  let emptyTo: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -296,12 +308,15 @@ function readBacklog(decoder: Decoder, end: number): Backlog {
       case 58:
         key = decoder.bytes();
         break;
+      case 64:
+        emptyTo = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, partition, offset, logStartOffset, highWatermark, timestampMs, key };
+  return { topicId, partition, offset, logStartOffset, highWatermark, timestampMs, key, emptyTo };
 }
 
 export interface BacklogsService {

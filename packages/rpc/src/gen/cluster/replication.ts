@@ -582,6 +582,8 @@ export interface LeaderPart {
    * With NOT_LEADER_OR_FOLLOWER: the follower has more records than the leader, which has stopped leading.
    */
   readonly hasLess: boolean;
+  /** With gaps_below: compaction may have removed markers of transactions below this offset. */
+  readonly markersRemovedBelow: number;
   /**
    * Whole batches, the first of which begins where the follower's log ends, or after a gap there.
    */
@@ -599,6 +601,7 @@ export const leaderPart = (init: Partial<LeaderPart> = {}): LeaderPart => ({
   producers: init.producers ?? NO_BYTES,
   gapsBelow: init.gapsBelow ?? 0,
   hasLess: init.hasLess ?? false,
+  markersRemovedBelow: init.markersRemovedBelow ?? 0,
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -620,6 +623,7 @@ function sizeLeaderPart(message: LeaderPart, encoder: Encoder): number {
   if (message.producers.length > 0) size += 1 + bytesSize(message.producers);
   if (message.gapsBelow !== 0) size += 1 + int64Size(message.gapsBelow);
   if (message.hasLess) size += 1 + 1;
+  if (message.markersRemovedBelow !== 0) size += 1 + int64Size(message.markersRemovedBelow);
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -662,6 +666,10 @@ function writeLeaderPart(message: LeaderPart, encoder: Encoder): void {
     encoder.byte(72);
     encoder.bool(message.hasLess);
   }
+  if (message.markersRemovedBelow !== 0) {
+    encoder.byte(80);
+    encoder.int64(message.markersRemovedBelow);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -678,6 +686,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
   let producers: Uint8Array = NO_BYTES;
   let gapsBelow: number = 0;
   let hasLess: boolean = false;
+  let markersRemovedBelow: number = 0;
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -709,6 +718,9 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
       case 72:
         hasLess = decoder.bool();
         break;
+      case 80:
+        markersRemovedBelow = decoder.int64();
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -727,6 +739,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
     producers,
     gapsBelow,
     hasLess,
+    markersRemovedBelow,
     batches,
   };
 }

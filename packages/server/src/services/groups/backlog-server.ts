@@ -2,10 +2,12 @@
 import { route } from '@relevo/base/ports';
 import type { Route, Timers } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
+import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
 import {
   BacklogsService as methods,
   backlog,
@@ -20,6 +22,10 @@ export const POSITIONS_MAX = 1_000;
 /** The first unread batch of each partition is read for its time. Beyond this, only offsets are told. */
 const READ_BYTES_MAX = 32 * 1024 * 1024;
 const POSITIONS_PER_TURN = 50;
+/** The sizes of the reads that look for the first record, past markers and aborted batches. */
+const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
+
+type Unread = Pick<Partial<Backlog>, 'timestampMs' | 'key' | 'emptyTo'>;
 
 export interface BacklogServerDeps {
   readonly timers: Timers;
@@ -45,7 +51,7 @@ export class BacklogServer {
 
   async #all(positions: readonly BacklogPosition[]): Promise<Backlog[]> {
     const found: Backlog[] = [];
-    let room = READ_BYTES_MAX;
+    const room = { bytes: READ_BYTES_MAX };
     for (const [at, position] of positions.entries()) {
       const led = this.#deps.partitions.led(position);
       if (led === undefined) continue;
@@ -53,14 +59,8 @@ export class BacklogServer {
       const bounds = { ...position, logStartOffset, highWatermark };
       const from = Math.max(position.offset, logStartOffset);
       const isRead = position.offset < 0 || from >= highWatermark;
-      const batch = isRead || room <= 0 ? undefined : await this.#batchAt(position, from);
-      if (batch === undefined) found.push(backlog(bounds));
-      else {
-        room -= batch.length;
-        found.push(
-          backlog({ ...bounds, ...(await this.#recordAt(batch, from, position.withKey)) }),
-        );
-      }
+      const unread = isRead ? {} : await this.#firstUnread(position, from, room);
+      found.push(backlog({ ...bounds, ...unread }));
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
         await new Promise<void>((resume) => this.#deps.timers.soon(resume));
       }
@@ -68,22 +68,39 @@ export class BacklogServer {
     return found;
   }
 
-  async #batchAt(at: BacklogPosition, offset: number): Promise<Uint8Array | undefined> {
-    const wanted = { offset, leaderEpoch: -1, maxBytes: 1, atLeastOne: true };
-    const outcome = await this.#deps.partitions.read(at, wanted);
-    if (outcome.kind !== 'records' || outcome.batches.length === 0) return undefined;
-    return outcome.batches;
+  /** Empty if it is not known. What is read is subtracted from `room`. */
+  async #firstUnread(
+    position: BacklogPosition,
+    from: number,
+    room: { bytes: number },
+  ): Promise<Unread> {
+    let offset = from;
+    for (const maxBytes of SEARCH_BYTES) {
+      if (room.bytes <= 0) break;
+      const wanted = { offset, leaderEpoch: -1, maxBytes, atLeastOne: true };
+      const outcome = await this.#deps.partitions.read(position, { ...wanted, upTo: 'stable' });
+      if (outcome.kind !== 'records') break;
+      const { batches, aborted, lastStableOffset } = outcome;
+      room.bytes -= batches.length;
+      const filter = new BatchFilter(aborted);
+      for (const { at } of batchesOf(batches)) {
+        const header = readBatchHeader(batches, at);
+        if (header.recordCount > 0 && filter.isVisible(header)) {
+          const batch = batches.subarray(at, at + header.sizeInBytes);
+          return this.#recordAt(batch, offset, position.withKey);
+        }
+        offset = header.nextOffset;
+      }
+      if (offset >= lastStableOffset) return { emptyTo: offset };
+    }
+    return {};
   }
 
   /** The time of the batch is precise enough; the key needs the record itself. */
-  async #recordAt(
-    batch: Uint8Array,
-    offset: number,
-    withKey: boolean,
-  ): Promise<Pick<Partial<Backlog>, 'timestampMs' | 'key'>> {
+  async #recordAt(batch: Uint8Array, offset: number, withKey: boolean): Promise<Unread> {
     try {
-      const { baseTimestamp, isControl } = readBatchHeader(batch);
-      if (!withKey || isControl) return { timestampMs: baseTimestamp };
+      const { baseTimestamp } = readBatchHeader(batch);
+      if (!withKey) return { timestampMs: baseTimestamp };
       const cursor = await openRecords(batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
       while (cursor.next()) {
         if (cursor.offset < offset) continue;

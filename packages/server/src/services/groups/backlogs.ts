@@ -24,7 +24,7 @@ export interface ReadPosition extends PartitionOfTopic {
 }
 
 export type LogEnds = Pick<Backlog, 'logStartOffset' | 'highWatermark'>;
-export type UnreadRecord = Pick<Backlog, 'timestampMs' | 'key'>;
+export type UnreadRecord = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo'>;
 
 export interface BacklogsDeps {
   readonly transport: Transport;

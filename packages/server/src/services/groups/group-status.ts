@@ -5,6 +5,8 @@
  * A partition is stalled if all of this has been so for `group.stall.ms`: there is a record that the group has not read, a
  * member owns the partition and sends heartbeats, and the committed offset has not moved. Before the first commit, only
  * records count that arrived after the member got the partition (`first-arrivals.ts`).
+ *
+ * Markers, aborted records and records behind an open transaction do not count as unread.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -67,9 +69,9 @@ export class GroupStatuses {
   readonly #arrivals: FirstArrivals;
   /** By partition name, from this round; undefined: the leader did not answer. */
   #ends = new Map<string, LogEnds | undefined>();
-  /** Timestamps of first unread records by position: they do not change. From this round, and the one before. */
-  #times = new Map<string, number>();
-  #earlierTimes: ReadonlyMap<string, number> = new Map();
+  /** First unread records by position. From this round, and the one before. */
+  #unread = new Map<string, UnreadRecord>();
+  #earlierUnread: ReadonlyMap<string, UnreadRecord> = new Map();
   /** In this round. */
   #lookUps = 0;
 
@@ -87,8 +89,8 @@ export class GroupStatuses {
   ): Promise<GroupStatus[]> {
     if (round === 'new') {
       this.#ends = new Map();
-      this.#earlierTimes = this.#times;
-      this.#times = new Map();
+      this.#earlierUnread = this.#unread;
+      this.#unread = new Map();
       this.#lookUps = 0;
       this.#arrivals.startRound();
     }
@@ -100,12 +102,18 @@ export class GroupStatuses {
     );
     const all = behind.flat();
     await this.#placeUncommitted(all);
-    const times = await this.#timesOf(all);
+    const unread = await this.#unreadOf(all);
     const nowMs = this.#deps.clock.wallMs();
     const statuses = descriptions.map((description, at) => {
       const members = new Map(description.members.map((member) => [member.memberId, member]));
       const partitions = (behind[at] ?? []).map(({ next, ...partition }): PartitionStatus => {
-        const writtenMs = next && times.get(positionName(next));
+        const first = next && unread.get(positionName(next));
+        if (first?.emptyTo !== undefined) {
+          const heldBack = Math.max(0, (partition.log?.highWatermark ?? 0) - first.emptyTo);
+          const lag = partition.lag && heldBack;
+          return { ...partition, lag, lagMs: lag === 0 ? 0 : undefined, stall: undefined };
+        }
+        const writtenMs = first?.timestampMs;
         const lagMs = partition.lag === 0 ? 0 : writtenMs && Math.max(0, nowMs - writtenMs);
         const owner = members.get(partition.memberId ?? '');
         const sinceMs = this.#stalledSince(partition, owner, writtenMs, nowMs);
@@ -155,20 +163,23 @@ export class GroupStatuses {
     );
   }
 
-  async #timesOf(partitions: readonly Behind[]): Promise<ReadonlyMap<string, number>> {
-    const times = this.#times;
+  async #unreadOf(partitions: readonly Behind[]): Promise<ReadonlyMap<string, UnreadRecord>> {
+    const unread = this.#unread;
     const unknown: ReadPosition[] = [];
-    for (const { lag, next } of partitions) {
+    for (const { lag, log, next } of partitions) {
       if (lag === 0 || next === undefined) continue;
       const name = positionName(next);
-      const time = times.get(name) ?? this.#earlierTimes.get(name);
-      if (time !== undefined) times.set(name, time);
+      const known = unread.get(name) ?? this.#earlierUnread.get(name);
+      // A record does not change, but where there was none, one may have arrived.
+      const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
+      if (known !== undefined && isCurrent) unread.set(name, known);
       else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);
     }
     const found = await this.#deps.backlogs.firstUnread(unknown, { withKeys: false });
-    for (const [name, { timestampMs = -1 }] of found)
-      if (timestampMs > 0) times.set(name, timestampMs);
-    return times;
+    for (const [name, first] of found) {
+      if ((first.timestampMs ?? -1) > 0 || first.emptyTo !== undefined) unread.set(name, first);
+    }
+    return unread;
   }
 
   /** Undefined: it is not stalled. */

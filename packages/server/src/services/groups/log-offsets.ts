@@ -6,6 +6,7 @@ import type { Clock, Random, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '../../metadata/no-leader.ts';
+import type { ReadEnd } from '../../partitions/partition-io.ts';
 
 /** How long a partition may be without a leader that answers. */
 const PATIENCE_MS = 5_000;
@@ -21,7 +22,12 @@ export interface LogOffsetsDeps {
   /** Asks the broker at an address. Rejects with an RpcError if it does not answer. */
   readonly lookUp: (
     address: string,
-    at: { readonly topicId: string; readonly partition: number; readonly timestampMs: number },
+    at: {
+      readonly topicId: string;
+      readonly partition: number;
+      readonly timestampMs: number;
+      readonly upTo: ReadEnd;
+    },
   ) => Promise<{ readonly error: number; readonly message: string; readonly offset: number }>;
 }
 
@@ -36,11 +42,16 @@ export class LogOffsets {
    * `timestampMs`: EARLIEST, LATEST, or ms since 1970 for the first record at or after it (-1: there is none). Rejects
    * with an ApiError.
    */
-  async find(name: string, partition: number, timestampMs: number): Promise<number> {
+  async find(
+    name: string,
+    partition: number,
+    timestampMs: number,
+    upTo: ReadEnd = 'committed',
+  ): Promise<number> {
     const { clock, timers, random } = this.#deps;
     const endMs = clock.monotonicMs() + PATIENCE_MS;
     for (let attempt = 0; ; attempt++) {
-      const outcome = await this.#try(name, partition, timestampMs);
+      const outcome = await this.#try(name, partition, timestampMs, upTo);
       if (typeof outcome === 'number') return outcome;
       if (!ERRORS[outcome.code].retriable || clock.monotonicMs() >= endMs) throw outcome;
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, random);
@@ -48,7 +59,12 @@ export class LogOffsets {
     }
   }
 
-  async #try(name: string, partition: number, timestampMs: number): Promise<number | ApiError> {
+  async #try(
+    name: string,
+    partition: number,
+    timestampMs: number,
+    upTo: ReadEnd,
+  ): Promise<number | ApiError> {
     const image = this.#deps.image();
     const topic = image.topicsByName.get(name);
     const known = topic?.partitions[partition];
@@ -62,7 +78,7 @@ export class LogOffsets {
       return new ApiError('LEADER_NOT_AVAILABLE', message);
     }
     try {
-      const at = { topicId: topic.id, partition, timestampMs };
+      const at = { topicId: topic.id, partition, timestampMs, upTo };
       const { error, message, offset } = await this.#deps.lookUp(address, at);
       return error === 0 ? offset : new ApiError(errorCodeOf(error), message || where);
     } catch (thrown) {

@@ -1,6 +1,7 @@
 /** Decodes a leader's response once for all consumers that requested it. */
 import type { Crc32c, Timers } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
+import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -12,7 +13,7 @@ import { recordHeader } from '@relevo/rpc/gen/client/produce';
 export interface DecodedBatch {
   readonly nextOffset: number;
   readonly leaderEpoch: number;
-  /** All records of the batch; empty for a control batch. */
+  /** All records of the batch; empty for a marker or an aborted batch. */
   readonly records: readonly ConsumedRecord[];
 }
 
@@ -51,8 +52,9 @@ export class BatchDecoder {
     return decoded;
   }
 
-  async #decode({ partition, batches: bytes }: FetchedPartition): Promise<DecodedBatches> {
+  async #decode({ partition, aborted, batches: bytes }: FetchedPartition): Promise<DecodedBatches> {
     const batches: DecodedBatch[] = [];
+    const filter = new BatchFilter(aborted);
     let after: number | undefined;
     try {
       for (const { at, complete } of batchesOf(bytes)) {
@@ -64,9 +66,9 @@ export class BatchDecoder {
         }
         after = header.nextOffset;
         const leaderEpoch = header.partitionLeaderEpoch;
-        const records = header.isControl
-          ? []
-          : await this.#records(bytes, at, { partition, leaderEpoch });
+        const records = filter.isVisible(header)
+          ? await this.#records(bytes, at, { partition, leaderEpoch })
+          : [];
         batches.push({ nextOffset: header.nextOffset, leaderEpoch, records });
         after = undefined;
       }

@@ -21,11 +21,14 @@ import {
   type GroupSubscribe,
   type GroupSubscription,
 } from '@relevo/rpc/gen/client/groups';
+import type { ReadEnd } from '../../../partitions/partition-io.ts';
 import { EARLIEST, LATEST } from '../../../services/groups/log-offsets.ts';
+import { readEndOf } from '../isolation.ts';
 import { GroupMember, isTemporary } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
 import { GroupReader } from './group-reader.ts';
 import type { GroupReaderDeps } from './group-reader.ts';
+import type { NextOffset } from './plain-consumer.ts';
 
 const RECORDS_DEFAULT = 500;
 const UNPROCESSED_MAX = 1_000;
@@ -40,8 +43,8 @@ export interface GroupConsumerDeps extends GroupMemberDeps, GroupReaderDeps {
 interface Delivery {
   readonly number: number;
   readonly held: Held;
-  /** After its last record. */
-  readonly next: { readonly offset: number; readonly leaderEpoch: number };
+  /** After its last record, and after the markers and aborted records that follow it. */
+  next: NextOffset;
 }
 
 /** A partition that the member has. */
@@ -61,6 +64,7 @@ export class GroupConsumer {
   readonly #stream: MessageStream<GroupConsumedRecords>;
   readonly #caller: string;
   #member: GroupMember;
+  readonly #upTo: ReadEnd;
   readonly #recordsMax: number;
   readonly #unprocessedMax: number;
   /** By partition name. The first one is read next. */
@@ -86,6 +90,7 @@ export class GroupConsumer {
     caller: string,
   ) {
     check(subscribe);
+    this.#upTo = readEndOf(subscribe.isolation, 'stable');
     this.#deps = deps;
     this.#caller = caller;
     this.#subscribe = subscribe;
@@ -139,14 +144,31 @@ export class GroupConsumer {
     while ((this.#deliveries[0]?.number ?? Infinity) <= number) {
       const delivery = this.#deliveries.shift();
       if (delivery === undefined) break;
-      const { topicId, topic, partition } = delivery.held;
-      const name = partitionName(topic, partition);
-      // Otherwise another member may have read it again by now.
-      if (this.#held.get(name) !== delivery.held) continue;
-      this.#toCommit.set(name, committedOffset({ topicId, topic, partition, ...delivery.next }));
+      this.#noteProcessed(delivery.held, delivery.next);
     }
     void this.#commit();
     this.#deliver();
+  }
+
+  #noteProcessed(held: Held, next: NextOffset): void {
+    const { topicId, topic, partition } = held;
+    const name = partitionName(topic, partition);
+    // Otherwise another member may have read it again by now.
+    if (this.#held.get(name) !== held) return;
+    this.#toCommit.set(name, committedOffset({ topicId, topic, partition, ...next }));
+  }
+
+  /** Markers and aborted records count as processed as soon as the records before them are. */
+  #skip(held: Held): void {
+    const next = this.#isFinishing ? undefined : held.reader?.skip();
+    if (next === undefined) return;
+    const last = this.#deliveries.findLast((delivery) => delivery.held === held);
+    if (last !== undefined) {
+      last.next = next;
+      return;
+    }
+    this.#noteProcessed(held, next);
+    void this.#commit();
   }
 
   /** The caller wants no more: it leaves when everything that it has processed is committed. */
@@ -286,7 +308,7 @@ export class GroupConsumer {
     const counts = this.#countsAtStart;
     const isNew = counts !== undefined && partition >= (counts.get(topicId) ?? 0);
     const at = start === 'earliest' || isNew ? EARLIEST : LATEST;
-    const offset = await this.#deps.offsets.find(topic, partition, at);
+    const offset = await this.#deps.offsets.find(topic, partition, at, this.#upTo);
     // That can take seconds. Another member may have the partition by now, and have committed more.
     if (!this.#canStart(held)) return;
     const first = committedOffset({ topicId, topic, partition, offset, leaderEpoch: -1 });
@@ -303,8 +325,12 @@ export class GroupConsumer {
   #read(held: Held, { offset, leaderEpoch = -1 }: CommittedOffset): void {
     if (!this.#canStart(held)) return;
     const { topic, partition } = held;
-    const options = { group: this.#subscribe.group, topic, partition, offset, leaderEpoch };
-    held.reader = new GroupReader(this.#deps, options, () => this.#deliver());
+    const { group, isolation } = this.#subscribe;
+    const options = { group, isolation, topic, partition, offset, leaderEpoch };
+    held.reader = new GroupReader(this.#deps, options, () => {
+      this.#skip(held);
+      this.#deliver();
+    });
     held.reader.start();
   }
 
@@ -320,6 +346,7 @@ export class GroupConsumer {
       const number = ++this.#lastNumber;
       const after = { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
       this.#deliveries.push({ number, held, next: after });
+      this.#skip(held);
       const { topic } = held;
       const message = groupConsumedRecords({ delivery: number, topic, ...portion });
       if (!this.#stream.send(message)) this.#isBlocked = true;

@@ -11,7 +11,7 @@ import type { ConsumeRequest, ConsumedRecord, ConsumedRecords } from '@relevo/rp
 import { EARLIEST } from '../../../services/groups/log-offsets.ts';
 import type { LogOffsets } from '../../../services/groups/log-offsets.ts';
 import { LogTruncated } from './plain-consumer.ts';
-import type { PlainConsumer } from './plain-consumer.ts';
+import type { NextOffset, PlainConsumer } from './plain-consumer.ts';
 
 export interface GroupReaderDeps {
   readonly clock: Clock;
@@ -26,13 +26,12 @@ export interface GroupReaderDeps {
   ) => PlainConsumer;
 }
 
-export interface GroupReaderOptions {
+export interface GroupReaderOptions extends NextOffset {
   readonly group: string;
   readonly topic: string;
   readonly partition: number;
-  readonly offset: number;
-  /** Leader epoch of the record before the offset; -1: unknown. */
-  readonly leaderEpoch: number;
+  /** As in `ConsumeRequest`. */
+  readonly isolation: number;
 }
 
 /** Records that follow each other, and what is missing before them. */
@@ -47,19 +46,23 @@ export class GroupReader {
   readonly partition: number;
   readonly #deps: GroupReaderDeps;
   readonly #group: string;
+  readonly #isolation: number;
   readonly #onRecords: () => void;
   #consumer: PlainConsumer | undefined;
   #records: readonly ConsumedRecord[] = [];
-  #next: { readonly offset: number; readonly leaderEpoch: number };
+  #next: NextOffset;
+  /** How far the consumer has read. */
+  #readTo: NextOffset | undefined;
   #missingFrom: number | undefined;
   #failures = 0;
   #retry: TimerHandle | undefined;
   #isStopped = false;
 
-  /** `onRecords`: called when `take` has something again. */
+  /** `onRecords`: called when `take` or `skip` has something again. */
   constructor(deps: GroupReaderDeps, options: GroupReaderOptions, onRecords: () => void) {
     this.#deps = deps;
     this.#group = options.group;
+    this.#isolation = options.isolation;
     this.topic = options.topic;
     this.partition = options.partition;
     this.#next = options;
@@ -69,7 +72,7 @@ export class GroupReader {
   start(): void {
     const { offset, leaderEpoch } = this.#next;
     const { topic, partition } = this;
-    const at = { topic, partitions: [partition], leaderEpoch };
+    const at = { topic, partitions: [partition], leaderEpoch, isolation: this.#isolation };
     const request = consumeRequest({ ...at, from: { case: 'offset', value: offset } });
     try {
       this.#consumer = this.#deps.consumer(request, {
@@ -85,7 +88,10 @@ export class GroupReader {
         pause: () => undefined,
         resume: () => undefined,
       });
-      this.#consumer.start();
+      this.#consumer.start((next) => {
+        this.#readTo = next;
+        if (next.offset > this.#next.offset) this.#onRecords();
+      });
     } catch (error) {
       void this.#failed(error);
     }
@@ -112,10 +118,20 @@ export class GroupReader {
     return { records, missingFrom };
   }
 
+  /** Moves past markers and aborted records that follow what was taken. Undefined: there are none. */
+  skip(): NextOffset | undefined {
+    const to = this.#readTo;
+    if (this.#isStopped || this.#records.length > 0) return undefined;
+    if (to === undefined || to.offset <= this.#next.offset) return undefined;
+    this.#next = to;
+    return to;
+  }
+
   /** The consumer has ended. Records that it had already sent are read again. */
   async #failed(error: unknown): Promise<void> {
     if (this.#isStopped) return;
     this.#consumer = undefined;
+    this.#readTo = undefined;
     this.#records = [];
     const name = partitionName(this.topic, this.partition);
     const group = this.#group;

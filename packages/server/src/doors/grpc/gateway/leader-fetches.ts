@@ -23,14 +23,16 @@ import type {
   FetchResponse,
   FetchedPartition,
 } from '@relevo/rpc/gen/client/fetch';
+import type { ReadEnd } from '../../../partitions/partition-io.ts';
+import { isolationOf } from '../isolation.ts';
 import type { LeaderCalls } from './leader-calls.ts';
 
 /** Long-poll time of the only request to a leader. */
 const LONG_WAIT_MS = 2000;
 /** Long-poll time of all other requests. */
 const SHORT_WAIT_MS = 50;
-/** Concurrent requests to one leader. FetchService accepts 16 per stream. */
-const REQUESTS_MAX = 12;
+/** Concurrent requests to one leader, by isolation. FetchService accepts 16 per stream. */
+const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
 /** Entries in one request. */
 const WANTS_PER_REQUEST_MAX = 1_000;
 /** Bytes in one response. */
@@ -44,6 +46,7 @@ const DELIVERY_BYTES = 16 * 1024;
 
 /** A consumer that waits for one partition. */
 export interface FetchWaiter {
+  readonly upTo: ReadEnd;
   /** The consumer does not wait any more. */
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
@@ -65,7 +68,10 @@ interface Delivery {
   readonly answer: FetchedPartition;
 }
 
+/** The requests to one leader with one isolation. */
 interface Lane {
+  readonly key: string;
+  readonly upTo: ReadEnd;
   readonly address: string;
   /** Entries by everything that they ask for. */
   readonly queued: Map<string, Want>;
@@ -93,10 +99,12 @@ export class LeaderFetches {
 
   /** Fetches from the leader at `address`. Calls the waiter once, unless it is gone. */
   fetch(address: string, at: FetchPartition, waiter: FetchWaiter): void {
-    let lane = this.#lanes.get(address);
+    const { upTo } = waiter;
+    const key = `${address} ${upTo}`;
+    let lane = this.#lanes.get(key);
     if (lane === undefined) {
-      lane = { address, queued: new Map(), underWay: 0, short: 0, scheduled: false };
-      this.#lanes.set(address, lane);
+      lane = { key, upTo, address, queued: new Map(), underWay: 0, short: 0, scheduled: false };
+      this.#lanes.set(key, lane);
     }
     this.#queue(lane, at, [waiter], true);
   }
@@ -113,7 +121,7 @@ export class LeaderFetches {
   }
 
   #schedule(lane: Lane): void {
-    if (lane.scheduled || lane.underWay >= REQUESTS_MAX) return;
+    if (lane.scheduled || lane.underWay >= REQUESTS_MAX[lane.upTo]) return;
     lane.scheduled = true;
     this.#deps.timers.after(GATHER_MS, () => {
       lane.scheduled = false;
@@ -126,7 +134,7 @@ export class LeaderFetches {
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
     if (wants.size === 0) {
-      if (lane.queued.size === 0 && lane.underWay === 0) this.#lanes.delete(lane.address);
+      if (lane.queued.size === 0 && lane.underWay === 0) this.#lanes.delete(lane.key);
       return;
     }
     const isShort = lane.underWay > 0;
@@ -143,6 +151,7 @@ export class LeaderFetches {
           correlationId,
           maxWaitMs: isShort ? SHORT_WAIT_MS : LONG_WAIT_MS,
           minBytes: 1,
+          isolation: isolationOf(lane.upTo),
           maxBytes: FETCH_BYTES,
           partitions: [...wants.values()].map(({ at }) => at),
         }),

@@ -11,6 +11,8 @@ import {
   listOffsetsRequest,
   type ListedOffset,
 } from '@relevo/rpc/gen/client/fetch';
+import type { ReadEnd } from '../../../partitions/partition-io.ts';
+import { isolationOf } from '../isolation.ts';
 
 /** Lookups made within this time are sent in one request, ms. */
 const GATHER_MS = 1;
@@ -25,6 +27,7 @@ export interface OffsetLookUp {
   readonly partition: number;
   /** -2: earliest; -1: latest; else ms since 1970. */
   readonly timestampMs: number;
+  readonly upTo: ReadEnd;
 }
 
 interface Question {
@@ -34,7 +37,10 @@ interface Question {
   readonly reject: (error: RpcError) => void;
 }
 
+/** The requests to one leader with one isolation. */
 interface Lane {
+  readonly name: string;
+  readonly upTo: ReadEnd;
   readonly address: string;
   /**
    * Queued lookups by their content. A lookup that was already sent is not shared: "latest" may
@@ -63,10 +69,12 @@ export class LeaderOffsets {
 
   /** Asks the leader at `address`. Rejects with an RpcError if it does not respond. */
   lookUp(address: string, at: OffsetLookUp): Promise<ListedOffset> {
-    let lane = this.#lanes.get(address);
+    const { upTo } = at;
+    const name = `${address} ${upTo}`;
+    let lane = this.#lanes.get(name);
     if (lane === undefined) {
-      lane = { address, queued: new Map(), underWay: 0, scheduled: false };
-      this.#lanes.set(address, lane);
+      lane = { name, upTo, address, queued: new Map(), underWay: 0, scheduled: false };
+      this.#lanes.set(name, lane);
     }
     const key = `${nameOf(at)}/${at.timestampMs}`;
     let question = lane.queued.get(key);
@@ -90,27 +98,26 @@ export class LeaderOffsets {
   #send(lane: Lane): void {
     const questions = takeQuestions(lane);
     if (questions.size === 0) {
-      if (lane.underWay === 0) this.#lanes.delete(lane.address);
+      if (lane.underWay === 0) this.#lanes.delete(lane.name);
       return;
     }
     lane.underWay += 1;
-    void this.#ask(lane.address, questions).finally(() => {
+    void this.#ask(lane, questions).finally(() => {
       lane.underWay -= 1;
       this.#schedule(lane);
     });
     if (lane.queued.size > 0) this.#schedule(lane);
   }
 
-  async #ask(address: string, questions: ReadonlyMap<string, Question>): Promise<void> {
+  async #ask({ address, upTo }: Lane, questions: ReadonlyMap<string, Question>): Promise<void> {
     const partitions = [...questions.values()].map(({ at }) =>
       listOffsetsPartition({ ...at, leaderEpoch: -1 }),
     );
+    const request = listOffsetsRequest({ partitions, isolation: isolationOf(upTo) });
     try {
       const response = await this.#deps
         .channel(address)
-        .call(FetchService.listOffsets, listOffsetsRequest({ partitions }), {
-          deadlineMs: DEADLINE_MS,
-        });
+        .call(FetchService.listOffsets, request, { deadlineMs: DEADLINE_MS });
       for (const answer of response.partitions) questions.get(nameOf(answer))?.resolve(answer);
       failAll(
         questions,

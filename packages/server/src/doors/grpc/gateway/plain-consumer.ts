@@ -19,7 +19,9 @@ import {
   type FetchedPartition,
 } from '@relevo/rpc/gen/client/fetch';
 import { whyNoLeader } from '../../../metadata/no-leader.ts';
+import type { ReadEnd } from '../../../partitions/partition-io.ts';
 import { checkCount } from '../../../services/request-limits.ts';
+import { readEndOf } from '../isolation.ts';
 import { inMessages } from './consumed-messages.ts';
 import type { BatchDecoder } from './decoded-batches.ts';
 import type { LeaderFetches } from './leader-fetches.ts';
@@ -41,6 +43,13 @@ export interface PlainConsumerDeps {
   readonly fetches: LeaderFetches;
   readonly offsets: LeaderOffsets;
   readonly image: () => ClusterImage;
+}
+
+/** Where a consumer continues in a partition. */
+export interface NextOffset {
+  readonly offset: number;
+  /** Leader epoch of the record before the offset; -1: unknown. */
+  readonly leaderEpoch: number;
 }
 
 interface Position {
@@ -72,6 +81,8 @@ export class PlainConsumer {
   readonly #stream: MessageStream<ConsumedRecords>;
   readonly #topic: TopicImage;
   readonly #positions: readonly Position[];
+  readonly #upTo: ReadEnd;
+  #onSent: ((next: NextOffset) => void) | undefined;
   #blocked = false;
   /** Called when the stream has room again, or the call has ended. */
   readonly #waiting: (() => void)[] = [];
@@ -90,6 +101,7 @@ export class PlainConsumer {
     this.#deps = deps;
     this.#request = request;
     this.#stream = stream;
+    this.#upTo = readEndOf(request.isolation, 'stable');
     checkFrom(request);
     checkCount('partitions', request.partitions.length);
     const topic = deps.image().topicsByName.get(request.topic);
@@ -121,7 +133,9 @@ export class PlainConsumer {
     }));
   }
 
-  start(): void {
+  /** `onSent`: all records below `next` were sent. Markers and aborted records move it too. */
+  start(onSent?: (next: NextOffset) => void): void {
+    this.#onSent = onSent;
     this.#fetchMore();
   }
 
@@ -228,7 +242,7 @@ export class PlainConsumer {
       const topicId = this.#topic.id;
       const answers = await Promise.all(
         positions.map(({ partition }) =>
-          this.#deps.offsets.lookUp(address, { topicId, partition, timestampMs }),
+          this.#deps.offsets.lookUp(address, { topicId, partition, timestampMs, upTo: this.#upTo }),
         ),
       );
       return new Map(
@@ -274,6 +288,7 @@ export class PlainConsumer {
     });
     position.mustReportDamage = false;
     this.#deps.fetches.fetch(address, at, {
+      upTo: this.#upTo,
       isGone: () => this.#ended,
       wantsEmpty: !position.isInLog,
       fetched: (answer) => {
@@ -307,6 +322,7 @@ export class PlainConsumer {
     await this.#send(some, partitionName(this.#topic.name, position.partition));
     this.#sending--;
     if (this.#ended) return;
+    this.#onSent?.({ offset: position.offset ?? 0, leaderEpoch: position.lastEpoch ?? -1 });
     // The records before the damage were sent, and may be all that the client wants.
     if (damage === undefined || this.#hasEnough()) return;
     if (this.#request.stopAtEnd && this.#isAtEnd(position)) return;
