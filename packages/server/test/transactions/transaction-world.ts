@@ -242,7 +242,7 @@ export class TransactionWorld {
   }
 
   /** Starts a transaction in a partition without its coordinator. */
-  async hang(producer: ProducerIdentity, partition: number): Promise<void> {
+  async hang(producer: ProducerIdentity, partition: number, sequence = 0): Promise<void> {
     const { partitions } = this.broker(this.leaderOf(partition));
     const at = this.at(partition);
     const guard = partitions.verify(at, producer.producerId, producer.producerEpoch);
@@ -255,7 +255,7 @@ export class TransactionWorld {
       guard,
     } as const;
     await new Promise((done) =>
-      partitions.append(at, this.batch(producer, 'hangs'), options, done),
+      partitions.append(at, this.batch(producer, 'hangs', sequence), options, done),
     );
   }
 }

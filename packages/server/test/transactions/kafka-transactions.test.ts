@@ -1,0 +1,251 @@
+import { errorCodeOf } from '@relevo/base/errors';
+import type { ProducerIdentity } from '@relevo/coordination/transactions/transaction';
+import { ProduceRequestCodec, produceRequest } from '@relevo/kafka/gen/produce-request';
+import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
+import {
+  FindCoordinatorRequestCodec,
+  findCoordinatorRequest,
+} from '@relevo/kafka/gen/find-coordinator-request';
+import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
+import {
+  ApiVersionsRequestCodec,
+  apiVersionsRequest,
+} from '@relevo/kafka/gen/api-versions-request';
+import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
+import {
+  InitProducerIdRequestCodec,
+  initProducerIdRequest,
+} from '@relevo/kafka/gen/init-producer-id-request';
+import { InitProducerIdResponseCodec } from '@relevo/kafka/gen/init-producer-id-response';
+import {
+  AddPartitionsToTxnRequestCodec,
+  addPartitionsToTxnRequest,
+} from '@relevo/kafka/gen/add-partitions-to-txn-request';
+import { AddPartitionsToTxnResponseCodec } from '@relevo/kafka/gen/add-partitions-to-txn-response';
+import {
+  AddOffsetsToTxnRequestCodec,
+  addOffsetsToTxnRequest,
+} from '@relevo/kafka/gen/add-offsets-to-txn-request';
+import { AddOffsetsToTxnResponseCodec } from '@relevo/kafka/gen/add-offsets-to-txn-response';
+import { EndTxnRequestCodec, endTxnRequest } from '@relevo/kafka/gen/end-txn-request';
+import { EndTxnResponseCodec } from '@relevo/kafka/gen/end-txn-response';
+import {
+  WriteTxnMarkersRequestCodec,
+  writeTxnMarkersRequest,
+} from '@relevo/kafka/gen/write-txn-markers-request';
+import { WriteTxnMarkersResponseCodec } from '@relevo/kafka/gen/write-txn-markers-response';
+import {
+  DescribeTransactionsRequestCodec,
+  describeTransactionsRequest,
+} from '@relevo/kafka/gen/describe-transactions-request';
+import { DescribeTransactionsResponseCodec } from '@relevo/kafka/gen/describe-transactions-response';
+import {
+  ListTransactionsRequestCodec,
+  listTransactionsRequest,
+} from '@relevo/kafka/gen/list-transactions-request';
+import { ListTransactionsResponseCodec } from '@relevo/kafka/gen/list-transactions-response';
+import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
+import { hostOf } from '@relevo/simulation/simulated-cluster';
+import { expect, test } from 'vitest';
+import { ID, TransactionWorld } from './transaction-world.ts';
+
+const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
+const FIND_COORDINATOR = {
+  key: 10,
+  request: FindCoordinatorRequestCodec,
+  response: FindCoordinatorResponseCodec,
+};
+const API_VERSIONS = {
+  key: 18,
+  request: ApiVersionsRequestCodec,
+  response: ApiVersionsResponseCodec,
+};
+const INIT_PRODUCER_ID = {
+  key: 22,
+  request: InitProducerIdRequestCodec,
+  response: InitProducerIdResponseCodec,
+};
+const ADD_PARTITIONS_TO_TXN = {
+  key: 24,
+  request: AddPartitionsToTxnRequestCodec,
+  response: AddPartitionsToTxnResponseCodec,
+};
+const ADD_OFFSETS_TO_TXN = {
+  key: 25,
+  request: AddOffsetsToTxnRequestCodec,
+  response: AddOffsetsToTxnResponseCodec,
+};
+const END_TXN = { key: 26, request: EndTxnRequestCodec, response: EndTxnResponseCodec };
+const WRITE_TXN_MARKERS = {
+  key: 27,
+  request: WriteTxnMarkersRequestCodec,
+  response: WriteTxnMarkersResponseCodec,
+};
+const DESCRIBE_TRANSACTIONS = {
+  key: 65,
+  request: DescribeTransactionsRequestCodec,
+  response: DescribeTransactionsResponseCodec,
+};
+const LIST_TRANSACTIONS = {
+  key: 66,
+  request: ListTransactionsRequestCodec,
+  response: ListTransactionsResponseCodec,
+};
+
+/** Versions by API, of a client from before KIP-588 and KIP-890. */
+const OLD = { 0: 7, 22: 1, 24: 0, 25: 0, 26: 1 };
+const transactionalId = ID;
+
+/** Uses the newest version of each API that is not in `versions`. */
+async function connect(
+  it: TransactionWorld,
+  broker: number,
+  versions: Record<number, number> = {},
+) {
+  const link = await KafkaLink.open({
+    ports: it.ports,
+    address: `${hostOf(broker)}:9092`,
+    clientId: 'test',
+    requestTimeoutMs: 10_000,
+    choose: (key, _, max) => versions[key] ?? max,
+    onWrong: (error) => it.world.fail(error),
+  });
+  return {
+    link,
+    init: () =>
+      link.call(
+        INIT_PRODUCER_ID,
+        initProducerIdRequest({ transactionalId, transactionTimeoutMs: 60_000 }),
+      ),
+    end: (producer: ProducerIdentity, committed: boolean) =>
+      link.call(END_TXN, endTxnRequest({ ...producer, transactionalId, committed })),
+    add: async (producer: ProducerIdentity, partitions: number[], name = 'orders') => {
+      const request = addPartitionsToTxnRequest({
+        v3AndBelowTransactionalId: ID,
+        v3AndBelowProducerId: producer.producerId,
+        v3AndBelowProducerEpoch: producer.producerEpoch,
+        v3AndBelowTopics: [{ name, partitions }],
+      });
+      const [topic] = (await link.call(ADD_PARTITIONS_TO_TXN, request)).resultsByTopicV3AndBelow;
+      return topic?.resultsByPartition.map(({ partitionErrorCode }) =>
+        errorCodeOf(partitionErrorCode),
+      );
+    },
+    produce: async (producer: ProducerIdentity, index: number, value: string, sequence = 0) => {
+      const partitionData = [{ index, records: it.batch(producer, value, sequence) }];
+      const topicData = [{ name: 'orders', topicId: it.at(index).topicId, partitionData }];
+      const { responses } = await link.call(
+        PRODUCE,
+        produceRequest({ transactionalId, acks: -1, timeoutMs: 5_000, topicData }),
+      );
+      return codeOf(responses[0]?.partitionResponses[0]);
+    },
+  };
+}
+
+const codeOf = (answer: { readonly errorCode: number } | undefined): string =>
+  errorCodeOf(answer?.errorCode ?? -1);
+
+test('an old client adds its partitions itself, and gets only errors that it knows', () =>
+  TransactionWorld.run({}, async (it) => {
+    const stale = await it.init();
+    const { coordinator } = it;
+    const other = await connect(it, (coordinator + 1) % 3, OLD);
+    expect(codeOf(await other.init())).toBe('NOT_COORDINATOR');
+    const found = await other.link.call(
+      FIND_COORDINATOR,
+      findCoordinatorRequest({ keyType: 1, coordinatorKeys: [ID] }),
+    );
+    expect(found.coordinators).toMatchObject([{ nodeId: coordinator }]);
+
+    const kafka = await connect(it, coordinator, OLD);
+    const partition = coordinator;
+    const producer = await kafka.init();
+    expect(await kafka.produce(producer, partition, 'not added')).toBe('INVALID_TXN_STATE');
+    expect(await kafka.add(producer, [0, 9])).toEqual([
+      'OPERATION_NOT_ATTEMPTED',
+      'UNKNOWN_TOPIC_OR_PARTITION',
+    ]);
+    expect(await kafka.add(producer, [0], '__transaction_state')).toEqual([
+      'INVALID_TOPIC_EXCEPTION',
+    ]);
+    expect(await kafka.add(stale, [0])).toEqual(['INVALID_PRODUCER_EPOCH']);
+    expect(codeOf(await kafka.end(stale, true))).toBe('INVALID_PRODUCER_EPOCH');
+    for (const [sequence, commits] of [true, false].entries()) {
+      expect(await kafka.add(producer, [partition])).toEqual(['NONE']);
+      expect(await kafka.produce(producer, partition, 'a', sequence)).toBe('NONE');
+      const offsets = addOffsetsToTxnRequest({ ...producer, transactionalId, groupId: 'billing' });
+      while (
+        codeOf(await kafka.link.call(ADD_OFFSETS_TO_TXN, offsets)) === 'COORDINATOR_NOT_AVAILABLE'
+      )
+        await it.world.sleep(50);
+      expect((await it.describe()).topics.map(({ topic }) => topic)).toEqual([
+        'orders',
+        '__consumer_offsets',
+      ]);
+      expect(codeOf(await kafka.end(producer, commits))).toBe('NONE');
+    }
+    expect(await it.settledLog(partition)).toEqual(['a', 'commit', 'a', 'abort']);
+    expect(await kafka.produce(producer, partition, 'late', 2)).toBe('INVALID_TXN_STATE');
+  }));
+
+test('a new client and its tools work through kafka.proxy on another broker', () =>
+  TransactionWorld.run({ settings: { 'kafka.proxy': 'localhost:9092' } }, async (it) => {
+    const stale = await it.init();
+    await it.init(0, 'refunds');
+    const kafka = await connect(it, (it.coordinator + 1) % 3);
+    const { link } = kafka;
+    const producer = await kafka.init();
+    for (const partition of [0, 1])
+      expect(await kafka.produce(producer, partition, 'a')).toBe('NONE');
+    expect(await kafka.produce(stale, 2, 'x')).toBe('INVALID_PRODUCER_EPOCH');
+    expect(codeOf(await kafka.end(stale, false))).toBe('PRODUCER_FENCED');
+
+    const filter = { stateFilters: ['Ongoing', 'Empty', 'Odd'], transactionalIdPattern: 'pay.*' };
+    expect(await link.call(LIST_TRANSACTIONS, listTransactionsRequest(filter))).toMatchObject({
+      unknownStateFilters: ['Odd'],
+      transactionStates: [{ transactionalId, transactionState: 'Ongoing' }],
+    });
+    const { transactionStates } = await link.call(
+      DESCRIBE_TRANSACTIONS,
+      describeTransactionsRequest({ transactionalIds: [ID, 'nobody'] }),
+    );
+    expect(transactionStates.map(codeOf)).toEqual(['NONE', 'TRANSACTIONAL_ID_NOT_FOUND']);
+
+    await it.hang(producer, 2);
+    const mark = async (transactionResult: boolean): Promise<string[] | undefined> => {
+      const topics = [{ name: 'orders', partitionIndexes: [1, 2] }];
+      const markers = [
+        { ...producer, transactionResult, topics, coordinatorEpoch: 0, transactionVersion: 0 },
+      ];
+      const response = await link.call(WRITE_TXN_MARKERS, writeTxnMarkersRequest({ markers }));
+      return response.markers[0]?.topics[0]?.partitions.map(codeOf);
+    };
+    expect(await mark(true)).toEqual([
+      'CLUSTER_AUTHORIZATION_FAILED',
+      'CLUSTER_AUTHORIZATION_FAILED',
+    ]);
+    expect(await mark(false)).toEqual(['INVALID_TXN_STATE', 'NONE']);
+
+    expect(await kafka.end(producer, true)).toMatchObject({ errorCode: 0, producerEpoch: 2 });
+    expect([await it.settledLog(1), await it.settledLog(2)]).toEqual([
+      ['a', 'commit'],
+      ['hangs', 'abort'],
+    ]);
+  }));
+
+test.each([
+  ['4', undefined],
+  ['5', 2],
+])('with metadata.version %s, transaction.version is %s', (level, expected) =>
+  TransactionWorld.run({ settings: { 'metadata.version.max': level } }, async (it) => {
+    const { link } = await connect(it, 0);
+    const { finalizedFeatures } = await link.call(
+      API_VERSIONS,
+      apiVersionsRequest({ clientSoftwareName: 'test', clientSoftwareVersion: '1' }),
+    );
+    expect(
+      finalizedFeatures.find(({ name }) => name === 'transaction.version')?.maxVersionLevel,
+    ).toBe(expected);
+  }),
+);
