@@ -771,6 +771,24 @@ tests:
         eval_time: 30m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: a transaction stays open
+    interval: 1m
+    input_series:
+      - {
+          series: 'relevo_transaction_stalled_seconds{job="relevo", instance="a", transactional_id="payments", producer_id="7", topic="orders", partition="1", offset="40"}',
+          values: '60+60x9 stale',
+        }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoTransactionStalled", alertstate="firing"}) or vector(0)
+        eval_time: 1m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoTransactionStalled", alertstate="firing"}) or vector(0)
+        eval_time: 5m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoTransactionStalled", alertstate="firing"}) or vector(0)
+        eval_time: 12m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: the text that an operator sees
     interval: 1m
     input_series:

@@ -19,6 +19,7 @@ import {
   queriesOf,
   read,
 } from '../observability/sources.ts';
+import { stallTransaction } from '../observability/stalled-transaction.ts';
 
 let cluster: TestCluster;
 /**
@@ -32,6 +33,7 @@ beforeAll(async () => {
   await relevo.admin.createTopic({ topic: 'orders' });
   const groups = new BusyGroups(relevo, 'orders');
   await groups.stall();
+  const commit = await stallTransaction(relevo);
   const kafka = await KafkaConnection.open(cluster.broker(1).kafkaAddress);
   const asked = metadataRequest({ topics: [metadataRequestTopic({ name: 'no such name' })] });
   await kafka.call(
@@ -46,9 +48,12 @@ beforeAll(async () => {
     );
     const voters = texts.join('\n').match(/^relevo_quorum_voter_lag_entries\{/gm) ?? [];
     const holders = texts.filter((text) => text.includes('{topic="orders"}'));
-    const isStalled = texts.some((text) => text.includes('relevo_group_stalled_seconds{'));
+    const isStalled = ['group', 'transaction'].every((what) =>
+      texts.some((text) => text.includes(`relevo_${what}_stalled_seconds{`)),
+    );
     return voters.length === 2 && holders.length === 3 && isStalled && texts.join('\n');
   });
+  await commit();
   await groups.stop();
   kafka.close();
   await relevo.close();

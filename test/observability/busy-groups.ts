@@ -3,7 +3,11 @@ import type { GroupConsumer, Relevo } from '@relevo/client';
 import { pause, until } from '../lib/wait.ts';
 
 /** Settings of brokers with which the metrics appear soon. */
-export const SOON = { 'group.stall.ms': 1_000, 'metrics.groups.interval.ms': 200 };
+export const SOON = {
+  'group.stall.ms': 1_000,
+  'transaction.stall.ms': 1_000,
+  'metrics.groups.interval.ms': 200,
+};
 
 export const STALLED = 'stalled';
 const RESTLESS = 'restless';

@@ -22,6 +22,7 @@ import { KafkaClients } from './kafka-clients.ts';
 import { findProgram, Prometheus, promtool } from './prometheus.ts';
 import { BusyGroups, SOON, STALLED } from './busy-groups.ts';
 import { dashboards, filledIn, FOLDER, metricsIn, queriesOf, read } from './sources.ts';
+import { stallTransaction } from './stalled-transaction.ts';
 
 const JOB = 'relevo';
 /** The alerts that must fire when a broker is lost, and clear when it is back. */
@@ -87,10 +88,12 @@ async function watched(program: string): Promise<string[]> {
     prometheus = await startPrometheus(program, directory, cluster);
     const groups = new BusyGroups(relevo, 'single');
     await groups.stall();
+    const commit = await stallTransaction(relevo);
     await groups.keepMoving();
     const kafkaClients = await KafkaClients.start(cluster);
     const problems = await withoutData(prometheus);
     await kafkaClients.stop();
+    await commit();
     await groups.stop();
     await untilNothingIsStalled(prometheus);
     problems.push(...(await alertsFireAndClear(prometheus, cluster, relevo)));
@@ -108,11 +111,18 @@ async function watched(program: string): Promise<string[]> {
   }
 }
 
-/** Otherwise the alert about groups fires. */
+/** Otherwise the alerts about groups and transactions fire. */
 async function untilNothingIsStalled(prometheus: Prometheus): Promise<void> {
   await until('the end of the stall', async () => {
-    const stalled = await prometheus.query('relevo_group_stalled_seconds');
-    return stalled.length === 0 && !(await prometheus.firing()).has('RelevoGroupStalled');
+    const stalled = await prometheus.query(
+      'relevo_group_stalled_seconds or relevo_transaction_stalled_seconds',
+    );
+    const firing = await prometheus.firing();
+    return (
+      stalled.length === 0 &&
+      !firing.has('RelevoGroupStalled') &&
+      !firing.has('RelevoTransactionStalled')
+    );
   });
 }
 
@@ -149,6 +159,11 @@ async function withoutData(prometheus: Prometheus): Promise<string[]> {
       );
       return found.length === 3 && found.map(({ metric }) => metric['instance'] ?? '');
     },
+    { deadlineMs: 20_000 },
+  );
+  await until(
+    'the stalled transaction',
+    async () => (await prometheus.query('relevo_transaction_stalled_seconds')).length > 0,
     { deadlineMs: 20_000 },
   );
   const one = (brokers[0] ?? '').replaceAll('.', String.raw`\\.`);

@@ -315,3 +315,19 @@ groups:
             Retention has deleted records that a consumer group had not read yet. The log of the
             brokers names the group, its partitions and offsets. Its consumers are down, or too slow.
             To let retention wait for groups, set group.protects.retention=true on the topic.
+
+  - name: relevo-transactions
+    rules:
+      - alert: RelevoTransactionStalled
+        expr: >-
+          max by (namespace, job, transactional_id, producer_id, topic, partition, offset)
+          (relevo_transaction_stalled_seconds) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A transaction of {{ $labels.transactional_id }} holds back {{ $labels.topic }}-{{ $labels.partition }}'
+          description: >-
+            A transaction of {{ $labels.transactional_id }} (producer {{ $labels.producer_id }}) has
+            been open for {{ $value | humanizeDuration }}. Consumers with read_committed cannot read
+            {{ $labels.topic }}-{{ $labels.partition }} from offset {{ $labels.offset }} on. `relevo
+            transaction describe` shows its state, and `relevo transaction abort` ends it.

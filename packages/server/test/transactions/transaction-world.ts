@@ -24,6 +24,7 @@ import type { BrokerParts } from '@relevo/server/node-types';
 import type { PartitionAddress } from '@relevo/server/partitions/partition-io';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
+import type { LogLine } from '@relevo/simulation/world';
 
 export const ID = 'payments';
 export const CALL = { deadlineMs: 5_000 };
@@ -38,11 +39,12 @@ interface Options {
 export class TransactionWorld {
   readonly world: World;
   readonly cluster: SimulatedCluster;
+  readonly logged: LogLine[] = [];
   readonly #brokers = new Map<number, BrokerParts>();
   #ports: Ports | undefined;
 
   private constructor({ seed = 1, settings }: Options) {
-    this.world = new World({ seed, limitMs: 600_000 });
+    this.world = new World({ seed, limitMs: 600_000, onLog: (line) => this.logged.push(line) });
     this.cluster = new SimulatedCluster(this.world, {
       settings: (id) => ({
         'transaction.state.log.num.partitions': '1',

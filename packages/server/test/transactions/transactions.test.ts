@@ -99,11 +99,11 @@ test('an operator learns who holds back consumers, and aborts the transaction', 
     const producer = await it.init();
     await it.init(0, 'idle');
     await it.send(producer, 1, ['a', 'b']);
-    const { fields } = await it.world.untilLogged(
-      ({ event }) => event.includes('holds back'),
-      20_000,
-    );
-    expect(fields).toMatchObject({ partition: 'orders-1', offset: 0, transactionalId: ID });
+    await it.world.sleep(20_000);
+    const warnings = it.logged.filter(({ event }) => event.includes('holds back'));
+    expect(warnings).toMatchObject([
+      { fields: { partition: 'orders-1', offset: 0, transactionalId: ID } },
+    ]);
     const measured = (id: number, name: string): [string, number][] => [
       ...it.cluster.process(id).metrics.measured(name),
     ];
