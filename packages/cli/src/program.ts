@@ -48,6 +48,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show transactions and producers, abort those that block readers',
     load: async () => (await import('./commands/transaction.ts')).transactionCommand,
   },
+  queue: {
+    summary: 'show queues and their jobs, pause them, retry dead letters',
+    load: async () => (await import('./commands/queue.ts')).queueCommand,
+  },
   cluster: {
     summary: 'show the cluster, move leadership',
     load: async () => (await import('./commands/cluster.ts')).clusterCommand,

@@ -36,7 +36,10 @@ export function recordJson(record: ShownRecord): Readonly<Record<string, unknown
   };
 }
 
-function bytesJson(name: string, bytes: Uint8Array | null): Readonly<Record<string, unknown>> {
+export function bytesJson(
+  name: string,
+  bytes: Uint8Array | null,
+): Readonly<Record<string, unknown>> {
   if (bytes === null) return { [name]: null };
   // TextDecoder would drop a byte order mark; Buffer keeps it.
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -41,6 +41,51 @@ const timed = (records: readonly (readonly [partition: number, timestamp: number
     )
     .join('\n');
 
+describe('queue', () => {
+  test('jobs are printed once, and a queue can be inspected and controlled', async () => {
+    await ok(['topic', 'create', 'chores', '-p', '1']);
+    await ok(['topic', 'create', 'chores-failed', '-p', '1']);
+    await ok([
+      'queue',
+      'alter',
+      'helpers',
+      '-c',
+      'errors.deadletterqueue.topic.name=chores-failed',
+    ]);
+    await ok(['produce', 'chores', '--deliver-at', '30d'], 'later\n');
+    await ok(['produce', 'chores'], lines(0, 30));
+    const take = (count: number): Promise<string> =>
+      ok(['consume', 'chores', '--share', 'helpers', '--max', String(count)]);
+    const taken = (await take(10)) + (await take(20));
+    expect(taken.split('\n').toSorted()).toEqual(lines(0, 30).split('\n').toSorted());
+
+    expect(await ok(['queue', 'list'])).toContain('helpers');
+    expect(await ok(['queue', 'peek', 'helpers'])).toMatch(/delayed until .* later/);
+    expect(await json(['queue', 'peek', 'helpers'])).toMatchObject([
+      { state: 'delayed', value: 'later' },
+    ]);
+    expect(await ok(['queue', 'job', 'helpers', 'chores', '0', '1', '--wait'])).toBe(
+      'job 1 of chores-0: done\n',
+    );
+    expect(await ok(['queue', 'redrive', 'helpers'])).toBe('sent 0 jobs back from chores-failed\n');
+    await ok(['queue', 'pause', 'helpers']);
+    expect(await json(['queue', 'lag'])).toMatchObject([{ isPaused: true, lag: 1, delayed: 1 }]);
+    await ok(['queue', 'resume', 'helpers']);
+    await vi.waitFor(
+      () => ok(['queue', 'reset', 'helpers', '--to', 'latest', '--execute']),
+      30_000,
+    );
+    expect(await ok(['queue', 'describe', 'helpers'])).toMatch(/chores +0 +31 +0/);
+    expect(await ok(['queue', 'delete', 'helpers'])).toBe('deleted queue helpers\n');
+  });
+
+  test('a delay of a year is refused', async () => {
+    const { exitCode, stderr } = await relevo(['produce', 'chores', '--deliver-at', '365d'], 'x');
+    expect(exitCode).toBe(2);
+    expect(stderr).toContain('at most 30 days ahead');
+  });
+});
+
 describe('group', () => {
   /** The columns of the only line that begins with `start`. */
   const row = (text: string, start: string): readonly string[] =>

@@ -194,7 +194,7 @@ function checkNumbers(name: string, numbers: readonly number[]): void {
   for (const number of list(name, numbers)) wholeWithin(`one of ${name}`, number, 0, INT32_MAX);
 }
 
-function checkConfig(name: string, config: TopicConfig | undefined): void {
+export function checkConfig(name: string, config: TopicConfig | undefined): void {
   if (config === undefined) return;
   // The entries of a Map are not properties, so they would be ignored silently.
   if (Object.prototype.toString.call(config) !== '[object Object]') {
@@ -205,3 +205,6 @@ function checkConfig(name: string, config: TopicConfig | undefined): void {
     throw invalid(`${name}["${setting}"]`, 'a string, a number or a boolean', value);
   }
 }
+
+export const configMap = (config: TopicConfig | undefined): ReadonlyMap<string, string> =>
+  new Map(Object.entries(config ?? {}).map(([name, value]) => [name, String(value)]));

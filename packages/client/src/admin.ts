@@ -18,6 +18,7 @@ import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import {
   checkBroker,
   checkCall,
+  configMap,
   checkConfigChange,
   checkElection,
   checkLogDirsQuery,
@@ -35,7 +36,6 @@ import type {
   NewTopic,
   OffsetsQuery,
   RecordsDeletion,
-  TopicConfig,
 } from './admin-options.ts';
 import type { AnyBrokerAnswer } from './any-broker.ts';
 import { CallFailure } from './any-broker.ts';
@@ -57,7 +57,7 @@ import type {
   OffsetReset,
 } from './groups-admin-options.ts';
 import { GroupsAdmin } from './groups-admin.ts';
-import type { DescribedGroup, ListedGroups, ResetOffset } from './groups-admin.ts';
+import type { Call, DescribedGroup, ListedGroups, ResetOffset } from './groups-admin.ts';
 import { describeLogDirs } from './log-dirs.ts';
 import type { LogDir } from './log-dirs.ts';
 import type { Metadata } from './metadata.ts';
@@ -70,6 +70,7 @@ import {
   whyNotRead,
 } from './offset-lookup.ts';
 import type { AskLeader, FoundOffset, OffsetQuery } from './offset-lookup.ts';
+import { QueuesAdmin } from './queue/queues-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
 
@@ -166,6 +167,8 @@ const SEEN_TIMEOUT_MS = 5_000;
 const ATTEMPT_MS = 15_000;
 
 export class Admin {
+  /** Queues, and the status of their jobs. */
+  readonly queues: QueuesAdmin;
   /** Lists, describes and aborts transactions. */
   readonly transactions: TransactionAdmin;
   readonly #deps: AdminDeps;
@@ -175,14 +178,11 @@ export class Admin {
   constructor(deps: AdminDeps) {
     this.#deps = deps;
     this.transactions = new TransactionAdmin(deps.metadata.anyBroker);
-    this.#groups = new GroupsAdmin((method, request, what, { timeoutMs = TIMEOUT_MS, signal }) =>
-      deps.metadata.anyBroker.call(method, request, {
-        what,
-        timeoutMs,
-        signal,
-        attemptMs: ATTEMPT_MS,
-      }),
-    );
+    const { anyBroker } = deps.metadata;
+    const call: Call = (method, request, what, { timeoutMs = TIMEOUT_MS, signal }) =>
+      anyBroker.call(method, request, { what, timeoutMs, signal, attemptMs: ATTEMPT_MS });
+    this.#groups = new GroupsAdmin(call);
+    this.queues = new QueuesAdmin(call, { ...deps, listOffsets: (at) => this.listOffsets(at) });
   }
 
   /**
@@ -556,9 +556,6 @@ const isGone = (view: TopicView | undefined, deletedId: string | undefined): boo
   view === undefined || (deletedId !== undefined && view.topicId !== deletedId);
 
 const replicationFactorOf = (view: TopicView): number => view.partitions[0]?.replicas.length ?? 0;
-
-const configMap = (config: TopicConfig | undefined): ReadonlyMap<string, string> =>
-  new Map(Object.entries(config ?? {}).map(([name, value]) => [name, String(value)]));
 
 function wireTime(at: 'earliest' | 'latest' | number): number {
   if (at === 'earliest') return EARLIEST_TIMESTAMP;

@@ -107,7 +107,7 @@ export class AnyBroker {
     for (let attempt = 0; ; attempt++) {
       if (options.signal?.aborted === true) throw abortedError(options.what);
       if (this.#closed) throw new CallFailure(closedError('the client'), retriedBlindly);
-      const address = this.#pick(options.avoid);
+      const address = this.pick(options.avoid);
       const left = deadline - clock.monotonicMs();
       const attemptMs = options.attemptMs ?? ATTEMPT_MS;
       try {
@@ -137,7 +137,8 @@ export class AnyBroker {
     return new CallFailure(last, retriedBlindly);
   }
 
-  #pick(avoid: string | undefined): string {
+  /** The address of the next broker in turn. */
+  pick(avoid?: string): string {
     const addresses = this.#addresses();
     const others = addresses.filter((address) => address !== avoid);
     const choice = others.length > 0 ? others : addresses;

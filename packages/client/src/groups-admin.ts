@@ -122,22 +122,27 @@ export interface ResetOffset extends TopicPartition {
   readonly note: string;
 }
 
-type Call = <Request, Response>(
+export type Call = <Request, Response>(
   method: Method<Request, Response, 'unary'>,
   request: Request,
   what: string,
   options: AdminCallOptions,
 ) => Promise<Response>;
 
+/** Queues have calls with the same messages. */
+type Methods = Pick<typeof GroupAdminService, 'listGroups' | 'deleteGroup' | 'resetOffsets'>;
+
 export class GroupsAdmin {
+  readonly #methods: Methods;
   readonly #call: Call;
 
-  constructor(call: Call) {
+  constructor(call: Call, methods: Methods = GroupAdminService) {
+    this.#methods = methods;
     this.#call = call;
   }
 
   async list(states: readonly string[], options: AdminCallOptions): Promise<ListedGroups> {
-    const { listGroups } = GroupAdminService;
+    const { listGroups } = this.#methods;
     const answer = await this.#call(listGroups, { states }, 'listing the groups', options);
     const { groups, missingBrokers } = answer;
     return { groups: groups.map((group) => ({ ...group })), missingBrokers };
@@ -151,7 +156,7 @@ export class GroupsAdmin {
 
   async delete(group: string, options: AdminCallOptions): Promise<void> {
     const what = `deleting group "${group}"`;
-    await this.#call(GroupAdminService.deleteGroup, { group }, what, options).catch(
+    await this.#call(this.#methods.deleteGroup, { group }, what, options).catch(
       unlessDoneBefore('GROUP_ID_NOT_FOUND'),
     );
   }
@@ -197,7 +202,7 @@ export class GroupsAdmin {
     const { group, to, topics = [], execute = false } = reset;
     const request = { group, to: positionMessage(to), topics: topics.map(namedTopic), execute };
     const what = `resetting the offsets of group "${group}"`;
-    const { offsets } = await this.#call(GroupAdminService.resetOffsets, request, what, options);
+    const { offsets } = await this.#call(this.#methods.resetOffsets, request, what, options);
     return offsets.map(({ topic, partition, before, after, error, message }) => {
       const failure =
         error === 0 ? undefined : brokerError(`${topic}-${partition}`, error, message);

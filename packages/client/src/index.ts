@@ -95,6 +95,30 @@ export type {
   ResetPosition,
   TopicPartitions,
 } from './groups-admin-options.ts';
+export type { Queue } from './queue/queue.ts';
+export type { Job, JobData, ReleaseOptions } from './queue/job.ts';
+export type {
+  JobHandler,
+  QueueOptions,
+  QueueRunOptions,
+  QueueSettings,
+} from './queue/queue-options.ts';
+export type { QueuesAdmin } from './queue/queues-admin.ts';
+export type {
+  DescribedQueue,
+  DescribedQueuePartition,
+  DescribedQueueSetting,
+  DescribedWorker,
+  JobReceipt,
+  JobState,
+  JobStatus,
+  JobWait,
+  PeekedJob,
+  QueueChange,
+  QueuePeek,
+  QueueRedrive,
+  RedrivenJobs,
+} from './queue/queues-admin-types.ts';
 export type { LogDir, LogSize } from './log-dirs.ts';
 export type {
   AdminCallOptions,

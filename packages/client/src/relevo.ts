@@ -28,6 +28,8 @@ import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
 import { register } from './prometheus.ts';
 import type { MetricsRegistry } from './prometheus.ts';
+import { Queue } from './queue/queue.ts';
+import type { QueueOptions } from './queue/queue-options.ts';
 
 export interface RelevoOptions {
   /**
@@ -81,6 +83,7 @@ export class Relevo {
   readonly #metadata: Metadata;
   readonly #producers = new Set<Producer<never, never>>();
   readonly #consumers = new Set<OpenConsumer>();
+  readonly #queues = new Set<Pick<Queue, 'close'>>();
   readonly #figures = new Figures();
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
@@ -188,6 +191,19 @@ export class Relevo {
     return new Processor(settings, new HandlerTransform(options, settings, deps), deps);
   }
 
+  /** A worker of a queue (a share group, KIP-932): each record of the topics is a job that one worker holds at a time. */
+  queue<Key = DefaultData, Value = DefaultData>(
+    options: QueueOptions<Key, Value>,
+  ): Queue<Key, Value> {
+    this.#checkOpen();
+    const queue: Queue<Key, Value> = new Queue(options, {
+      ...this.#deps(),
+      onClosed: () => this.#queues.delete(queue),
+    });
+    this.#queues.add(queue);
+    return queue;
+  }
+
   /** What this client has done since it connected. */
   metrics(): ClientMetrics {
     const { recordsAcknowledged, bytesAcknowledged, recordsFailed, batchesRepeated } =
@@ -214,11 +230,11 @@ export class Relevo {
   }
 
   /**
-   * Closes the consumers, sends the pending records of all producers, then closes producers and connections. If the loop of a
+   * Closes consumers and workers, sends the pending records of all producers, then closes producers and connections. If the loop of a
    * group is still busy after 1 s, this resolves, and the rest is closed when that loop ends: see `GroupConsumer.close`.
    */
   async close(): Promise<void> {
-    const consumers = Promise.all([...this.#consumers].map((consumer) => consumer.close()));
+    const consumers = Promise.all([...this.#consumers, ...this.#queues].map((one) => one.close()));
     this.#closing ??= this.#close(consumers);
     await consumers;
     if (this.#groupConsumers().length === 0) await this.#closing;

@@ -3,6 +3,8 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -228,4 +230,28 @@ test('bulk import: a bad line ends it with a message', async () => {
   const { ended, errors } = start('bulk-import', file);
   expect(await ended).toEqual([1, null]);
   expect(errors()).toContain('bad.ndjson: not a JSON object with an id of type string: {"id":2}');
+});
+
+test('the link checker retries a failing server, and rejects what is not a URL', async () => {
+  let requests = 0;
+  const server = createServer((_, response) =>
+    response.writeHead(++requests === 1 ? 503 : 204).end(),
+  );
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  for (const topic of ['links', 'links-failed']) await relevo.admin.createTopic({ topic });
+  const values = [`http://127.0.0.1:${(server.address() as AddressInfo).port}/`, 'nonsense'];
+  const receipts = await relevo.producer().send(values.map((value) => ({ topic: 'links', value })));
+  const { child, ended } = start('link-checker');
+  const jobs = await Promise.all(
+    receipts.map((receipt) =>
+      relevo.admin.queues.waitForJob('link-checker', receipt, { timeoutMs: PATIENCE.timeout }),
+    ),
+  );
+  expect(jobs.map(({ result, error }) => String(result ?? error))).toEqual([
+    '{"status":204}',
+    'not a URL',
+  ]);
+  child.kill('SIGTERM');
+  expect(await ended).toEqual([0, null]);
+  server.close();
 });

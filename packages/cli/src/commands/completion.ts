@@ -41,6 +41,10 @@ export async function printSuggestions(
       fromCluster(host, given, async (admin) =>
         (await admin.transactions.list(WITHIN)).transactions.map((each) => each.transactionalId),
       ),
+    queues: (given) =>
+      fromCluster(host, given, async (admin) =>
+        (await admin.queues.list(WITHIN)).groups.map(({ group }) => group),
+      ),
     profiles: () => orNothing(() => Object.keys(readProfiles(host.env).profiles)),
   });
   host.stdout.write(linesOf(found));

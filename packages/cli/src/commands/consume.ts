@@ -2,6 +2,7 @@
 import { Command, Option } from 'commander';
 import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
 import { narrowToLast } from '../consume/last-records.ts';
+import { printJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
 import { rangesOf, type Range, type Wanted } from '../consume/ranges.ts';
 import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
@@ -30,6 +31,7 @@ interface ConsumeOptions {
   readonly max?: number;
   readonly follow?: boolean;
   readonly group?: string;
+  readonly share?: string;
   readonly format?: string;
 }
 
@@ -75,6 +77,12 @@ export function consumeCommand(host: Host): Command {
           'read_committed (default) skips aborted transactions, and stops before open ones',
         ).choices(['read_committed', 'read_uncommitted']),
       )
+      .addOption(
+        new Option(
+          '--share <queue>',
+          'work on this queue until Ctrl-C: print each job and accept it',
+        ).conflicts(['group', 'from', 'until', 'last', 'partition', 'isolation']),
+      )
       .option(
         '--format <format>',
         `json, or text with %o offset %p partition %t topic %k key %v value %h headers %T time in ms ` +
@@ -107,7 +115,10 @@ async function consume(
   const relevo = await context.connect(context.signal);
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
-  if (options.group !== undefined) await share(context, relevo, wanted, writer, options.group);
+  if (options.share !== undefined) {
+    await printJobs(context, relevo, { group: options.share, topic }, writer);
+  } else if (options.group !== undefined)
+    await share(context, relevo, wanted, writer, options.group);
   else if (options.last !== undefined) {
     const ranges = await rangesOf(relevo.admin, wanted);
     await writeNewest(context, read, ranges, writer, options.last);

@@ -1,29 +1,23 @@
 /** `relevo group`: shows who reads what, and changes where groups continue. */
 import { readFileSync } from 'node:fs';
-import { setTimeout as delay } from 'node:timers/promises';
 import { buffer } from 'node:stream/consumers';
-import { Command, Option } from 'commander';
-import { messageOf } from '@relevo/base/errors';
-import type { Admin, DescribedGroup, ResetOffset, TopicPartitions } from '@relevo/client';
-import {
-  action,
-  integerBetween,
-  withClusterOptions,
-  type CommandContext,
-  type Host,
-} from '../context.ts';
+import { Command } from 'commander';
+import type { Admin, DescribedGroup, TopicPartitions } from '@relevo/client';
+import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { groupText, lagOf, lagsTable, nameOf, stateText, whyText } from '../group/group-view.ts';
 import { csvLine, parseOffsets, type GroupOffset } from '../group/offsets-csv.ts';
-import { resetPosition, topicPartitions, type Target } from '../group/reset-options.ts';
-import { liveDisplay } from '../live-display.ts';
-import { table, type Output } from '../output.ts';
+import {
+  describeEach,
+  showOrWatch,
+  withWatchOptions,
+  type WatchOptions,
+} from '../group/overview.ts';
+import { showReset, topicOption, withResetOptions } from '../group/reset-command.ts';
+import type { Reset, ResetOptions } from '../group/reset-command.ts';
+import { resetPosition } from '../group/reset-options.ts';
+import { table } from '../output.ts';
 import { plural } from '../units.ts';
-
-const WATCH_EVERY_MS = 1000;
-/** Groups described at the same time. */
-const DESCRIBED_AT_ONCE = 20;
-const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
 
 export function groupCommand(host: Host): Command {
   const group = new Command('group').description(
@@ -44,42 +38,22 @@ export function groupCommand(host: Host): Command {
       .action(action(host, describeGroups)),
   );
   withClusterOptions(
-    group
-      .command('lag [group...]')
-      .description(
-        'show how far groups are behind, in records and in time; without names: all groups',
-      )
-      .option('-w, --watch', 'refresh until Ctrl-C')
-      .option(
-        '--every <ms>',
-        'time between refreshes',
-        integerBetween(100, 3_600_000),
-        WATCH_EVERY_MS,
-      )
-      .action(action(host, showLag)),
+    withWatchOptions(
+      group
+        .command('lag [group...]')
+        .description(
+          'show how far groups are behind, in records and in time; without names: all groups',
+        ),
+    ).action(action(host, showLag)),
   );
   withClusterOptions(
-    group
-      .command('reset-offsets <group>')
-      .description(
-        'move the committed offsets of a group without members. Only shows what would change, unless --execute is given',
-      )
-      .option(
-        '--to <position>',
-        'earliest, latest, an offset, a time (ISO 8601, or @ and ms since 1970) or an age (15m)',
-      )
-      .option(
-        '--shift-by <n>',
-        'move by n records; negative: back',
-        integerBetween(-OFFSET_MAX, OFFSET_MAX),
-      )
-      .option(
-        '--by-duration <duration>',
-        'move to the records written this long ago: 90s, 15m, 2h, 1d',
-      )
-      .addOption(topicOption())
-      .option('--execute', 'move the offsets')
-      .action(action(host, resetOffsets)),
+    withResetOptions(
+      group
+        .command('reset-offsets <group>')
+        .description(
+          'move the committed offsets of a group without members. Only shows what would change, unless --execute is given',
+        ),
+    ).action(action(host, resetOffsets)),
   );
   withClusterOptions(
     group
@@ -122,15 +96,6 @@ export function groupCommand(host: Host): Command {
   return group;
 }
 
-const topicOption = (): Option =>
-  new Option(
-    '--topic <topic>',
-    'only the offsets of this topic, or of some partitions: orders:0,3; may be repeated',
-  ).argParser((text, earlier: readonly TopicPartitions[] | undefined) => [
-    ...(earlier ?? []),
-    topicPartitions(text),
-  ]);
-
 async function listGroups(
   { connect, out }: CommandContext,
   { state }: { state?: string },
@@ -169,14 +134,8 @@ async function describeGroups(
   );
 }
 
-async function describeAll(admin: Admin, names: readonly string[]): Promise<DescribedGroup[]> {
-  const groups: DescribedGroup[] = [];
-  for (let at = 0; at < names.length; at += DESCRIBED_AT_ONCE) {
-    const some = names.slice(at, at + DESCRIBED_AT_ONCE);
-    groups.push(...(await Promise.all(some.map((name) => admin.describeGroup(name)))));
-  }
-  return groups;
-}
+const describeAll = (admin: Admin, names: readonly string[]): Promise<DescribedGroup[]> =>
+  describeEach(names, (name) => admin.describeGroup(name));
 
 /** JSON has no bytes: keys are text, or base64 if they are not UTF-8. */
 const groupJson = (group: DescribedGroup): object => ({
@@ -199,7 +158,7 @@ function keyJson(key: Buffer | undefined): object {
 async function showLag(
   context: CommandContext,
   names: readonly string[],
-  { watch, every }: { watch?: boolean; every: number },
+  options: WatchOptions,
 ): Promise<void> {
   const { out } = context;
   const { admin } = await context.connect();
@@ -214,24 +173,7 @@ async function showLag(
     if (out.json) return JSON.stringify(lags);
     return lags.length === 0 ? 'no groups yet' : lagsTable(lags, out.style);
   };
-  if (watch !== true) {
-    out.line(await look());
-    return;
-  }
-  const show = await liveDisplay(context);
-  while (!context.signal.aborted && out.open) {
-    // Keep watching while coordinators move.
-    const text = await look().catch((thrown: unknown) =>
-      out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown),
-    );
-    show(text);
-    await delay(every, undefined, { signal: context.signal }).catch(() => undefined);
-  }
-}
-
-interface ResetOptions extends Target {
-  readonly topic?: readonly TopicPartitions[];
-  readonly execute?: boolean;
+  await showOrWatch(context, options, look);
 }
 
 async function resetOffsets(
@@ -243,35 +185,6 @@ async function resetOffsets(
   const { admin } = await connect();
   const offsets = await admin.resetGroupOffsets({ group, to, topics, execute });
   return showReset(out, [{ group, offsets }], execute);
-}
-
-interface Reset {
-  readonly group: string;
-  readonly offsets: readonly ResetOffset[];
-}
-
-function showReset(out: Output, resets: readonly Reset[], execute: boolean): ExitCode {
-  const all = resets.flatMap(({ group, offsets }) =>
-    offsets.map((offset) => ({ group, ...offset })),
-  );
-  const failed = all.filter(({ error }) => error !== undefined);
-  const json = all.map(({ error, before = null, after = null, ...offset }) => ({
-    ...{ ...offset, before, after },
-    error: error === undefined ? null : { code: error.code, message: error.message },
-  }));
-  out.result({ executed: execute, offsets: json }, () => {
-    if (all.length === 0) return 'no committed offsets; name a topic with --topic to set some';
-    const rows = all.map(({ group, topic, partition, before, after, error, note }) => [
-      ...[group, topic, partition, before, after],
-      before === undefined || after === undefined ? undefined : after - before,
-      error === undefined ? note : out.style.red(error.message),
-    ]);
-    return table(['group', 'topic', 'partition', 'before', 'after', 'change', ''], rows, out.style);
-  });
-  if (all.length > 0 && !execute && !out.json) {
-    out.note('nothing was changed; add --execute to move the offsets');
-  }
-  return failed.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
 async function exportOffsets(

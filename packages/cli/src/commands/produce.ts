@@ -15,6 +15,7 @@ import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT, asError, usageError, type ExitCode } from '../exit-codes.ts';
 import { LineSplitter, indexOfBytes } from '../lines.ts';
 import { parseRecordJson } from '../record-json.ts';
+import { parseDeliverAt } from '../position.ts';
 import { Progress } from '../progress.ts';
 import { bytesText, count, durationText, plural } from '../units.ts';
 
@@ -38,6 +39,7 @@ interface ProduceOptions {
   readonly compression: Compression;
   readonly acks: Acks;
   readonly linger: number;
+  readonly deliverAt?: string;
 }
 
 export function produceCommand(host: Host): Command {
@@ -61,6 +63,10 @@ export function produceCommand(host: Host): Command {
       .option('-p, --partition <n>', 'write to this partition only', integerBetween(0, 2 ** 31 - 1))
       .option('--same-partitions', 'with --format json: write to the partitions given in the input')
       .option('-H, --header <key=value>', 'header for every record; may be repeated', header, [])
+      .option(
+        '--deliver-at <when>',
+        'queues deliver the records after a delay (15m), or at a time (ISO 8601, or @ and ms since 1970)',
+      )
       .addOption(
         new Option('--compression <codec>', 'compression of batches')
           .choices(COMPRESSIONS)
@@ -117,7 +123,7 @@ async function produce(
   topic: string,
   options: ProduceOptions,
 ): Promise<ExitCode> {
-  const recordOf = recordParser(topic, options);
+  const recordOf = delayed(recordParser(topic, options), options.deliverAt);
   const input = await openInput(context, options.file);
   let halted = false;
   // Stops reading when the user stops the command or a record fails, even if stdin is idle.
@@ -178,12 +184,21 @@ async function produce(
 }
 
 type InputRecord = Parameters<Producer['enqueue']>[0];
+type RecordParser = (line: Uint8Array, lineNumber: number) => InputRecord | undefined;
+
+/** Adds --deliver-at to the records. */
+function delayed(parse: RecordParser, when: string | undefined): RecordParser {
+  if (when === undefined) return parse;
+  const timeOf = parseDeliverAt(when, Date.now());
+  return (line, lineNumber) => {
+    const record = parse(line, lineNumber);
+    const timestamp = Date.now();
+    return record && { timestamp, ...record, deliverAt: timeOf(timestamp) };
+  };
+}
 
 /** Makes records of lines, as the options say. Undefined: the line has no record. */
-function recordParser(
-  topic: string,
-  options: ProduceOptions,
-): (line: Uint8Array, lineNumber: number) => InputRecord | undefined {
+function recordParser(topic: string, options: ProduceOptions): RecordParser {
   const { partition, header: added } = options;
   const separator = separatorOf(options.keySeparator);
   if (options.format === 'lines') {

@@ -10,6 +10,7 @@ import {
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { collect, settingParser, type Settings } from '../setting-options.ts';
 import {
   keptText,
   offsetsText,
@@ -24,7 +25,7 @@ const REPLICATION_FACTOR_MAX = 32_767;
 /** Time limit for looking up offsets. A partition without a leader has none. */
 const OFFSETS_TIMEOUT_MS = 10_000;
 
-type Settings = Readonly<Record<string, string>>;
+const setting = settingParser('retention.ms=3600000');
 
 export function topicCommand(host: Host): Command {
   const topic = new Command('topic').description(
@@ -88,16 +89,6 @@ export function topicCommand(host: Host): Command {
   );
   return topic;
 }
-
-function setting(text: string, earlier: Settings): Settings {
-  const at = text.indexOf('=');
-  if (at <= 0) {
-    throw usageError(`--config ${text}: use KEY=VALUE, for example retention.ms=3600000`);
-  }
-  return { ...earlier, [text.slice(0, at)]: text.slice(at + 1) };
-}
-
-const collect = (text: string, earlier: readonly string[]): readonly string[] => [...earlier, text];
 
 const OFFSET = integerBetween(0, Number.MAX_SAFE_INTEGER);
 const before = (text: string): 'latest' | number => (text === 'latest' ? text : OFFSET(text));

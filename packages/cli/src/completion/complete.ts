@@ -17,6 +17,7 @@ export interface Lookups {
   readonly topics: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly groups: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly transactionalIds: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
+  readonly queues: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly profiles: () => readonly string[];
 }
 
@@ -108,13 +109,14 @@ const USUAL_VALUES: Readonly<Record<string, readonly string[]>> = {
 
 async function valuesOf(
   option: Option,
-  { topics, groups, profiles }: Lookups,
+  { topics, groups, queues, profiles }: Lookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (option.argChoices !== undefined) return named(option.argChoices);
   const { long = '', flags } = option;
   if (long === '--topic') return named(await topics(given), 'topic');
   if (long === '--group') return named(await groups(given), 'group');
+  if (long === '--share') return named(await queues(given), 'queue');
   if (long === '--profile') return named(profiles(), 'profile');
   if (/<(?:file|dir|directory|path)>/.test(flags)) return 'files';
   return named(USUAL_VALUES[long] ?? []);
@@ -123,7 +125,7 @@ async function valuesOf(
 async function operandsOf(
   argument: Argument,
   command: Command,
-  { topics, groups, transactionalIds, profiles }: Lookups,
+  { topics, groups, queues, transactionalIds, profiles }: Lookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (argument.argChoices !== undefined) return named(argument.argChoices);
@@ -135,6 +137,8 @@ async function operandsOf(
       return named(await groups(given), 'group');
     case 'transactional-id':
       return named(await transactionalIds(given), 'transactional id');
+    case 'queue':
+      return named(await queues(given), 'queue');
     case 'dir':
     case 'file':
       return 'files';

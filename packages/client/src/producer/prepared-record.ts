@@ -1,6 +1,7 @@
 /** A record of the user, checked and serialized, ready to be added to a batch. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
+import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
@@ -80,7 +81,7 @@ export class RecordPreparer<Key, Value> {
   /** Throws a RelevoError: SERIALIZATION_FAILED or INVALID_ARGUMENT. */
   prepare(input: ProducerRecord<Key, Value>): PreparedRecord {
     checkFields(input);
-    const { topic, key, value, headers, partition } = input;
+    const { topic, key, value, headers, partition, deliverAt } = input;
     const timestamp = input.timestamp ?? this.#clock.wallMs();
     if (!Number.isInteger(timestamp) || timestamp < 0 || timestamp > TIMESTAMP_MAX_MS) {
       throw new RelevoError(
@@ -88,11 +89,12 @@ export class RecordPreparer<Key, Value> {
         `timestamp ${timestamp} is not valid; use ms since 1970`,
       );
     }
+    const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
     return {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
       value: value === null ? null : field(this.#value, value, 'value'),
-      headers: headers === undefined ? NO_HEADERS : headerInputs(headers),
+      headers: deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp),
       timestamp,
       partition,
       choose: partition === undefined ? this.#chooser(input) : undefined,
@@ -124,6 +126,7 @@ const FIELDS: NamesOf<ProducerRecord<never, never>> = {
   headers: true,
   partition: true,
   timestamp: true,
+  deliverAt: true,
 };
 /** Hints for field names of other clients. */
 const HINTS: Readonly<Record<string, string>> = {
@@ -139,6 +142,7 @@ function isField(name: string): boolean {
     case 'headers':
     case 'partition':
     case 'timestamp':
+    case 'deliverAt':
       return true;
     default:
       return false;
@@ -193,6 +197,23 @@ function checkedText(text: string, what: string): string {
   if (!/\p{Surrogate}/u.test(text)) return text;
   const message = `the ${what} has half of a surrogate pair, which has no UTF-8 bytes`;
   throw new RelevoError('SERIALIZATION_FAILED', message);
+}
+
+function withDeliverAt(
+  headers: readonly HeaderInput[],
+  deliverAt: Date | number,
+  timestamp: number,
+): readonly HeaderInput[] {
+  const ms = deliverAt instanceof Date ? deliverAt.getTime() : deliverAt;
+  if (!Number.isFinite(ms) || ms < 0 || ms > timestamp + DELAY_MAX_MS) {
+    throw invalid(
+      'deliverAt',
+      "a Date or ms since 1970, at most 30 days after the record's timestamp",
+      deliverAt,
+    );
+  }
+  const others = headers.filter(([name]) => name !== DELIVER_AT_HEADER);
+  return [...others, [DELIVER_AT_HEADER, utf8Encode(String(Math.ceil(ms)))]];
 }
 
 function headerInputs(headers: RecordHeaders): readonly HeaderInput[] {

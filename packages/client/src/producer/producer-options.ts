@@ -23,6 +23,11 @@ export interface ProducerRecord<Key, Value> {
   readonly partition?: number;
   /** Ms since 1970 UTC. Default: now. */
   readonly timestamp?: number;
+  /**
+   * Queues deliver the record at this time: a Date or ms since 1970, up to 30 days after `timestamp`. Consumers do not wait.
+   * It is sent as the header `relevo-deliver-at`. Default: at once.
+   */
+  readonly deliverAt?: Date | number;
 }
 
 /** Where a record was written. */

@@ -29,6 +29,7 @@ import {
   type GroupRebalance,
   type ListedGroup,
   type ResetOffsetsRequest,
+  type ResetOffsetsResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { GroupAdmin } from '../../services/groups/group-admin.ts';
@@ -72,16 +73,7 @@ export class GroupAdminDoor {
         });
         return removeMemberResponse();
       }),
-      route(methods.resetOffsets, async (request) => {
-        const { group, topics, execute } = request;
-        checkCount('topics', topics.length);
-        const offsets = await admin.reset({ group, topics, execute, to: targetOf(request) });
-        return resetOffsetsResponse({
-          offsets: offsets.map(({ error, ...reset }) =>
-            resetOffset({ ...reset, error: ERRORS[error].number }),
-          ),
-        });
-      }),
+      route(methods.resetOffsets, (request) => resetWith(admin, request)),
       route(methods.deleteOffsets, async ({ group, topics }) => {
         checkCount('topics', topics.length);
         const refusals = await admin.deleteOffsets(group, topics);
@@ -95,9 +87,24 @@ export class GroupAdminDoor {
   }
 }
 
+/** Serves a reset, for groups or for queues. */
+export async function resetWith(
+  admin: Pick<GroupAdmin, 'reset'>,
+  request: ResetOffsetsRequest,
+): Promise<ResetOffsetsResponse> {
+  const { group, topics, execute } = request;
+  checkCount('topics', topics.length);
+  const offsets = await admin.reset({ group, topics, execute, to: targetOf(request) });
+  return resetOffsetsResponse({
+    offsets: offsets.map(({ error, ...reset }) =>
+      resetOffset({ ...reset, error: ERRORS[error].number }),
+    ),
+  });
+}
+
 type Listed = Awaited<ReturnType<GroupHost['list']>>['groups'][number];
 
-const listed = ({ group, type, state, memberCount, coordinator }: Listed): ListedGroup =>
+export const listed = ({ group, type, state, memberCount, coordinator }: Listed): ListedGroup =>
   listedGroup({ group, type, state, members: memberCount, coordinator });
 
 const memberMessage = ({

@@ -21,7 +21,7 @@ const REQUESTS_MAX = 16;
  * The transport closes connections on which nothing was heard for 5 s. If the member was silent for
  * this long, the end may have come from there, and the member may be alive.
  */
-const SILENCE_MS = 4_000;
+export const SILENCE_MS = 4_000;
 /** How often the coordinator is told that a member is gone. It forgets that when it loads its state again. */
 const TELL_EVERY_MS = 250;
 

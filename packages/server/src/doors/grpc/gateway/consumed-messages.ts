@@ -40,7 +40,8 @@ export function inMessages(
   return { messages, tooLarge: undefined };
 }
 
-function sizeOf({ key, value, headers }: ConsumedRecord): number {
+/** An upper limit of the encoded size, in bytes. */
+export function sizeOf({ key, value, headers }: ConsumedRecord): number {
   let bytes = FIELD_BYTES_MAX + (key?.length ?? 0) + (value?.length ?? 0);
   for (const header of headers) {
     // A UTF-16 code unit takes at most three bytes in UTF-8.

@@ -6,6 +6,7 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
+import type { RecordView } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { ConsumedRecord, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { recordHeader } from '@relevo/rpc/gen/client/produce';
@@ -87,18 +88,23 @@ export class BatchDecoder {
     const cursor = await openRecords(bytes, at, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
     const records: ConsumedRecord[] = [];
     while (cursor.next()) {
-      const { offset, timestamp, key, value, headers } = cursor;
-      records.push({
-        ...from,
-        offset,
-        timestampMs: timestamp,
-        key: key ?? undefined,
-        value: value ?? undefined,
-        headers: headers.map(([name, of]) => recordHeader({ key: name, value: of ?? undefined })),
-      });
+      records.push(plainRecord(cursor, from));
       if (records.length % RECORDS_PER_TURN !== 0) continue;
       await new Promise<void>((resume) => this.#deps.timers.soon(resume));
     }
     return records;
   }
 }
+
+export const plainRecord = (
+  { offset, timestamp, key, value, headers }: RecordView,
+  { partition, leaderEpoch }: Pick<ConsumedRecord, 'partition' | 'leaderEpoch'>,
+): ConsumedRecord => ({
+  partition,
+  leaderEpoch,
+  offset,
+  timestampMs: timestamp,
+  key: key ?? undefined,
+  value: value ?? undefined,
+  headers: headers.map(([name, of]) => recordHeader({ key: name, value: of ?? undefined })),
+});

@@ -1,0 +1,227 @@
+/** `relevo queue`: shows queues and their jobs, and controls them. */
+import { Command } from 'commander';
+import type { Admin, DescribedQueue } from '@relevo/client';
+import { action, integerBetween, withClusterOptions } from '../context.ts';
+import type { CommandContext, Host } from '../context.ts';
+import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import type { ExitCode } from '../exit-codes.ts';
+import { stateText } from '../group/group-view.ts';
+import { describeEach, showOrWatch, withWatchOptions } from '../group/overview.ts';
+import type { WatchOptions } from '../group/overview.ts';
+import { showReset, withResetOptions } from '../group/reset-command.ts';
+import type { ResetOptions } from '../group/reset-command.ts';
+import { resetPosition } from '../group/reset-options.ts';
+import { table } from '../output.ts';
+import {
+  jobJson,
+  jobText,
+  jobsTable,
+  lagOf,
+  lagsTable,
+  queueText,
+  settingsTable,
+} from '../queue/queue-view.ts';
+import { recordJson } from '../record-json.ts';
+import { collect, settingParser } from '../setting-options.ts';
+import type { Settings } from '../setting-options.ts';
+import { plural } from '../units.ts';
+
+const DAY_MS = 86_400_000;
+
+export function queueCommand(host: Host): Command {
+  const queue = new Command('queue').description(
+    'Show queues (share groups): workers, jobs and lag. Pause them, change them, and retry their dead letters.',
+  );
+  const add = (usage: string, description: string): Command =>
+    queue.command(usage).description(description);
+  add('list', 'list the queues').action(action(host, listQueues));
+  add('describe <queue...>', 'show workers, partitions and settings').action(
+    action(host, describeQueues),
+  );
+  withWatchOptions(
+    add('lag [queue...]', 'show how many jobs are unfinished; without names: all queues'),
+  ).action(action(host, showLag));
+  add('peek <queue>', 'show the first unfinished jobs without taking them')
+    .option('--topic <topic>', 'only jobs of this topic')
+    .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 10)
+    .action(action(host, peek));
+  add('job <queue> <topic>', 'show state, progress and result of one job')
+    .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
+    .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
+    .option('--wait', 'wait until the job is finished, at most a day; exit with 1 if it has failed')
+    .action(action(host, showJob));
+  add(
+    'redrive <queue>',
+    'send the dead letters back as new jobs; the next call continues after them',
+  )
+    .option('--topic <topic>', 'the dead-letter topic (default: that of the queue)')
+    .option(
+      '-n, --max <n>',
+      'send back at most this many jobs',
+      integerBetween(1, Number.MAX_SAFE_INTEGER),
+    )
+    .option('--dry-run', 'only count the jobs')
+    .action(action(host, redrive));
+  add('pause <queue...>', 'deliver no more jobs; workers finish those that they have').action(
+    action(host, forEach('pause')),
+  );
+  add('resume <queue...>', 'deliver jobs again').action(action(host, forEach('resume')));
+  add('alter <queue>', 'change settings; the queue need not exist yet')
+    .option(
+      '-c, --config <key=value>',
+      'queue setting; may be repeated',
+      settingParser('share.delivery.count.limit=3'),
+      {},
+    )
+    .option('--unset <key>', 'reset a setting to its default; may be repeated', collect, [])
+    .action(action(host, alter));
+  withResetOptions(
+    add(
+      'reset <queue>',
+      'move the start of a queue without workers, and forget attempts, delays and results. Only shows what would change, unless --execute is given',
+    ),
+  ).action(action(host, reset));
+  add('delete <queue...>', 'delete queues without workers; their topics stay').action(
+    action(host, forEach('delete')),
+  );
+  for (const command of queue.commands) withClusterOptions(command);
+  return queue;
+}
+
+async function listQueues({ connect, out }: CommandContext): Promise<void> {
+  const { groups, missingBrokers } = await (await connect()).admin.queues.list();
+  const rows = groups.map(({ group, state, members }) => [
+    group,
+    stateText(state, out.style),
+    members,
+  ]);
+  out.result(groups, () =>
+    groups.length === 0
+      ? 'no queues yet; workers create them'
+      : table(['queue', 'state', 'workers'], rows, out.style),
+  );
+  if (missingBrokers.length === 0) return;
+  throw new CommandError(
+    `broker ${missingBrokers.join(', ')} did not answer, so the queues that it coordinates are missing`,
+  );
+}
+
+const describeAll = (admin: Admin, names: readonly string[]): Promise<DescribedQueue[]> =>
+  describeEach(names, (name) => admin.queues.describe(name));
+
+async function describeQueues(
+  { connect, out }: CommandContext,
+  names: readonly string[],
+): Promise<void> {
+  const queues = await describeAll((await connect()).admin, names);
+  out.result(queues, () => queues.map((queue) => queueText(queue, out.style)).join('\n\n'));
+}
+
+async function showLag(
+  context: CommandContext,
+  names: readonly string[],
+  options: WatchOptions,
+): Promise<void> {
+  const { out } = context;
+  const { admin } = await context.connect();
+  await showOrWatch(context, options, async () => {
+    const wanted =
+      names.length > 0 ? names : (await admin.queues.list()).groups.map(({ group }) => group);
+    const lags = (await describeAll(admin, wanted)).map(lagOf);
+    if (out.json) return JSON.stringify(lags);
+    return lags.length === 0 ? 'no queues yet' : lagsTable(lags, out.style);
+  });
+}
+
+async function peek(
+  { connect, out, signal }: CommandContext,
+  group: string,
+  { topic, max: limit }: { topic?: string; max: number },
+): Promise<void> {
+  const { admin } = await connect();
+  const jobs = await admin.queues.peek(group, {
+    limit,
+    signal,
+    ...(topic !== undefined && { topic }),
+  });
+  out.result(
+    jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) })),
+    () => (jobs.length === 0 ? 'no unfinished jobs' : jobsTable(jobs, out.style)),
+  );
+}
+
+async function showJob(
+  { connect, out, signal }: CommandContext,
+  ...[group, topic, partition, offset, { wait = false }]: [
+    string,
+    string,
+    number,
+    number,
+    { wait?: boolean },
+  ]
+): Promise<ExitCode> {
+  const { queues } = (await connect()).admin;
+  // The jobs of a mistyped queue would be "unknown" for ever.
+  await queues.describe(group, { signal });
+  const receipt = { topic, partition, offset };
+  const status = await (wait
+    ? queues.waitForJob(group, receipt, { timeoutMs: DAY_MS, signal })
+    : queues.job(group, receipt, { signal }));
+  out.result(jobJson(status), () => jobText(status));
+  return wait && status.state === 'failed' ? EXIT.failed : EXIT.ok;
+}
+
+async function redrive(
+  { connect, out, signal }: CommandContext,
+  group: string,
+  { topic, max, dryRun = false }: { topic?: string; max?: number; dryRun?: boolean },
+): Promise<void> {
+  const { admin } = await connect();
+  const result = await admin.queues.redrive(group, {
+    dryRun,
+    signal,
+    ...(topic !== undefined && { deadLetterTopic: topic }),
+    ...(max !== undefined && { limit: max }),
+  });
+  const { redriven, skipped, deadLetterTopic } = result;
+  out.result(
+    { group, ...result, dryRun },
+    () =>
+      `${dryRun ? 'would send' : 'sent'} ${plural(redriven, 'job')} back from ${deadLetterTopic}` +
+      (skipped === 0
+        ? ''
+        : `; skipped ${plural(skipped, 'record')} that did not come from ${group}`),
+  );
+}
+
+const forEach =
+  (verb: 'pause' | 'resume' | 'delete') =>
+  async ({ connect, out }: CommandContext, groups: readonly string[]): Promise<void> => {
+    const { admin } = await connect();
+    for (const group of groups) {
+      await admin.queues[verb](group);
+      out.result({ group, [`${verb}d`]: true }, () => `${verb}d queue ${group}`);
+    }
+  };
+
+async function alter(
+  { connect, out }: CommandContext,
+  group: string,
+  { config: set, unset }: { config: Settings; unset: readonly string[] },
+): Promise<void> {
+  if (Object.keys(set).length + unset.length === 0) {
+    throw usageError('say what to change, with --config KEY=VALUE or --unset KEY');
+  }
+  const settings = await (await connect()).admin.queues.alter({ group, set, unset });
+  out.result({ group, settings }, () => settingsTable(settings, out.style));
+}
+
+async function reset(
+  { connect, out }: CommandContext,
+  group: string,
+  { topic: topics = [], execute = false, ...target }: ResetOptions,
+): Promise<ExitCode> {
+  const to = resetPosition(target, Date.now());
+  const offsets = await (await connect()).admin.queues.reset({ group, to, topics, execute });
+  return showReset(out, [{ group, offsets }], execute);
+}

@@ -1,0 +1,46 @@
+/** `consume --share`: prints the jobs of a queue. A job is accepted when stdout has taken it. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { messageOf } from '@relevo/base/errors';
+import type { Job, Relevo } from '@relevo/client';
+import type { CommandContext } from '../context.ts';
+import type { RecordWriter } from './record-writer.ts';
+
+/** Jobs that are printed but not accepted yet. */
+const OPEN_JOBS_MAX = 500;
+
+export async function printJobs(
+  { out, signal }: CommandContext,
+  relevo: Relevo,
+  { group, topic }: { readonly group: string; readonly topic: string },
+  writer: RecordWriter,
+): Promise<void> {
+  if (writer.done) return;
+  const stop = AbortSignal.any([signal, out.gone]);
+  const queue = relevo.queue({ group, topics: [topic], concurrency: OPEN_JOBS_MAX, signal: stop });
+  const printed: Job[] = [];
+  const acknowledgePrinted = async (): Promise<void> => {
+    await nextTurn();
+    const jobs = printed.splice(0);
+    await writer.flush();
+    const isWritten = await out.written();
+    for (const job of jobs) {
+      const outcome = isWritten
+        ? job.accept()
+        : job.release({ delayMs: 0, error: 'stdout was closed' });
+      // Closing the queue waits for the outcomes.
+      outcome.catch((error: unknown) => out.note(messageOf(error)));
+    }
+  };
+  let acknowledged = Promise.resolve();
+  try {
+    for await (const job of queue) {
+      await writer.write([job]);
+      if (printed.push(job) === 1) acknowledged = acknowledged.then(acknowledgePrinted);
+      if (!writer.done) continue;
+      await acknowledged;
+      return;
+    }
+  } catch (thrown) {
+    if (!stop.aborted) throw thrown;
+  }
+}

@@ -1,0 +1,58 @@
+/** Shows many groups or queues, once or again and again. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { messageOf } from '@relevo/base/errors';
+import { integerBetween } from '../context.ts';
+import type { CommandContext } from '../context.ts';
+import { liveDisplay } from '../live-display.ts';
+
+const WATCH_EVERY_MS = 1000;
+/** Groups described at the same time. */
+const DESCRIBED_AT_ONCE = 20;
+
+export interface WatchOptions {
+  readonly watch?: boolean;
+  readonly every: number;
+}
+
+export const withWatchOptions = (command: Command): Command =>
+  command
+    .option('-w, --watch', 'refresh until Ctrl-C')
+    .option(
+      '--every <ms>',
+      'time between refreshes',
+      integerBetween(100, 3_600_000),
+      WATCH_EVERY_MS,
+    );
+
+export async function showOrWatch(
+  context: CommandContext,
+  { watch, every }: WatchOptions,
+  look: () => Promise<string>,
+): Promise<void> {
+  const { out } = context;
+  if (watch !== true) {
+    out.line(await look());
+    return;
+  }
+  const show = await liveDisplay(context);
+  while (!context.signal.aborted && out.open) {
+    // Keep watching while coordinators move.
+    const text = await look().catch((thrown: unknown) =>
+      out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown),
+    );
+    show(text);
+    await delay(every, undefined, { signal: context.signal }).catch(() => undefined);
+  }
+}
+
+export async function describeEach<Description>(
+  names: readonly string[],
+  describe: (name: string) => Promise<Description>,
+): Promise<Description[]> {
+  const described: Description[] = [];
+  for (let at = 0; at < names.length; at += DESCRIBED_AT_ONCE) {
+    described.push(...(await Promise.all(names.slice(at, at + DESCRIBED_AT_ONCE).map(describe))));
+  }
+  return described;
+}

@@ -1,0 +1,70 @@
+/** Options and output of `group reset-offsets` and `queue reset`. */
+import { Option, type Command } from 'commander';
+import type { ResetOffset, TopicPartitions } from '@relevo/client';
+import { integerBetween } from '../context.ts';
+import { EXIT, type ExitCode } from '../exit-codes.ts';
+import { table, type Output } from '../output.ts';
+import { topicPartitions, type Target } from './reset-options.ts';
+
+const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
+
+export interface ResetOptions extends Target {
+  readonly topic?: readonly TopicPartitions[];
+  readonly execute?: boolean;
+}
+
+export const withResetOptions = (command: Command): Command =>
+  command
+    .option(
+      '--to <position>',
+      'earliest, latest, an offset, a time (ISO 8601, or @ and ms since 1970) or an age (15m)',
+    )
+    .option(
+      '--shift-by <n>',
+      'move by n records; negative: back',
+      integerBetween(-OFFSET_MAX, OFFSET_MAX),
+    )
+    .option(
+      '--by-duration <duration>',
+      'move to the records written this long ago: 90s, 15m, 2h, 1d',
+    )
+    .addOption(topicOption())
+    .option('--execute', 'move the offsets');
+
+export const topicOption = (): Option =>
+  new Option(
+    '--topic <topic>',
+    'only the offsets of this topic, or of some partitions: orders:0,3; may be repeated',
+  ).argParser((text, earlier: readonly TopicPartitions[] | undefined) => [
+    ...(earlier ?? []),
+    topicPartitions(text),
+  ]);
+
+export interface Reset {
+  readonly group: string;
+  readonly offsets: readonly ResetOffset[];
+}
+
+export function showReset(out: Output, resets: readonly Reset[], execute: boolean): ExitCode {
+  const all = resets.flatMap(({ group, offsets }) =>
+    offsets.map((offset) => ({ group, ...offset })),
+  );
+  const failed = all.filter(({ error }) => error !== undefined);
+  const json = all.map(({ error, before = null, after = null, ...offset }) => ({
+    ...{ ...offset, before, after },
+    error: error === undefined ? null : { code: error.code, message: error.message },
+  }));
+  out.result({ executed: execute, offsets: json }, () => {
+    if (all.length === 0) return 'no committed offsets; name a topic with --topic to set some';
+    const rows = all.map(({ group, topic, partition, before, after, error, note }) => [
+      ...[group, topic, partition, before, after],
+      before === undefined || after === undefined ? undefined : after - before,
+      error === undefined ? note : out.style.red(error.message),
+    ]);
+    return table(['group', 'topic', 'partition', 'before', 'after', 'change', ''], rows, out.style);
+  });
+  if (all.length > 0 && !execute && !out.json) {
+    out.note('nothing was changed; add --execute to move the offsets');
+  }
+  return failed.length === 0 ? EXIT.ok : EXIT.failed;
+}

@@ -1,0 +1,157 @@
+/** Queues and jobs as text and as JSON. */
+import type { DescribedQueue, DescribedQueueSetting, JobStatus, PeekedJob } from '@relevo/client';
+import { table } from '../output.ts';
+import { bytesJson } from '../record-json.ts';
+import type { Style } from '../style.ts';
+import { plural } from '../units.ts';
+
+/** The most characters of a key, value or error in a table. */
+const CELL_LENGTH_MAX = 60;
+
+export interface QueueLag {
+  readonly group: string;
+  readonly isPaused: boolean;
+  readonly workers: number;
+  /** Null: a leader did not answer. */
+  readonly lag: number | null;
+  readonly held: number;
+  readonly delayed: number;
+}
+
+export function lagOf({ group, isPaused, workers, partitions }: DescribedQueue): QueueLag {
+  const sum = (field: 'lag' | 'held' | 'delayed'): number =>
+    partitions.reduce((total, partition) => total + (partition[field] ?? 0), 0);
+  const lag = partitions.some((partition) => partition.lag === undefined) ? null : sum('lag');
+  return {
+    group,
+    isPaused,
+    workers: workers.length,
+    lag,
+    held: sum('held'),
+    delayed: sum('delayed'),
+  };
+}
+
+export const lagsTable = (lags: readonly QueueLag[], style: Style): string =>
+  table(
+    ['queue', 'workers', 'unfinished', 'held', 'delayed', ''],
+    lags.map(({ group, workers, lag, held, delayed, isPaused }) => [
+      group,
+      workers,
+      lag ?? undefined,
+      held,
+      delayed,
+      isPaused ? 'paused' : '',
+    ]),
+    style,
+  );
+
+export function queueText(queue: DescribedQueue, style: Style): string {
+  const { group, isPaused, workers, partitions, settings } = queue;
+  const parts = [
+    `queue ${style.bold(group)}: ${plural(workers.length, 'worker')}${isPaused ? ', paused' : ''}`,
+  ];
+  if (workers.length > 0) {
+    const rows = workers.map(({ memberId, host, topics }) => [
+      printable(memberId),
+      host,
+      topics.join(','),
+    ]);
+    parts.push(table(['worker', 'host', 'topics'], rows, style));
+  }
+  if (partitions.length > 0) {
+    const rows = partitions.map((one) => [
+      one.topic,
+      one.partition,
+      one.startOffset,
+      one.lag,
+      one.held,
+      one.delayed,
+    ]);
+    parts.push(
+      table(['topic', 'partition', 'start', 'unfinished', 'held', 'delayed'], rows, style),
+    );
+  }
+  return [...parts, settingsTable(settings, style)].join('\n\n');
+}
+
+export const settingsTable = (settings: readonly DescribedQueueSetting[], style: Style): string =>
+  table(
+    ['setting', 'value', ''],
+    settings.map(({ name, value, isDefault }) => [
+      name,
+      value || undefined,
+      isDefault ? 'default' : '',
+    ]),
+    style,
+  );
+
+export const jobsTable = (jobs: readonly PeekedJob[], style: Style): string =>
+  table(
+    ['topic', 'partition', 'offset', 'state', 'attempts', 'key', 'value', 'last error'],
+    jobs.map((job) => [
+      job.topic,
+      job.partition,
+      job.offset,
+      stateText(job),
+      job.attempts,
+      ...[job.key, job.value, job.error].map(cell),
+    ]),
+    style,
+  );
+
+export function jobText(job: JobStatus): string {
+  const { topic, partition, offset, attempts, holder, progress, result, error } = job;
+  const facts = Object.entries({
+    attempts: attempts || undefined,
+    holder,
+    progress,
+    result,
+    error,
+  });
+  return [
+    `job ${offset} of ${topic}-${partition}: ${stateText(job)}`,
+    ...facts.flatMap(([name, value]) =>
+      value === undefined ? [] : [`${name}: ${printable(String(value))}`],
+    ),
+  ].join('\n');
+}
+
+export function jobJson(job: JobStatus): object {
+  const {
+    topic,
+    partition,
+    offset,
+    state,
+    attempts,
+    deliverAtMs = null,
+    holder = null,
+    error = null,
+  } = job;
+  return {
+    topic,
+    partition,
+    offset,
+    state,
+    attempts,
+    deliverAtMs,
+    holder,
+    error,
+    ...bytesJson('progress', job.progress ?? null),
+    ...bytesJson('result', job.result ?? null),
+  };
+}
+
+const stateText = ({ state, deliverAtMs }: JobStatus): string =>
+  state === 'delayed' && deliverAtMs !== undefined
+    ? `delayed until ${new Date(deliverAtMs).toISOString()}`
+    : state;
+
+/** Control characters of a job must not reach the terminal. */
+const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
+
+function cell(data: Buffer | string | null | undefined): string | undefined {
+  if (data === null || data === undefined) return undefined;
+  const text = data.toString();
+  return printable(text.length > CELL_LENGTH_MAX ? `${text.slice(0, CELL_LENGTH_MAX)}…` : text);
+}

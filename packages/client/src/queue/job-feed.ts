@@ -1,0 +1,144 @@
+/** Hands the jobs of a worker to its loops, within its concurrency. `run` has several loops; `for await` is one. */
+import type { HeldJob } from '@relevo/rpc/work/held-job';
+import { WorkSession } from '@relevo/rpc/work/work-session';
+import type { PartitionLeader, SessionDeps } from '@relevo/rpc/work/work-session';
+import { callError } from '../errors.ts';
+import type { RelevoError } from '../errors.ts';
+import { Fifo } from '../fifo.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { Metadata } from '../metadata.ts';
+import { Prefetch } from './prefetch.ts';
+import type { WorkerSettings } from './queue-options.ts';
+
+/** Handlers that never wait for I/O run this long in a row. Then the event loop sends and receives messages. */
+const TURN_MS = 4;
+
+export interface StartedJob {
+  readonly held: HeldJob;
+  readonly startedMs: number;
+  readonly bytes: number;
+}
+
+export class JobFeed {
+  readonly #settings: WorkerSettings;
+  readonly #deps: LinkDeps;
+  readonly #prefetch: Prefetch;
+  readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
+  /** Jobs that were handed out and are still held. */
+  readonly #started = new Set<HeldJob>();
+  #session: WorkSession | undefined;
+  #loops = 1;
+  #turnStartMs: number | undefined;
+  #isStopped = false;
+  #onSettled: (() => void) | undefined;
+  #stopListening: (() => void) | undefined;
+
+  constructor(settings: WorkerSettings, deps: LinkDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+    this.#prefetch = new Prefetch(settings.prefetch);
+  }
+
+  start(
+    member: { readonly memberId: string; readonly metadataVersion: number },
+    onFailed: (error: RelevoError) => void,
+  ): void {
+    if (this.#isStopped) return;
+    const { ports, metadata, connections } = this.#deps;
+    const { group, topics, prioritized: isPrioritized } = this.#settings;
+    const session = new WorkSession(
+      { ...member, group, topics, isPrioritized },
+      sessionDeps(this.#deps),
+      {
+        demand: () => ({
+          free: this.#free,
+          prefetch: this.#prefetch.count(this.#loops, ports.clock.monotonicMs()),
+        }),
+        onHeard: () => {
+          connections.answers++;
+          this.#handOut();
+        },
+        onUnreachable: () => metadata.refresh(),
+        onFailed: (error) => onFailed(callError(`queue "${group}"`, error)),
+      },
+    );
+    this.#session = session;
+    this.#stopListening = metadata.onChange(() => session.leadersChanged());
+    session.leadersChanged();
+  }
+
+  /** Undefined: the worker is closing. `previous`: the job that this loop has just finished. */
+  next(previous: StartedJob | undefined): Promise<StartedJob | undefined> {
+    if (this.#isStopped) return Promise.resolve(undefined);
+    if (previous !== undefined)
+      this.#prefetch.finished(previous, this.#deps.ports.clock.monotonicMs());
+    return new Promise((resolve) => {
+      this.#waiting.push(resolve);
+      this.#loops = Math.max(this.#loops, this.#waiting.size);
+      this.#handOut();
+    });
+  }
+
+  /** The job is acknowledged or lost, so another one may start. */
+  ended(job: HeldJob): void {
+    if (!this.#started.delete(job)) return;
+    if (this.#started.size === 0) this.#onSettled?.();
+    this.#handOut();
+  }
+
+  /** Ends the loops, and gives back the jobs that are not started. Resolves when the started ones have ended. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#session?.stop();
+    for (const resolve of this.#waiting.clear()) resolve(undefined);
+    if (this.#started.size > 0) await new Promise<void>((resolve) => (this.#onSettled = resolve));
+  }
+
+  /** Releases the started jobs, and waits for the outcomes of all acknowledgements. */
+  async leave(): Promise<void> {
+    await this.#session?.leave();
+    this.#stopListening?.();
+  }
+
+  get #free(): number {
+    return Math.min(this.#waiting.size, this.#settings.concurrency - this.#started.size);
+  }
+
+  #handOut(): void {
+    while (this.#free > 0) {
+      const startedMs = this.#deps.ports.clock.monotonicMs();
+      if (startedMs - (this.#turnStartMs ?? startedMs) > TURN_MS) return;
+      const held = this.#session?.take();
+      if (held === undefined) return;
+      this.#beginTurn(startedMs);
+      this.#started.add(held);
+      const bytes = (held.record.key?.length ?? 0) + (held.record.value?.length ?? 0);
+      this.#waiting.shift()?.({ held, startedMs, bytes });
+    }
+  }
+
+  #beginTurn(nowMs: number): void {
+    if (this.#turnStartMs !== undefined) return;
+    this.#turnStartMs = nowMs;
+    this.#deps.ports.timers.soon(() => {
+      this.#turnStartMs = undefined;
+      this.#handOut();
+    });
+  }
+}
+
+const sessionDeps = ({ ports, metadata, connections }: LinkDeps): SessionDeps => ({
+  ...ports,
+  leadersOf: (topic) => leadersOf(metadata, topic),
+  dial: (address) => ({
+    open: (method, events) => connections.channel(address).open(method, events),
+    // The whole client shares the connection.
+    close: () => undefined,
+  }),
+});
+
+const leadersOf = (metadata: Metadata, topic: string): readonly PartitionLeader[] =>
+  Array.from(metadata.view.topic(topic)?.partitions ?? [], (partition) => ({
+    address: partition === undefined ? undefined : metadata.leaderAddress(partition),
+    leaderEpoch: partition?.leaderEpoch ?? -1,
+  }));

@@ -1,0 +1,92 @@
+/** Reads records from the log for `peek` and `redrive`. */
+import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
+import { Consumer } from '../consumer/consumer.ts';
+import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
+import { RelevoError } from '../errors.ts';
+import { Figures } from '../figures.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { Isolation } from '../isolation.ts';
+import { bounded, deferred } from '../waiting.ts';
+import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
+
+/** The default of all admin calls. */
+export const TIMEOUT_MS = 30_000;
+/** Offsets that are further apart are fetched separately. */
+const GAP_MAX = 1_000;
+
+export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
+type Reading = AdminCallOptions & { readonly isolation: Isolation };
+
+export interface RecordsDeps extends LinkDeps {
+  readonly listOffsets: (query: OffsetsQuery) => Promise<readonly Omit<JobReceipt, 'topic'>[]>;
+}
+
+/** The records from `offset` to before `until`, batch by batch. Rejects with TIMED_OUT if the next batch does not arrive. */
+export async function* readRange(
+  deps: LinkDeps,
+  { topic, partition, offset, until }: JobReceipt & { readonly until: number },
+  { isolation, timeoutMs = TIMEOUT_MS, signal }: Reading,
+): AsyncGenerator<readonly RawRecord[], void, undefined> {
+  if (offset >= until) return;
+  const consumer = new Consumer<DefaultData, DefaultData>(
+    {
+      partitions: [{ topic, partition, from: { offset }, until }],
+      isolation,
+      onOutOfRange: 'earliest',
+    },
+    { ...deps, figures: new Figures(), onOpened: () => undefined, onClosed: () => undefined },
+  );
+  const onTimeout = (): RelevoError =>
+    new RelevoError(
+      'TIMED_OUT',
+      `${topic}-${partition} could not be read within ${timeoutMs} ms; check that it has a leader`,
+    );
+  try {
+    for (const batches = consumer.batches(); ;) {
+      const next = deferred<IteratorResult<RawRecord[], unknown>>();
+      batches.next().then(
+        (result) => next.resolve(result),
+        (error: RelevoError) => next.reject(error),
+      );
+      const result = await bounded(next, {
+        timers: deps.ports.timers,
+        timeoutMs,
+        onTimeout,
+        signal,
+      });
+      if (result.done === true) return;
+      yield result.value;
+    }
+  } finally {
+    await consumer.close();
+  }
+}
+
+/** `jobs`: of one partition, in order. Those without a readable record are left out. */
+export async function withRecords(
+  deps: RecordsDeps,
+  jobs: readonly JobStatus[],
+  reading: Reading,
+): Promise<PeekedJob[]> {
+  if (jobs[0] === undefined) return [];
+  const { topic, partition } = jobs[0];
+  const [end] = await deps.listOffsets({ ...reading, topic, partitions: [partition] });
+  const ranges: { offset: number; until: number }[] = [];
+  for (const { offset } of jobs) {
+    if (offset >= (end?.offset ?? 0)) break;
+    const last = ranges.at(-1);
+    if (last !== undefined && offset - last.until < GAP_MAX) last.until = offset + 1;
+    else ranges.push({ offset, until: offset + 1 });
+  }
+  const byOffset = new Map(jobs.map((job) => [job.offset, job]));
+  const found: PeekedJob[] = [];
+  for (const range of ranges) {
+    for await (const records of readRange(deps, { topic, partition, ...range }, reading)) {
+      for (const { offset, timestamp, leaderEpoch, key, value, headers } of records) {
+        const job = byOffset.get(offset);
+        if (job !== undefined) found.push({ ...job, timestamp, leaderEpoch, key, value, headers });
+      }
+    }
+  }
+  return found;
+}

@@ -1,0 +1,176 @@
+/** One delivery of a job to this worker. */
+import { Buffer } from 'node:buffer';
+import { messageOf } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import {
+  DELAY_MAX_MS,
+  JOB_ERROR_LENGTH_MAX,
+  JOB_RESULT_BYTES_MAX,
+} from '@relevo/base/queue-headers';
+import { RENEW, jobName } from '@relevo/rpc/work/held-job';
+import type { HeldJob, JobAction, JobFailure } from '@relevo/rpc/work/held-job';
+import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
+import type { Deserializers } from '../consumer/deserializers.ts';
+import { RelevoError } from '../errors.ts';
+import { checkNames, invalid } from '../options.ts';
+
+/** A result or progress, up to 16 KiB. Bytes are stored as they are, strings as UTF-8, and other values as JSON. */
+export type JobData = Uint8Array | string | number | boolean | object | null;
+
+export interface ReleaseOptions {
+  /** The job comes again after this time, up to 30 days. Default: the back-off of the queue. */
+  readonly delayMs?: number;
+  /** Why the attempt has failed. Its message is kept for the job's status and its dead letter. */
+  readonly error?: unknown;
+}
+
+/**
+ * The methods resolve when the cluster has confirmed the change. They reject with INVALID_RECORD_STATE if the lock was
+ * lost, or if the job was already accepted, released or rejected. Nothing has changed after an error, unless it has
+ * `outcomeUnknown`.
+ */
+export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRecord<Key, Value> {
+  /** 1 for the first delivery. */
+  readonly attempt: number;
+  /** Aborted when the lock is lost. Stop working then: another worker may get the job. */
+  readonly signal: AbortSignal;
+  /** The job is done. Others can read `result` with the job's receipt. */
+  accept(result?: JobData): Promise<void>;
+  /** The attempt has failed. The job comes again if it has attempts left. */
+  release(options?: ReleaseOptions): Promise<void>;
+  /** The job cannot be done. It goes to the dead-letter topic, if the queue has one. */
+  reject(reason?: unknown): Promise<void>;
+  /** Starts the lock again (KIP-1222). `run` does this by itself. */
+  renew(): Promise<void>;
+  /** Stores how far the job is, and starts the lock again. */
+  progress(progress: JobData): Promise<void>;
+}
+
+export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
+  readonly logger: Logger;
+  /** The worker does not hold the job any more. Can be called more than once. */
+  readonly onEnded: (job: HeldJob) => void;
+}
+
+export const ACCEPT: JobAction = { case: 'accept', value: { result: undefined } };
+
+export class DeliveredJob<Key, Value> implements Job<Key, Value> {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestamp: number;
+  readonly leaderEpoch: number;
+  readonly key: Key;
+  readonly value: Value;
+  readonly headers: Job['headers'];
+  readonly attempt: number;
+  readonly #held: HeldJob;
+  readonly #context: JobContext<Key, Value>;
+  /** Created on first use, because it costs more than the rest of a job. */
+  #controller: AbortController | undefined;
+
+  /** Throws what the serializers throw. */
+  constructor(held: HeldJob, context: JobContext<Key, Value>) {
+    const { record } = held;
+    this.topic = held.topic;
+    this.partition = record.partition;
+    this.offset = record.offset;
+    this.timestamp = record.timestampMs;
+    this.leaderEpoch = record.leaderEpoch;
+    this.key = context.key.deserialize(bufferOf(record.key) ?? null);
+    this.value = context.value.deserialize(bufferOf(record.value) ?? null);
+    this.headers = record.headers.map(({ key, value }) => [key, value ?? null]);
+    this.attempt = held.attempt;
+    this.#held = held;
+    this.#context = context;
+    held.onLost = ({ code, message }) => {
+      context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
+      this.#controller ??= new AbortController();
+      this.#controller.abort(new RelevoError(code, `${jobName(held)}: ${message}`));
+      context.onEnded(held);
+    };
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    return this.#controller.signal;
+  }
+
+  async accept(result?: JobData): Promise<void> {
+    if (result === undefined) return this.#acknowledge(ACCEPT);
+    return this.#acknowledge({ case: 'accept', value: { result: bytesOf('result', result) } });
+  }
+
+  async release(options: ReleaseOptions = {}): Promise<void> {
+    checkNames('call of release', options, { delayMs: true, error: true });
+    const delayMs = options.delayMs === undefined ? undefined : checkedDelay(options.delayMs);
+    return this.#acknowledge({
+      case: 'release',
+      value: { delayMs, error: errorText(options.error) },
+    });
+  }
+
+  async reject(reason?: unknown): Promise<void> {
+    return this.#acknowledge({ case: 'reject', value: { reason: errorText(reason) } });
+  }
+
+  renew(): Promise<void> {
+    return this.#acknowledge(RENEW);
+  }
+
+  async progress(progress: JobData): Promise<void> {
+    return this.#acknowledge({ case: 'renew', value: { progress: bytesOf('progress', progress) } });
+  }
+
+  #acknowledge(action: JobAction): Promise<void> {
+    const held = this.#held;
+    return new Promise((resolve, reject) => {
+      held.origin.acknowledge(held, action, (failure) => {
+        if (failure === undefined) resolve();
+        else reject(acknowledgementError(held, action, failure));
+      });
+      if (held.ended !== undefined) this.#context.onEnded(held);
+    });
+  }
+}
+
+export function acknowledgementError(
+  job: HeldJob,
+  action: JobAction,
+  { code, message }: JobFailure,
+): RelevoError {
+  const outcomeUnknown = code === 'REQUEST_TIMED_OUT';
+  const text = outcomeUnknown
+    ? `the call to ${action.case} ${jobName(job)} was not confirmed: ${message}; it may have taken effect, or the job may come again`
+    : `cannot ${action.case} ${jobName(job)}: ${message}`;
+  return new RelevoError(code, text, { outcomeUnknown });
+}
+
+/** Cut to the length that brokers keep. The round trip through UTF-8 replaces half of a surrogate pair. */
+export const errorText = (error: unknown): string | undefined =>
+  error === undefined
+    ? undefined
+    : Buffer.from(messageOf(error).slice(0, JOB_ERROR_LENGTH_MAX)).toString();
+
+/** A view, not a copy. */
+export const bufferOf = (bytes: Uint8Array | undefined): Buffer | undefined =>
+  bytes === undefined ? undefined : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+
+function checkedDelay(delayMs: number): number {
+  if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MAX_MS)
+    return Math.ceil(delayMs);
+  throw invalid('delayMs', `a number from 0 to ${DELAY_MAX_MS} (30 days)`, delayMs);
+}
+
+function bytesOf(name: string, data: JobData): Uint8Array {
+  let bytes: Uint8Array;
+  try {
+    if (data instanceof Uint8Array) bytes = data;
+    else bytes = Buffer.from(typeof data === 'string' ? data : JSON.stringify(data));
+  } catch {
+    throw invalid(name, 'bytes, a string or a JSON value', data);
+  }
+  if (bytes.length <= JOB_RESULT_BYTES_MAX) return bytes;
+  const message = `the ${name} has ${bytes.length} bytes, but at most ${JOB_RESULT_BYTES_MAX} are allowed; store it elsewhere, and pass a reference`;
+  throw new RelevoError('INVALID_ARGUMENT', message);
+}

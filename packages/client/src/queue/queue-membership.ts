@@ -1,0 +1,116 @@
+/** Keeps a worker in its share group. Any broker sends the heartbeats for it, as long as the `Join` stream is open. */
+import { RpcError } from '@relevo/base/ports';
+import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import { QueuesService } from '@relevo/rpc/gen/client/queues';
+import type { JoinQueueRequest, QueueSubscription } from '@relevo/rpc/gen/client/queues';
+import { callError, isRetriable } from '../errors.ts';
+import type { RelevoError } from '../errors.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import { deferred } from '../waiting.ts';
+import type { Deferred } from '../waiting.ts';
+
+/** The broker sends a message every second. After this long without one, another broker is tried. */
+const SILENCE_MS = 5_000;
+/** How long to wait for the broker to confirm that the worker has left. */
+const LEAVE_MS = 2_000;
+/** Of failures in a row, every this many are logged. */
+const FAILURES_PER_WARNING = 10;
+
+export interface MembershipEvents {
+  /** Called once. */
+  onJoined(metadataVersion: number): void;
+  onFailed(error: RelevoError): void;
+}
+
+export class QueueMembership {
+  readonly #memberId: string;
+  readonly #deps: LinkDeps;
+  readonly #events: MembershipEvents;
+  #subscription: QueueSubscription;
+  #stream: MessageStream<JoinQueueRequest> | undefined;
+  #timer: TimerHandle | undefined;
+  #hasJoined = false;
+  #failures = 0;
+  #left: Deferred<void> | undefined;
+
+  constructor(
+    memberId: string,
+    subscription: QueueSubscription,
+    deps: LinkDeps,
+    events: MembershipEvents,
+  ) {
+    this.#memberId = memberId;
+    this.#subscription = subscription;
+    this.#deps = deps;
+    this.#events = events;
+  }
+
+  join(): void {
+    const { metadata, connections } = this.#deps;
+    const channel = connections.channel(metadata.anyBroker.pick());
+    const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
+      onMessage: ({ metadataVersion }) => {
+        if (this.#stream === stream && this.#left === undefined) this.#onAnswer(metadataVersion);
+      },
+      onEnd: (error) => {
+        if (this.#stream === stream)
+          this.#onEnd(error ?? new RpcError('UNAVAILABLE', 'the stream has ended'));
+      },
+    });
+    this.#stream = stream;
+    stream.send({ memberId: this.#memberId, subscription: this.#subscription });
+    this.#expectAnswer(SILENCE_MS);
+  }
+
+  async leave(): Promise<void> {
+    this.#timer?.cancel();
+    if (this.#stream === undefined) return;
+    this.#left = deferred();
+    this.#stream.end();
+    this.#expectAnswer(LEAVE_MS);
+    await this.#left.promise;
+  }
+
+  #expectAnswer(withinMs: number): void {
+    this.#timer?.cancel();
+    this.#timer = this.#deps.ports.timers.after(withinMs, () => {
+      const error = new RpcError('CANCELLED', `the broker has not answered for ${withinMs} ms`);
+      const stream = this.#stream;
+      this.#onEnd(error);
+      stream?.cancel(error);
+    });
+  }
+
+  #onAnswer(metadataVersion: number): void {
+    this.#failures = 0;
+    this.#expectAnswer(SILENCE_MS);
+    if (this.#hasJoined) return;
+    this.#hasJoined = true;
+    // A later stream must not undo what an operator has changed meanwhile.
+    this.#subscription = { ...this.#subscription, settings: new Map() };
+    this.#events.onJoined(metadataVersion);
+  }
+
+  #onEnd(error: RpcError): void {
+    this.#stream = undefined;
+    this.#timer?.cancel();
+    if (this.#left !== undefined) {
+      this.#left.resolve();
+      return;
+    }
+    const { group } = this.#subscription;
+    const isWrongTopic = !this.#hasJoined && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
+    const isTransient = isRetriable(error) || (this.#hasJoined && error.code === undefined);
+    if (isWrongTopic || !isTransient) {
+      this.#events.onFailed(callError(`joining queue "${group}"`, error));
+      return;
+    }
+    const { timers, random, logger } = this.#deps.ports;
+    this.#timer = timers.after(backoffMs(DEFAULT_RETRY, this.#failures++, random), () =>
+      this.join(),
+    );
+    if (this.#failures % FAILURES_PER_WARNING !== 0) return;
+    logger.warn('cannot join the queue, still trying', { group, why: error.message });
+  }
+}

@@ -1,0 +1,231 @@
+/** One worker of a queue. It joins its group when its loop or `run` starts. */
+import { messageOf } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { GIVE_BACK, jobName } from '@relevo/rpc/work/held-job';
+import type { HeldJob, JobFailure } from '@relevo/rpc/work/held-job';
+import type { DefaultData } from '../consumer/consumer-options.ts';
+import { deserializersOf } from '../consumer/deserializers.ts';
+import { RelevoError, abortedError, callbackError, closedError } from '../errors.ts';
+import type { Figures } from '../figures.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import { checkNames, within } from '../options.ts';
+import { deferred, onAbort } from '../waiting.ts';
+import { JobFeed } from './job-feed.ts';
+import type { StartedJob } from './job-feed.ts';
+import { ACCEPT, DeliveredJob, acknowledgementError, errorText } from './job.ts';
+import type { Job, JobContext } from './job.ts';
+import { QueueMembership } from './queue-membership.ts';
+import { checkRun, workerSettings } from './queue-options.ts';
+import type { JobHandler, QueueOptions, QueueRunOptions } from './queue-options.ts';
+
+export interface QueueDeps extends LinkDeps {
+  readonly clientId: string;
+  readonly figures: Figures;
+  readonly onClosed: () => void;
+}
+
+const CLOSE_TIMEOUT_MS = 30_000;
+const DAY_MS = 86_400_000;
+
+export class Queue<Key = DefaultData, Value = DefaultData> {
+  readonly group: string;
+  /** Names this worker in `admin.queues.describe`. */
+  readonly memberId: string;
+  readonly #concurrency: number;
+  readonly #deps: QueueDeps;
+  readonly #feed: JobFeed;
+  readonly #membership: QueueMembership;
+  readonly #context: JobContext<Key, Value>;
+  readonly #stopListening: () => void;
+  /** Resolves when closing need not wait for started jobs any longer. */
+  readonly #mayLeave = deferred<void>();
+  readonly #closed = deferred<void>();
+  #isUsed = false;
+  #isClosing = false;
+  #failure: RelevoError | undefined;
+
+  /** Created by `Relevo.queue`. */
+  constructor(options: QueueOptions<Key, Value>, deps: QueueDeps) {
+    const settings = workerSettings(options);
+    const { clientId, ports } = deps;
+    const memberId = `${clientId}-${uuidFromBytes(ports.random.bytes(16))}`;
+    this.group = settings.group;
+    this.memberId = memberId;
+    this.#concurrency = settings.concurrency;
+    this.#deps = deps;
+    this.#feed = new JobFeed(settings, deps);
+    this.#context = {
+      ...deserializersOf(options),
+      logger: ports.logger,
+      onEnded: (job) => this.#feed.ended(job),
+    };
+    const onFailed = (error: RelevoError): void => this.#fail(error);
+    this.#membership = new QueueMembership(memberId, { ...settings, clientId }, deps, {
+      onJoined: (metadataVersion) => this.#feed.start({ memberId, metadataVersion }, onFailed),
+      onFailed,
+    });
+    const { signal } = options;
+    const abort = (): void => this.#fail(abortedError(this.#name, { cause: signal?.reason }));
+    this.#stopListening = onAbort(signal, abort);
+    if (signal?.aborted === true) abort();
+  }
+
+  /**
+   * Returns jobs until the worker is closed. Accept, release or reject each one: the loop waits while `concurrency` jobs
+   * are open. Locks are not renewed automatically. Leaving the loop closes the worker, and releases its open jobs at once.
+   */
+  async *[Symbol.asyncIterator](): AsyncGenerator<Job<Key, Value>, void, undefined> {
+    this.#begin();
+    try {
+      let started: StartedJob | undefined;
+      while ((started = await this.#feed.next(started)) !== undefined) {
+        const job = this.#jobOf(started);
+        if (job !== undefined) yield job;
+      }
+      await this.#closed.promise;
+    } finally {
+      await this.close({ timeoutMs: 0 });
+    }
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /**
+   * Calls `handler` for each job, `concurrency` at a time, and renews the lock while it runs. The job is accepted when the
+   * handler returns, and released with the error when it throws. To store a result, call `job.accept(result)` in the
+   * handler. Resolves when the worker is closed. Rejects if it cannot join, for example with UNKNOWN_TOPIC_OR_PARTITION.
+   */
+  async run(
+    handler: JobHandler<Key, Value>,
+    options: QueueRunOptions<Key, Value> = {},
+  ): Promise<void> {
+    checkRun(handler, options);
+    this.#begin();
+    for (let loop = 0; loop < this.#concurrency; loop++) {
+      this.#work(handler, options).catch((error: unknown) =>
+        this.#fail(callbackError('onError', error)),
+      );
+    }
+    await this.#closed.promise;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /**
+   * Leaves the queue. Jobs that are not started go back at once, and do not lose an attempt. Started jobs get `timeoutMs`
+   * (default: 30,000) to finish; then their signals are aborted and they are released. So do not wait for this while you
+   * hold a job.
+   */
+  async close(options: { readonly timeoutMs?: number } = {}): Promise<void> {
+    checkNames('call of close', options, { timeoutMs: true });
+    const timeoutMs = within('timeoutMs', options.timeoutMs ?? CLOSE_TIMEOUT_MS, 0, DAY_MS);
+    const timer = this.#deps.ports.timers.after(timeoutMs, () => this.#mayLeave.resolve());
+    await (this.#isClosing ? this.#closed.promise : this.#leave());
+    timer.cancel();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  get #name(): string {
+    return `the worker of queue "${this.group}"`;
+  }
+
+  #begin(): void {
+    if (this.#isClosing) throw this.#failure ?? closedError(this.#name);
+    if (this.#isUsed) {
+      const message = `${this.#name} already has a loop or a handler; raise its concurrency, or create another worker`;
+      throw new RelevoError('INVALID_ARGUMENT', message);
+    }
+    this.#isUsed = true;
+    this.#membership.join();
+  }
+
+  async #leave(): Promise<void> {
+    this.#isClosing = true;
+    this.#stopListening();
+    await Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
+    await this.#feed.leave();
+    await this.#membership.leave();
+    this.#deps.onClosed();
+    this.#closed.resolve();
+  }
+
+  #fail(error: RelevoError): void {
+    this.#failure ??= error;
+    void this.close();
+  }
+
+  /** Undefined: the application does not get this job. */
+  #jobOf({ held, bytes }: StartedJob): Job<Key, Value> | undefined {
+    if (this.#isClosing || held.ended !== undefined) {
+      held.origin.acknowledge(held, GIVE_BACK);
+      this.#feed.ended(held);
+      return undefined;
+    }
+    this.#deps.figures.recordsConsumed++;
+    this.#deps.figures.bytesFetched += bytes;
+    try {
+      return new DeliveredJob(held, this.#context);
+    } catch (error) {
+      const reason = errorText(`the job cannot be deserialized: ${messageOf(error)}`);
+      this.#warn('a job was rejected', held, reason);
+      held.origin.acknowledge(held, { case: 'reject', value: { reason } });
+      this.#feed.ended(held);
+      return undefined;
+    }
+  }
+
+  /** One loop of `run`. It does not wait for confirmations. Rejects only if `onError` throws. */
+  async #work(
+    handler: JobHandler<Key, Value>,
+    options: QueueRunOptions<Key, Value>,
+  ): Promise<void> {
+    let started: StartedJob | undefined;
+    while ((started = await this.#feed.next(started)) !== undefined) {
+      const { held } = started;
+      const job = this.#jobOf(started);
+      if (job === undefined) continue;
+      held.renewal = 'automatic';
+      try {
+        await handler(job);
+        // The handler may have acknowledged the job itself. A lost lock is reported as a failed accept.
+        if (held.ended !== undefined && !job.signal.aborted) continue;
+        held.origin.acknowledge(
+          held,
+          ACCEPT,
+          (failure) => this.#accepted(job, held, failure, options),
+          true,
+        );
+      } catch (error) {
+        held.origin.acknowledge(held, {
+          case: 'release',
+          value: { delayMs: undefined, error: errorText(error) },
+        });
+        if (options.onError === undefined) this.#warn('the handler of a job failed', held, error);
+        else options.onError(job, error);
+      } finally {
+        this.#feed.ended(held);
+      }
+    }
+  }
+
+  #accepted(
+    job: Job<Key, Value>,
+    held: HeldJob,
+    failure: JobFailure | undefined,
+    { onAccepted }: QueueRunOptions<Key, Value>,
+  ): void {
+    const error = failure === undefined ? undefined : acknowledgementError(held, ACCEPT, failure);
+    try {
+      if (onAccepted !== undefined) onAccepted(job, error);
+      else if (error !== undefined) this.#warn('a finished job may come again', held, error);
+    } catch (thrown) {
+      this.#fail(callbackError('onAccepted', thrown));
+    }
+  }
+
+  #warn(event: string, job: HeldJob, error: unknown): void {
+    const fields = { group: this.group, job: jobName(job), attempt: job.attempt };
+    this.#deps.ports.logger.warn(event, { ...fields, error: messageOf(error) });
+  }
+}

@@ -1,0 +1,108 @@
+/** Arguments and results of `admin.queues`. */
+import type { Buffer } from 'node:buffer';
+import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
+import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+
+export interface DescribedQueue {
+  readonly group: string;
+  /** `Stable`: it has workers. `Empty`: it has none. */
+  readonly state: string;
+  readonly isPaused: boolean;
+  readonly deadLetterTopic: string | undefined;
+  readonly workers: readonly DescribedWorker[];
+  /** Those that the queue has started to read, sorted. */
+  readonly partitions: readonly DescribedQueuePartition[];
+  readonly settings: readonly DescribedQueueSetting[];
+}
+
+export interface DescribedWorker {
+  readonly memberId: string;
+  readonly clientId: string;
+  /** The address that it connects from. */
+  readonly host: string;
+  readonly topics: readonly string[];
+}
+
+export interface DescribedQueuePartition extends TopicPartition {
+  /** The first job that is not finished. */
+  readonly startOffset: number;
+  /** Unfinished jobs, including held and delayed ones. Undefined: the leader did not answer. */
+  readonly lag: number | undefined;
+  readonly held: number;
+  /** Only those that the leader has read so far. */
+  readonly delayed: number;
+}
+
+export interface DescribedQueueSetting {
+  readonly name: string;
+  readonly value: string;
+  /** The value is not set on this queue. */
+  readonly isDefault: boolean;
+}
+
+export interface QueueChange extends AdminCallOptions {
+  readonly group: string;
+  /** By Kafka's names, for example `share.delivery.count.limit`. */
+  readonly set?: TopicConfig;
+  /** Settings to reset to their defaults. */
+  readonly unset?: readonly string[];
+}
+
+/** Where a job is in the log. The result of `producer.send` is one. */
+export interface JobReceipt extends TopicPartition {
+  readonly offset: number;
+}
+
+/**
+ * - `unknown`: the queue has never read the partition, or the log does not reach the offset.
+ * - `accepted`: with a result. `failed`: rejected, or out of attempts.
+ * - `done`: the job will not come again, and no more is known. It was accepted without a result, its result or error has
+ *   expired, or it was skipped.
+ */
+export type JobState = 'unknown' | 'waiting' | 'delayed' | 'held' | 'accepted' | 'failed' | 'done';
+
+export interface JobStatus extends JobReceipt {
+  readonly state: JobState;
+  /** Deliveries so far. 0: none, or not known any more. */
+  readonly attempts: number;
+  /** For `delayed`; ms since 1970. */
+  readonly deliverAtMs: number | undefined;
+  /** For `held`. It starts with the worker's member id. */
+  readonly holder: string | undefined;
+  readonly progress: Buffer | undefined;
+  readonly result: Buffer | undefined;
+  /** The error of the last failed attempt, or the reason of the rejection. */
+  readonly error: string | undefined;
+}
+
+export interface JobWait extends AdminCallOptions {
+  /** Called with the first status, and when state, attempts or progress have changed. Short-lived ones can be missed. */
+  readonly onChange?: (status: JobStatus) => void;
+}
+
+export interface QueuePeek extends AdminCallOptions {
+  /** Default: all topics of the queue. */
+  readonly topic?: string;
+  /** 1 to 1,000. Default: 10. */
+  readonly limit?: number;
+}
+
+export type PeekedJob = JobStatus & ConsumedRecord<DefaultData, DefaultData>;
+
+/** `timeoutMs` applies to each step, not to the whole redrive. */
+export interface QueueRedrive extends AdminCallOptions {
+  /** Default: the dead-letter topic of the queue. */
+  readonly deadLetterTopic?: string;
+  /** The most jobs to send back. Default: all. */
+  readonly limit?: number;
+  /** Only counts the jobs. Default: false. */
+  readonly dryRun?: boolean;
+}
+
+export interface RedrivenJobs {
+  readonly deadLetterTopic: string;
+  readonly redriven: number;
+  /** Records that are not dead letters of this queue. */
+  readonly skipped: number;
+}

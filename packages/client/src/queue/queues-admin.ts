@@ -1,0 +1,240 @@
+/** `admin.queues`: calls for operators of queues, and for producers who follow their jobs. Any broker answers. */
+import { backoffMs } from '@relevo/base/retry';
+import type { RetryPolicy } from '@relevo/base/retry';
+import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
+import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
+import { checkCall, checkConfig, configMap } from '../admin-options.ts';
+import type { AdminCallOptions } from '../admin-options.ts';
+import { RelevoError } from '../errors.ts';
+import { checkGroup, checkReset } from '../groups-admin-options.ts';
+import type { OffsetReset } from '../groups-admin-options.ts';
+import { GroupsAdmin } from '../groups-admin.ts';
+import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
+import { checkFunction, flag, invalid, list, text, wholeWithin } from '../options.ts';
+import { sleep } from '../waiting.ts';
+import { bufferOf } from './job.ts';
+import { TIMEOUT_MS, withRecords } from './job-records.ts';
+import type { RecordsDeps } from './job-records.ts';
+import type {
+  DescribedQueue,
+  DescribedQueueSetting,
+  JobReceipt,
+  JobState,
+  JobStatus,
+  JobWait,
+  PeekedJob,
+  QueueChange,
+  QueuePeek,
+  QueueRedrive,
+  RedrivenJobs,
+} from './queues-admin-types.ts';
+import { redrive } from './redrive.ts';
+
+const PAUSED = 'share.paused';
+const FINAL_STATES: readonly JobState[] = ['accepted', 'failed', 'done'];
+const STATES: readonly JobState[] = ['waiting', 'delayed', 'held', ...FINAL_STATES];
+const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
+/** The least time that one poll gets, even just before the deadline. */
+const POLL_MIN_MS = 1_000;
+
+export class QueuesAdmin {
+  readonly #call: Call;
+  readonly #deps: RecordsDeps;
+  readonly #groups: GroupsAdmin;
+
+  /** Created by `Admin`. */
+  constructor(call: Call, deps: RecordsDeps) {
+    this.#call = call;
+    this.#deps = deps;
+    this.#groups = new GroupsAdmin(call, {
+      listGroups: methods.listQueues,
+      deleteGroup: methods.deleteQueue,
+      resetOffsets: methods.resetQueue,
+    });
+  }
+
+  /** Sorted by name. */
+  async list(options: AdminCallOptions = {}): Promise<ListedGroups> {
+    checkCall('call of queues.list', options);
+    return this.#groups.list([], options);
+  }
+
+  /** Rejects with GROUP_ID_NOT_FOUND. */
+  async describe(group: string, options: AdminCallOptions = {}): Promise<DescribedQueue> {
+    checkCall('call of queues.describe', options);
+    const what = `describing queue "${checkGroup(group)}"`;
+    const answer = await this.#call(methods.describeQueue, { group }, what, options);
+    const values = new Map(answer.settings.map(({ name, value }) => [name, value]));
+    const topic = values.get('errors.deadletterqueue.topic.name');
+    return {
+      group,
+      isPaused: values.get(PAUSED) === 'true',
+      deadLetterTopic: topic === '' ? undefined : topic,
+      ...answer,
+    };
+  }
+
+  /** Changes settings, and returns all of them. The queue need not exist yet. Rejects with INVALID_CONFIG. */
+  async alter({
+    group,
+    set,
+    unset = [],
+    ...options
+  }: QueueChange): Promise<readonly DescribedQueueSetting[]> {
+    checkCall('call of queues.alter', options);
+    checkConfig('set', set);
+    for (const name of list('unset', unset)) text('a setting', name);
+    const what = `changing the settings of queue "${checkGroup(group)}"`;
+    const request = { group, set: configMap(set), unset };
+    return (await this.#call(methods.alterQueue, request, what, options)).settings;
+  }
+
+  /** Workers get no more jobs, but finish those that they have. Rejects with GROUP_ID_NOT_FOUND. */
+  async pause(group: string, options: AdminCallOptions = {}): Promise<void> {
+    await this.describe(group, options);
+    await this.alter({ ...options, group, set: { [PAUSED]: true } });
+  }
+
+  /** Rejects with GROUP_ID_NOT_FOUND. */
+  async resume(group: string, options: AdminCallOptions = {}): Promise<void> {
+    await this.describe(group, options);
+    await this.alter({ ...options, group, unset: [PAUSED] });
+  }
+
+  /** With `execute`, moves the start offsets and forgets attempts, delays and results. Rejects with NON_EMPTY_GROUP. */
+  async reset(options: OffsetReset): Promise<readonly ResetOffset[]> {
+    checkReset(options);
+    return this.#groups.reset(options, options);
+  }
+
+  /** Deletes the state and the settings of the queue. Its topics stay. Rejects with NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND. */
+  async delete(group: string, options: AdminCallOptions = {}): Promise<void> {
+    checkCall('call of queues.delete', options);
+    await this.#groups.delete(checkGroup(group), options);
+  }
+
+  /** State, progress and result of the job with this receipt. */
+  async job(
+    group: string,
+    receipt: JobReceipt,
+    options: AdminCallOptions = {},
+  ): Promise<JobStatus> {
+    checkCall('call of queues.job', options);
+    const { topic, partition, offset } = checkedReceipt(receipt);
+    const what = `looking up job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
+    const request = { group, topic, partition, offset };
+    return statusOf(topic, partition, await this.#call(methods.getJob, request, what, options));
+  }
+
+  /** Polls until the job is `accepted`, `failed` or `done`. Rejects with TIMED_OUT; the job stays in the queue then. */
+  async waitForJob(
+    group: string,
+    receipt: JobReceipt,
+    { onChange, ...options }: JobWait = {},
+  ): Promise<JobStatus> {
+    checkCall('call of queues.waitForJob', options);
+    checkFunction('onChange', onChange);
+    const { clock, timers, random } = this.#deps.ports;
+    const { timeoutMs = TIMEOUT_MS, signal } = options;
+    const startMs = clock.monotonicMs();
+    const leftMs = (): number => timeoutMs - (clock.monotonicMs() - startMs);
+    let seen = '';
+    for (let poll = 0; ; poll++) {
+      const status = await this.job(group, receipt, {
+        ...options,
+        timeoutMs: Math.max(POLL_MIN_MS, leftMs()),
+      });
+      const { topic, partition, offset, state, attempts, progress } = status;
+      const summary = `${state} ${attempts} ${progress?.toString('base64')}`;
+      if (summary !== seen) onChange?.(status);
+      seen = summary;
+      if (FINAL_STATES.includes(state)) return status;
+      const waitMs = Math.min(leftMs(), backoffMs(POLLING, poll, random));
+      if (waitMs < 1) {
+        const message = `job ${offset} of ${topic}-${partition} is still ${state} after ${timeoutMs} ms; wait longer, or check that queue "${group}" has workers`;
+        throw new RelevoError('TIMED_OUT', message);
+      }
+      await sleep(timers, waitMs, signal);
+    }
+  }
+
+  /** The first unfinished jobs, partition by partition. Nothing is locked, and no attempt is counted. */
+  async peek(
+    group: string,
+    { topic: only, limit = 10, ...options }: QueuePeek = {},
+  ): Promise<readonly PeekedJob[]> {
+    checkCall('call of queues.peek', options);
+    wholeWithin('limit', limit, 1, 1000);
+    if (only !== undefined) text('topic', only);
+    const { partitions, settings } = await this.describe(group, options);
+    const isCommitted = settings.some(
+      ({ name, value }) => name === 'share.isolation.level' && value === 'read_committed',
+    );
+    const reading = {
+      ...options,
+      isolation: isCommitted ? 'read_committed' : 'read_uncommitted',
+    } as const;
+    const peeked: PeekedJob[] = [];
+    for (const { topic, partition, lag } of partitions) {
+      if (peeked.length === limit) break;
+      if (lag === 0 || topic !== (only ?? topic)) continue;
+      const request = { group, topic, partition, limit: limit - peeked.length };
+      const { jobs } = await this.#call(
+        methods.peekJobs,
+        request,
+        `peeking at queue "${group}"`,
+        options,
+      );
+      peeked.push(
+        ...(await withRecords(
+          this.#deps,
+          jobs.map((job) => statusOf(topic, partition, job)),
+          reading,
+        )),
+      );
+    }
+    return peeked;
+  }
+
+  /**
+   * Writes the queue's dead letters back to their topics, as new jobs. The next call continues after them. No job is lost;
+   * if a call is interrupted, or two run at once, some can be written twice.
+   */
+  async redrive(group: string, wanted: QueueRedrive = {}): Promise<RedrivenJobs> {
+    const {
+      deadLetterTopic: given,
+      limit = Number.MAX_SAFE_INTEGER,
+      dryRun = false,
+      ...options
+    } = wanted;
+    checkCall('call of queues.redrive', options);
+    wholeWithin('limit', limit, 1, Number.MAX_SAFE_INTEGER);
+    flag('dryRun', dryRun);
+    const queue = await this.describe(group, options);
+    const topic = given ?? queue.deadLetterTopic;
+    if (topic === undefined) {
+      const message = `queue "${group}" has no dead-letter topic; if it had one before, name that topic`;
+      throw new RelevoError('INVALID_ARGUMENT', message);
+    }
+    return redrive({ group, topic, limit, dryRun, options }, this, this.#deps);
+  }
+}
+
+function checkedReceipt(receipt: JobReceipt): JobReceipt {
+  if (typeof receipt !== 'object' || receipt === null) {
+    throw invalid('the receipt', 'an object with { topic, partition, offset }', receipt);
+  }
+  text('the topic of the receipt', receipt.topic);
+  wholeWithin('the partition of the receipt', receipt.partition, 0, 2 ** 31 - 1);
+  wholeWithin('the offset of the receipt', receipt.offset, 0, Number.MAX_SAFE_INTEGER);
+  return receipt;
+}
+
+const statusOf = (topic: string, partition: number, status: QueueJobStatus): JobStatus => ({
+  topic,
+  partition,
+  ...status,
+  state: STATES.find((state) => state === status.state) ?? 'unknown',
+  progress: bufferOf(status.progress),
+  result: bufferOf(status.result),
+});

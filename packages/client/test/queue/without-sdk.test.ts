@@ -1,0 +1,156 @@
+/** The streams of the `Queues` service, as callers without the SDK use them. */
+import { expect, test } from 'vitest';
+import { errorCodeOf } from '@relevo/base/errors';
+import type { Method, Ports } from '@relevo/base/ports';
+import {
+  QueuesService,
+  leaderWorkRequest,
+  openLeaderWork,
+  queueSubscription,
+  workRequest,
+} from '@relevo/rpc/gen/client/queues';
+import type { JobAcknowledgementAction } from '@relevo/rpc/gen/client/queues';
+import { upTo } from '../group/group-world.ts';
+import { queueScenario } from './queue-world.ts';
+import type { QueueWorld } from './queue-world.ts';
+
+const ACCEPT: JobAcknowledgementAction = { case: 'accept', value: { result: undefined } };
+const subscribe = queueSubscription({ group: 'crew', topics: ['jobs'] });
+
+async function call<Request, Response>(
+  { world, cluster }: QueueWorld,
+  method: Method<Request, Response, 'bidi'>,
+  name = 'caller',
+) {
+  const process = world.process(name);
+  const { transport } = await new Promise<Ports>((resolve) => process.boot(resolve));
+  const responses: Response[] = [];
+  const ends: string[] = [];
+  const stream = transport.dial(cluster.addresses[0] ?? '').open(method, {
+    onMessage: (response) => responses.push(response),
+    onEnd: (error) => ends.push(error === undefined ? 'ok' : (error.code ?? error.status)),
+  });
+  /** Returns what arrives within two seconds. */
+  const say = async (request: Request): Promise<Response[]> => {
+    stream.send(request);
+    await world.sleep(2000);
+    return responses.splice(0);
+  };
+  return { process, stream, say, ends };
+}
+
+test(
+  'one broker delivers the jobs of all leaders within the credit, and confirms each accept',
+  queueScenario(async (scene) => {
+    await scene.write(20);
+    const { say, stream, ends } = await call(scene, QueuesService.work);
+    const jobs = (await say(workRequest({ subscribe, credit: 15 }))).flatMap((each) => each.jobs);
+    expect(jobs).toHaveLength(15);
+    expect((await scene.queues.describe('crew')).workers).toHaveLength(1);
+    const answers = await say(
+      workRequest({ credit: 2, acknowledgements: jobs.map(({ id }) => ({ id, action: ACCEPT })) }),
+    );
+    expect(answers.flatMap(({ outcomes }) => outcomes).map(({ error }) => error)).toEqual(
+      jobs.map(() => 0),
+    );
+    expect(answers.flatMap((each) => each.jobs)).toHaveLength(2);
+    stream.end();
+    await scene.world.sleep(300);
+    expect(ends).toEqual(['ok']);
+    expect(await scene.queues.describe('crew')).toMatchObject({
+      workers: [],
+      partitions: [{ held: 0 }, { held: 0 }],
+    });
+    expect(await scene.lag()).toBe(5);
+  }, 3),
+);
+
+test(
+  'compressed jobs arrive in messages that fit the default limit of gRPC clients',
+  queueScenario(async (scene) => {
+    const producer = scene.client.producer({ compression: 'gzip', batchBytes: 1_000_000 });
+    await producer.send(upTo(30).map(() => ({ topic: 'jobs', value: 'x'.repeat(200_000) })));
+    const answers = await (
+      await call(scene, QueuesService.work)
+    ).say(workRequest({ subscribe, credit: 100 }));
+    expect(answers.flatMap(({ jobs }) => jobs).map(({ attempt }) => attempt)).toEqual(
+      upTo(30).map(() => 1),
+    );
+    expect(Math.max(...answers.map(({ jobs }) => jobs.length))).toBeLessThan(10);
+  }),
+);
+
+test(
+  'a caller hears of a lost lock',
+  queueScenario(async (scene) => {
+    await scene.write(1);
+    const settings = new Map([['share.record.lock.duration.ms', '500']]);
+    const answers = await (
+      await call(scene, QueuesService.work)
+    ).say(workRequest({ subscribe: { ...subscribe, settings }, credit: 1 }));
+    expect(answers).toMatchObject([{ jobs: [{ id: 1 }] }, { lost: [{ id: 1 }] }]);
+  }),
+);
+
+test(
+  'the job of a killed caller comes again after the grace period',
+  queueScenario(async (scene) => {
+    await scene.write(1);
+    const { say, process } = await call(scene, QueuesService.work);
+    await say(workRequest({ subscribe, credit: 1 }));
+    const killedMs = scene.world.nowMs;
+    await process.kill({ unsynced: 'keep' });
+    expect((await (await scene.worker('b')).next()).attempt).toBe(2);
+    expect(scene.world.nowMs - killedMs).toBeLessThan(3200);
+  }),
+);
+
+test(
+  'wrong acknowledgements get one error each, and the job stays held',
+  queueScenario(async (scene) => {
+    await scene.write(1);
+    const { say, ends } = await call(scene, QueuesService.work);
+    await say(workRequest({ subscribe, credit: 1 }));
+    const outcome = async (id: number, action: JobAcknowledgementAction): Promise<string> => {
+      const answers = await say(workRequest({ acknowledgements: [{ id, action }] }));
+      return answers
+        .flatMap(({ outcomes }) => outcomes.map(({ error }) => errorCodeOf(error)))
+        .join();
+    };
+    expect(
+      await outcome(1, { case: 'release', value: { delayMs: 365 * 86_400_000, error: undefined } }),
+    ).toBe('INVALID_REQUEST');
+    expect(await outcome(1, { case: undefined })).toBe('INVALID_REQUEST');
+    expect(await outcome(2, ACCEPT)).toBe('INVALID_RECORD_STATE');
+    expect(await outcome(1, ACCEPT)).toBe('NONE');
+    expect(await outcome(1, ACCEPT)).toBe('INVALID_RECORD_STATE');
+    await say(workRequest({ subscribe }));
+    expect(ends).toEqual(['INVALID_REQUEST']);
+  }),
+);
+
+test(
+  'nobody can accept a job that another worker holds',
+  queueScenario(async (scene) => {
+    await scene.write(1);
+    const job = await (await scene.worker('a')).next();
+    const { topicId } = await scene.client.admin.describeTopic('jobs');
+    const { say } = await call(scene, QueuesService.workAtLeader);
+    const range = { id: 1, action: ACCEPT, topicId, partition: 0, firstOffset: 0, lastOffset: 0 };
+    const answers = await say(
+      leaderWorkRequest({
+        open: openLeaderWork({ ...subscribe, holder: 'thief' }),
+        acknowledgements: [range, { ...range, lastOffset: 2 ** 52 }, { ...range, topicId: '?' }],
+      }),
+    );
+    const codes = answers.flatMap(({ outcomes }) =>
+      outcomes.map(({ error }) => errorCodeOf(error)),
+    );
+    expect(codes).toEqual([
+      'INVALID_RECORD_STATE',
+      expect.stringMatching(/^INVALID/),
+      expect.stringMatching(/^UNKNOWN_TOPIC/),
+    ]);
+    await job.accept();
+  }),
+);

@@ -1,0 +1,54 @@
+/** What the parts of a worker know about a job, and the limits of workers. */
+import type { ErrorCode } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { ConsumedRecord } from '../gen/client/fetch.ts';
+import type { JobAcknowledgementAction } from '../gen/client/queues.ts';
+
+/** The most jobs that one worker works on at a time. */
+export const WORKER_JOBS_MAX = 10_000;
+export const WORKER_TOPICS_MAX = 100;
+
+export type JobAction = Exclude<JobAcknowledgementAction, { readonly case: undefined }>;
+
+export const GIVE_BACK: JobAction = { case: 'giveBack', value: {} };
+export const RENEW: JobAction = { case: 'renew', value: { progress: undefined } };
+
+/** After REQUEST_TIMED_OUT the outcome is unknown. After any other code nothing has changed. */
+export interface JobFailure {
+  readonly code: ErrorCode;
+  readonly message: string;
+}
+
+/** Undefined: the leader has confirmed the acknowledgement. */
+export type OnOutcome = (failure: JobFailure | undefined) => void;
+
+/** The link that a job has come from. */
+export interface JobOrigin {
+  /** Calls `done` once, possibly within this call. `canWait`: it may be sent a little later, with others. */
+  acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait?: boolean): void;
+}
+
+export interface HeldJob {
+  readonly origin: JobOrigin;
+  readonly topic: string;
+  readonly topicId: string;
+  readonly record: ConsumedRecord;
+  readonly attempt: number;
+  /** The epoch of the leader that has locked it. */
+  readonly leaderEpoch: number;
+  /** 0 is the highest priority. */
+  readonly rank: number;
+  /** If the job is not started by then, it is given back. All times are monotonic. */
+  readonly startByMs: number;
+  /** A little before the leader ends the lock. */
+  lockEndMs: number;
+  /** `automatic`: the link renews the lock. `sent`: such a renewal is under way. */
+  renewal: 'manual' | 'automatic' | 'sent';
+  /** Why the worker does not hold the job any more; undefined: it does. */
+  ended: string | undefined;
+  /** Called if the lock is lost before the job is accepted, released or rejected. */
+  onLost: ((failure: JobFailure) => void) | undefined;
+}
+
+export const jobName = ({ topic, record }: HeldJob): string =>
+  `job ${record.offset} of ${partitionName(topic, record.partition)}`;

@@ -1,0 +1,363 @@
+/**
+ * A worker's stream to one leader, and the locks that it holds there. Each link has its own holder name.
+ *
+ *   active --retire | stream breaks--> retired --all jobs are settled--> leaving --stream ends--> closed
+ *   any state --the leader is silent for the lease | it refuses the stream | abort--> closed; the jobs are lost
+ *
+ * A retired link takes no new jobs. If its stream has broken, it connects again, so that started jobs can finish. When it
+ * leaves, the leader also releases the jobs that were lost on the way.
+ *
+ * The leader keeps the locks for a grace period after the stream has ended. The lease starts when the leader sent its last
+ * message and is shorter, so a worker that is cut off stops before another one gets its jobs.
+ */
+import { ERRORS } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
+import type { Channel, MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
+import { QueuesService, leaderWorkRequest } from '../gen/client/queues.ts';
+import type {
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+  LockedJobs,
+  OpenLeaderWork,
+  TopicCredit,
+} from '../gen/client/queues.ts';
+import type { Source } from './credit-plan.ts';
+import { GIVE_BACK, RENEW } from './held-job.ts';
+import type { HeldJob, JobAction, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
+import { PendingAcknowledgements } from './pending-acknowledgements.ts';
+
+/** The grace period until the leader has told its own. */
+const ASSUMED_GRACE_MS = 3_000;
+/** The lease and the heartbeat interval, as parts of the grace period. */
+const LEASE_PART = 0.75;
+const HEARTBEAT_PART = 1 / 6;
+/** Deadlines are checked this often per lock duration or grace period, whichever is shorter. */
+const TICKS = 20;
+/** A timer that is this late means that the process was blocked. */
+const LATE_MS = 500;
+/** If a leader has not answered credit for this long, other leaders are asked. */
+const SLOW_ANSWER_MS = 500;
+/** A job that waits longer in the worker is given back, because other workers may be idle. */
+const START_WITHIN_MS = 200;
+/** How long an acknowledgement that can wait does so. */
+const LINGER_MS = 40;
+
+export interface LinkOptions {
+  readonly address: string;
+  readonly open: Omit<OpenLeaderWork, 'resumes'>;
+  readonly isPrioritized: boolean;
+}
+
+export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+  /** The link closes the channel when its stream has ended. */
+  readonly dial: (address: string) => Pick<Channel, 'open' | 'close'>;
+}
+
+export interface LinkEvents {
+  onJob(job: HeldJob): void;
+  /** The leader has sent a message; its jobs were reported before. */
+  onHeard(): void;
+  /** The owner must call `flush` soon. */
+  onChanged(): void;
+  /** The link has stopped being active because of a failure. */
+  onBroken(error: RpcError): void;
+  onClosed(): void;
+}
+
+export class LeaderLink implements JobOrigin {
+  readonly address: string;
+  /** By the index of the topic. */
+  readonly sources: readonly Source[];
+  readonly #open: LinkOptions['open'];
+  readonly #deps: LinkDeps;
+  readonly #events: LinkEvents;
+  readonly #held = new Set<HeldJob>();
+  readonly #pending = new PendingAcknowledgements();
+  #state: 'active' | 'retired' | 'leaving' | 'closed' = 'active';
+  #stream: MessageStream<LeaderWorkRequest> | undefined;
+  /** The leader has answered on the current stream. */
+  #isAnswered = false;
+  /** No more jobs are on their way. */
+  #isStopped = false;
+  #mustSend = false;
+  #lockMs = Infinity;
+  #graceMs = ASSUMED_GRACE_MS;
+  #leaseStartMs: number;
+  #heartbeatMs = 0;
+  #ticker: TimerHandle | undefined;
+  #linger: TimerHandle | undefined;
+
+  constructor({ address, open, isPrioritized }: LinkOptions, deps: LinkDeps, events: LinkEvents) {
+    this.address = address;
+    this.#open = open;
+    this.#deps = deps;
+    this.#events = events;
+    this.sources = open.topics.map((_, index) => {
+      const rank = isPrioritized ? index : 0;
+      return { rank, credit: 0, unsent: 0, isDrained: false, turn: 0, askedMs: 0 };
+    });
+    this.#leaseStartMs = deps.clock.monotonicMs();
+    this.#connect();
+    this.#scheduleTick();
+  }
+
+  get unconfirmed(): number {
+    return this.#pending.size;
+  }
+
+  acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait = false): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs >= job.lockEndMs) this.#expire(job);
+    if (job.ended !== undefined) {
+      done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
+      return;
+    }
+    if (action.case === 'renew') {
+      const renewed: OnOutcome = (failure) => {
+        this.#renewed(job, nowMs, failure);
+        done?.(failure);
+      };
+      this.#pending.add({ job, action, done: renewed });
+    } else {
+      job.ended = ALREADY[action.case];
+      this.#held.delete(job);
+      this.#pending.add({ job, action, done });
+    }
+    if (!canWait || nowMs + 2 * LINGER_MS > job.lockEndMs) this.#sendSoon();
+    else this.#linger ??= this.#deps.timers.after(LINGER_MS, () => this.#sendSoon());
+  }
+
+  /** Sends credits and acknowledgements. `isIdle`: no further acknowledgements are worth waiting for. */
+  flush(isIdle: boolean): void {
+    const credits = this.#state === 'active' ? this.#takeCredits() : [];
+    // Acknowledgements on a stream that may never connect would have an unknown outcome.
+    const canAcknowledge = this.#isAnswered && this.#pending.hasUnsent;
+    if (credits.length > 0 || (canAcknowledge && (this.#mustSend || isIdle))) {
+      this.#send({ credits, acknowledgements: this.#pending.take() });
+      while (this.#pending.hasUnsent) this.#send({ acknowledgements: this.#pending.take() });
+      this.#mustSend = false;
+      this.#linger?.cancel();
+      this.#linger = undefined;
+    }
+    const isSettled = this.#held.size === 0 && this.#pending.size === 0;
+    if (this.#state !== 'retired' || !this.#isStopped || !isSettled) return;
+    this.#state = 'leaving';
+    this.#send({ leave: true });
+  }
+
+  /** Takes no more jobs, and leaves when those that it holds are settled. */
+  retire(): void {
+    if (this.#state !== 'active') return;
+    this.#state = 'retired';
+    this.#send({ stop: true });
+  }
+
+  /** Reports the jobs as lost for which `isLost` is true. */
+  loseJobs(isLost: (job: HeldJob) => boolean, why: string): void {
+    for (const job of this.#held) if (isLost(job)) this.#lose(job, why);
+  }
+
+  /** Ends at once. The leader releases the jobs after the grace period. */
+  abort(why: string): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#ticker?.cancel();
+    this.#linger?.cancel();
+    const stream = this.#stream;
+    this.#stream = undefined;
+    stream?.cancel(new RpcError('CANCELLED', why));
+    this.loseJobs(() => true, why);
+    this.#pending.failSent(why);
+    this.#pending.failUnsent(lostLock(why));
+    this.#events.onClosed();
+  }
+
+  #takeCredits(): TopicCredit[] {
+    const credits: TopicCredit[] = [];
+    this.sources.forEach((source, topic) => {
+      if (source.unsent !== 0) credits.push({ topic, change: source.unsent });
+      source.unsent = 0;
+    });
+    return credits;
+  }
+
+  #sendSoon(): void {
+    this.#mustSend = true;
+    this.#events.onChanged();
+  }
+
+  #send(request: Partial<LeaderWorkRequest>): void {
+    const clockMs = Math.floor(this.#deps.clock.monotonicMs());
+    this.#stream?.send(leaderWorkRequest({ ...request, clockMs }));
+  }
+
+  #connect(): void {
+    const channel = this.#deps.dial(this.address);
+    const stream: MessageStream<LeaderWorkRequest> = channel.open(QueuesService.workAtLeader, {
+      onMessage: (response) => {
+        if (this.#stream === stream) this.#onResponse(response);
+      },
+      onEnd: (error) => {
+        if (this.#stream === stream) this.#onEnd(error ?? new RpcError('UNAVAILABLE', 'no reason'));
+        channel.close();
+      },
+    });
+    this.#stream = stream;
+    const resumes = this.#state !== 'active';
+    this.#heartbeatMs = this.#deps.clock.monotonicMs();
+    this.#send({ open: { ...this.#open, resumes }, stop: resumes });
+  }
+
+  #onResponse(response: LeaderWorkResponse): void {
+    const tickMs = this.#tickMs;
+    this.#isAnswered = true;
+    this.#isStopped ||= response.stopped;
+    this.#leaseStartMs = Math.max(this.#leaseStartMs, response.clockMs);
+    this.#lockMs = response.lockMs;
+    this.#graceMs = response.graceMs;
+    if (this.#tickMs < tickMs) this.#scheduleTick();
+    for (const outcome of response.outcomes) this.#pending.answered(outcome);
+    if (this.#state === 'closed') return;
+    for (const jobs of response.jobs) this.#onJobs(jobs, response.clockMs);
+    for (const topic of response.drained) {
+      const source = this.sources[topic];
+      if (source !== undefined && source.credit > 0) source.isDrained = true;
+    }
+    if (response.warning !== '') {
+      const fields = { group: this.#open.group, why: response.warning };
+      this.#deps.logger.warn('a partition of the queue delivers no jobs, still trying', fields);
+    }
+    this.#events.onHeard();
+  }
+
+  #onJobs(jobs: LockedJobs, sentMs: number): void {
+    const { topicId, leaderEpoch, attempt, records } = jobs;
+    const source = this.sources[jobs.topic];
+    const topic = this.#open.topics[jobs.topic];
+    if (source === undefined || topic === undefined) return;
+    const nowMs = this.#deps.clock.monotonicMs();
+    source.credit -= records.length;
+    source.isDrained = false;
+    source.askedMs = nowMs;
+    const lockEndMs = jobs.lockEndMs - this.#marginMs;
+    const waitMs = Math.min(START_WITHIN_MS, (lockEndMs - nowMs) / 4);
+    const startByMs = Math.min(nowMs + waitMs, sentMs + this.#graceMs * LEASE_PART);
+    for (const record of records) {
+      const job: HeldJob = {
+        origin: this,
+        topic,
+        topicId,
+        record,
+        attempt,
+        leaderEpoch,
+        rank: source.rank,
+        startByMs,
+        lockEndMs,
+        renewal: 'manual',
+        ended: undefined,
+        onLost: undefined,
+      };
+      this.#held.add(job);
+      if (this.#state === 'active') this.#events.onJob(job);
+      else this.acknowledge(job, GIVE_BACK);
+    }
+  }
+
+  #onEnd(error: RpcError): void {
+    const why = `the stream to the leader at ${this.address} has ended (${error.message})`;
+    const wasAnswered = this.#isAnswered;
+    this.#stream = undefined;
+    this.#isAnswered = false;
+    this.#isStopped = false;
+    this.#pending.failSent(why);
+    this.#broken(error);
+    const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
+    const isNeeded = wasAnswered || this.#held.size > 0 || this.#pending.size > 0;
+    if (this.#state !== 'retired' || isRefused || !isNeeded) this.abort(why);
+    // Otherwise the next tick connects again.
+  }
+
+  #broken(error: RpcError): void {
+    if (this.#state !== 'active') return;
+    this.#state = 'retired';
+    this.#events.onBroken(error);
+  }
+
+  get #tickMs(): number {
+    return Math.min(this.#lockMs, this.#graceMs) / TICKS;
+  }
+
+  /** The worker gives up a lock this long before the leader ends it. */
+  get #marginMs(): number {
+    return 2 * this.#tickMs;
+  }
+
+  #scheduleTick(): void {
+    const { clock, timers } = this.#deps;
+    const dueMs = clock.monotonicMs() + this.#tickMs;
+    this.#ticker?.cancel();
+    this.#ticker = timers.after(this.#tickMs, () => this.#tick(dueMs));
+  }
+
+  #tick(dueMs: number): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    // The silence was this process's own. The leader's next answer tells whether the jobs are still held.
+    if (nowMs - dueMs >= LATE_MS) this.#leaseStartMs = nowMs;
+    const silentMs = nowMs - this.#leaseStartMs;
+    if (silentMs >= this.#graceMs * LEASE_PART) {
+      const why = `the leader at ${this.address} has not answered for ${Math.round(silentMs)} ms`;
+      this.#broken(new RpcError('UNAVAILABLE', why));
+      this.abort(why);
+      return;
+    }
+    this.#scheduleTick();
+    if (this.#stream === undefined) this.#connect();
+    else if (nowMs - this.#heartbeatMs >= this.#graceMs * HEARTBEAT_PART) {
+      this.#heartbeatMs = nowMs;
+      this.#send({});
+    }
+    for (const source of this.sources) {
+      if (source.credit > 0 && nowMs - source.askedMs >= SLOW_ANSWER_MS) source.isDrained = true;
+    }
+    for (const job of this.#held) this.#watchLock(job, nowMs);
+    this.#mustSend ||= this.#pending.hasUnsent;
+    this.#events.onChanged();
+  }
+
+  #watchLock(job: HeldJob, nowMs: number): void {
+    if (nowMs >= job.lockEndMs) this.#expire(job);
+    else if (job.renewal === 'automatic' && job.lockEndMs - nowMs < (this.#lockMs * 2) / 3) {
+      job.renewal = 'sent';
+      this.acknowledge(job, RENEW, () => (job.renewal = 'automatic'));
+    }
+  }
+
+  #renewed(job: HeldJob, sentMs: number, failure: JobFailure | undefined): void {
+    if (failure === undefined) job.lockEndMs = sentMs + this.#lockMs - this.#marginMs;
+    else if (failure.code === 'INVALID_RECORD_STATE') this.#lose(job, failure.message);
+  }
+
+  #expire(job: HeldJob): void {
+    this.#lose(job, `it was not accepted, released, rejected or renewed within ${this.#lockMs} ms`);
+  }
+
+  #lose(job: HeldJob, why: string): void {
+    if (!this.#held.delete(job)) return;
+    const failure = lostLock(why);
+    job.ended = failure.message;
+    job.onLost?.(failure);
+    this.#events.onChanged();
+  }
+}
+
+const ALREADY = {
+  accept: 'it was already accepted; acknowledge each job once',
+  release: 'it was already released; acknowledge each job once',
+  reject: 'it was already rejected; acknowledge each job once',
+  giveBack: 'it was already given back; acknowledge each job once',
+} as const;
+
+const lostLock = (why: string): JobFailure => ({
+  code: 'INVALID_RECORD_STATE',
+  message: `its lock was lost: ${why}; another worker may get the job`,
+});

@@ -1,0 +1,90 @@
+/** The acknowledgements for one leader, until it has answered them. Equal ones for neighbouring offsets become a range. */
+import { errorCodeOf } from '@relevo/base/errors';
+import type { JobOutcome, RangeAcknowledgement } from '../gen/client/queues.ts';
+import type { HeldJob, JobAction, JobFailure, OnOutcome } from './held-job.ts';
+
+/** Ranges in one message. With results of 16 KiB, that is 8 MiB. */
+const RANGES_MAX = 500;
+
+interface Entry {
+  readonly job: HeldJob;
+  readonly action: JobAction;
+  readonly done: OnOutcome | undefined;
+}
+
+type Range = [Entry, ...Entry[]];
+
+export class PendingAcknowledgements {
+  #unsent: Range[] = [];
+  readonly #sent = new Map<number, Range>();
+  #nextId = 1;
+  #size = 0;
+
+  /** Acknowledgements of single jobs that have no outcome yet. */
+  get size(): number {
+    return this.#size;
+  }
+
+  get hasUnsent(): boolean {
+    return this.#unsent.length > 0;
+  }
+
+  add(entry: Entry): void {
+    this.#size++;
+    const last = this.#unsent.at(-1);
+    if (last !== undefined && continues(last, entry)) last.push(entry);
+    else this.#unsent.push([entry]);
+  }
+
+  /** The content of the next message. */
+  take(): RangeAcknowledgement[] {
+    return this.#unsent.splice(0, RANGES_MAX).map((range) => {
+      const [{ job, action }] = range;
+      const { partition, offset: firstOffset } = job.record;
+      const id = this.#nextId++;
+      this.#sent.set(id, range);
+      const lastOffset = firstOffset + range.length - 1;
+      return { id, action, topicId: job.topicId, partition, firstOffset, lastOffset };
+    });
+  }
+
+  answered({ id, error, message }: JobOutcome): void {
+    const range = this.#sent.get(id);
+    if (range === undefined) return;
+    this.#sent.delete(id);
+    const failure = error === 0 ? undefined : { code: errorCodeOf(error), message };
+    if (failure?.code === 'INVALID_RECORD_STATE' && range.length > 1) {
+      // One lost lock makes the leader refuse the whole range, so each job is sent again alone.
+      for (const entry of range) this.#unsent.push([{ ...entry, action: { ...entry.action } }]);
+    } else this.#settle(range, failure);
+  }
+
+  /** The stream has ended, so no answers will come. */
+  failSent(why: string): void {
+    const ranges = [...this.#sent.values()];
+    this.#sent.clear();
+    for (const range of ranges) this.#settle(range, { code: 'REQUEST_TIMED_OUT', message: why });
+  }
+
+  failUnsent(failure: JobFailure): void {
+    const ranges = this.#unsent;
+    this.#unsent = [];
+    for (const range of ranges) this.#settle(range, failure);
+  }
+
+  #settle(range: Range, failure: JobFailure | undefined): void {
+    this.#size -= range.length;
+    for (const { done } of range) done?.(failure);
+  }
+}
+
+/** Actions are compared by identity: those without data are constants. */
+function continues(range: Range, { job, action }: Entry): boolean {
+  const [first] = range;
+  return (
+    action === first.action &&
+    job.record.offset === first.job.record.offset + range.length &&
+    job.record.partition === first.job.record.partition &&
+    job.topicId === first.job.topicId
+  );
+}

@@ -1,0 +1,209 @@
+/**
+ * One worker of a queue: a link to each leader, and the jobs that have arrived but are not started. The SDK uses it, and
+ * so does a broker that works on behalf of a caller of `Queues.Work`.
+ */
+import { ERRORS } from '@relevo/base/errors';
+import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
+import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
+import { planCredit } from './credit-plan.ts';
+import type { Demand, Source } from './credit-plan.ts';
+import { GIVE_BACK, WORKER_JOBS_MAX } from './held-job.ts';
+import type { HeldJob } from './held-job.ts';
+import { LeaderLink } from './leader-link.ts';
+import type { LinkDeps } from './leader-link.ts';
+
+export interface SessionOptions {
+  readonly group: string;
+  readonly memberId: string;
+  readonly topics: readonly string[];
+  readonly isPrioritized: boolean;
+  /** From joining the group. */
+  readonly metadataVersion: number;
+}
+
+export interface PartitionLeader {
+  /** Undefined: the partition has no leader. */
+  readonly address: string | undefined;
+  readonly leaderEpoch: number;
+}
+
+export interface SessionDeps extends LinkDeps {
+  readonly random: Random;
+  /** By partition; empty for an unknown topic. Call `leadersChanged` after a change. */
+  readonly leadersOf: (topic: string) => readonly PartitionLeader[];
+}
+
+export interface SessionOwner {
+  /** Call `demandChanged` after a change. */
+  demand(): Demand;
+  /** A leader has answered, so `take` may have jobs. */
+  onHeard(): void;
+  /** A leader cannot be reached. The session keeps trying. */
+  onUnreachable?(): void;
+  /** A leader has refused the worker for good. */
+  onFailed(error: RpcError): void;
+}
+
+const NO_DEMAND: Demand = { free: 0, prefetch: 0 };
+
+export class WorkSession {
+  readonly #options: SessionOptions;
+  readonly #deps: SessionDeps;
+  readonly #owner: SessionOwner;
+  readonly #links = new Set<LeaderLink>();
+  /** The links that take jobs, by address. */
+  readonly #active = new Map<string, LeaderLink>();
+  /** Addresses whose last link has failed. While there is a timer, they are not tried. */
+  readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
+  #sources: readonly Source[] = [];
+  /** By priority, then by arrival. */
+  #buffer: HeldJob[] = [];
+  #linksOpened = 0;
+  #isFlushDue = false;
+  #isStopped = false;
+  #onLeft: (() => void) | undefined;
+
+  /** Call `leadersChanged` to start. */
+  constructor(options: SessionOptions, deps: SessionDeps, owner: SessionOwner) {
+    this.#options = options;
+    this.#deps = deps;
+    this.#owner = owner;
+  }
+
+  /** The next job to start, if one has arrived. */
+  take(): HeldJob | undefined {
+    const nowMs = this.#deps.clock.monotonicMs();
+    this.demandChanged();
+    for (;;) {
+      const job = this.#buffer.shift();
+      if (job === undefined || canStart(job, nowMs)) return job;
+      job.origin.acknowledge(job, GIVE_BACK);
+    }
+  }
+
+  demandChanged(): void {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    this.#deps.timers.soon(() => this.#flush());
+  }
+
+  leadersChanged(): void {
+    const leaders = new Map(
+      this.#options.topics.map((topic) => [topic, this.#deps.leadersOf(topic)]),
+    );
+    for (const link of this.#links) {
+      link.loseJobs(({ topic, record, leaderEpoch }) => {
+        const now = leaders.get(topic)?.[record.partition];
+        return now !== undefined && now.leaderEpoch > leaderEpoch && now.address !== link.address;
+      }, 'the leader of its partition has changed');
+    }
+    if (this.#isStopped) return;
+    const byTopic = [...leaders.values()].map(
+      (all) => new Set(all.flatMap(({ address }) => address ?? [])),
+    );
+    for (const [address, link] of this.#active) {
+      if (!byTopic.some((addresses) => addresses.has(address))) this.#retire(link);
+    }
+    this.#sources = byTopic.flatMap((addresses, topic) =>
+      [...addresses].flatMap((address) => this.#linkTo(address)?.sources[topic] ?? []),
+    );
+    this.demandChanged();
+  }
+
+  /** Takes no more jobs, and gives back those that are not started. Started jobs can still be acknowledged. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#sources = [];
+    for (const { timer } of this.#failures.values()) timer?.cancel();
+    for (const link of this.#active.values()) this.#retire(link);
+  }
+
+  /** Releases the started jobs. Resolves when every acknowledgement has its outcome. Call it once. */
+  async leave(): Promise<void> {
+    this.stop();
+    for (const link of this.#links) link.loseJobs(() => true, 'the worker has left the queue');
+    this.demandChanged();
+    if (this.#links.size > 0) await new Promise<void>((resolve) => (this.#onLeft = resolve));
+  }
+
+  /** Ends all streams at once. The leaders release the jobs after the grace period. */
+  abort(why: string): void {
+    this.stop();
+    for (const link of this.#links) link.abort(why);
+  }
+
+  #flush(): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    let unconfirmed = 0;
+    for (const link of this.#active.values()) unconfirmed += link.unconfirmed;
+    const demand = unconfirmed > WORKER_JOBS_MAX ? NO_DEMAND : this.#owner.demand();
+    // The prefetch varies, so a small surplus is kept.
+    const keptMax = demand.free + 2 * demand.prefetch;
+    this.#keepOnly((job, index) => index < keptMax && canStart(job, nowMs));
+    planCredit(this.#sources, demand, this.#buffer.length, nowMs);
+    this.#isFlushDue = false;
+    const isIdle = demand.free > 0 || demand.prefetch === 0;
+    for (const link of this.#links) link.flush(isIdle);
+  }
+
+  /** Gives back the other buffered jobs. */
+  #keepOnly(isKept: (job: HeldJob, index: number) => boolean): void {
+    this.#buffer = this.#buffer.filter((job, index) => {
+      if (isKept(job, index)) return true;
+      job.origin.acknowledge(job, GIVE_BACK);
+      return false;
+    });
+  }
+
+  #retire(link: LeaderLink): void {
+    this.#active.delete(link.address);
+    link.retire();
+    this.#keepOnly(({ origin }) => origin !== link);
+  }
+
+  #linkTo(address: string): LeaderLink | undefined {
+    const known = this.#active.get(address);
+    if (known !== undefined || this.#failures.get(address)?.timer !== undefined) return known;
+    const { group, memberId, topics, isPrioritized, metadataVersion } = this.#options;
+    const open = { group, topics, metadataVersion, holder: `${memberId}/${++this.#linksOpened}` };
+    const link: LeaderLink = new LeaderLink({ address, open, isPrioritized }, this.#deps, {
+      onJob: (job) => {
+        const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);
+        this.#buffer.splice(before + 1, 0, job);
+      },
+      onHeard: () => {
+        if (this.#active.get(address) === link) this.#failures.delete(address);
+        this.#owner.onHeard();
+        this.demandChanged();
+      },
+      onChanged: () => this.demandChanged(),
+      onBroken: (error) => this.#onBroken(link, error),
+      onClosed: () => {
+        this.#links.delete(link);
+        if (this.#links.size === 0) this.#onLeft?.();
+      },
+    });
+    this.#links.add(link);
+    this.#active.set(address, link);
+    return link;
+  }
+
+  #onBroken(link: LeaderLink, error: RpcError): void {
+    const { timers, random, logger } = this.#deps;
+    const { address } = link;
+    logger.debug('a stream for jobs has ended', { address, why: error.message });
+    const failure = this.#failures.get(address) ?? { count: 0, timer: undefined };
+    this.#failures.set(address, failure);
+    failure.timer = timers.after(backoffMs(CLIENT_STREAM_RETRY, failure.count++, random), () => {
+      failure.timer = undefined;
+      this.leadersChanged();
+    });
+    this.#retire(link);
+    this.leadersChanged();
+    if (error.code !== undefined && !ERRORS[error.code].retriable) this.#owner.onFailed(error);
+    else this.#owner.onUnreachable?.();
+  }
+}
+
+const canStart = (job: HeldJob, nowMs: number): boolean =>
+  job.ended === undefined && nowMs < job.startByMs;

@@ -1,0 +1,77 @@
+/** Turns acquired batches into plain jobs. */
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import type { AcknowledgeAction, Acknowledgement } from '@relevo/coordination/shares/share-types';
+import { BatchError } from '@relevo/record/batch-error';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { openRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
+import type { AcquiredRecords } from '../../../shares/share-io.ts';
+import { sizeOf } from '../gateway/consumed-messages.ts';
+import { plainRecord } from '../gateway/decoded-batches.ts';
+import { JOBS_BYTES_AIM } from './queue-stream.ts';
+
+/** Leaves room for the rest of a message. */
+const JOB_BYTES_MAX = RPC_MESSAGE_BYTES_MAX - 2 * JOBS_BYTES_AIM;
+
+export interface DecodedJobs {
+  readonly runs: readonly {
+    readonly attempt: number;
+    readonly records: readonly ConsumedRecord[];
+  }[];
+  readonly bytes: number;
+  /** What to do with the acquired records that are not in `runs`. */
+  readonly rest: readonly Acknowledgement[];
+}
+
+/** Stops when the jobs have `bytesMax`, because compressed records can be much larger than their batch. */
+export async function decodeJobs(
+  { at: { partition }, batches, ranges }: AcquiredRecords,
+  bytesMax: number,
+  codecs: Pick<CompressionCodecs, 'decompress'>,
+): Promise<DecodedJobs> {
+  const runs: { attempt: number; records: ConsumedRecord[] }[] = [];
+  let bytes = 0;
+  let index = 0;
+  /** The next acquired offset, which is in `ranges[index]`. */
+  let next = ranges[0]?.firstOffset ?? Infinity;
+  /** `action` is for the next record. All later ones are given back. */
+  const stop = (action: AcknowledgeAction = { type: 'giveBack' }): DecodedJobs => {
+    const rest: Acknowledgement[] =
+      next === Infinity ? [] : [{ ...action, firstOffset: next, lastOffset: next }];
+    for (const { firstOffset, lastOffset } of ranges) {
+      if (lastOffset > next)
+        rest.push({ type: 'giveBack', firstOffset: Math.max(firstOffset, next + 1), lastOffset });
+    }
+    return { runs, bytes, rest };
+  };
+  try {
+    for (const { at } of batchesOf(batches)) {
+      if (bytes >= bytesMax) return stop();
+      const header = readBatchHeader(batches, at);
+      if (header.nextOffset <= next) continue;
+      const cursor = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+      for (let range = ranges[index]; range !== undefined && cursor.next(); range = ranges[index]) {
+        if (cursor.offset !== next) continue;
+        if (bytes >= bytesMax) return stop();
+        const record = plainRecord(cursor, { partition, leaderEpoch: header.partitionLeaderEpoch });
+        const size = sizeOf(record);
+        if (size > JOB_BYTES_MAX) {
+          const reason = `the job has about ${size} bytes uncompressed, but workers can get at most ${JOB_BYTES_MAX}`;
+          return stop({ type: 'reject', reason });
+        }
+        bytes += size;
+        const run = runs.at(-1);
+        if (run?.attempt === range.deliveryCount) run.records.push(record);
+        else runs.push({ attempt: range.deliveryCount, records: [record] });
+        next = next < range.lastOffset ? next + 1 : (ranges[++index]?.firstOffset ?? Infinity);
+      }
+    }
+    return stop({ type: 'release', error: 'the record of the job is not in the log' });
+  } catch (error) {
+    if (!(error instanceof BatchError)) throw error;
+    return stop({ type: 'release', error: `the job cannot be read: ${error.message}` });
+  }
+}

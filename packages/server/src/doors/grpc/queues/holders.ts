@@ -1,0 +1,71 @@
+/** The holders of locks on this leader. A holder outlives its stream for a while, so that its worker can connect again. */
+import { ApiError } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
+import type { ShareMember } from '../../../shares/share-io.ts';
+import { SILENCE_MS } from '../member-stream.ts';
+import type { QueueCall, QueueDoorDeps } from './queue-stream.ts';
+
+/** Holders without a stream. The jobs of further ones come again when their locks expire. */
+const AWAY_MAX = 20_000;
+
+type Call = Pick<QueueCall<never>, 'fail'>;
+
+export class Holders {
+  readonly graceMs: number;
+  readonly #deps: QueueDoorDeps;
+  readonly #connected = new Map<string, Call>();
+  readonly #away = new Map<string, TimerHandle>();
+
+  constructor(graceMs: number, deps: QueueDoorDeps) {
+    this.graceMs = graceMs;
+    this.#deps = deps;
+  }
+
+  /** Ends the holder's earlier call. Throws INVALID_RECORD_STATE if it is too late to resume. */
+  connect(holder: ShareMember, call: Call, resumes: boolean): void {
+    const key = keyOf(holder);
+    const earlier = this.#connected.get(key);
+    if (resumes && earlier === undefined && !this.#away.has(key)) {
+      const message = `the jobs of "${holder.member}" were released: the worker was away for too long, or the broker has restarted`;
+      throw new ApiError('INVALID_RECORD_STATE', message);
+    }
+    this.#away.get(key)?.cancel();
+    this.#away.delete(key);
+    this.#connected.set(key, call);
+    earlier?.fail(
+      new ApiError(
+        'INVALID_REQUEST',
+        `"${holder.member}" has opened another stream: use one per holder`,
+      ),
+    );
+  }
+
+  /** `silentMs`: the time since the worker's last message. */
+  disconnect(holder: ShareMember, call: Call, silentMs: number): void {
+    const key = keyOf(holder);
+    if (this.#connected.get(key) !== call) return;
+    this.#connected.delete(key);
+    if (this.#away.size >= AWAY_MAX) return;
+    const { queues, timers } = this.#deps;
+    // After a long silence the transport may have closed the connection of a worker that is only busy. It keeps its locks.
+    const lockMs =
+      silentMs < SILENCE_MS ? 0 : queues.settings.of(holder.group).recordLockDurationMs;
+    this.#away.set(
+      key,
+      timers.after(Math.max(this.graceMs, lockMs), () => this.release(holder)),
+    );
+  }
+
+  release(holder: ShareMember): void {
+    this.#connected.delete(keyOf(holder));
+    this.#away.delete(keyOf(holder));
+    this.#deps.shares.releaseAll(holder);
+  }
+
+  close(): void {
+    for (const timer of this.#away.values()) timer.cancel();
+    this.#away.clear();
+  }
+}
+
+const keyOf = ({ group, member }: ShareMember): string => JSON.stringify([group, member]);

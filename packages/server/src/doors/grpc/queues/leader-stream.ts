@@ -1,0 +1,250 @@
+/** `Queues.WorkAtLeader`: one worker's jobs from the partitions that this broker leads. */
+import { ApiError } from '@relevo/base/errors';
+import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
+import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
+import type {
+  JobOutcome,
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+  LockedJobs,
+  OpenLeaderWork,
+  RangeAcknowledgement,
+} from '@relevo/rpc/gen/client/queues';
+import { WORKER_TOPICS_MAX } from '@relevo/rpc/work/held-job';
+import type { JobAction } from '@relevo/rpc/work/held-job';
+import type { Refusal } from '../../../partitions/partition-io.ts';
+import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '../../../services/request-limits.ts';
+import type { ShareMember } from '../../../shares/share-io.ts';
+import type { Holders } from './holders.ts';
+import { JOBS_BYTES_AIM, checkQueue, checkedAction, outcomeOf } from './queue-stream.ts';
+import type { QueueCall, QueueDoorDeps, QueueStream } from './queue-stream.ts';
+import { TopicFeed } from './topic-feed.ts';
+import type { FeedOwner } from './topic-feed.ts';
+
+/** The worker's clock is assumed to run at least this fast, compared with this broker's. */
+const CLOCK_RATE_MIN = 0.99;
+/** Later times might not fit into an answer. */
+const CLOCK_MAX_MS = 2 ** 50;
+
+export class LeaderStream implements QueueStream<LeaderWorkRequest> {
+  readonly #call: QueueCall<LeaderWorkResponse>;
+  readonly #holders: Holders;
+  readonly #deps: QueueDoorDeps;
+  #holder: ShareMember | undefined;
+  #feeds: readonly TopicFeed[] = [];
+  #state: 'working' | 'stopping' | 'ended' = 'working';
+  /** When the last request arrived, and what the worker's clock showed then at least. */
+  #heardMs = 0;
+  #workerMs = -Infinity;
+  #unanswered = 0;
+  #isBlocked = false;
+  #isPaused = false;
+  /** The next message; undefined: none is due. */
+  #outbox: Outbox | undefined;
+
+  constructor(call: QueueCall<LeaderWorkResponse>, holders: Holders, deps: QueueDoorDeps) {
+    this.#call = call;
+    this.#holders = holders;
+    this.#deps = deps;
+  }
+
+  onMessage({ open, clockMs, credits, acknowledgements, stop, leave }: LeaderWorkRequest): void {
+    if (this.#state === 'ended') return;
+    checkCount('acknowledgements', acknowledgements.length, ENTRIES_PER_TURN);
+    checkCount('credits', credits.length, WORKER_TOPICS_MAX);
+    if (Math.abs(clockMs) > CLOCK_MAX_MS) {
+      throw new ApiError('INVALID_REQUEST', `clock_ms is ${clockMs}: it must count milliseconds`);
+    }
+    this.#workerMs = Math.max(clockMs, this.#workerClockMs());
+    this.#heardMs = this.#deps.clock.monotonicMs();
+    const holder = this.#holderOf(open);
+    for (const acknowledgement of acknowledgements) this.#acknowledge(holder, acknowledgement);
+    if (stop || leave) {
+      this.#state = leave ? 'ended' : 'stopping';
+      this.#reviewFeeds();
+    }
+    if (leave) {
+      this.#holders.release(holder);
+      this.#call.stream.end();
+      return;
+    }
+    for (const { topic, change } of credits) {
+      const feed = this.#feeds[topic];
+      if (feed === undefined) {
+        throw new ApiError(
+          'INVALID_REQUEST',
+          `there is credit for topic ${topic}, but the last index is ${this.#feeds.length - 1}`,
+        );
+      }
+      feed.changeCredit(change);
+    }
+    if (stop || credits.length + acknowledgements.length === 0) this.#next();
+    this.#reviewPause();
+  }
+
+  onDrain(): void {
+    this.#isBlocked = false;
+    this.#reviewPause();
+    this.#reviewFeeds();
+  }
+
+  imageChanged(): void {
+    this.#reviewFeeds();
+  }
+
+  /** A reset can look like this, so only `leave` releases the jobs at once. */
+  finish(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  stop(): void {
+    this.#state = 'ended';
+    this.#reviewFeeds();
+    if (this.#holder === undefined) return;
+    this.#holders.disconnect(
+      this.#holder,
+      this.#call,
+      this.#deps.clock.monotonicMs() - this.#heardMs,
+    );
+  }
+
+  #holderOf(open: OpenLeaderWork | undefined): ShareMember {
+    if (open === undefined && this.#holder !== undefined) return this.#holder;
+    if (open === undefined || this.#holder !== undefined) {
+      throw new ApiError('INVALID_REQUEST', 'the first message must have `open`, and no other one');
+    }
+    const image = this.#deps.image();
+    if (image.index < open.metadataVersion) {
+      throw new ApiError(
+        'LEADER_NOT_AVAILABLE',
+        'this broker does not have the settings of the queue yet: retry shortly',
+      );
+    }
+    checkQueue(image, open);
+    if (open.holder === '' || open.holder.length > NAME_MAX) {
+      throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
+    }
+    const holder = { group: open.group, member: open.holder };
+    this.#holders.connect(holder, this.#call, open.resumes);
+    this.#holder = holder;
+    const owner = this.#feedOwner(holder);
+    this.#feeds = open.topics.map((name, index) => new TopicFeed(name, index, owner, this.#deps));
+    return holder;
+  }
+
+  #feedOwner(holder: ShareMember): FeedOwner {
+    return {
+      holder,
+      wantsJobs: () => this.#state === 'working' && !this.#isBlocked,
+      isOpen: () => this.#state !== 'ended',
+      workerClockMs: () => this.#workerClockMs(),
+      onJobs: (jobs, bytes) => {
+        if ((this.#outbox?.bytes ?? 0) + bytes > JOBS_BYTES_AIM) this.#flush();
+        const outbox = this.#next();
+        outbox.bytes += bytes;
+        outbox.jobs.push(...jobs);
+        for (const { topic } of jobs) outbox.drained.delete(topic);
+      },
+      onDrained: (topic) => this.#next().drained.add(topic),
+      onWarning: (warning) => (this.#next().warning = warning),
+      onIdle: () => {
+        if (this.#state === 'stopping') this.#next();
+      },
+      onFailed: this.#call.fail,
+    };
+  }
+
+  #acknowledge(holder: ShareMember, range: RangeAcknowledgement): void {
+    const { id, topicId, partition, firstOffset, lastOffset } = range;
+    this.#unanswered++;
+    const done = (refusal: Refusal | undefined): void => {
+      this.#unanswered--;
+      this.#next().outcomes.push(outcomeOf(id, refusal));
+    };
+    const action = checkedAction(range.action);
+    if ('code' in action) done(action);
+    else {
+      const acknowledgements = [{ ...shareAction(action), firstOffset, lastOffset }];
+      this.#deps.shares.acknowledge(
+        { ...holder, at: { topicId, partition }, acknowledgements },
+        done,
+      );
+    }
+  }
+
+  #workerClockMs(): number {
+    return Math.floor(
+      this.#workerMs + (this.#deps.clock.monotonicMs() - this.#heardMs) * CLOCK_RATE_MIN,
+    );
+  }
+
+  /** The message that is sent at the end of this turn. */
+  #next(): Outbox {
+    if (this.#outbox === undefined) {
+      this.#outbox = { jobs: [], bytes: 0, drained: new Set(), outcomes: [], warning: '' };
+      this.#deps.timers.soon(() => this.#flush());
+    }
+    return this.#outbox;
+  }
+
+  #flush(): void {
+    const outbox = this.#outbox;
+    this.#outbox = undefined;
+    if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
+    const hasRoom = this.#call.stream.send({
+      clockMs: this.#workerClockMs(),
+      lockMs: this.#deps.queues.settings.of(this.#holder.group).recordLockDurationMs,
+      graceMs: this.#holders.graceMs,
+      jobs: outbox.jobs,
+      drained: [...outbox.drained],
+      outcomes: outbox.outcomes,
+      stopped: this.#state === 'stopping' && this.#feeds.every(({ isIdle }) => isIdle),
+      warning: outbox.warning,
+    });
+    if (!hasRoom) this.#isBlocked = true;
+    this.#reviewPause();
+  }
+
+  #reviewFeeds(): void {
+    for (const feed of this.#feeds) feed.review();
+  }
+
+  /** The stream is paused while too many acknowledgements wait, or the worker does not read. */
+  #reviewPause(): void {
+    const isPaused = this.#isBlocked || this.#unanswered >= ENTRIES_MAX;
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    if (isPaused) this.#call.stream.pause();
+    else this.#call.stream.resume();
+  }
+}
+
+interface Outbox {
+  readonly jobs: LockedJobs[];
+  bytes: number;
+  readonly drained: Set<number>;
+  readonly outcomes: JobOutcome[];
+  warning: string;
+}
+
+/** Bytes are copied, because a view would keep the whole message in memory. */
+function shareAction(action: JobAction): AcknowledgeAction {
+  switch (action.case) {
+    case 'accept': {
+      const { result } = action.value;
+      return { type: 'accept', result: result && new Uint8Array(result) };
+    }
+    case 'renew': {
+      const { progress } = action.value;
+      return progress === undefined
+        ? { type: 'renew' }
+        : { type: 'progress', progress: new Uint8Array(progress) };
+    }
+    case 'release':
+      return { type: 'release', ...action.value };
+    case 'reject':
+      return { type: 'reject', ...action.value };
+    case 'giveBack':
+      return { type: 'giveBack' };
+  }
+}

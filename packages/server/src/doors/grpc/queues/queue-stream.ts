@@ -1,0 +1,117 @@
+/** What the three streams of the `Queues` service have in common. */
+import { ApiError, ERRORS } from '@relevo/base/errors';
+import type { MessageStream } from '@relevo/base/ports';
+import {
+  DELAY_MAX_MS,
+  JOB_ERROR_LENGTH_MAX,
+  JOB_RESULT_BYTES_MAX,
+} from '@relevo/base/queue-headers';
+import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import type { JobAcknowledgementAction, JobOutcome } from '@relevo/rpc/gen/client/queues';
+import { WORKER_TOPICS_MAX } from '@relevo/rpc/work/held-job';
+import type { JobAction } from '@relevo/rpc/work/held-job';
+import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { Standing } from '../../../lifecycle/standing.ts';
+import type { NodeDeps } from '../../../node-types.ts';
+import type { Refusal } from '../../../partitions/partition-io.ts';
+import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
+import type { ShareIo } from '../../../shares/share-io.ts';
+
+export interface QueueDoorDeps extends Pick<
+  NodeDeps,
+  'clock' | 'timers' | 'random' | 'logger' | 'codecs'
+> {
+  readonly nodeId: number;
+  readonly image: () => ClusterImage;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly groups: Pick<GroupHost, 'call'>;
+  readonly shares: ShareIo;
+  readonly queues: QueueAdmin;
+}
+
+export interface QueueCall<Response> {
+  readonly stream: MessageStream<Response>;
+  /** The caller's address. */
+  readonly address: string;
+  /** Ends the call with this error. */
+  readonly fail: (error: unknown) => void;
+}
+
+export interface QueueStream<Request> {
+  /** May throw an ApiError, which ends the call. */
+  onMessage(request: Request): void;
+  onDrain?(): void;
+  imageChanged?(): void;
+  /** The caller has ended its side. The call ends when this resolves. */
+  finish(): Promise<void>;
+  /** The call has ended. */
+  stop(): void;
+}
+
+/** The target size of a message with jobs, in bytes. A larger job is sent alone. */
+export const JOBS_BYTES_AIM: number = 1024 * 1024;
+
+/** Throws an ApiError. It does not check that the topics exist. */
+export function checkQueue(
+  image: ClusterImage,
+  { group, topics }: { readonly group: string; readonly topics: readonly string[] },
+): void {
+  checkShareGroupsLevel(image);
+  checkGroupId(group);
+  if (
+    topics.length === 0 ||
+    topics.length > WORKER_TOPICS_MAX ||
+    new Set(topics).size < topics.length
+  ) {
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `a worker must name 1 to ${WORKER_TOPICS_MAX} topics, each once`,
+    );
+  }
+  for (const topic of topics) checkNameLength(topic);
+}
+
+/** The action with its text cut to size, or why it is invalid. */
+export function checkedAction(action: JobAcknowledgementAction): JobAction | Refusal {
+  switch (action.case) {
+    case 'accept':
+      return tooLarge('result', action.value.result) ?? action;
+    case 'renew':
+      return tooLarge('progress', action.value.progress) ?? action;
+    case 'release': {
+      const { delayMs, error } = action.value;
+      if ((delayMs ?? 0) <= DELAY_MAX_MS)
+        return { case: 'release', value: { delayMs, error: cut(error) } };
+      return invalid(
+        `a delay of ${delayMs} ms is too long: at most ${DELAY_MAX_MS} ms (30 days) are allowed`,
+      );
+    }
+    case 'reject':
+      return { case: 'reject', value: { reason: cut(action.value.reason) } };
+    case 'giveBack':
+      return action;
+    case undefined:
+      return invalid(
+        'the acknowledgement has no action: set accept, release, reject, renew or give_back',
+      );
+  }
+}
+
+export const outcomeOf = (id: number, refusal: Refusal | undefined): JobOutcome => ({
+  id,
+  error: ERRORS[refusal?.code ?? 'NONE'].number,
+  message: refusal?.message ?? '',
+});
+
+const invalid = (message: string): Refusal => ({ code: 'INVALID_REQUEST', message });
+
+const tooLarge = (what: string, bytes: Uint8Array | undefined): Refusal | undefined =>
+  bytes === undefined || bytes.length <= JOB_RESULT_BYTES_MAX
+    ? undefined
+    : invalid(`the ${what} has ${bytes.length} bytes: at most ${JOB_RESULT_BYTES_MAX} are allowed`);
+
+const cut = (text: string | undefined): string | undefined =>
+  text?.slice(0, JOB_ERROR_LENGTH_MAX).replace(/\p{Surrogate}$/u, '');

@@ -1,0 +1,173 @@
+/**
+ * Acquires the jobs of one topic on this leader for one worker, while the worker has credit.
+ *
+ * It first looks without waiting. If nothing is there, it reports the topic as drained, so that the worker asks elsewhere,
+ * and then waits for jobs.
+ */
+import type { TimerHandle } from '@relevo/base/ports';
+import type { TopicImage } from '@relevo/controller/image';
+import type { LockedJobs } from '@relevo/rpc/gen/client/queues';
+import type { PartitionAddress } from '../../../partitions/partition-io.ts';
+import type { AcquireOutcome, AcquireRefusal, ShareMember } from '../../../shares/share-io.ts';
+import { decodeJobs } from './acquired-jobs.ts';
+import { JOBS_BYTES_AIM } from './queue-stream.ts';
+import type { QueueDoorDeps } from './queue-stream.ts';
+
+const JOBS_AT_ONCE = 1_000;
+const WAIT_MS = 10_000;
+/** A partition that has refused is left out for this long. */
+const REFUSED_MS = 100;
+/** The worker is warned after this many such pauses without any job. */
+const PAUSES_PER_WARNING = 100;
+
+export interface FeedOwner {
+  readonly holder: ShareMember;
+  /** Call `review` after a change. */
+  wantsJobs(): boolean;
+  /** False: jobs cannot be sent any more. */
+  isOpen(): boolean;
+  workerClockMs(): number;
+  onJobs(jobs: readonly LockedJobs[], bytes: number): void;
+  onDrained(topic: number): void;
+  onWarning(warning: string): void;
+  onIdle(): void;
+  onFailed(error: unknown): void;
+}
+
+export class TopicFeed {
+  readonly #index: number;
+  readonly #name: string;
+  readonly #owner: FeedOwner;
+  readonly #deps: QueueDoorDeps;
+  readonly #refused = new Set<number>();
+  #topic: TopicImage | undefined;
+  #led: readonly PartitionAddress[] = [];
+  #credit = 0;
+  /** The worker has been told that the topic is drained. */
+  #isDrained = false;
+  #isRunning = false;
+  #endWait: (() => void) | undefined;
+  #pause: TimerHandle | undefined;
+  #pauses = 0;
+
+  /** `index`: the position of the topic in the worker's list. */
+  constructor(name: string, index: number, owner: FeedOwner, deps: QueueDoorDeps) {
+    this.#name = name;
+    this.#index = index;
+    this.#owner = owner;
+    this.#deps = deps;
+  }
+
+  /** No jobs are being acquired or decoded. */
+  get isIdle(): boolean {
+    return !this.#isRunning;
+  }
+
+  changeCredit(change: number): void {
+    this.#credit += change;
+    if (this.#credit <= 0) this.#isDrained = false;
+    if (change < 0) this.#endWait?.();
+    this.review();
+  }
+
+  /** Follows changes of the metadata and of `wantsJobs`. */
+  review(): void {
+    const { image, nodeId } = this.#deps;
+    const topic = image().topicsByName.get(this.#name);
+    if (topic !== this.#topic) {
+      this.#topic = topic;
+      this.#led =
+        topic?.partitions.flatMap(({ leader }, partition) =>
+          leader === nodeId && !topic.internal ? [{ topicId: topic.id, partition }] : [],
+        ) ?? [];
+      this.#endWait?.();
+    }
+    if (!this.#owner.wantsJobs()) this.#endWait?.();
+    else if (!this.#isRunning) this.#run().catch((error: unknown) => this.#owner.onFailed(error));
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#credit > 0 && this.#owner.wantsJobs()) {
+      const partitions = this.#led.filter(({ partition }) => !this.#refused.has(partition));
+      if (partitions.length === 0) {
+        this.#reportDrained();
+        break;
+      }
+      const wasWaiting = this.#isDrained;
+      const outcome = await this.#acquire(partitions);
+      if (outcome.partitions.length === 0 && !wasWaiting) this.#reportDrained();
+      else await this.#deliver(outcome);
+      // A worker with much credit must not keep the event loop to itself.
+      if (this.#credit > 0 && wasWaiting === this.#isDrained) {
+        await new Promise<void>((resume) => this.#deps.timers.soon(resume));
+      }
+    }
+    this.#isRunning = false;
+    this.#owner.onIdle();
+  }
+
+  async #acquire(partitions: readonly PartitionAddress[]): Promise<AcquireOutcome> {
+    const request = {
+      ...this.#owner.holder,
+      partitions: [partitions],
+      maxRecords: Math.min(this.#credit, JOBS_AT_ONCE),
+      maxBytes: JOBS_BYTES_AIM,
+      isStrict: true,
+      maxWaitMs: this.#isDrained ? WAIT_MS : 0,
+    };
+    const outcome = await new Promise<AcquireOutcome>((resolve) => {
+      this.#endWait = this.#deps.shares.acquire(request, resolve);
+    });
+    this.#endWait = undefined;
+    return outcome;
+  }
+
+  #reportDrained(): void {
+    if (this.#isDrained || this.#credit <= 0) return;
+    this.#isDrained = true;
+    this.#owner.onDrained(this.#index);
+  }
+
+  async #deliver({ partitions, lockDurationMs }: AcquireOutcome): Promise<void> {
+    const { shares, codecs } = this.#deps;
+    const owner = this.#owner;
+    const lockEndMs = owner.workerClockMs() + lockDurationMs;
+    const topic = this.#topic;
+    let room = JOBS_BYTES_AIM;
+    for (const acquired of partitions) {
+      if (acquired.kind === 'refused') {
+        this.#leaveOut(acquired);
+        continue;
+      }
+      const { at } = acquired;
+      const { runs, bytes, rest } = await decodeJobs(acquired, owner.isOpen() ? room : 0, codecs);
+      // If this fails, the locks expire.
+      if (rest.length > 0)
+        shares.acknowledge({ ...owner.holder, at, acknowledgements: rest }, () => undefined);
+      if (runs.length === 0) continue;
+      room -= bytes;
+      for (const { records } of runs) this.#credit -= records.length;
+      this.#isDrained = false;
+      this.#pauses = 0;
+      const leaderEpoch = topic?.partitions[at.partition]?.leaderEpoch ?? -1;
+      const common = { topic: this.#index, topicId: at.topicId, leaderEpoch, lockEndMs };
+      owner.onJobs(
+        runs.map((run) => ({ ...common, ...run })),
+        bytes,
+      );
+    }
+  }
+
+  #leaveOut({ at, message }: AcquireRefusal): void {
+    this.#refused.add(at.partition);
+    if (this.#pause !== undefined) return;
+    if (++this.#pauses % PAUSES_PER_WARNING === 0) this.#owner.onWarning(message);
+    this.#pause = this.#deps.timers.after(REFUSED_MS, () => {
+      this.#pause = undefined;
+      this.#refused.clear();
+      this.#endWait?.();
+      this.review();
+    });
+  }
+}
