@@ -3,7 +3,7 @@
 /** Share groups deliver the record at this time, in ms since 1970. Any producer can set it. */
 export const DELIVER_AT_HEADER = 'relevo-deliver-at';
 
-/** The longest delay of a job: 30 days. A later `relevo-deliver-at` counts as this long after the record's timestamp. */
+/** The longest delay of a job: 30 days. A later `relevo-deliver-at` counts as this long after the leader has read it. */
 export const DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
 
 /** The largest result or progress of a job. */

@@ -17,6 +17,12 @@ export class DeadlineQueue<Key> {
   readonly #deadlines = new Map<Key, Deadline>();
   /** A binary heap. An entry whose time is not its deadline's `queuedMs` is out of date. */
   readonly #heap: Queued<Key>[] = [];
+  readonly #isFirst: ((key: Key, other: Key) => boolean) | undefined;
+
+  /** `isFirst` orders keys with the same deadline. Default: any order. */
+  constructor(isFirst?: (key: Key, other: Key) => boolean) {
+    this.#isFirst = isFirst;
+  }
 
   get size(): number {
     return this.#deadlines.size;
@@ -75,6 +81,11 @@ export class DeadlineQueue<Key> {
     return undefined;
   }
 
+  #isBefore(entry: Queued<Key>, other: Queued<Key>): boolean {
+    if (entry.atMs !== other.atMs) return entry.atMs < other.atMs;
+    return this.#isFirst?.(entry.key, other.key) === true;
+  }
+
   #push(entry: Queued<Key>): void {
     const heap = this.#heap;
     let at = heap.length;
@@ -82,7 +93,7 @@ export class DeadlineQueue<Key> {
     while (at > 0) {
       const parent = (at - 1) >> 1;
       const above = heap[parent];
-      if (above === undefined || above.atMs <= entry.atMs) break;
+      if (above === undefined || !this.#isBefore(entry, above)) break;
       heap[at] = above;
       at = parent;
     }
@@ -102,11 +113,11 @@ export class DeadlineQueue<Key> {
       if (left === undefined) break;
       let least = left;
       const right = heap[child + 1];
-      if (right !== undefined && right.atMs < left.atMs) {
+      if (right !== undefined && this.#isBefore(right, left)) {
         least = right;
         child++;
       }
-      if (least.atMs >= last.atMs) break;
+      if (!this.#isBefore(least, last)) break;
       heap[at] = least;
       at = child;
     }

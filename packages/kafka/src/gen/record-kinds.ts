@@ -74,6 +74,12 @@ import { type GroupMemberJoinKey, GroupMemberJoinKeyCodec } from './group-member
 import { type GroupMemberJoinValue, GroupMemberJoinValueCodec } from './group-member-join-value.ts';
 import { type GroupRebalanceKey, GroupRebalanceKeyCodec } from './group-rebalance-key.ts';
 import { type GroupRebalanceValue, GroupRebalanceValueCodec } from './group-rebalance-value.ts';
+import { type ShareWriterKey, ShareWriterKeyCodec } from './share-writer-key.ts';
+import { type ShareWriterValue, ShareWriterValueCodec } from './share-writer-value.ts';
+import { type ShareDelayPageKey, ShareDelayPageKeyCodec } from './share-delay-page-key.ts';
+import { type ShareDelayPageValue, ShareDelayPageValueCodec } from './share-delay-page-value.ts';
+import { type ShareJobNoteKey, ShareJobNoteKeyCodec } from './share-job-note-key.ts';
+import { type ShareJobNoteValue, ShareJobNoteValueCodec } from './share-job-note-value.ts';
 import { type ShareSnapshotKey, ShareSnapshotKeyCodec } from './share-snapshot-key.ts';
 import { type ShareSnapshotValue, ShareSnapshotValueCodec } from './share-snapshot-value.ts';
 import { type ShareUpdateKey, ShareUpdateKeyCodec } from './share-update-key.ts';
@@ -211,6 +217,24 @@ export const groupRebalanceRecord: RecordKind<GroupRebalanceKey, GroupRebalanceV
   type: 10002,
   key: GroupRebalanceKeyCodec,
   value: GroupRebalanceValueCodec,
+};
+
+export const shareWriterRecord: RecordKind<ShareWriterKey, ShareWriterValue> = {
+  type: 10010,
+  key: ShareWriterKeyCodec,
+  value: ShareWriterValueCodec,
+};
+
+export const shareDelayPageRecord: RecordKind<ShareDelayPageKey, ShareDelayPageValue> = {
+  type: 10011,
+  key: ShareDelayPageKeyCodec,
+  value: ShareDelayPageValueCodec,
+};
+
+export const shareJobNoteRecord: RecordKind<ShareJobNoteKey, ShareJobNoteValue> = {
+  type: 10012,
+  key: ShareJobNoteKeyCodec,
+  value: ShareJobNoteValueCodec,
 };
 
 export const shareSnapshotRecord: RecordKind<ShareSnapshotKey, ShareSnapshotValue> = {

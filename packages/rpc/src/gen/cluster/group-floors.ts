@@ -30,6 +30,10 @@ export interface ReportFloorsRequest {
   readonly coordinators: readonly CoordinatorEpoch[];
   /** Replaces what the sender has said about these partitions before. */
   readonly topics: readonly TopicFloors[];
+  /**
+   * The report is about share groups, and `coordinators` are partitions of `__share_group_state`.
+   */
+  readonly isOfShareGroups: boolean;
 }
 
 /** Creates a ReportFloorsRequest. Missing fields get proto3's default. */
@@ -41,6 +45,7 @@ export const reportFloorsRequest = (
   sequence: init.sequence ?? 0,
   coordinators: init.coordinators ?? [],
   topics: init.topics ?? [],
+  isOfShareGroups: init.isOfShareGroups ?? false,
 });
 
 export const ReportFloorsRequestCodec: MessageCodec<ReportFloorsRequest> = messageCodec(
@@ -58,6 +63,7 @@ function sizeReportFloorsRequest(message: ReportFloorsRequest, encoder: Encoder)
     size += 1 + encoder.close(encoder.open(), sizeCoordinatorEpoch(item, encoder));
   for (const item of message.topics)
     size += 1 + encoder.close(encoder.open(), sizeTopicFloors(item, encoder));
+  if (message.isOfShareGroups) size += 1 + 1;
   return size;
 }
 
@@ -84,6 +90,10 @@ function writeReportFloorsRequest(message: ReportFloorsRequest, encoder: Encoder
     encoder.nested();
     writeTopicFloors(item, encoder);
   }
+  if (message.isOfShareGroups) {
+    encoder.byte(48);
+    encoder.bool(message.isOfShareGroups);
+  }
 }
 
 function readReportFloorsRequest(decoder: Decoder, end: number): ReportFloorsRequest {
@@ -92,6 +102,7 @@ function readReportFloorsRequest(decoder: Decoder, end: number): ReportFloorsReq
   let sequence: number = 0;
   const coordinators: CoordinatorEpoch[] = [];
   const topics: TopicFloors[] = [];
+  let isOfShareGroups: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -110,12 +121,15 @@ function readReportFloorsRequest(decoder: Decoder, end: number): ReportFloorsReq
       case 42:
         topics.push(readTopicFloors(decoder, decoder.end()));
         break;
+      case 48:
+        isOfShareGroups = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { brokerId, brokerEpoch, sequence, coordinators, topics };
+  return { brokerId, brokerEpoch, sequence, coordinators, topics, isOfShareGroups };
 }
 
 export interface CoordinatorEpoch {

@@ -1,0 +1,64 @@
+/** Why acknowledgements are refused. All of a request are checked before any is applied. */
+import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/base/queue-headers';
+import type { Acknowledgement } from './share-types.ts';
+import type { UnfinishedJobs } from './unfinished-jobs.ts';
+
+/** What is wrong with them in any state. */
+export function whyInvalid(acknowledgements: readonly Acknowledgement[]): string | undefined {
+  let before = -1;
+  for (const each of acknowledgements) {
+    const { firstOffset, lastOffset } = each;
+    const areWhole = Number.isSafeInteger(firstOffset) && Number.isSafeInteger(lastOffset);
+    if (!areWhole || firstOffset <= before || lastOffset < firstOffset) {
+      return `the range ${firstOffset} to ${lastOffset} is invalid: send ranges in order of offset, without overlaps`;
+    }
+    before = lastOffset;
+    const delayMs = each.type === 'release' ? (each.delayMs ?? 0) : 0;
+    if (!(delayMs >= 0 && delayMs <= DELAY_MAX_MS)) {
+      return `offset ${firstOffset} cannot be delayed by ${delayMs} ms: use 0 to ${DELAY_MAX_MS} ms (30 days)`;
+    }
+    const data = dataOf(each);
+    if (data === undefined) continue;
+    if (lastOffset > firstOffset) {
+      return `offsets ${firstOffset} to ${lastOffset} have one result or progress: send one for each job`;
+    }
+    if (data.length > JOB_RESULT_BYTES_MAX) {
+      return `the result or progress of offset ${firstOffset} has ${data.length} bytes: use at most ${JOB_RESULT_BYTES_MAX}`;
+    }
+  }
+  return undefined;
+}
+
+function dataOf(acknowledgement: Acknowledgement): Uint8Array | undefined {
+  if (acknowledgement.type === 'progress') return acknowledgement.progress;
+  return acknowledgement.type === 'accept' ? acknowledgement.result : undefined;
+}
+
+/** S2: only the holder may acknowledge a record. */
+export function whyNotHeld(
+  jobs: UnfinishedJobs,
+  member: string,
+  acknowledgements: readonly Acknowledgement[],
+): string | undefined {
+  for (const { firstOffset, lastOffset } of acknowledgements) {
+    for (let offset = firstOffset; offset <= lastOffset; ) {
+      const range = jobs.window.find(offset);
+      if (range?.member !== member || range.grant !== 0) {
+        return `offset ${offset} ${explanation(jobs, member, offset)}`;
+      }
+      offset = range.lastOffset + 1;
+    }
+  }
+  return undefined;
+}
+
+function explanation(jobs: UnfinishedJobs, member: string, offset: number): string {
+  const { state, member: holder = member } = jobs.statusOf(offset, 0);
+  if (state === 'done' || state === 'failed') {
+    return 'is already finished: a job can be accepted or rejected only once';
+  }
+  if (holder !== member) {
+    return `is held by another member, "${holder}": only the holder may acknowledge it`;
+  }
+  return 'is not held by this member: it was released, its lock has run out, or the leader has changed. The job will be delivered again';
+}

@@ -1,0 +1,154 @@
+/** The delayed jobs of one share partition: encoded pages, and a heap of the pages by their earliest job. */
+import { assert } from '@relevo/base/assert';
+import { DeadlineQueue } from '../deadline-queue.ts';
+import { decodePage, encodePage, pageOf } from './delay-page.ts';
+import type { DelayedJob } from './delay-page.ts';
+import { firstIndexWhere } from './offset-ranges.ts';
+import type { StoredPage } from './share-calls.ts';
+
+const NO_JOBS: Uint8Array = new Uint8Array(0);
+
+export class DelayedJobs {
+  readonly #pages = new Map<number, Uint8Array>();
+  /** The keys of `#pages`, in order. */
+  readonly #numbers: number[] = [];
+  readonly #times = new DeadlineQueue<number>((page, other) => page < other);
+  /** For order per key: when the failed job of a key comes again. */
+  readonly #retries = new Map<number, number>();
+  readonly #changed = new Set<number>();
+  #count = 0;
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get pageCount(): number {
+    return this.#pages.size;
+  }
+
+  get changedPageCount(): number {
+    return this.#changed.size;
+  }
+
+  /** Infinity: there are no jobs. */
+  get firstOffset(): number {
+    return this.#jobsOf(this.#numbers[0] ?? -1)[0]?.offset ?? Infinity;
+  }
+
+  /** No job is due before this time. */
+  get nextDueMs(): number {
+    return this.#times.nextMs() ?? Infinity;
+  }
+
+  /** Undefined: no job with this key waits for another attempt. */
+  retryMsOf(key: number): number | undefined {
+    return this.#retries.get(key);
+  }
+
+  load({ page, jobs: bytes }: StoredPage): void {
+    const jobs = decodePage(page, bytes);
+    for (const job of jobs) this.#added(job);
+    this.#store(page, jobs, bytes);
+    this.#changed.delete(page);
+  }
+
+  add(jobs: readonly DelayedJob[]): void {
+    const pages = new Map<number, DelayedJob[]>();
+    for (const job of jobs) {
+      const page = pageOf(job.offset);
+      const all = pages.get(page) ?? this.#jobsOf(page);
+      pages.set(page, all);
+      all.push(job);
+      this.#added(job);
+    }
+    for (const [page, all] of pages) this.#store(page, all.sort(byOffset));
+  }
+
+  /** Removes the earliest job if it is due. Of jobs with the same time, the lowest offset is first. */
+  takeDue(wallMs: number): DelayedJob | undefined {
+    const page = this.#times.take(wallMs);
+    if (page === undefined) return undefined;
+    const jobs = this.#jobsOf(page);
+    const dueMs = earliestMs(jobs);
+    const job = jobs.find((each) => each.dueMs === dueMs);
+    assert(job !== undefined, 'a page of delayed jobs is empty');
+    jobs.splice(jobs.indexOf(job), 1);
+    this.#removed(job);
+    this.#store(page, jobs);
+    return job;
+  }
+
+  /** Removes the jobs from `from` to before `to` in the first page that has any. Returns how many. */
+  removeSome(from: number, to: number): number {
+    const [first] = this.between(from, to);
+    if (first === undefined) return 0;
+    const before = this.#count;
+    const left: DelayedJob[] = [];
+    for (const job of this.#jobsOf(pageOf(first.offset))) {
+      if (job.offset >= from && job.offset < to) this.#removed(job);
+      else left.push(job);
+    }
+    this.#store(pageOf(first.offset), left);
+    return before - this.#count;
+  }
+
+  /** The jobs from `from` to before `to` that are due by `untilMs`, in order of offset. */
+  *between(from: number, to: number, untilMs: number = Infinity): Generator<DelayedJob> {
+    for (let index = this.#indexOf(pageOf(from)); ; index++) {
+      const page = this.#numbers[index];
+      if (page === undefined || page > pageOf(to)) return;
+      if ((this.#times.get(page) ?? 0) > untilMs) continue;
+      for (const job of this.#jobsOf(page)) {
+        if (job.offset >= from && job.offset < to && job.dueMs <= untilMs) yield job;
+      }
+    }
+  }
+
+  /** The pages that have changed since the last call. */
+  takeChanges(): StoredPage[] {
+    const pages = [...this.#changed];
+    this.#changed.clear();
+    return pages.map((page) => ({ page, jobs: this.#pages.get(page) ?? NO_JOBS }));
+  }
+
+  #jobsOf(page: number): DelayedJob[] {
+    const bytes = this.#pages.get(page);
+    return bytes === undefined ? [] : decodePage(page, bytes);
+  }
+
+  #indexOf(page: number): number {
+    return firstIndexWhere(this.#numbers, (number) => number >= page);
+  }
+
+  #store(page: number, jobs: readonly DelayedJob[], bytes?: Uint8Array): void {
+    this.#changed.add(page);
+    if (jobs.length === 0) {
+      if (this.#pages.delete(page)) this.#numbers.splice(this.#indexOf(page), 1);
+      this.#times.delete(page);
+      return;
+    }
+    if (!this.#pages.has(page)) this.#numbers.splice(this.#indexOf(page), 0, page);
+    this.#pages.set(page, bytes ?? encodePage(jobs));
+    const dueMs = earliestMs(jobs);
+    // A deadline that is only put off would keep its place in the order.
+    if (dueMs !== this.#times.get(page)) this.#times.delete(page);
+    this.#times.set(page, dueMs);
+  }
+
+  #added(job: DelayedJob): void {
+    this.#count++;
+    if (blocksKey(job)) this.#retries.set(job.key, job.dueMs);
+  }
+
+  #removed(job: DelayedJob): void {
+    this.#count--;
+    if (blocksKey(job)) this.#retries.delete(job.key);
+  }
+}
+
+const blocksKey = ({ deliveryCount, key }: DelayedJob): boolean => deliveryCount > 0 && key >= 0;
+
+const byOffset = (a: DelayedJob, b: DelayedJob): number => a.offset - b.offset;
+
+const earliestMs = (jobs: readonly DelayedJob[]): number =>
+  jobs.reduce((least, { dueMs }) => Math.min(least, dueMs), Infinity);

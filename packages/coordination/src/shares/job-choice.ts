@@ -1,0 +1,82 @@
+/** Which jobs a member gets next: due jobs in order of time, then the others in order of offset. */
+import { isDue } from './job-intake.ts';
+import { NO_KEY } from './job-window.ts';
+import type { JobRange } from './job-window.ts';
+import { sizeOf } from './offset-ranges.ts';
+import type { ShareRules } from './share-rules.ts';
+import type { OffsetRange } from './share-types.ts';
+import type { UnfinishedJobs } from './unfinished-jobs.ts';
+
+export interface Demand {
+  readonly member: string;
+  readonly maxRecords: number;
+  /** False: it may get the rest of the last batch too. */
+  readonly isStrict: boolean;
+  /** That of a new leader can be below jobs that the last leader has seen. */
+  readonly highWatermark: number;
+}
+
+export interface Choice {
+  /** In order of offset. */
+  readonly ranges: readonly OffsetRange[];
+  /** After these, no member can get anything. */
+  readonly isExhausted: boolean;
+}
+
+export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules): Choice {
+  const { window } = jobs;
+  const locks = rules.locksMax - window.counts.acquired;
+  const wanted = Math.min(demand.maxRecords, locks);
+  const ranges: OffsetRange[] = [];
+  let taken = 0;
+  let isExhausted = true;
+  let hasSuspect: boolean | undefined;
+  for (const range of inTurn(jobs, rules)) {
+    const room = (range.isInOneBatch && !demand.isStrict ? locks : wanted) - taken;
+    const { firstOffset } = range;
+    let count = Math.min(sizeOf(range), room, demand.highWatermark - firstOffset);
+    if (isSuspect(range, rules)) {
+      hasSuspect ??= window.ranges.some((each) => each.member === demand.member && isSuspect(each, rules));
+      count = Math.min(count, hasSuspect ? 0 : 1);
+      hasSuspect = true;
+    }
+    if (count > 0) {
+      ranges.push({ firstOffset, lastOffset: firstOffset + count - 1 });
+      taken += count;
+    }
+    if (count < sizeOf(range) || taken >= wanted) isExhausted = false;
+    if (taken >= wanted) break;
+  }
+  return { ranges: ranges.sort((a, b) => a.firstOffset - b.firstOffset), isExhausted };
+}
+
+/**
+ * A job that kills its worker also uses up the attempts of the worker's other jobs. So for their last two attempts, a
+ * member gets such jobs one at a time.
+ */
+function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: ShareRules): boolean {
+  const failures = state === 'acquired' ? deliveryCount - 1 : deliveryCount;
+  return wasAbandoned && failures >= Math.max(2, rules.deliveryCountLimit - 2);
+}
+
+function* inTurn(jobs: UnfinishedJobs, rules: ShareRules): Generator<JobRange> {
+  let ranges = rules.isOrderedByKey ? firstOfFreeKeys(jobs) : jobs.window.ranges;
+  if (jobs.window.counts.due > 0) {
+    const all = [...ranges];
+    yield* all.filter(isDue).sort((a, b) => a.dueMs - b.dueMs);
+    ranges = all;
+  }
+  for (const range of ranges) if (range.state === 'available' && range.dueMs === 0) yield range;
+}
+
+/** The first available job of each key that nobody holds and that waits for no retry. */
+function* firstOfFreeKeys({ window, delayed }: UnfinishedJobs): Iterable<JobRange> {
+  const taken = new Set<number>();
+  for (const { state, key } of window.ranges) if (state === 'acquired') taken.add(key);
+  for (const range of window.ranges) {
+    const { state, key } = range;
+    if (state !== 'available' || (key !== NO_KEY && taken.has(key))) continue;
+    taken.add(key);
+    if (delayed.retryMsOf(key) === undefined) yield range;
+  }
+}

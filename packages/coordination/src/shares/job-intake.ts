@@ -1,0 +1,128 @@
+/** How jobs enter the window: from the log, and when their delay ends. */
+import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
+import type { DelayedJob } from './delay-page.ts';
+import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
+import type { JobRange } from './job-window.ts';
+import { appendRange, firstIndexWhere, offsetsOf, only } from './offset-ranges.ts';
+import type { ShareRules } from './share-rules.ts';
+import type { OffsetRange } from './share-types.ts';
+import type { UnfinishedJobs } from './unfinished-jobs.ts';
+
+/** The leader reads on while fewer jobs are available. */
+const READ_AHEAD_JOBS = 1_000;
+/** Jobs that wait in the window: for a member, for their key, or for the dead-letter topic. */
+const WAITING_JOBS_MAX = 10_000;
+/** With this many pages of delayed jobs, the leader reads no further. */
+const DELAY_PAGES_MAX = 100_000;
+/** Delayed jobs that one call of `scan` takes. */
+const DELAYS_PER_SCAN_MAX = 16_384;
+/** Due jobs in the window. With order per key, many of them may wait for one key. */
+const DUE_JOBS_MAX = 200;
+const ORDERED_DUE_JOBS_MAX = 2_000;
+
+/** The jobs in one record batch. Markers and aborted batches have none. */
+export interface BatchJobs {
+  /** The offset after the batch. */
+  readonly nextOffset: number;
+  readonly offsets: ArrayLike<number>;
+  /** The time of the first delivery, in ms since 1970; 0: at once. */
+  dueMsAt(index: number): number;
+  /** A hash of the key below 2^30, or `NO_KEY`. */
+  keyAt(index: number): number;
+}
+
+/** Whether to `scan` more of the log. `isStarved`: a member got less than it asked for. */
+export function wantsMore(jobs: UnfinishedJobs, isStarved: boolean): boolean {
+  if (roomIn(jobs) < READ_AHEAD_JOBS || jobs.delayed.pageCount >= DELAY_PAGES_MAX) return false;
+  const { available, due } = jobs.window.counts;
+  return isStarved || available - due < READ_AHEAD_JOBS;
+}
+
+/** Takes the jobs of the first batch that ends after `jobs.endOffset`. Returns false if not all of them had room. */
+export function scan(jobs: UnfinishedJobs, batch: BatchJobs, rules: ShareRules, wallMs: number): boolean {
+  const { offsets, nextOffset } = batch;
+  const from = jobs.endOffset;
+  if (nextOffset <= from) return true;
+  const room = roomIn(jobs);
+  const delayed: DelayedJob[] = [];
+  const runs: OffsetRange[] = [];
+  let added = 0;
+  let index = firstIndexWhere(offsets, (offset) => offset >= from);
+  for (; index < offsets.length && added < room && delayed.length < DELAYS_PER_SCAN_MAX; index++) {
+    const offset = offsets[index] ?? 0;
+    const dueMs = Math.min(batch.dueMsAt(index), wallMs + DELAY_MAX_MS);
+    const key = rules.isOrderedByKey ? batch.keyAt(index) : UNKNOWN_KEY;
+    if (dueMs > 0) {
+      delayed.push({ offset, dueMs, deliveryCount: 0, key });
+      continue;
+    }
+    added++;
+    if (rules.isOrderedByKey) jobs.window.add(only(offset), { key });
+    else appendRange(runs, only(offset));
+  }
+  for (const run of runs) jobs.window.add(run, { isInOneBatch: true });
+  if (delayed.length > 0) jobs.delayed.add(delayed);
+  jobs.endOffset = offsets[index] ?? nextOffset;
+  // Available jobs need no write: the next leader finds them in the log.
+  if (delayed.length > 0 || jobs.window.ranges.length === 0) jobs.changed();
+  return index === offsets.length;
+}
+
+/** For order per key: the first job whose key must be read before anything is delivered. */
+export function firstUnknownKey({ window }: UnfinishedJobs, rules: ShareRules): number | undefined {
+  if (!rules.isOrderedByKey || window.counts.unknownKeys === 0) return undefined;
+  return window.ranges.find(({ key }) => key === UNKNOWN_KEY)?.firstOffset;
+}
+
+/** `batch` is the first one that ends after `from`. */
+export function learnKeys({ window }: UnfinishedJobs, from: number, batch: BatchJobs): void {
+  const ranges = window.isolate({ firstOffset: from, lastOffset: batch.nextOffset - 1 });
+  for (const offset of ranges.filter(({ key }) => key === UNKNOWN_KEY).flatMap(offsetsOf)) {
+    const index = firstIndexWhere(batch.offsets, (each) => each >= offset);
+    const key = batch.offsets[index] === offset ? batch.keyAt(index) : NO_KEY;
+    for (const range of window.isolate(only(offset))) window.change(range, { key });
+  }
+}
+
+/** When `admitDue` has something to do next, in ms since 1970. */
+export function nextAdmissionMs(jobs: UnfinishedJobs, rules: ShareRules): number {
+  const { due, archiving } = jobs.window.counts;
+  const dueMax = rules.isOrderedByKey ? ORDERED_DUE_JOBS_MAX : DUE_JOBS_MAX;
+  return due < dueMax && archiving < WAITING_JOBS_MAX ? jobs.delayed.nextDueMs : Infinity;
+}
+
+/** Moves some due jobs into the window, earliest first. */
+export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): void {
+  for (let left = DUE_JOBS_MAX; left > 0 && nextAdmissionMs(jobs, rules) <= wallMs; left--) {
+    const job = jobs.delayed.takeDue(wallMs);
+    if (job === undefined) return;
+    const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
+    if (retryMs === undefined || job.deliveryCount > 0) jobs.window.add(only(job.offset), job);
+    else jobs.delayed.add([{ ...job, dueMs: retryMs + 1 }]);
+    jobs.changed();
+  }
+}
+
+/** Due jobs whose key waits for a retry give up their places. Otherwise they could keep that retry out of the window. */
+export function postponeBlocked(jobs: UnfinishedJobs): void {
+  const { window, delayed } = jobs;
+  if (window.counts.due === 0) return;
+  for (const range of window.ranges.filter(isDue)) {
+    const { firstOffset: offset, deliveryCount, key } = range;
+    const retryMs = delayed.retryMsOf(key);
+    if (retryMs === undefined) continue;
+    if (deliveryCount > 0) window.change(range, { dueMs: 0 });
+    else {
+      window.remove(range);
+      delayed.add([{ offset, deliveryCount, key, dueMs: retryMs + 1 }]);
+      jobs.changed();
+    }
+  }
+}
+
+export const isDue = ({ state, dueMs }: JobRange): boolean => state === 'available' && dueMs > 0;
+
+function roomIn({ window }: UnfinishedJobs): number {
+  const { available, due, archiving } = window.counts;
+  return WAITING_JOBS_MAX - (available - due) - archiving;
+}

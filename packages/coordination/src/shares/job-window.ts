@@ -1,0 +1,130 @@
+/**
+ * The unfinished jobs that a leader has looked at, except delayed ones, as ranges in order of offset. Finished jobs are
+ * removed, so a slow job uses one place, however far the others get ahead of it.
+ */
+import { appendRange, firstIndexWhere, sizeOf } from './offset-ranges.ts';
+import type { RangeState, StoredRange } from './share-calls.ts';
+import type { OffsetRange } from './share-types.ts';
+
+/** The record has no key. Hashes of keys are not negative. */
+export const NO_KEY = -1;
+/** Keys are read only for order per key. */
+export const UNKNOWN_KEY = -2;
+
+interface Facts {
+  firstOffset: number;
+  lastOffset: number;
+  state: RangeState;
+  deliveryCount: number;
+  /** The holder, while the range is acquired. Undefined: it got the range from an earlier leader. */
+  member: string | undefined;
+  /** Monotonic time. */
+  lockedUntilMs: number;
+  /** While the range is acquired but not sent yet, the id of its grant; else 0. */
+  grant: number;
+  /** The time at which its delay ended; 0: it had none. */
+  dueMs: number;
+  /** Unless this is `UNKNOWN_KEY`, the range has one record. */
+  key: number;
+  /** It is known to lie within one batch. */
+  isInOneBatch: boolean;
+  /** The last attempt ended without an acknowledgement. */
+  wasAbandoned: boolean;
+  hasProgress: boolean;
+}
+
+export type JobRange = Readonly<Facts>;
+
+type Counts = Record<RangeState | 'due' | 'unknownKeys', number>;
+
+export class JobWindow {
+  readonly #ranges: JobRange[] = [];
+  readonly #counts: Counts = { available: 0, acquired: 0, archiving: 0, due: 0, unknownKeys: 0 };
+
+  get ranges(): readonly JobRange[] {
+    return this.#ranges;
+  }
+
+  /** Numbers of records. `due`: the available ones whose delay has ended. */
+  get counts(): Readonly<Counts> {
+    return this.#counts;
+  }
+
+  add({ firstOffset, lastOffset }: OffsetRange, facts: Partial<Facts>): void {
+    const range: JobRange = {
+      firstOffset,
+      lastOffset,
+      state: facts.state ?? 'available',
+      deliveryCount: facts.deliveryCount ?? 0,
+      member: undefined,
+      lockedUntilMs: facts.lockedUntilMs ?? Infinity,
+      grant: 0,
+      dueMs: facts.dueMs ?? 0,
+      key: facts.key ?? UNKNOWN_KEY,
+      isInOneBatch: facts.isInOneBatch ?? false,
+      wasAbandoned: false,
+      hasProgress: false,
+    };
+    this.#ranges.splice(this.#indexOf(firstOffset), 0, range);
+    this.#count(range, 1);
+  }
+
+  change(range: JobRange, facts: Partial<Facts>): void {
+    this.#count(range, -1);
+    Object.assign(range, facts);
+    this.#count(range, 1);
+  }
+
+  remove(range: JobRange): void {
+    this.#ranges.splice(this.#indexOf(range.firstOffset), 1);
+    this.#count(range, -1);
+  }
+
+  find(offset: number): JobRange | undefined {
+    const range = this.#ranges[this.#indexOf(offset)];
+    return range !== undefined && range.firstOffset <= offset ? range : undefined;
+  }
+
+  /** The ranges that have offsets in `part`. */
+  overlapping({ firstOffset, lastOffset }: OffsetRange): JobRange[] {
+    const end = firstIndexWhere(this.#ranges, (range) => range.firstOffset > lastOffset);
+    return this.#ranges.slice(this.#indexOf(firstOffset), end);
+  }
+
+  /** Splits ranges at both ends of `part`, and returns those within it. */
+  isolate({ firstOffset, lastOffset }: OffsetRange): JobRange[] {
+    this.#splitBefore(firstOffset);
+    this.#splitBefore(lastOffset + 1);
+    return this.overlapping({ firstOffset, lastOffset });
+  }
+
+  stored(): StoredRange[] {
+    const stored: StoredRange[] = [];
+    for (const { firstOffset, lastOffset, state, deliveryCount } of this.#ranges) {
+      appendRange(stored, { firstOffset, lastOffset, state, deliveryCount }, areAlike);
+    }
+    return stored;
+  }
+
+  #splitBefore(offset: number): void {
+    const index = this.#indexOf(offset);
+    const range: Facts | undefined = this.#ranges[index];
+    if (range === undefined || range.firstOffset >= offset) return;
+    this.#ranges.splice(index + 1, 0, { ...range, firstOffset: offset });
+    range.lastOffset = offset - 1;
+  }
+
+  #indexOf(offset: number): number {
+    return firstIndexWhere(this.#ranges, (range) => range.lastOffset >= offset);
+  }
+
+  #count(range: JobRange, sign: 1 | -1): void {
+    const records = sign * sizeOf(range);
+    this.#counts[range.state] += records;
+    if (range.state === 'available' && range.dueMs > 0) this.#counts.due += records;
+    if (range.key === UNKNOWN_KEY) this.#counts.unknownKeys += records;
+  }
+}
+
+const areAlike = (a: StoredRange, b: StoredRange): boolean =>
+  a.state === b.state && a.deliveryCount === b.deliveryCount;

@@ -1,0 +1,34 @@
+/** Helpers for sorted lists of offsets and ranges. */
+import type { OffsetRange } from './share-types.ts';
+
+export const sizeOf = ({ firstOffset, lastOffset }: OffsetRange): number =>
+  lastOffset - firstOffset + 1;
+
+export const only = (offset: number): OffsetRange => ({ firstOffset: offset, lastOffset: offset });
+
+export const offsetsOf = (range: OffsetRange): number[] =>
+  Array.from({ length: sizeOf(range) }, (_, index) => range.firstOffset + index);
+
+/** Binary search: `holds` must be false up to some item, and true from there on. Returns the length if it never holds. */
+export function firstIndexWhere<Item>(items: ArrayLike<Item>, holds: (item: Item) => boolean): number {
+  let low = 0;
+  for (let high = items.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    const item = items[middle];
+    if (item !== undefined && holds(item)) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
+
+/** Appends `range`, or extends the last range if they touch and are alike. */
+export function appendRange<Range extends { firstOffset: number; lastOffset: number }>(
+  ranges: Range[],
+  range: Range,
+  areAlike: (a: Range, b: Range) => boolean = () => true,
+): void {
+  const last = ranges.at(-1);
+  if (last?.lastOffset === range.firstOffset - 1 && areAlike(last, range)) {
+    last.lastOffset = range.lastOffset;
+  } else ranges.push(range);
+}

@@ -1,0 +1,126 @@
+/** The calls of the share coordinator. Leaders of partitions keep the state of their share partitions there. */
+import type { LowestOffset } from '../groups/group-calls.ts';
+import type { JobStatus, OffsetRange } from './share-types.ts';
+
+export interface SharePartitionId {
+  readonly group: string;
+  readonly topicId: string;
+  readonly partition: number;
+}
+
+/** `archiving`: the job has failed for good, and its dead letter is not written yet. */
+export type RangeState = 'available' | 'acquired' | 'archiving';
+
+export interface StoredRange extends OffsetRange {
+  readonly state: RangeState;
+  readonly deliveryCount: number;
+}
+
+/** An offset below `endOffset` is finished, unless it is in `ranges` or in a page of delayed jobs. */
+export interface StoredWindow {
+  /** The first unfinished offset. */
+  readonly startOffset: number;
+  /** The first offset that the leader has not looked at. */
+  readonly endOffset: number;
+  readonly ranges: readonly StoredRange[];
+}
+
+/** See `delay-page.ts`. Empty `jobs` delete the page. */
+export interface StoredPage {
+  readonly page: number;
+  readonly jobs: Uint8Array;
+}
+
+/** A batch of dead letters that may be written already. The next leader repeats it as the same idempotent producer. */
+export interface DeadLetterBatch {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly producerId: number;
+  readonly sequence: number;
+  /** Of the jobs. */
+  readonly offsets: readonly number[];
+}
+
+/** What has happened to a job. `done`: it was accepted without a result. */
+export interface JobEvent {
+  readonly type: 'error' | 'rejected' | 'progress' | 'accepted' | 'failed' | 'done';
+  readonly offset: number;
+  readonly deliveryCount: number;
+  /** The error or reason as UTF-8, the progress or the result. */
+  readonly data?: Uint8Array | undefined;
+}
+
+/** Takes the stored state from one consistent point to the next. */
+export interface StateChange {
+  readonly window: StoredWindow;
+  readonly pages: readonly StoredPage[];
+  readonly events: readonly JobEvent[];
+  readonly deadLetters?: DeadLetterBatch | undefined;
+}
+
+export interface OpenRequest extends SharePartitionId {
+  readonly leaderEpoch: number;
+  /** A UUID, new each time that a leader loads the share partition. */
+  readonly writerId: string;
+  /** Used if there is no state yet. Undefined: do not create any. */
+  readonly startOffset?: number | undefined;
+}
+
+export interface OpenedState {
+  readonly stateEpoch: number;
+  readonly window: StoredWindow;
+  readonly pageCount: number;
+  readonly deadLetters?: DeadLetterBatch | undefined;
+}
+
+export interface StateWriter extends SharePartitionId {
+  readonly leaderEpoch: number;
+  readonly writerId: string;
+  readonly stateEpoch: number;
+}
+
+export interface WriteRequest extends StateWriter, StateChange {
+  /** 1 for the first write of a writer. A repeated write changes nothing. */
+  readonly sequence: number;
+  readonly resultRetentionMs: number;
+}
+
+/** What the coordinator knows about one job. `state` applies only if the job is finished. */
+export interface JobHistory extends JobStatus {
+  readonly firstError?: string | undefined;
+  readonly isRejected: boolean;
+}
+
+export interface PartitionStart {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly startOffset: number;
+}
+
+interface OfGroup {
+  readonly group: string;
+}
+
+/** Request and response by kind. */
+export type ShareCalls = {
+  /** Makes the caller the only writer, under a new state epoch. */
+  readonly open: [OpenRequest, { readonly state?: OpenedState }];
+  /** Some pages in order of their numbers, from `fromPage` on. */
+  readonly pages: [StateWriter & { readonly fromPage: number }, readonly StoredPage[]];
+  readonly write: [WriteRequest, null];
+  readonly histories: [
+    SharePartitionId & { readonly offsets: readonly number[] },
+    readonly JobHistory[],
+  ];
+  readonly describe: [OfGroup, readonly PartitionStart[]];
+  readonly reset: [OfGroup & { readonly starts: readonly PartitionStart[] }, null];
+  /** Deletes the state of some partitions, and returns them. Repeat it until there are none. */
+  readonly delete: [
+    OfGroup & { readonly topicIds?: readonly string[] | undefined },
+    readonly PartitionStart[],
+  ];
+  readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
+};
+
+/** The most share partitions that one call resets or deletes. */
+export const PARTITIONS_PER_CALL_MAX = 500;

@@ -1,0 +1,331 @@
+/**
+ * One partition as one share group sees it, on the partition's leader (KIP-932).
+ *
+ *     from        event                                   to
+ *     (log)       scan                                    available; delayed if it has `relevo-deliver-at`
+ *     delayed     its time comes                          available
+ *     available   acquire                                 acquired
+ *     acquired    accept, gap                             finished
+ *     acquired    release                                 available or delayed
+ *     acquired    give back, lock ends, member is gone    available
+ *     acquired    reject, or its last attempt fails       archiving; finished without a dead-letter topic
+ *     archiving   its dead letter is written              finished
+ *
+ * The state in memory is ahead of the stored one. The runtime writes `jobs.takeChange()` in order, and discards the
+ * share partition if a write is refused (S4).
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { JOB_ERROR_LENGTH_MAX } from '@relevo/base/queue-headers';
+import type { CallRefusal, Now } from '../shard.ts';
+import { whyInvalid, whyNotHeld } from './acknowledgement-checks.ts';
+import { choose } from './job-choice.ts';
+import type { Demand } from './job-choice.ts';
+import { admitDue, firstUnknownKey, nextAdmissionMs, postponeBlocked, scan, wantsMore } from './job-intake.ts';
+import type { BatchJobs } from './job-intake.ts';
+import type { JobRange } from './job-window.ts';
+import { appendRange, offsetsOf, only, sizeOf } from './offset-ranges.ts';
+import type { OpenedState } from './share-calls.ts';
+import { backoffAfter } from './share-rules.ts';
+import type { ShareRules } from './share-rules.ts';
+import type { Acknowledgement, AcquiredRange, OffsetRange } from './share-types.ts';
+import { UnfinishedJobs } from './unfinished-jobs.ts';
+
+/** With order per key, members have this long to notice that the locks of the last leader have ended. */
+const TAKEOVER_MS = 3_000;
+/** Long ranges fail in parts of this size, so that no write gets too large. */
+const FAILED_PART_RECORDS = 64;
+const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as const;
+
+/** Records that are locked for a member, but not sent yet. It must be ended with `deliver`. */
+export interface Grant {
+  readonly id: number;
+  readonly ranges: readonly OffsetRange[];
+  /** The state must be stored before they are sent, so that a failover keeps their order and their attempts. */
+  readonly needsWrite: boolean;
+}
+
+/** `abandoned`: the lock ran out or the member is gone. `deleted`: the log lost the record of an unfinished job. */
+export type JobOutcome = 'delivered' | 'accepted' | 'released' | 'abandoned' | 'rejected' | 'exhausted' | 'deleted';
+
+interface Failure {
+  readonly type: 'released' | 'abandoned' | 'rejected';
+  readonly error: string | undefined;
+  readonly dueMs?: number | undefined;
+}
+
+export class SharePartition {
+  readonly jobs: UnfinishedJobs = new UnfinishedJobs();
+  readonly #count: (outcome: JobOutcome, records: number) => void;
+  #rules: ShareRules;
+  #lastGrant = 0;
+  #logStartOffset = 0;
+  /** No lock ends before this time. */
+  #nextExpiryMs = Infinity;
+  /** Nothing could be acquired at the last attempt, and nothing has changed since. */
+  #isExhausted = false;
+
+  /** Load the pages into `jobs.delayed`, then call `restore`. */
+  constructor(rules: ShareRules, count: (outcome: JobOutcome, records: number) => void) {
+    this.#rules = rules;
+    this.#count = count;
+  }
+
+  restore({ window, deadLetters }: OpenedState, logEndOffset: number, now: Now): void {
+    const { jobs } = this;
+    const { isOrderedByKey, lockDurationMs } = this.#rules;
+    const waitMs = isOrderedByKey ? Math.min(TAKEOVER_MS, lockDurationMs) : 0;
+    this.#nextExpiryMs = now.monotonicMs + waitMs;
+    for (const range of window.ranges) {
+      const lockedUntilMs = range.state === 'acquired' ? this.#nextExpiryMs : Infinity;
+      jobs.window.add(range, { ...range, lockedUntilMs });
+    }
+    jobs.endOffset = window.endOffset;
+    jobs.deadLetters = deadLetters;
+    if (window.endOffset > logEndOffset) {
+      // After an unclean election, new records get these offsets.
+      this.#count('deleted', jobs.drop(logEndOffset, Infinity));
+      jobs.endOffset = logEndOffset;
+      jobs.changed();
+    }
+  }
+
+  configure(rules: ShareRules): void {
+    this.#rules = rules;
+    this.#isExhausted = false;
+  }
+
+  // --------------------------------------------------------------------------------------- the log
+
+  /** Whether to read on at `jobs.endOffset`. */
+  get wantsMore(): boolean {
+    return wantsMore(this.jobs, this.#isExhausted);
+  }
+
+  /** Nothing is delivered until `learnKeys` has been called for this offset. */
+  get firstUnknownKey(): number | undefined {
+    return firstUnknownKey(this.jobs, this.#rules);
+  }
+
+  /** Takes the next batch of the log. Returns false if not all of its jobs had room. */
+  scan(batch: BatchJobs, now: Now): boolean {
+    this.#isExhausted = false;
+    return scan(this.jobs, batch, this.#rules, now.wallMs);
+  }
+
+  /** Returns how many unfinished offsets were deleted. Holders can still acknowledge theirs. */
+  logStartsAt(offset: number): number {
+    if (offset <= this.#logStartOffset) return 0;
+    this.#logStartOffset = offset;
+    this.#isExhausted = false;
+    const { jobs } = this;
+    const deleted = jobs.drop(0, offset) + Math.max(0, offset - jobs.endOffset);
+    jobs.endOffset = Math.max(jobs.endOffset, offset);
+    if (deleted > 0) jobs.changed();
+    this.#count('deleted', deleted);
+    return deleted;
+  }
+
+  /** Compaction or retention has removed these records. */
+  missing(part: OffsetRange): void {
+    for (const range of this.jobs.window.isolate(part)) {
+      this.#count('deleted', sizeOf(range));
+      this.#finish(range);
+    }
+  }
+
+  // --------------------------------------------------------------------------------------- members
+
+  acquire(demand: Demand, now: Now): Grant | undefined {
+    this.tick(now);
+    const { jobs } = this;
+    if (this.#isExhausted || jobs.window.counts.acquired >= this.#rules.locksMax) return undefined;
+    if (this.firstUnknownKey !== undefined) return undefined;
+    if (this.#rules.isOrderedByKey) postponeBlocked(jobs);
+    const choice = choose(jobs, demand, this.#rules);
+    this.#isExhausted = choice.isExhausted;
+    if (choice.ranges.length === 0) return undefined;
+    const id = ++this.#lastGrant;
+    const ranges: OffsetRange[] = [];
+    let needsWrite = this.#rules.isOrderedByKey;
+    for (const range of choice.ranges.flatMap((part) => jobs.window.isolate(part))) {
+      const { firstOffset, lastOffset } = range;
+      const deliveryCount = range.deliveryCount + 1;
+      // S3, if the limit was lowered while the job waited.
+      if (deliveryCount > this.#rules.deliveryCountLimit) {
+        this.#fail(range, { type: 'released', error: undefined });
+        continue;
+      }
+      jobs.window.change(range, { state: 'acquired', member: demand.member, grant: id, deliveryCount });
+      appendRange(ranges, { firstOffset, lastOffset });
+      needsWrite ||= deliveryCount > 1;
+    }
+    if (needsWrite) jobs.changed();
+    return { id, ranges, needsWrite };
+  }
+
+  /** Starts the locks of the granted records below `endOffset`, and returns them. The others are given back. */
+  deliver(grant: Grant, endOffset: number, now: Now): AcquiredRange[] {
+    const { window } = this.jobs;
+    const delivered: AcquiredRange[] = [];
+    if (window.find(endOffset)?.grant === grant.id) window.isolate({ firstOffset: 0, lastOffset: endOffset - 1 });
+    for (const range of grant.ranges.flatMap((part) => window.overlapping(part))) {
+      if (range.grant !== grant.id) continue;
+      const { firstOffset, lastOffset, deliveryCount } = range;
+      if (firstOffset >= endOffset) {
+        this.#giveBack(range);
+        continue;
+      }
+      this.#lock(range, now);
+      this.#count('delivered', sizeOf(range));
+      appendRange(delivered, { firstOffset, lastOffset, deliveryCount }, haveSameCount);
+    }
+    return delivered;
+  }
+
+  /** Applies all of them, or returns why none was applied. */
+  acknowledge(member: string, acknowledgements: readonly Acknowledgement[], now: Now): CallRefusal | undefined {
+    const invalid = whyInvalid(acknowledgements);
+    if (invalid !== undefined) return { code: 'INVALID_REQUEST', message: invalid };
+    this.#expireLocks(now);
+    const notHeld = whyNotHeld(this.jobs, member, acknowledgements);
+    if (notHeld !== undefined) return { code: 'INVALID_RECORD_STATE', message: notHeld };
+    for (const each of acknowledgements) {
+      for (const range of this.jobs.window.isolate(each)) this.#apply(each, range, now);
+    }
+    return undefined;
+  }
+
+  releaseAll(member: string): void {
+    const error = 'the worker left or died before it acknowledged the job';
+    for (const range of this.jobs.window.ranges.filter((each) => each.member === member)) {
+      if (range.grant === 0) this.#fail(range, { type: 'abandoned', error });
+      else this.#giveBack(range);
+    }
+  }
+
+  /** The dead letters of these jobs are written. */
+  archived(offsets: readonly number[]): void {
+    for (const range of offsets.flatMap((offset) => this.jobs.window.isolate(only(offset)))) {
+      if (range.state === 'archiving') this.#archive(range);
+    }
+  }
+
+  // ------------------------------------------------------------------------------------------ time
+
+  tick(now: Now): void {
+    this.#expireLocks(now);
+    if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
+    admitDue(this.jobs, this.#rules, now.wallMs);
+    this.#isExhausted = false;
+  }
+
+  /** When to call `tick`, in monotonic time; Infinity: never. */
+  nextDeadlineMs(now: Now): number {
+    const dueInMs = nextAdmissionMs(this.jobs, this.#rules) - now.wallMs;
+    return Math.min(this.#nextExpiryMs, now.monotonicMs + dueInMs);
+  }
+
+  #expireLocks({ monotonicMs }: Now): void {
+    if (monotonicMs < this.#nextExpiryMs) return;
+    this.#nextExpiryMs = Infinity;
+    for (const range of this.jobs.window.ranges.filter(({ state }) => state === 'acquired')) {
+      if (range.lockedUntilMs > monotonicMs) {
+        this.#nextExpiryMs = Math.min(this.#nextExpiryMs, range.lockedUntilMs);
+        continue;
+      }
+      const cause = range.member === undefined ? 'the leader changed' : 'the lock ran out';
+      this.#fail(range, { type: 'abandoned', error: `${cause} before the worker acknowledged the job` });
+    }
+  }
+
+  // ----------------------------------------------------------------------------------- transitions
+
+  #apply(action: Acknowledgement, range: JobRange, now: Now): void {
+    const { jobs } = this;
+    switch (action.type) {
+      case 'accept':
+        // The bytes are copied, because the door may use their memory again.
+        if (action.result !== undefined) jobs.report('accepted', range, new Uint8Array(action.result));
+        else if (range.deliveryCount > 1 || range.hasProgress) jobs.report('done', range);
+        this.#count('accepted', sizeOf(range));
+        return this.#finish(range);
+      case 'gap':
+        return this.#finish(range);
+      case 'release': {
+        const delayMs = Math.ceil(action.delayMs ?? backoffAfter(range.deliveryCount, this.#rules));
+        const dueMs = delayMs > 0 ? now.wallMs + delayMs : undefined;
+        return this.#fail(range, { type: 'released', error: action.error, dueMs });
+      }
+      case 'reject':
+        return this.#fail(range, { type: 'rejected', error: action.reason });
+      case 'progress':
+        jobs.window.change(range, { hasProgress: true });
+        jobs.report('progress', range, new Uint8Array(action.progress));
+        jobs.changed();
+        return this.#lock(range, now);
+      case 'renew':
+        return this.#lock(range, now);
+      case 'giveBack':
+        return this.#giveBack(range);
+    }
+  }
+
+  #lock(range: JobRange, now: Now): void {
+    const lockedUntilMs = now.monotonicMs + this.#rules.lockDurationMs;
+    this.jobs.window.change(range, { lockedUntilMs, grant: 0 });
+    this.#nextExpiryMs = Math.min(this.#nextExpiryMs, lockedUntilMs);
+  }
+
+  #giveBack(range: JobRange): void {
+    const deliveryCount = range.deliveryCount - 1;
+    this.jobs.window.change(range, { ...UNLOCKED, state: 'available', deliveryCount });
+    this.#changed();
+  }
+
+  #fail({ firstOffset: first, lastOffset: last }: OffsetRange, failure: Failure): void {
+    const { type, error = '' } = failure;
+    const text = utf8Encode(error.slice(0, JOB_ERROR_LENGTH_MAX));
+    this.#count(type, last - first + 1);
+    for (let firstOffset = first; firstOffset <= last; firstOffset += FAILED_PART_RECORDS) {
+      const lastOffset = Math.min(last, firstOffset + FAILED_PART_RECORDS - 1);
+      for (const range of this.jobs.window.isolate({ firstOffset, lastOffset })) {
+        if (type === 'rejected') this.jobs.report('rejected', range, text);
+        else if (error !== '') this.jobs.report('error', range, text);
+        this.#endAttempt(range, failure);
+      }
+    }
+  }
+
+  #endAttempt(range: JobRange, { type, dueMs }: Failure): void {
+    const { window, delayed } = this.jobs;
+    const { deliveryCount, key } = range;
+    if (type === 'rejected' || deliveryCount >= this.#rules.deliveryCountLimit) {
+      if (type !== 'rejected') this.#count('exhausted', sizeOf(range));
+      if (!this.#rules.hasDeadLetters) return this.#archive(range);
+      window.change(range, { ...UNLOCKED, state: 'archiving' });
+    } else if (dueMs === undefined) {
+      window.change(range, { ...UNLOCKED, state: 'available', wasAbandoned: type === 'abandoned' });
+    } else {
+      window.remove(range);
+      delayed.add(offsetsOf(range).map((offset) => ({ offset, dueMs, deliveryCount, key })));
+    }
+    this.#changed();
+  }
+
+  #archive(range: JobRange): void {
+    this.jobs.report('failed', range);
+    this.#finish(range);
+  }
+
+  #finish(range: JobRange): void {
+    this.jobs.window.remove(range);
+    this.#changed();
+  }
+
+  #changed(): void {
+    this.#isExhausted = false;
+    this.jobs.changed();
+  }
+}
+
+const haveSameCount = (a: AcquiredRange, b: AcquiredRange): boolean => a.deliveryCount === b.deliveryCount;

@@ -1,0 +1,116 @@
+/** The lasting state of a share partition on its leader, and the changes of it that are not written yet. */
+import { DelayedJobs } from './delayed-jobs.ts';
+import { JobWindow } from './job-window.ts';
+import { offsetsOf, sizeOf } from './offset-ranges.ts';
+import type { DeadLetterBatch, JobEvent, StateChange } from './share-calls.ts';
+import type { AcquiredRange, JobStatus } from './share-types.ts';
+
+/** Above this size, further changes go into the next write. */
+const CHANGE_BYTES_MAX = 512 * 1024;
+/** What the coordinator writes at most for a page, and for an event besides its data. */
+const PAGE_BYTES = 1_024;
+const EVENT_BYTES = 256;
+/** The record of a failed job includes its last error. */
+const FAILED_EVENT_BYTES = 2_048;
+
+export class UnfinishedJobs {
+  readonly window: JobWindow = new JobWindow();
+  readonly delayed: DelayedJobs = new DelayedJobs();
+  /** The first offset that the leader has not looked at. */
+  endOffset = 0;
+  deadLetters: DeadLetterBatch | undefined;
+  readonly #sealed: StateChange[] = [];
+  #events: JobEvent[] = [];
+  #eventBytes = 0;
+  #isChanged = false;
+
+  get startOffset(): number {
+    const first = this.window.ranges[0]?.firstOffset ?? this.endOffset;
+    return Math.min(first, this.delayed.firstOffset);
+  }
+
+  /** How many writes it takes to store the current state. */
+  get pendingChanges(): number {
+    return this.#sealed.length + (this.#isChanged ? 1 : 0);
+  }
+
+  /** Adds an event for each job of the range to the next write. */
+  report(type: JobEvent['type'], range: AcquiredRange, data?: Uint8Array): void {
+    const { deliveryCount } = range;
+    for (const offset of offsetsOf(range)) this.#events.push({ type, offset, deliveryCount, data });
+    const bytes = type === 'failed' ? FAILED_EVENT_BYTES : EVENT_BYTES + (data?.length ?? 0);
+    this.#eventBytes += sizeOf(range) * bytes;
+  }
+
+  /** The state must be written. A write may end here, so each job must be in exactly one place. */
+  changed(): void {
+    this.#isChanged = true;
+    const bytes = this.#eventBytes + this.delayed.changedPageCount * PAGE_BYTES;
+    if (bytes >= CHANGE_BYTES_MAX) this.#sealed.push(this.#seal());
+  }
+
+  /** The next write. Writes must be stored in this order. */
+  takeChange(): StateChange | undefined {
+    return this.#sealed.shift() ?? (this.#isChanged ? this.#seal() : undefined);
+  }
+
+  /** Forgets the jobs from `from` to before `to`, except acquired ones. Returns how many. */
+  drop(from: number, to: number): number {
+    let dropped = 0;
+    for (const range of this.window.isolate({ firstOffset: from, lastOffset: to - 1 })) {
+      if (range.state === 'acquired' && range.member !== undefined) continue;
+      this.window.remove(range);
+      dropped += sizeOf(range);
+      this.changed();
+    }
+    for (;;) {
+      const removed = this.delayed.removeSome(from, to);
+      if (removed === 0) return dropped;
+      dropped += removed;
+      this.changed();
+    }
+  }
+
+  lag(highWatermark: number): number {
+    const { available, acquired, archiving } = this.window.counts;
+    const unseen = Math.max(0, highWatermark - this.endOffset);
+    return available + acquired + archiving + this.delayed.count + unseen;
+  }
+
+  statusOf(offset: number, highWatermark: number): JobStatus {
+    if (offset >= this.endOffset) {
+      return { state: offset < highWatermark ? 'waiting' : 'unknown', deliveryCount: 0 };
+    }
+    const range = this.window.find(offset);
+    if (range !== undefined) {
+      const { state, deliveryCount, member } = range;
+      if (state === 'acquired') return { state: 'held', deliveryCount, member };
+      return { state: state === 'available' ? 'waiting' : 'failed', deliveryCount };
+    }
+    const [job] = this.delayed.between(offset, offset + 1);
+    if (job === undefined) return { state: 'done', deliveryCount: 0 };
+    return { state: 'delayed', deliveryCount: job.deliveryCount, deliverAtMs: job.dueMs };
+  }
+
+  /** The lowest unfinished offsets. */
+  firstOffsets(limit: number, highWatermark: number): number[] {
+    const lastOffset = Math.min(highWatermark, this.endOffset + limit) - 1;
+    const unseen = { firstOffset: this.endOffset, lastOffset };
+    const delayed: number[] = [];
+    for (const { offset } of this.delayed.between(0, Infinity)) {
+      if (delayed.push(offset) >= limit) break;
+    }
+    const others = [...this.window.ranges.slice(0, limit), unseen].flatMap(offsetsOf);
+    return [...delayed, ...others].sort((a, b) => a - b).slice(0, limit);
+  }
+
+  #seal(): StateChange {
+    const { startOffset, endOffset, deadLetters } = this;
+    const events = this.#events;
+    this.#events = [];
+    this.#eventBytes = 0;
+    this.#isChanged = false;
+    const window = { startOffset, endOffset, ranges: this.window.stored() };
+    return { window, pages: this.delayed.takeChanges(), events, deadLetters };
+  }
+}
