@@ -3,6 +3,9 @@
 /** The leader of a group's partition coordinates the group. */
 export const GROUPS_TOPIC = '__consumer_offsets';
 
+/** The leader of a share group's partition stores which of its jobs are finished. */
+export const SHARE_STATE_TOPIC = '__share_group_state';
+
 /** Kafka's rule: the absolute value of Java's `String.hashCode`, modulo the number of partitions. */
 export function groupPartition(group: string, partitionCount: number): number {
   let hash = 0;

@@ -65,6 +65,13 @@ export class GroupFloors {
   }
 }
 
+/** The floor that protects the groups of both. */
+export function lowerFloor(a: LowestFloor, b: LowestFloor): LowestFloor {
+  if (a.kind === 'unknown' || b.kind === 'none') return a;
+  if (b.kind === 'unknown' || a.kind === 'none') return b;
+  return a.offset <= b.offset ? a : b;
+}
+
 const isOlder = (report: FloorReport, than: FloorReport): boolean =>
   report.brokerEpoch === than.brokerEpoch
     ? report.sequence <= than.sequence

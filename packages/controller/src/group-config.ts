@@ -75,7 +75,8 @@ export type ShareNumber = {
 export const SHARE_RANGES: Readonly<Record<ShareNumber, readonly [min: number, max: number]>> = {
   recordLockDurationMs: [100, 12 * HOUR_MS],
   deliveryCountLimit: [1, 1000],
-  partitionMaxRecordLocks: [1, 100_000],
+  // The state of so many records still fits into one write of the share coordinator.
+  partitionMaxRecordLocks: [1, 10_000],
   sessionTimeoutMs: [1000, HOUR_MS],
   heartbeatIntervalMs: [100, 60_000],
   retryBackoffMs: [0, 30 * DAY_MS],

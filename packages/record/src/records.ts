@@ -1,7 +1,7 @@
 /**
  * Reads the records of a batch lazily: key, value and headers are created as views when accessed.
  */
-import { ByteReader, BytesError, utf8Decode } from '@relevo/base/bytes';
+import { ByteReader, BytesError, bytesEqual, utf8Decode } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { BatchError } from './batch-error.ts';
 import { BATCH_OVERHEAD, readBatchHeader } from './batch-header.ts';
@@ -142,9 +142,28 @@ export class RecordCursor implements RecordView {
     return this.#valueLength >= 0;
   }
 
+  get hasHeaders(): boolean {
+    return this.#bytes[this.#headersAt] !== 0;
+  }
+
+  /** The value of the last header with this UTF-8 name; null: there is none. Faster than `headers`. */
+  lastHeader(name: Uint8Array): Uint8Array | null {
+    const reader = this.#reader;
+    let found: Uint8Array | null = null;
+    reader.position = this.#headersAt;
+    for (let left = reader.varint(); left > 0; left--) {
+      const isWanted = bytesEqual(reader.view(reader.varint()), name);
+      const length = reader.varint();
+      if (isWanted) found = length < 0 ? null : reader.view(length);
+      else if (length > 0) reader.skip(length);
+    }
+    reader.position = this.#end;
+    return found;
+  }
+
   get headers(): readonly RecordHeaderView[] {
     // Fast path: the header count is 0 for most records.
-    if (this.#bytes[this.#headersAt] === 0) return NO_HEADERS;
+    if (!this.hasHeaders) return NO_HEADERS;
     return this.#withBatchError(() => this.#readHeaders());
   }
 

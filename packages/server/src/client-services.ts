@@ -23,6 +23,7 @@ import { LogOffsets } from './services/groups/log-offsets.ts';
 import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
 import type { LogsOfNode } from './services/log-dirs.ts';
 import { createRecordServices } from './services/record-services.ts';
+import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
 
 /** `transport` authenticates as a member of the cluster. */
@@ -59,12 +60,14 @@ export function clientServices(
     { ...deps, groups },
   );
   const transactionalOffsets = new TransactionalOffsets({ ...transactionServices, groups });
+  const { shares, component: sharePartitions } = createShares(config, deps);
   return [
     brokerCalls,
     records.component,
     recordsDoor.component,
-    ...(options.components?.(deps) ?? []),
+    ...(options.components?.({ ...deps, shares }) ?? []),
     groupCoordinators,
+    sharePartitions,
     transactionCoordinators,
     transactionsOverGrpc(config, transactionServices),
     groupsOverGrpc({ ...deps, groups, transactionalOffsets }),

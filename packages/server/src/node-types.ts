@@ -4,9 +4,12 @@ import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Component } from './component.ts';
+import type { ControllerAdminClient } from './controller/admin-client.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
 import type { InternalTopics } from './services/internal-topics.ts';
+import type { ProducerIds } from './services/producer-ids.ts';
+import type { ShareIo } from './shares/share-io.ts';
 import type { StartError } from './start-error.ts';
 
 /** A node of the cluster: a controller, a broker, or both. */
@@ -48,6 +51,9 @@ export interface NodeDeps extends Ports {
 /** What the components of a broker have access to. */
 export interface BrokerParts {
   readonly partitions: PartitionIo;
+  readonly controller: ControllerAdminClient;
+  readonly producerIds: ProducerIds;
+  readonly shares: ShareIo;
   readonly internalTopics: InternalTopics;
   readonly image: () => ClusterImage;
 }

@@ -41,7 +41,7 @@ export function whyNotHeld(
   acknowledgements: readonly Acknowledgement[],
 ): string | undefined {
   for (const { firstOffset, lastOffset } of acknowledgements) {
-    for (let offset = firstOffset; offset <= lastOffset; ) {
+    for (let offset = firstOffset; offset <= lastOffset;) {
       const range = jobs.window.find(offset);
       if (range?.member !== member || range.grant !== 0) {
         return `offset ${offset} ${explanation(jobs, member, offset)}`;

@@ -36,7 +36,9 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
     const { firstOffset } = range;
     let count = Math.min(sizeOf(range), room, demand.highWatermark - firstOffset);
     if (isSuspect(range, rules)) {
-      hasSuspect ??= window.ranges.some((each) => each.member === demand.member && isSuspect(each, rules));
+      hasSuspect ??= window.ranges.some(
+        (each) => each.member === demand.member && isSuspect(each, rules),
+      );
       count = Math.min(count, hasSuspect ? 0 : 1);
       hasSuspect = true;
     }

@@ -39,7 +39,12 @@ export function wantsMore(jobs: UnfinishedJobs, isStarved: boolean): boolean {
 }
 
 /** Takes the jobs of the first batch that ends after `jobs.endOffset`. Returns false if not all of them had room. */
-export function scan(jobs: UnfinishedJobs, batch: BatchJobs, rules: ShareRules, wallMs: number): boolean {
+export function scan(
+  jobs: UnfinishedJobs,
+  batch: BatchJobs,
+  rules: ShareRules,
+  wallMs: number,
+): boolean {
   const { offsets, nextOffset } = batch;
   const from = jobs.endOffset;
   if (nextOffset <= from) return true;

@@ -10,9 +10,12 @@ export const offsetsOf = (range: OffsetRange): number[] =>
   Array.from({ length: sizeOf(range) }, (_, index) => range.firstOffset + index);
 
 /** Binary search: `holds` must be false up to some item, and true from there on. Returns the length if it never holds. */
-export function firstIndexWhere<Item>(items: ArrayLike<Item>, holds: (item: Item) => boolean): number {
+export function firstIndexWhere<Item>(
+  items: ArrayLike<Item>,
+  holds: (item: Item) => boolean,
+): number {
   let low = 0;
-  for (let high = items.length; low < high; ) {
+  for (let high = items.length; low < high;) {
     const middle = (low + high) >>> 1;
     const item = items[middle];
     if (item !== undefined && holds(item)) high = middle;

@@ -108,6 +108,8 @@ export type ShareCalls = {
   /** Some pages in order of their numbers, from `fromPage` on. */
   readonly pages: [StateWriter & { readonly fromPage: number }, readonly StoredPage[]];
   readonly write: [WriteRequest, null];
+  /** Refused like a write, if the caller is not the writer any more. */
+  readonly check: [StateWriter, null];
   readonly histories: [
     SharePartitionId & { readonly offsets: readonly number[] },
     readonly JobHistory[],

@@ -20,7 +20,14 @@ import type { CallRefusal, Now } from '../shard.ts';
 import { whyInvalid, whyNotHeld } from './acknowledgement-checks.ts';
 import { choose } from './job-choice.ts';
 import type { Demand } from './job-choice.ts';
-import { admitDue, firstUnknownKey, nextAdmissionMs, postponeBlocked, scan, wantsMore } from './job-intake.ts';
+import {
+  admitDue,
+  firstUnknownKey,
+  nextAdmissionMs,
+  postponeBlocked,
+  scan,
+  wantsMore,
+} from './job-intake.ts';
 import type { BatchJobs } from './job-intake.ts';
 import type { JobRange } from './job-window.ts';
 import { appendRange, offsetsOf, only, sizeOf } from './offset-ranges.ts';
@@ -45,7 +52,8 @@ export interface Grant {
 }
 
 /** `abandoned`: the lock ran out or the member is gone. `deleted`: the log lost the record of an unfinished job. */
-export type JobOutcome = 'delivered' | 'accepted' | 'released' | 'abandoned' | 'rejected' | 'exhausted' | 'deleted';
+export type JobOutcome =
+  'delivered' | 'accepted' | 'released' | 'abandoned' | 'rejected' | 'exhausted' | 'deleted';
 
 interface Failure {
   readonly type: 'released' | 'abandoned' | 'rejected';
@@ -135,11 +143,17 @@ export class SharePartition {
 
   // --------------------------------------------------------------------------------------- members
 
+  /** False: `acquire` would return nothing, for any member. */
+  get mayDeliver(): boolean {
+    const { available, acquired } = this.jobs.window.counts;
+    const hasJobs = available > 0 && acquired < this.#rules.locksMax && !this.#isExhausted;
+    return hasJobs && this.firstUnknownKey === undefined;
+  }
+
   acquire(demand: Demand, now: Now): Grant | undefined {
     this.tick(now);
     const { jobs } = this;
-    if (this.#isExhausted || jobs.window.counts.acquired >= this.#rules.locksMax) return undefined;
-    if (this.firstUnknownKey !== undefined) return undefined;
+    if (!this.mayDeliver) return undefined;
     if (this.#rules.isOrderedByKey) postponeBlocked(jobs);
     const choice = choose(jobs, demand, this.#rules);
     this.#isExhausted = choice.isExhausted;
@@ -155,7 +169,12 @@ export class SharePartition {
         this.#fail(range, { type: 'released', error: undefined });
         continue;
       }
-      jobs.window.change(range, { state: 'acquired', member: demand.member, grant: id, deliveryCount });
+      jobs.window.change(range, {
+        state: 'acquired',
+        member: demand.member,
+        grant: id,
+        deliveryCount,
+      });
       appendRange(ranges, { firstOffset, lastOffset });
       needsWrite ||= deliveryCount > 1;
     }
@@ -167,7 +186,8 @@ export class SharePartition {
   deliver(grant: Grant, endOffset: number, now: Now): AcquiredRange[] {
     const { window } = this.jobs;
     const delivered: AcquiredRange[] = [];
-    if (window.find(endOffset)?.grant === grant.id) window.isolate({ firstOffset: 0, lastOffset: endOffset - 1 });
+    if (window.find(endOffset)?.grant === grant.id)
+      window.isolate({ firstOffset: 0, lastOffset: endOffset - 1 });
     for (const range of grant.ranges.flatMap((part) => window.overlapping(part))) {
       if (range.grant !== grant.id) continue;
       const { firstOffset, lastOffset, deliveryCount } = range;
@@ -183,7 +203,11 @@ export class SharePartition {
   }
 
   /** Applies all of them, or returns why none was applied. */
-  acknowledge(member: string, acknowledgements: readonly Acknowledgement[], now: Now): CallRefusal | undefined {
+  acknowledge(
+    member: string,
+    acknowledgements: readonly Acknowledgement[],
+    now: Now,
+  ): CallRefusal | undefined {
     const invalid = whyInvalid(acknowledgements);
     if (invalid !== undefined) return { code: 'INVALID_REQUEST', message: invalid };
     this.#expireLocks(now);
@@ -234,7 +258,10 @@ export class SharePartition {
         continue;
       }
       const cause = range.member === undefined ? 'the leader changed' : 'the lock ran out';
-      this.#fail(range, { type: 'abandoned', error: `${cause} before the worker acknowledged the job` });
+      this.#fail(range, {
+        type: 'abandoned',
+        error: `${cause} before the worker acknowledged the job`,
+      });
     }
   }
 
@@ -245,7 +272,8 @@ export class SharePartition {
     switch (action.type) {
       case 'accept':
         // The bytes are copied, because the door may use their memory again.
-        if (action.result !== undefined) jobs.report('accepted', range, new Uint8Array(action.result));
+        if (action.result !== undefined)
+          jobs.report('accepted', range, new Uint8Array(action.result));
         else if (range.deliveryCount > 1 || range.hasProgress) jobs.report('done', range);
         this.#count('accepted', sizeOf(range));
         return this.#finish(range);
@@ -328,4 +356,5 @@ export class SharePartition {
   }
 }
 
-const haveSameCount = (a: AcquiredRange, b: AcquiredRange): boolean => a.deliveryCount === b.deliveryCount;
+const haveSameCount = (a: AcquiredRange, b: AcquiredRange): boolean =>
+  a.deliveryCount === b.deliveryCount;

@@ -20,6 +20,8 @@ import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
 import { groupFields, groupMistakes } from './group-config.ts';
 import type { GroupConfig } from './group-config.ts';
+import { shareCoordinatorFields } from './share-coordinator-config.ts';
+import type { ShareCoordinatorConfig } from './share-coordinator-config.ts';
 import { DEFAULT_LISTENER, isWildcard, namedAddresses } from './listener-addresses.ts';
 import { isServiceLink } from './service-links.ts';
 import {
@@ -131,6 +133,7 @@ const fields = {
   'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
   'log.young.bytes.max': integer(0, 1024 * MIB).default(YOUNG_BYTES_MAX),
   ...groupFields,
+  ...shareCoordinatorFields,
   ...transactionFields,
   ...protocolFields,
   'metrics.topics.max': integer(0, 100_000).default(200),
@@ -145,7 +148,8 @@ export interface Voter {
 }
 
 /** The settings under the keys of the file. Durations in ms, sizes in bytes. */
-export interface NodeConfig extends GroupConfig, TransactionConfig, ProtocolsConfig {
+export interface NodeConfig
+  extends GroupConfig, ShareCoordinatorConfig, TransactionConfig, ProtocolsConfig {
   /** The name of the cluster; nodes of different clusters refuse each other. No default. */
   readonly 'cluster.id': string;
   /** The id of the node, unique in the cluster. No default. */

@@ -115,6 +115,14 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'metrics.groups.max':
     'The maximum number of groups with metrics of their own, on each broker that coordinates groups. If there are more, the first ones by name have them.',
   'metrics.groups.interval.ms': 'How often coordinators compute the metrics of their groups.',
+  'share.coordinator.state.topic.num.partitions':
+    'Partitions of `__share_group_state`, the topic with the state of all queues. Only used when the topic is created, with the first share group.',
+  'share.coordinator.state.topic.replication.factor':
+    'Replicas of `__share_group_state`. Share groups work once this many brokers are up.',
+  'share.coordinator.state.topic.segment.bytes':
+    'The segment size of `__share_group_state`, set when it is created.',
+  'share.coordinator.results.max.bytes':
+    'The memory for results, progress and errors of jobs, per partition of `__share_group_state`. Each needs 512 bytes besides its data. Above this limit the oldest are deleted.',
   'transaction.state.log.num.partitions':
     'Partitions of `__transaction_state`, the topic with the state of all transactions. Only used when the topic is created. The transactions of a partition share their syncs, so one per broker is enough.',
   'transaction.state.log.replication.factor':

@@ -4,13 +4,13 @@
  *
  * What a coordinator answers is committed. An offset that a failover could take back would let retention go too far.
  */
-import { messageOf } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import type { CommittedOffset, LowestOffset } from '@relevo/coordination/groups/group-calls';
+import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
 import {
   GroupFloorsService as methods,
   coordinatorEpoch,
@@ -20,6 +20,7 @@ import {
   type TopicFloors,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import { FLOORS_PER_REPORT_MAX } from '../partitions/floor-reports.ts';
+import type { PartitionIo } from '../partitions/partition-io.ts';
 
 /** Well below the time after which a leader forgets a report. */
 export const REPORT_INTERVAL_MS = 5_000;
@@ -29,13 +30,37 @@ const ANSWER_MS = 2_000;
 
 /** What one coordinator on this broker knows. */
 export interface CoordinatorOffsets {
-  /** The partition of `__consumer_offsets`, with the leader epoch under which it was loaded. */
+  /** The partition of the coordinators' topic, with the leader epoch under which it was loaded. */
   readonly partition: number;
   readonly leaderEpoch: LeaderEpoch;
   readonly lowest: readonly LowestOffset[];
 }
 
+type GroupOffset = Omit<LowestOffset, 'group'>;
+
+/** Asks the coordinators of `topic` on this broker. Those that refuse are left out. */
+export async function offsetsOfCoordinators(
+  topic: TopicImage | undefined,
+  io: Pick<PartitionIo, 'led'>,
+  ask: (partition: number) => Promise<readonly LowestOffset[]>,
+): Promise<readonly CoordinatorOffsets[]> {
+  const { id: topicId = '', partitions = [] } = topic ?? {};
+  const answers = [...partitions.keys()].map(async (partition) => {
+    const led = io.led({ topicId, partition });
+    if (led === undefined) return [];
+    try {
+      return [{ partition, leaderEpoch: led.leaderEpoch, lowest: await ask(partition) }];
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      return [];
+    }
+  });
+  return (await Promise.all(answers)).flat();
+}
+
 export interface FloorSenderDeps {
+  /** It reports for the share coordinators. Default: for the coordinators of consumer groups. */
+  readonly isOfShareGroups?: boolean;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -73,7 +98,7 @@ export class FloorSender {
   }
 
   /** A new group, or one that was reset, is protected from now on, not only after the next interval. */
-  committed(offsets: readonly CommittedOffset[]): void {
+  committed(offsets: readonly GroupOffset[]): void {
     if (this.#isHurried || !this.#areNews(offsets)) return;
     this.#isHurried = true;
     // Without a timer, a report is being sent. It may not include these offsets.
@@ -83,7 +108,7 @@ export class FloorSender {
   }
 
   /** This runs for each commit, and mostly for offsets of one topic. */
-  #areNews(offsets: readonly CommittedOffset[]): boolean {
+  #areNews(offsets: readonly GroupOffset[]): boolean {
     let name: string | undefined;
     let isProtected = false;
     for (const { topic, partition, offset } of offsets) {
@@ -123,6 +148,7 @@ export class FloorSender {
     if (offsets.length === 0 || this.#closed) return;
     const common = {
       ...{ brokerId: localId, brokerEpoch: epoch },
+      isOfShareGroups: this.#deps.isOfShareGroups === true,
       coordinators: offsets.map(({ partition, leaderEpoch }) =>
         coordinatorEpoch({ partition, leaderEpoch }),
       ),

@@ -19,6 +19,7 @@ import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '../partitions/partition-io.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
+import { offsetsOfCoordinators } from './floor-sender.ts';
 import type { CoordinatorOffsets } from './floor-sender.ts';
 import type { CallOfGroup, GroupHost, ListedGroups, PassedOnCall } from './group-host.ts';
 import { MarkerGuards } from './marker-guards.ts';
@@ -158,20 +159,10 @@ export class Groups implements GroupHost {
   }
 
   /** From the coordinators here that answer. */
-  async lowestOffsets(topics: ReadonlySet<string>): Promise<readonly CoordinatorOffsets[]> {
-    const { id: topicId = '', partitions = [] } = this.#coordinators.topic ?? {};
-    const answers = [...partitions.keys()].map(async (partition) => {
-      const led = this.#deps.partitions.led({ topicId, partition });
-      if (led === undefined) return [];
-      try {
-        const lowest = await this.#coordinators.callShard(partition, 'lowestOffsets', { topics });
-        return [{ partition, leaderEpoch: led.leaderEpoch, lowest }];
-      } catch (error) {
-        if (!(error instanceof ApiError)) throw error;
-        return [];
-      }
-    });
-    return (await Promise.all(answers)).flat();
+  lowestOffsets(topics: ReadonlySet<string>): Promise<readonly CoordinatorOffsets[]> {
+    return offsetsOfCoordinators(this.#coordinators.topic, this.#deps.partitions, (partition) =>
+      this.#coordinators.callShard(partition, 'lowestOffsets', { topics }),
+    );
   }
 
   async list(): Promise<ListedGroups> {

@@ -2,13 +2,13 @@
  * Takes the reports of group coordinators about the partitions led here: which records their groups have not read yet.
  * Retention asks for the result. A new leader knows nothing until all coordinators have reported.
  */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Clock, Route } from '@relevo/base/ports';
-import { GroupFloors } from '@relevo/broker/group-floors';
+import { GroupFloors, lowerFloor } from '@relevo/broker/group-floors';
 import type { FloorReport, GroupFloor, LowestFloor } from '@relevo/broker/group-floors';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
@@ -24,6 +24,8 @@ import type { PartitionTable } from './partition-table.ts';
 /** Partitions in one report. */
 export const FLOORS_PER_REPORT_MAX = 5_000;
 
+type CoordinatorTopic = typeof GROUPS_TOPIC | typeof SHARE_STATE_TOPIC;
+
 export interface FloorReportsDeps {
   readonly clock: Clock;
   readonly table: PartitionTable;
@@ -33,7 +35,7 @@ export interface FloorReportsDeps {
 export class FloorReports {
   readonly #deps: FloorReportsDeps;
   /** What is known ends with the leadership. */
-  readonly #floors = new WeakMap<LeaderRole, GroupFloors>();
+  readonly #floors = new WeakMap<LeaderRole, Record<CoordinatorTopic, GroupFloors>>();
 
   constructor(deps: FloorReportsDeps) {
     this.#deps = deps;
@@ -51,20 +53,24 @@ export class FloorReports {
 
   /** The lowest offset of the partition that a group still needs. */
   lowest(role: LeaderRole): LowestFloor {
-    const { clock, image } = this.#deps;
-    const topic = image().topicsByName.get(GROUPS_TOPIC);
-    const coordinators =
-      topic?.internal === true ? topic.partitions.map(({ leaderEpoch }) => leaderEpoch) : [];
-    return this.#floorsOf(role).lowest(coordinators, clock.monotonicMs());
+    return lowerFloor(this.#lowestOf(role, GROUPS_TOPIC), this.#lowestOf(role, SHARE_STATE_TOPIC));
   }
 
-  #floorsOf(role: LeaderRole): GroupFloors {
+  #lowestOf(role: LeaderRole, name: CoordinatorTopic): LowestFloor {
+    const { clock, image } = this.#deps;
+    const topic = image().topicsByName.get(name);
+    const coordinators =
+      topic?.internal === true ? topic.partitions.map(({ leaderEpoch }) => leaderEpoch) : [];
+    return this.#floorsOf(role, name).lowest(coordinators, clock.monotonicMs());
+  }
+
+  #floorsOf(role: LeaderRole, name: CoordinatorTopic): GroupFloors {
     let floors = this.#floors.get(role);
     if (floors === undefined) {
-      floors = new GroupFloors();
+      floors = { [GROUPS_TOPIC]: new GroupFloors(), [SHARE_STATE_TOPIC]: new GroupFloors() };
       this.#floors.set(role, floors);
     }
-    return floors;
+    return floors[name];
   }
 
   #report(request: ReportFloorsRequest, caller: CallContext): void {
@@ -73,6 +79,7 @@ export class FloorReports {
     const { clock, table } = this.#deps;
     const nowMs = clock.monotonicMs();
     const from = brokerId(request.brokerId);
+    const name = request.isOfShareGroups ? SHARE_STATE_TOPIC : GROUPS_TOPIC;
     const report: Omit<FloorReport, 'floor'> = {
       brokerEpoch: brokerEpoch(request.brokerEpoch),
       sequence: request.sequence,
@@ -88,7 +95,7 @@ export class FloorReports {
         // Leaders move: the sender learns of it from its own image.
         const role = table.find(topicId, stated.partition)?.leader;
         if (role === undefined) continue;
-        this.#floorsOf(role).heard(from, { ...report, floor: floorOf(stated) }, nowMs);
+        this.#floorsOf(role, name).heard(from, { ...report, floor: floorOf(stated) }, nowMs);
       }
     }
   }

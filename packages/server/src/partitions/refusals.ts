@@ -32,7 +32,8 @@ export function refusalOf(
       };
 }
 
-function notLed(
+/** The same, if this broker does not lead the partition. */
+export function notLed(
   image: ClusterImage,
   at: PartitionAddress,
   replica: Partition | undefined,

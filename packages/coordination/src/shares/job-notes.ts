@@ -1,0 +1,149 @@
+/** Errors, progress and results of jobs, on the coordinator. Notes expire, and the oldest ones go when there are too many. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
+import { decodeRecordKey, recordType } from '@relevo/kafka/coordinator-record';
+import { shareJobNoteRecord } from '@relevo/kafka/gen/record-kinds';
+import type { ShareJobNoteKey } from '@relevo/kafka/gen/share-job-note-key';
+import type { ShareJobNoteValue } from '@relevo/kafka/gen/share-job-note-value';
+import type { CoordinatorRecord } from '../shard.ts';
+import type { JobEvent, JobHistory } from './share-calls.ts';
+import { recordOf, valueIn } from './share-states.ts';
+
+/** These numbers are on disk. */
+const KIND = {
+  firstError: 0,
+  lastError: 1,
+  rejected: 2,
+  progress: 3,
+  accepted: 4,
+  failed: 5,
+} as const;
+const KINDS_OF_UNFINISHED = [KIND.firstError, KIND.lastError, KIND.rejected, KIND.progress];
+/** The notes of an unfinished job outlast its longest delay. */
+const UNFINISHED_MS = 2 * DELAY_MAX_MS;
+/** About the memory of a note besides its data. */
+const NOTE_BYTES = 512;
+const EVICTIONS_PER_WRITE_MAX = 5_000;
+const NO_DATA: Uint8Array = new Uint8Array(0);
+
+interface Note extends ShareJobNoteValue {
+  readonly key: ShareJobNoteKey;
+}
+
+/** The notes of one job, by kind. */
+type NotesOfJob = (ShareJobNoteValue | undefined)[];
+
+export class JobNotes {
+  readonly #bytesMax: number;
+  /** Oldest first. */
+  readonly #notes = new Map<string, Note>();
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  historyOf(storeId: string, offset: number, wallMs: number): JobHistory {
+    const notes = this.#ofJob(storeId, offset).map((note) =>
+      note && note.expiresMs > wallMs ? note : undefined,
+    );
+    const accepted = notes[KIND.accepted];
+    const failed = notes[KIND.failed];
+    const error = textOf(failed ?? lastErrorIn(notes));
+    return {
+      state: accepted ? 'accepted' : failed ? 'failed' : 'done',
+      deliveryCount: (accepted ?? failed)?.deliveryCount ?? 0,
+      progress: notes[KIND.progress]?.data,
+      result: accepted?.data,
+      error,
+      firstError: textOf(notes[KIND.firstError]) ?? error,
+      isRejected: notes[KIND.rejected] !== undefined,
+    };
+  }
+
+  /** The records that store `events`. */
+  decide(
+    storeId: string,
+    events: readonly JobEvent[],
+    wallMs: number,
+    retentionMs: number,
+  ): CoordinatorRecord[] {
+    if (events.length === 0) return [];
+    const jobs = new Map<number, NotesOfJob>();
+    for (const event of events) {
+      const notes = jobs.get(event.offset) ?? this.#ofJob(storeId, event.offset);
+      jobs.set(event.offset, notes);
+      apply(event, notes, wallMs, retentionMs);
+    }
+    const records = this.#evictions();
+    for (const [offset, notes] of jobs) {
+      for (const [kind, before] of this.#ofJob(storeId, offset).entries()) {
+        if (notes[kind] === before) continue;
+        records.push(recordOf(shareJobNoteRecord, { storeId, offset, kind }, notes[kind]));
+      }
+    }
+    return records;
+  }
+
+  /** Tombstones for notes that have expired or belong to another store. */
+  *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
+    for (const { key, expiresMs } of this.#notes.values()) {
+      if (expiresMs <= wallMs || !usedStores.has(key.storeId))
+        yield recordOf(shareJobNoteRecord, key);
+    }
+  }
+
+  replay(record: CoordinatorRecord): void {
+    if (recordType(record.key) !== shareJobNoteRecord.type) return;
+    const key = decodeRecordKey(shareJobNoteRecord, record.key);
+    const value = valueIn(shareJobNoteRecord, record);
+    const name = nameOf(key);
+    this.#bytes += bytesOf(value) - bytesOf(this.#notes.get(name));
+    this.#notes.delete(name);
+    if (value !== undefined)
+      this.#notes.set(name, { ...value, key, data: new Uint8Array(value.data) });
+  }
+
+  #ofJob(storeId: string, offset: number): NotesOfJob {
+    return Object.values(KIND).map((kind) => this.#notes.get(nameOf({ storeId, offset, kind })));
+  }
+
+  #evictions(): CoordinatorRecord[] {
+    const records: CoordinatorRecord[] = [];
+    let excess = this.#bytes - this.#bytesMax;
+    if (excess <= 0) return records;
+    for (const note of this.#notes.values()) {
+      records.push(recordOf(shareJobNoteRecord, note.key));
+      excess -= bytesOf(note);
+      if (excess <= 0 || records.length === EVICTIONS_PER_WRITE_MAX) break;
+    }
+    return records;
+  }
+}
+
+function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: number): void {
+  const { type, deliveryCount } = event;
+  const data = (type === 'failed' ? lastErrorIn(notes) : event)?.data ?? NO_DATA;
+  const note = { deliveryCount, data, expiresMs: wallMs + UNFINISHED_MS };
+  if (type === 'error') notes[notes[KIND.firstError] ? KIND.lastError : KIND.firstError] = note;
+  else if (type === 'rejected' || type === 'progress') notes[KIND[type]] = note;
+  else {
+    for (const kind of KINDS_OF_UNFINISHED) notes[kind] = undefined;
+    if (type !== 'done' && retentionMs > 0)
+      notes[KIND[type]] = { ...note, expiresMs: wallMs + retentionMs };
+  }
+}
+
+const lastErrorIn = (notes: NotesOfJob): ShareJobNoteValue | undefined =>
+  [notes[KIND.rejected], notes[KIND.lastError], notes[KIND.firstError]].find(
+    (note) => note && note.data.length > 0,
+  );
+
+const textOf = (note: ShareJobNoteValue | undefined): string | undefined =>
+  note && note.data.length > 0 ? utf8Decode(note.data) : undefined;
+
+const nameOf = ({ storeId, offset, kind }: ShareJobNoteKey): string =>
+  `${storeId}${kind}:${offset}`;
+
+const bytesOf = (note: ShareJobNoteValue | undefined): number =>
+  note ? NOTE_BYTES + note.data.length : 0;

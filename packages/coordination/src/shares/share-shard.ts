@@ -1,0 +1,309 @@
+/**
+ * The share coordinator: one partition of `__share_group_state`. It stores what the leaders of partitions decide, and
+ * accepts the writes of only one of them, in their order (S4).
+ */
+import { ApiError } from '@relevo/base/errors';
+import { ZERO_UUID } from '@relevo/base/ids';
+import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
+import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
+import type { LowestOffset } from '../groups/group-calls.ts';
+import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
+import { NOTHING } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  Decision,
+  Now,
+  RequestOf,
+  ResponseOf,
+  Shard,
+} from '../shard.ts';
+import { JobNotes } from './job-notes.ts';
+import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
+import type {
+  OpenRequest,
+  PartitionStart,
+  ShareCalls,
+  SharePartitionId,
+  StateWriter,
+  StoredWindow,
+  WriteRequest,
+} from './share-calls.ts';
+import {
+  ShareStates,
+  pageRecord,
+  recordOf,
+  snapshotRecord,
+  startOffsetOf,
+  storedWindow,
+  tombstonesOf,
+  windowRecord,
+} from './share-states.ts';
+import type { ShareState } from './share-states.ts';
+
+const SHARE_PARTITIONS_MAX = 100_000;
+const PAGES_PER_CALL_MAX = 2_000;
+/** How often expired notes are deleted, and how many records at a time. */
+const SWEEP_EVERY_MS = 60_000;
+const SWEEP_RECORDS_MAX = 1_000;
+
+export interface ShareShardDeps {
+  readonly topics: TopicCatalog;
+  readonly newUuid: () => string;
+}
+
+/** Notices say where a group now starts in a partition, so that retention learns of it soon. */
+type ShareDecision = Decision<ResponseOf<ShareCalls>, LowestOffset>;
+
+interface Answer<Kind extends keyof ShareCalls = keyof ShareCalls> {
+  readonly response: ShareCalls[Kind][1];
+  readonly records?: readonly CoordinatorRecord[];
+  readonly notices?: readonly LowestOffset[];
+}
+
+export class ShareShard implements Shard<
+  RequestOf<ShareCalls>,
+  ResponseOf<ShareCalls>,
+  LowestOffset
+> {
+  readonly #deps: ShareShardDeps;
+  readonly #states = new ShareStates();
+  readonly #notes: JobNotes;
+  #sweepMs = 0;
+
+  /** `noteBytesMax`: the memory for errors, progress and results. */
+  constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
+    this.#deps = deps;
+    this.#notes = new JobNotes(options.noteBytesMax);
+  }
+
+  handle(call: RequestOf<ShareCalls>, to: CallId, now: Now): ShareDecision {
+    try {
+      const { response, records = [], notices = [] } = this.#answer(call, now);
+      return { records, notices, replies: [{ to, outcome: { response } }] };
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      const refusal = { code: error.code, message: error.message };
+      return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
+    }
+  }
+
+  /** Every call is answered at once. */
+  forget(): void {}
+
+  tick(now: Now): ShareDecision {
+    const records: CoordinatorRecord[] = [];
+    for (const some of this.#garbage(now)) if (records.push(...some) >= SWEEP_RECORDS_MAX) break;
+    this.#sweepMs = now.monotonicMs + (records.length < SWEEP_RECORDS_MAX ? SWEEP_EVERY_MS : 0);
+    return { ...NOTHING, records };
+  }
+
+  nextDeadlineMs(): number {
+    return this.#sweepMs;
+  }
+
+  topicsChanged(): ShareDecision {
+    this.#sweepMs = 0;
+    return NOTHING;
+  }
+
+  replay(record: CoordinatorRecord): void {
+    this.#states.replay(record);
+    this.#notes.replay(record);
+  }
+
+  loaded(): ShareDecision {
+    return NOTHING;
+  }
+
+  #answer({ kind, request }: RequestOf<ShareCalls>, now: Now): Answer {
+    switch (kind) {
+      case 'open':
+        return this.#open(request, now);
+      case 'write':
+        return this.#write(request, now);
+      case 'pages': {
+        const pages = [...this.#states.pagesOf(this.#stateOf(request))];
+        const rest = pages.filter(([page]) => page >= request.fromPage).sort(([a], [b]) => a - b);
+        return {
+          response: rest.slice(0, PAGES_PER_CALL_MAX).map(([page, jobs]) => ({ page, jobs })),
+        };
+      }
+      case 'check':
+        this.#stateOf(request);
+        return { response: null };
+      case 'histories': {
+        const storeId = this.#states.find(request)?.writer.storeId ?? ZERO_UUID;
+        return {
+          response: request.offsets.map((offset) =>
+            this.#notes.historyOf(storeId, offset, now.wallMs),
+          ),
+        };
+      }
+      case 'describe': {
+        const states = this.#states.ofGroup(request.group);
+        return { response: states.filter((state) => this.#hasTopic(state)).map(startOf) };
+      }
+      case 'reset':
+        return this.#reset(request.group, request.starts, now);
+      case 'delete': {
+        const states = this.#states
+          .ofGroup(request.group)
+          .filter(({ key }) => request.topicIds?.includes(key.topicId) ?? true)
+          .slice(0, PARTITIONS_PER_CALL_MAX);
+        this.#sweepMs = 0;
+        return { response: states.map(startOf), records: states.flatMap(tombstonesOf) };
+      }
+      case 'lowestOffsets':
+        return { response: this.#startsIn(new Set(request.topics)) };
+    }
+  }
+
+  #open(request: OpenRequest, now: Now): Answer<'open'> {
+    const { group, partition, leaderEpoch, writerId } = request;
+    const topic = this.#topicOf(request).name;
+    const known = this.#states.find(request);
+    if (known !== undefined) checkLeaderEpoch(known, leaderEpoch);
+    const window = known ? storedWindow(known) : this.#firstWindow(request);
+    if (window === undefined) return { response: {} };
+    const state = known ?? this.#newState(request, now);
+    const { key, snapshot, writer } = state;
+    const isRepeated = writer.writerId === writerId;
+    const stateEpoch = snapshot.stateEpoch + (isRepeated ? 0 : 1);
+    const pageCount = this.#states.pagesOf(state).size;
+    const opened = { stateEpoch, window, pageCount, deadLetters: writer.deadLetters[0] };
+    if (isRepeated) return { response: { state: opened } };
+    return {
+      response: { state: opened },
+      records: [
+        snapshotRecord(key, { ...snapshot, stateEpoch, leaderEpoch }, window, now.wallMs),
+        recordOf(shareWriterRecord, key, { ...writer, writerId, sequence: 0 }),
+      ],
+      notices: [{ group, topic, partition, offset: window.startOffset }],
+    };
+  }
+
+  /** A partition that was added to a topic of the group starts at 0: all its jobs are newer than the group. */
+  #firstWindow({ group, topicId, partition, startOffset }: OpenRequest): StoredWindow | undefined {
+    if (startOffset === undefined) return undefined;
+    const wasAdded = this.#states
+      .ofGroup(group)
+      .some(({ key, writer }) => key.topicId === topicId && writer.topicPartitions <= partition);
+    return emptyWindow(wasAdded ? 0 : startOffset);
+  }
+
+  #write(request: WriteRequest, { wallMs }: Now): Answer<'write'> {
+    const state = this.#stateOf(request);
+    const { key, writer } = state;
+    const { sequence, events, resultRetentionMs } = request;
+    if (sequence <= writer.sequence) return { response: null };
+    if (sequence > writer.sequence + 1) {
+      const message = `the state of share group "${request.group}" lacks earlier writes: load it again`;
+      throw new ApiError('FENCED_STATE_EPOCH', message);
+    }
+    const deadLetters = request.deadLetters === undefined ? [] : [request.deadLetters];
+    const records = [
+      windowRecord(state, request.window, wallMs),
+      recordOf(shareWriterRecord, key, { ...writer, sequence, deadLetters }),
+      ...request.pages.map((page) => pageRecord(writer.storeId, page)),
+      ...this.#notes.decide(writer.storeId, events, wallMs, resultRetentionMs),
+    ];
+    return { response: null, records };
+  }
+
+  #reset(group: string, starts: readonly PartitionStart[], now: Now): Answer<'reset'> {
+    const records: CoordinatorRecord[] = [];
+    const notices: LowestOffset[] = [];
+    for (const { topicId, partition, startOffset } of starts) {
+      const id = { group, topicId, partition };
+      const fresh = this.#newState(id, now);
+      const { key, snapshot } = this.#states.find(id) ?? fresh;
+      const next = { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 };
+      records.push(snapshotRecord(key, next, emptyWindow(startOffset), now.wallMs));
+      records.push(recordOf(shareWriterRecord, key, fresh.writer));
+      notices.push({ group, topic: this.#topicOf(id).name, partition, offset: startOffset });
+    }
+    this.#sweepMs = 0;
+    return { response: null, records, notices };
+  }
+
+  #newState(id: SharePartitionId, now: Now): ShareState {
+    const { group: groupId, topicId, partition } = id;
+    if (this.#states.count >= SHARE_PARTITIONS_MAX && this.#states.find(id) === undefined) {
+      const message = `the coordinator of share group "${groupId}" already stores ${SHARE_PARTITIONS_MAX} partitions: delete share groups that are not used`;
+      throw new ApiError('POLICY_VIOLATION', message);
+    }
+    return {
+      key: { groupId, topicId, partition },
+      snapshot: shareSnapshotValue({ leaderEpoch: -1, createTimestamp: now.wallMs }),
+      writer: {
+        storeId: this.#deps.newUuid(),
+        topicPartitions: this.#topicOf(id).partitionCount,
+        writerId: ZERO_UUID,
+        sequence: 0,
+        deadLetters: [],
+      },
+    };
+  }
+
+  /** Throws unless the caller is the current writer. */
+  #stateOf(caller: StateWriter): ShareState {
+    const state = this.#states.find(caller);
+    if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
+    if (
+      state?.snapshot.stateEpoch === caller.stateEpoch &&
+      state.writer.writerId === caller.writerId
+    )
+      return state;
+    const message = `the state of share group "${caller.group}" was reset, deleted or loaded again`;
+    throw new ApiError('FENCED_STATE_EPOCH', message);
+  }
+
+  #topicOf({ topicId, partition }: SharePartitionId): CatalogTopic {
+    const topic = this.#deps.topics.byId(topicId);
+    if (topic !== undefined && partition >= 0 && partition < topic.partitionCount) return topic;
+    const message = `partition ${partition} of topic "${topic?.name ?? topicId}" does not exist, or the share coordinator does not know it yet`;
+    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+
+  /** State is created only for known topics, so an unknown one was deleted. */
+  #hasTopic({ key }: ShareState): boolean {
+    return this.#deps.topics.byId(key.topicId) !== undefined;
+  }
+
+  #startsIn(topics: ReadonlySet<string>): LowestOffset[] {
+    return this.#states.all().flatMap((state) => {
+      const { groupId: group, topicId, partition } = state.key;
+      const topic = this.#deps.topics.byId(topicId)?.name ?? '';
+      return topics.has(topic) ? [{ group, topic, partition, offset: startOffsetOf(state) }] : [];
+    });
+  }
+
+  /** Each list of tombstones must be written together. */
+  *#garbage({ wallMs }: Now): Generator<readonly CoordinatorRecord[]> {
+    const used = new Set<string>();
+    for (const state of this.#states.all()) {
+      if (this.#hasTopic(state)) used.add(state.writer.storeId);
+      else yield tombstonesOf(state);
+    }
+    for (const record of this.#states.unusedPages(used)) yield [record];
+    for (const record of this.#notes.unused(used, wallMs)) yield [record];
+  }
+}
+
+function checkLeaderEpoch({ snapshot }: ShareState, leaderEpoch: number): void {
+  if (leaderEpoch >= snapshot.leaderEpoch) return;
+  const message = `the partition has a new leader with epoch ${snapshot.leaderEpoch}: refresh the metadata`;
+  throw new ApiError('FENCED_LEADER_EPOCH', message);
+}
+
+const emptyWindow = (startOffset: number): StoredWindow => ({
+  startOffset,
+  endOffset: startOffset,
+  ranges: [],
+});
+
+function startOf(state: ShareState): PartitionStart {
+  const { topicId, partition } = state.key;
+  return { topicId, partition, startOffset: startOffsetOf(state) };
+}

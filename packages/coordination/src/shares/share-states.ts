@@ -1,0 +1,182 @@
+/**
+ * The stored share partitions of one coordinator. Each has up to three records with the same key fields:
+ *
+ *     ShareSnapshot   its window and its epochs
+ *     ShareUpdate     ALL changes since that snapshot, because compaction keeps only the last update
+ *     ShareWriter     who may write, the last write, and the id of its store
+ *
+ * Pages of delayed jobs and notes belong to a store. A reset takes a new store, and the old one is deleted bit by bit.
+ */
+import {
+  decodeRecordKey,
+  decodeRecordValue,
+  encodeRecordKey,
+  encodeRecordValue,
+  recordType,
+} from '@relevo/kafka/coordinator-record';
+import type { RecordKind } from '@relevo/kafka/coordinator-record';
+import {
+  shareDelayPageRecord,
+  shareSnapshotRecord,
+  shareUpdateRecord,
+  shareWriterRecord,
+} from '@relevo/kafka/gen/record-kinds';
+import type { ShareSnapshotKey } from '@relevo/kafka/gen/share-snapshot-key';
+import type { ShareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
+import type { ShareUpdateValue } from '@relevo/kafka/gen/share-update-value';
+import type { ShareWriterValue } from '@relevo/kafka/gen/share-writer-value';
+import type { CoordinatorRecord } from '../shard.ts';
+import type { SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
+import { batchesOf, changedBatches, windowOf } from './state-batches.ts';
+
+const EPOCH_COUNT = 2 ** 31;
+const NO_PAGES: ReadonlyMap<number, Uint8Array> = new Map();
+
+interface Parts {
+  readonly key: ShareSnapshotKey;
+  snapshot?: ShareSnapshotValue | undefined;
+  update?: ShareUpdateValue | undefined;
+  writer?: ShareWriterValue | undefined;
+}
+
+export interface ShareState extends Readonly<Parts> {
+  readonly snapshot: ShareSnapshotValue;
+  readonly writer: ShareWriterValue;
+}
+
+export class ShareStates {
+  readonly #groups = new Map<string, Map<string, Parts>>();
+  readonly #pages = new Map<string, Map<number, Uint8Array>>();
+  #count = 0;
+
+  get count(): number {
+    return this.#count;
+  }
+
+  find({ group, topicId, partition }: SharePartitionId): ShareState | undefined {
+    const parts = this.#groups.get(group)?.get(`${topicId}:${partition}`);
+    return parts !== undefined && isWhole(parts) ? parts : undefined;
+  }
+
+  ofGroup(group: string): ShareState[] {
+    return [...(this.#groups.get(group)?.values() ?? [])].filter(isWhole);
+  }
+
+  all(): ShareState[] {
+    return [...this.#groups.keys()].flatMap((group) => this.ofGroup(group));
+  }
+
+  pagesOf({ writer }: ShareState): ReadonlyMap<number, Uint8Array> {
+    return this.#pages.get(writer.storeId) ?? NO_PAGES;
+  }
+
+  /** Tombstones for the pages of all other stores. */
+  *unusedPages(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
+    for (const [storeId, pages] of this.#pages) {
+      if (usedStores.has(storeId)) continue;
+      for (const page of pages.keys()) yield recordOf(shareDelayPageRecord, { storeId, page });
+    }
+  }
+
+  replay(record: CoordinatorRecord): void {
+    const type = recordType(record.key);
+    if (type === shareSnapshotRecord.type) {
+      this.#set(record, { snapshot: valueIn(shareSnapshotRecord, record), update: undefined });
+    } else if (type === shareUpdateRecord.type) {
+      this.#set(record, { update: valueIn(shareUpdateRecord, record) });
+    } else if (type === shareWriterRecord.type) {
+      this.#set(record, { writer: valueIn(shareWriterRecord, record) });
+    } else if (type === shareDelayPageRecord.type) this.#replayPage(record);
+  }
+
+  #set(record: CoordinatorRecord, change: Omit<Parts, 'key'>): void {
+    const key = decodeRecordKey(shareSnapshotRecord, record.key);
+    const name = `${key.topicId}:${key.partition}`;
+    const group = this.#groups.get(key.groupId) ?? new Map<string, Parts>();
+    const parts: Parts = Object.assign(group.get(name) ?? { key }, change);
+    this.#count -= group.size;
+    if ((parts.snapshot ?? parts.update ?? parts.writer) === undefined) group.delete(name);
+    else group.set(name, parts);
+    this.#count += group.size;
+    if (group.size === 0) this.#groups.delete(key.groupId);
+    else this.#groups.set(key.groupId, group);
+  }
+
+  #replayPage(record: CoordinatorRecord): void {
+    const { storeId, page } = decodeRecordKey(shareDelayPageRecord, record.key);
+    const jobs = valueIn(shareDelayPageRecord, record)?.jobs;
+    const pages = this.#pages.get(storeId) ?? new Map<number, Uint8Array>();
+    if (jobs === undefined) pages.delete(page);
+    // A view would keep the whole batch in memory.
+    else pages.set(page, new Uint8Array(jobs));
+    if (pages.size === 0) this.#pages.delete(storeId);
+    else this.#pages.set(storeId, pages);
+  }
+}
+
+const isWhole = (parts: Parts): parts is ShareState =>
+  parts.snapshot !== undefined && parts.writer !== undefined;
+
+export const startOffsetOf = ({ snapshot, update }: ShareState): number =>
+  (update ?? snapshot).startOffset;
+
+export const storedWindow = (state: ShareState): StoredWindow =>
+  windowOf(startOffsetOf(state), state.snapshot.stateBatches, state.update?.stateBatches ?? []);
+
+/** Without a value: a tombstone. */
+export const recordOf = <Key, Value>(
+  kind: RecordKind<Key, Value>,
+  key: Key,
+  value?: Value,
+): CoordinatorRecord => ({
+  key: encodeRecordKey(kind, key),
+  value: value === undefined ? null : encodeRecordValue(kind, value),
+});
+
+export const valueIn = <Key, Value>(
+  kind: RecordKind<Key, Value>,
+  { value }: CoordinatorRecord,
+): Value | undefined => (value === null ? undefined : decodeRecordValue(kind, value));
+
+/** The snapshot that follows `before`, with the same state epoch and leader epoch. */
+export function snapshotRecord(
+  key: ShareSnapshotKey,
+  before: ShareSnapshotValue,
+  window: StoredWindow,
+  wallMs: number,
+): CoordinatorRecord {
+  return recordOf(shareSnapshotRecord, key, {
+    ...before,
+    snapshotEpoch: (before.snapshotEpoch + 1) % EPOCH_COUNT,
+    startOffset: window.startOffset,
+    writeTimestamp: wallMs,
+    stateBatches: batchesOf(window),
+  });
+}
+
+/** An update, or a snapshot if an update would not be much smaller. */
+export function windowRecord(
+  { key, snapshot }: ShareState,
+  window: StoredWindow,
+  wallMs: number,
+): CoordinatorRecord {
+  const batches = batchesOf(window);
+  const stateBatches = changedBatches(snapshot.stateBatches, batches);
+  const hasShrunk = window.endOffset <= (snapshot.stateBatches.at(-1)?.lastOffset ?? -1);
+  if (hasShrunk || 2 * stateBatches.length > batches.length)
+    return snapshotRecord(key, snapshot, window, wallMs);
+  return recordOf(shareUpdateRecord, key, {
+    ...snapshot,
+    startOffset: window.startOffset,
+    stateBatches,
+  });
+}
+
+export const pageRecord = (storeId: string, { page, jobs }: StoredPage): CoordinatorRecord =>
+  recordOf(shareDelayPageRecord, { storeId, page }, jobs.length === 0 ? undefined : { jobs });
+
+export const tombstonesOf = ({ key }: ShareState): CoordinatorRecord[] => [
+  recordOf(shareSnapshotRecord, key),
+  recordOf(shareUpdateRecord, key),
+  recordOf(shareWriterRecord, key),
+];

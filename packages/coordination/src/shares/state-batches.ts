@@ -1,0 +1,80 @@
+/**
+ * A window as Kafka's state batches, which cover all offsets from its start to its end. Delayed jobs appear there as
+ * acknowledged: their pages say that they are not.
+ */
+import type { StateBatch } from '@relevo/kafka/gen/share-snapshot-value';
+import { appendRange, firstIndexWhere } from './offset-ranges.ts';
+import type { RangeState, StoredRange, StoredWindow } from './share-calls.ts';
+
+const NUMBERS: Readonly<Record<RangeState, number>> = { available: 0, acquired: 1, archiving: 3 };
+const STATES: readonly (RangeState | undefined)[] = [
+  'available',
+  'acquired',
+  undefined,
+  'archiving',
+];
+const ACKNOWLEDGED = 2;
+
+export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): StateBatch[] {
+  const batches: StateBatch[] = [];
+  let next = startOffset;
+  const finishedUpTo = (end: number): void => {
+    if (end <= next) return;
+    batches.push({
+      firstOffset: next,
+      lastOffset: end - 1,
+      deliveryState: ACKNOWLEDGED,
+      deliveryCount: 0,
+    });
+  };
+  for (const { firstOffset, lastOffset, state, deliveryCount } of ranges) {
+    finishedUpTo(firstOffset);
+    batches.push({ firstOffset, lastOffset, deliveryState: NUMBERS[state], deliveryCount });
+    next = lastOffset + 1;
+  }
+  finishedUpTo(endOffset);
+  return batches;
+}
+
+/** The batches that say something else than the snapshot. */
+export function changedBatches(
+  snapshot: readonly StateBatch[],
+  batches: readonly StateBatch[],
+): StateBatch[] {
+  return batches.filter((batch) => {
+    const old = snapshot[indexAt(snapshot, batch.firstOffset)];
+    if (old === undefined || !areAlike(old, batch)) return true;
+    return old.firstOffset > batch.firstOffset || old.lastOffset < batch.lastOffset;
+  });
+}
+
+/** The window that a snapshot and its update describe. */
+export function windowOf(
+  startOffset: number,
+  snapshot: readonly StateBatch[],
+  update: readonly StateBatch[],
+): StoredWindow {
+  const batches: StateBatch[] = [];
+  let next = startOffset;
+  for (;;) {
+    const newer = update[indexAt(update, next)];
+    const newerFrom = newer?.firstOffset ?? Infinity;
+    const batch = newerFrom <= next ? newer : snapshot[indexAt(snapshot, next)];
+    if (batch === undefined) break;
+    const lastOffset =
+      batch === newer ? batch.lastOffset : Math.min(batch.lastOffset, newerFrom - 1);
+    appendRange(batches, { ...batch, firstOffset: next, lastOffset }, areAlike);
+    next = lastOffset + 1;
+  }
+  const ranges = batches.flatMap(({ deliveryState, ...range }): StoredRange[] => {
+    const state = STATES[deliveryState];
+    return state === undefined ? [] : [{ ...range, state }];
+  });
+  return { startOffset, endOffset: next, ranges };
+}
+
+const indexAt = (batches: readonly StateBatch[], offset: number): number =>
+  firstIndexWhere(batches, ({ lastOffset }) => lastOffset >= offset);
+
+const areAlike = (a: StateBatch, b: StateBatch): boolean =>
+  a.deliveryState === b.deliveryState && a.deliveryCount === b.deliveryCount;

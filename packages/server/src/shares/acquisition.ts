@@ -1,0 +1,161 @@
+/** One request for records: it waits, locks records in order of priority, reads them, and answers. */
+import type { TimerHandle } from '@relevo/base/ports';
+import { sizeOf } from '@relevo/coordination/shares/offset-ranges';
+import type { Grant } from '@relevo/coordination/shares/share-partition';
+import type { PartitionAddress, Refusal } from '../partitions/partition-io.ts';
+import { NO_RECORDS } from './running-share.ts';
+import type { GrantedRecords, RunningShare, Waiter } from './running-share.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type {
+  AcquireOutcome,
+  AcquireRefusal,
+  AcquireRequest,
+  AcquiredRecords,
+} from './share-io.ts';
+
+/** How long a partition that is being loaded or read can hold up lower priorities, or an empty answer. */
+const PATIENCE_MS = 1_000;
+const WAIT_MAX_MS = 5 * 60_000;
+
+export interface Source {
+  readonly at: PartitionAddress;
+  readonly share: RunningShare;
+}
+
+interface Granted extends Source {
+  readonly grant: Grant;
+}
+
+export interface Sources {
+  readonly levels: readonly Source[][];
+  readonly refusals: AcquireRefusal[];
+}
+
+export class Acquisition implements Waiter {
+  readonly request: AcquireRequest;
+  isDeferred = false;
+  readonly #sources: Sources;
+  readonly #deps: ShareDeps;
+  readonly #done: (outcome: AcquireOutcome) => void;
+  #isPatient = true;
+  #isOverdue: boolean;
+  #isWaiting = true;
+  readonly #timers: TimerHandle[] = [];
+  #hasPatienceTimer = false;
+
+  constructor(
+    request: AcquireRequest,
+    sources: Sources,
+    deps: ShareDeps,
+    done: (outcome: AcquireOutcome) => void,
+  ) {
+    this.request = request;
+    this.#sources = sources;
+    this.#deps = deps;
+    this.#done = done;
+    this.#isOverdue = !(request.maxWaitMs > 0) || sources.refusals.length > 0;
+  }
+
+  start(): void {
+    for (const { share } of this.#sources.levels.flat()) share.addWaiter(this);
+    this.attempt();
+    if (!this.#isWaiting || this.#isOverdue) return;
+    this.#after(Math.min(this.request.maxWaitMs, WAIT_MAX_MS), () => (this.#isOverdue = true));
+  }
+
+  attempt(): void {
+    if (!this.#isWaiting) return;
+    const granted = this.#lock();
+    if (granted.length > 0) {
+      this.#stopWaiting();
+      void this.#deliver(granted);
+    } else if (this.#isOverdue && !this.isDeferred) this.cancel();
+    else if (this.isDeferred && !this.#hasPatienceTimer) {
+      this.#hasPatienceTimer = true;
+      this.#after(PATIENCE_MS, () => (this.#isPatient = false));
+    }
+  }
+
+  abort(share: RunningShare, refusal: Refusal | undefined): void {
+    const source = this.#sources.levels.flat().find((each) => each.share === share);
+    if (this.#isWaiting && source !== undefined) this.#refuse(source.at, refusal);
+    this.cancel();
+  }
+
+  /** Does nothing once records are locked. */
+  cancel(): void {
+    if (!this.#isWaiting) return;
+    this.#stopWaiting();
+    this.#answer([]);
+  }
+
+  #lock(): Granted[] {
+    const { member, isStrict } = this.request;
+    const { levels } = this.#sources;
+    const granted: Granted[] = [];
+    let maxRecords = Math.max(1, this.request.maxRecords);
+    this.isDeferred = false;
+    for (const level of levels) {
+      level.sort((a, b) => a.share.turn - b.share.turn);
+      const before = granted.length;
+      for (const { at, share } of level) {
+        const grant = share.acquire({ member, maxRecords, isStrict });
+        if (grant === undefined) continue;
+        // Only the first one is sure to get bytes, so the others keep their turn.
+        if (granted.length === before) {
+          share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
+        }
+        granted.push({ at, share, grant });
+        maxRecords -= grant.ranges.reduce((sum, range) => sum + sizeOf(range), 0);
+        if (maxRecords <= 0) return granted;
+      }
+      const holdsUp = this.#isPatient && (this.#isOverdue || level !== levels.at(-1));
+      this.isDeferred = holdsUp && level.some(({ share }) => share.isPreparing);
+      if (this.isDeferred) break;
+    }
+    return granted;
+  }
+
+  async #deliver(granted: readonly Granted[]): Promise<void> {
+    const writes = granted.map(({ share, grant }) =>
+      grant.needsWrite ? share.stored() : undefined,
+    );
+    const found: GrantedRecords[] = [];
+    let bytes = 0;
+    for (const [index, { share, grant }] of granted.entries()) {
+      const records = await share.recordsOf(grant, this.request.maxBytes - bytes, bytes === 0);
+      found.push((await writes[index]) === undefined ? records : NO_RECORDS);
+      bytes += records.batches.length;
+    }
+    const acquired = granted.flatMap(({ at, share, grant }, index): AcquiredRecords[] => {
+      const { batches, endOffset, refusal } = found[index] ?? NO_RECORDS;
+      const ranges = share.deliver(grant, endOffset);
+      this.#refuse(at, refusal);
+      return ranges.length === 0 ? [] : [{ kind: 'acquired', at, batches, ranges }];
+    });
+    this.#answer(acquired);
+  }
+
+  #after(delayMs: number, change: () => void): void {
+    const timer = this.#deps.timers.after(delayMs, () => {
+      change();
+      this.attempt();
+    });
+    this.#timers.push(timer);
+  }
+
+  #refuse(at: PartitionAddress, refusal: Refusal | undefined): void {
+    if (refusal !== undefined) this.#sources.refusals.push({ ...refusal, kind: 'refused', at });
+  }
+
+  #stopWaiting(): void {
+    this.#isWaiting = false;
+    for (const timer of this.#timers) timer.cancel();
+    for (const { share } of this.#sources.levels.flat()) share.waiters.delete(this);
+  }
+
+  #answer(acquired: readonly AcquiredRecords[]): void {
+    const lockDurationMs = this.#deps.settingsOf(this.request.group).recordLockDurationMs;
+    this.#done({ partitions: [...acquired, ...this.#sources.refusals], lockDurationMs });
+  }
+}

@@ -1,0 +1,47 @@
+/** The batches whose jobs are delivered soon, for all share partitions of a broker. The oldest ones go first. */
+import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
+import type { IndexedBatch } from './indexed-batch.ts';
+
+export const CACHE_BYTES_MAX: number = 32 * 1024 * 1024;
+
+/** The cached batches of one share partition, in order of offset. Only the cache changes the list. */
+export type CachedBatches = IndexedBatch[];
+
+export class BatchCache {
+  readonly #lists = new Map<IndexedBatch, CachedBatches>();
+  #bytes = 0;
+
+  /** The batch that has this record. */
+  find(list: CachedBatches, offset: number): IndexedBatch | undefined {
+    const batch = list[indexOf(list, offset)];
+    return batch?.has(offset) === true ? batch : undefined;
+  }
+
+  /** Replaces an earlier copy. The newest batch is kept, even if it is larger than the limit. */
+  put(list: CachedBatches, batch: IndexedBatch): void {
+    const { baseOffset } = batch.header;
+    const index = indexOf(list, baseOffset);
+    this.#forget(list.splice(index, list[index]?.header.baseOffset === baseOffset ? 1 : 0, batch));
+    this.#lists.set(batch, list);
+    this.#bytes += batch.memoryBytes;
+    if (this.#bytes <= CACHE_BYTES_MAX) return;
+    for (const [old, itsList] of this.#lists) {
+      if (this.#bytes <= CACHE_BYTES_MAX || old === batch) return;
+      this.#forget(itsList.splice(indexOf(itsList, old.header.baseOffset), 1));
+    }
+  }
+
+  dropBelow(list: CachedBatches, offset: number): void {
+    this.#forget(list.splice(0, indexOf(list, offset)));
+  }
+
+  #forget(batches: readonly IndexedBatch[]): void {
+    for (const batch of batches) {
+      this.#lists.delete(batch);
+      this.#bytes -= batch.memoryBytes;
+    }
+  }
+}
+
+const indexOf = (list: CachedBatches, offset: number): number =>
+  firstIndexWhere(list, ({ header }) => header.nextOffset > offset);

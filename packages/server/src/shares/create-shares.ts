@@ -1,0 +1,114 @@
+/** Makes the share partitions and the share coordinators a component of the node. */
+import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
+import { brokerId, uuidFromBytes } from '@relevo/base/ids';
+import { SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
+import { shareSettingsOf } from '@relevo/controller/group-config';
+import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
+import type { RequestOf } from '@relevo/coordination/shard';
+import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import { ShareShard } from '@relevo/coordination/shares/share-shard';
+import type { Component } from '../component.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import { shareDefaultsOf } from '../config/share-group-config.ts';
+import { Coordinators } from '../coordinators/coordinators.ts';
+import type { CreateGroupsDeps } from '../coordinators/create-groups.ts';
+import { FloorSender, offsetsOfCoordinators } from '../coordinators/floor-sender.ts';
+import { ImageCatalog } from '../coordinators/image-catalog.ts';
+import { BatchCache } from './batch-cache.ts';
+import { DeadLetterTopics } from './dead-letter-topics.ts';
+import { LedShares } from './led-shares.ts';
+import { ShareAdmin } from './share-admin.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type { ShareIo } from './share-io.ts';
+import { ShareMetrics } from './share-metrics.ts';
+
+/** About the memory of a range or an event in a request. */
+const ITEM_BYTES = 64;
+
+type CreateSharesDeps = CreateGroupsDeps & Pick<ShareDeps, 'standing' | 'producerIds'>;
+
+export function createShares(
+  config: NodeConfig,
+  nodeDeps: CreateSharesDeps,
+): { readonly shares: ShareIo; readonly component: Component } {
+  const { coordinators, floors } = createCoordinators(config, nodeDeps);
+  const defaults = shareDefaultsOf(config);
+  const deps: ShareDeps = {
+    ...nodeDeps,
+    coordinators,
+    settingsOf: (group) => shareSettingsOf(nodeDeps.image(), group, defaults),
+    cache: new BatchCache(),
+    deadLetterTopics: new DeadLetterTopics(nodeDeps),
+    shareMetrics: new ShareMetrics(nodeDeps.metrics, () =>
+      [...led.all].flatMap(({ jobs }) => jobs ?? []),
+    ),
+  };
+  const led = new LedShares(deps);
+  const admin = new ShareAdmin(led, nodeDeps.brokerCalls, deps);
+  const shares: ShareIo = {
+    acquire: (request, done) => led.acquire(request, done),
+    acknowledge: (request, done) => led.acknowledge(request, done),
+    releaseAll: (member, partitions) => led.releaseAll(member, partitions),
+    describe: (group) => admin.describe(group),
+    status: (group, at, offset) => admin.status(group, at, offset),
+    peek: (group, at, limit) => admin.peek(group, at, limit),
+    reset: (group, starts) => admin.reset(group, starts),
+    delete: (group, topicIds) => admin.delete(group, topicIds),
+  };
+  const component: Component = {
+    name: 'share partitions and their coordinators',
+    start: () => floors.start(),
+    imageChanged: (delta) => {
+      coordinators.imageChanged(delta);
+      for (const share of led.all) share.settingsChanged();
+    },
+    stop: () => {
+      led.stop();
+      floors.close();
+      coordinators.stop();
+    },
+  };
+  return { shares, component };
+}
+
+function createCoordinators(
+  config: NodeConfig,
+  deps: CreateSharesDeps,
+): { coordinators: Coordinators<ShareCalls, LowestOffset>; floors: FloorSender } {
+  const localId = brokerId(config['node.id']);
+  const topics = new ImageCatalog(deps.image);
+  const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
+  const noteBytesMax = config['share.coordinator.results.max.bytes'];
+  const replicationSetting = 'share.coordinator.state.topic.replication.factor';
+  const coordinators = new Coordinators<ShareCalls, LowestOffset>(deps, {
+    topic: SHARE_STATE_TOPIC,
+    brokerId: localId,
+    level: SHARE_GROUPS_LEVEL,
+    partitions: config['share.coordinator.state.topic.num.partitions'],
+    replicationFactor: config[replicationSetting] ?? config['offsets.topic.replication.factor'],
+    segmentBytes: config['share.coordinator.state.topic.segment.bytes'],
+    names: { feature: 'share groups', key: 'share group', replicationSetting },
+    newShard: () => new ShareShard({ noteBytesMax }, { topics, newUuid }),
+    notify: (start) => floors.committed([start]),
+    sizeOf,
+  });
+  const floors: FloorSender = new FloorSender({
+    ...deps,
+    localId,
+    isOfShareGroups: true,
+    brokerEpoch: () => deps.lifecycle?.brokerEpoch,
+    lowestOffsets: (names) =>
+      offsetsOfCoordinators(coordinators.topic, deps.partitions, (partition) =>
+        coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
+      ),
+  });
+  return { coordinators, floors };
+}
+
+function sizeOf({ kind, request }: RequestOf<ShareCalls>): number {
+  if (kind !== 'write') return 0;
+  let bytes = request.window.ranges.length * ITEM_BYTES;
+  for (const { jobs } of request.pages) bytes += ITEM_BYTES + jobs.length;
+  for (const { data } of request.events) bytes += ITEM_BYTES + (data?.length ?? 0);
+  return bytes;
+}

@@ -1,0 +1,83 @@
+/** Appends dead letters on whichever broker leads their partition. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import {
+  DEAD_LETTER_HEADERS,
+  DEAD_LETTER_HEADER_PREFIX,
+  DELIVER_AT_HEADER,
+} from '@relevo/base/queue-headers';
+import type { DeadLetterReason } from '@relevo/base/queue-headers';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { HeaderInput } from '@relevo/record/batch-builder';
+import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
+import type { PartitionAddress, PartitionIo } from '../partitions/partition-io.ts';
+import { leaderOf } from './partition-leaders.ts';
+
+const APPEND = { origin: 'client', acks: -1, leaderEpoch: -1, timeoutMs: 5_000 } as const;
+
+export interface DeadLetterTopicsDeps {
+  readonly image: () => ClusterImage;
+  readonly partitions: PartitionIo;
+  readonly brokerCalls: BrokerCalls;
+}
+
+interface Append extends PartitionAddress {
+  readonly batch: Uint8Array;
+}
+
+export class DeadLetterTopics {
+  readonly #image: () => ClusterImage;
+  readonly #append: BrokerCall<Append, null>;
+
+  constructor({ image, partitions, brokerCalls }: DeadLetterTopicsDeps) {
+    this.#image = image;
+    const appendHere = (request: Append): Promise<null> =>
+      new Promise((resolve, reject) => {
+        partitions.append(request, request.batch, APPEND, (outcome) => {
+          if (outcome.kind === 'appended') resolve(null);
+          else reject(new ApiError(outcome.code, outcome.message));
+        });
+      });
+    this.#append = brokerCalls.define('appendDeadLetters', appendHere);
+  }
+
+  /** The partition of the topic `name` that gets the dead letters of `source`. Throws an ApiError. */
+  targetOf(name: string, source: PartitionAddress): PartitionAddress {
+    const topic = this.#image().topicsByName.get(name);
+    if (topic === undefined) {
+      throw new ApiError(
+        'UNKNOWN_TOPIC_OR_PARTITION',
+        `the dead-letter topic "${name}" does not exist: create it`,
+      );
+    }
+    if (topic.id === source.topicId) {
+      const message = `the group reads its own dead-letter topic "${name}": change errors.deadletterqueue.topic.name`;
+      throw new ApiError('INVALID_CONFIG', message);
+    }
+    return { topicId: topic.id, partition: source.partition % topic.partitions.length };
+  }
+
+  async append({ topicId, partition }: PartitionAddress, batch: Uint8Array): Promise<void> {
+    await this.#append(leaderOf(this.#image(), { topicId, partition }), {
+      topicId,
+      partition,
+      batch,
+    });
+  }
+}
+
+type Facts = Record<keyof typeof DEAD_LETTER_HEADERS, string | number | undefined> & {
+  reason: DeadLetterReason;
+};
+
+export function deadLetterHeaders(original: readonly HeaderInput[], facts: Facts): HeaderInput[] {
+  const headers = original.filter(
+    ([name]) => name !== DELIVER_AT_HEADER && !name.startsWith(DEAD_LETTER_HEADER_PREFIX),
+  );
+  const values = new Map(Object.entries(facts));
+  for (const [fact, name] of Object.entries(DEAD_LETTER_HEADERS)) {
+    const value = values.get(fact);
+    if (value !== undefined) headers.push([name, utf8Encode(String(value))]);
+  }
+  return headers;
+}

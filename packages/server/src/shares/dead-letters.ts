@@ -1,0 +1,197 @@
+/**
+ * Writes the dead letters of one share partition, one batch at a time:
+ *
+ *     store that the jobs have failed ─> store the batch's producer id and sequence ─> append it ─> archive the jobs
+ *
+ * After an unknown outcome or a failover, the batch is repeated with the stored id and sequence, so the dead-letter topic
+ * recognises a duplicate. Jobs stay unfinished for as long as their letters cannot be written.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { producerEpoch, producerId } from '@relevo/base/ids';
+import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
+import type { DeadLetterBatch, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type { SharePartition } from '@relevo/coordination/shares/share-partition';
+import { BatchBuilder } from '@relevo/record/batch-builder';
+import { sequenceAfter } from '@relevo/record/batch-header';
+import type { PartitionAddress } from '../partitions/partition-io.ts';
+import { deadLetterHeaders } from './dead-letter-topics.ts';
+import type { JobReader } from './job-reader.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type { StateStore } from './state-store.ts';
+
+const BATCH_LETTERS_MAX = 200;
+const BATCH_BYTES_MAX = 256 * 1024;
+const RETRY_MS = 250;
+const WARN_EVERY_MS = 60_000;
+/** The topic does not accept one of the records. */
+const BAD_LETTER: readonly ErrorCode[] = ['MESSAGE_TOO_LARGE', 'INVALID_RECORD'];
+/** The topic has forgotten the producer. */
+const BAD_PRODUCER: readonly ErrorCode[] = ['UNKNOWN_PRODUCER_ID', 'OUT_OF_ORDER_SEQUENCE_NUMBER'];
+
+export interface DeadLetterSource {
+  readonly id: SharePartitionId;
+  readonly topic: string;
+  readonly core: SharePartition;
+  readonly store: StateStore;
+  readonly reader: JobReader;
+}
+
+export class DeadLetters {
+  readonly #source: DeadLetterSource;
+  readonly #deps: ShareDeps;
+  /** The last batch that was written. The next one continues its sequence. */
+  #last: DeadLetterBatch | undefined;
+  /** After a bad letter, the letters up to this offset are sent singly. */
+  #singlyTo = -1;
+  /** Letters below this offset wait for the next round, so that a bad one does not block the others. */
+  #from = 0;
+  #notBeforeMs = 0;
+  #warnedMs = -Infinity;
+
+  constructor(source: DeadLetterSource, deps: ShareDeps) {
+    this.#source = source;
+    this.#deps = deps;
+  }
+
+  /** Whether to call `writeSome`. */
+  get isDue(): boolean {
+    return (
+      this.#source.core.jobs.window.counts.archiving > 0 &&
+      this.#deps.clock.monotonicMs() >= this.#notBeforeMs
+    );
+  }
+
+  async writeSome(): Promise<void> {
+    this.#notBeforeMs = Infinity;
+    try {
+      await this.#write();
+      this.#notBeforeMs = 0;
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      this.#failed(error);
+    }
+  }
+
+  async #write(): Promise<void> {
+    const { id, core } = this.#source;
+    const { deadLetterTopics, settingsOf, crc32c, shareMetrics } = this.#deps;
+    const name = settingsOf(id.group).deadLetterTopic;
+    if (name === '') return this.#finish(this.#nextOffsets());
+    const target = deadLetterTopics.targetOf(name, id);
+    const pending =
+      core.jobs.deadLetters?.topicId === target.topicId ? core.jobs.deadLetters : undefined;
+    const wanted = pending?.offsets ?? this.#nextOffsets();
+    await this.#store();
+    const { builder, offsets } = await this.#build(wanted, pending ? Infinity : BATCH_BYTES_MAX);
+    if (offsets.length < (pending?.offsets.length ?? 1)) {
+      // Records were deleted, so the same batch cannot be made again.
+      this.#last = undefined;
+      return this.#finish([]);
+    }
+    const batch = pending ?? (await this.#begin(target, offsets));
+    const options = {
+      producerId: producerId(batch.producerId),
+      producerEpoch: producerEpoch(0),
+      baseSequence: batch.sequence,
+    };
+    await deadLetterTopics.append(batch, builder.build(options, crc32c));
+    this.#last = batch;
+    shareMetrics.deadLettered(offsets.length);
+    this.#finish(offsets);
+  }
+
+  #nextOffsets(): number[] {
+    const { ranges } = this.#source.core.jobs.window;
+    const all = ranges.filter(({ state }) => state === 'archiving').flatMap(offsetsOf);
+    if (all.every((offset) => offset < this.#from)) this.#from = 0;
+    const offsets = all.filter((offset) => offset >= this.#from);
+    return offsets.slice(0, (offsets[0] ?? 0) <= this.#singlyTo ? 1 : BATCH_LETTERS_MAX);
+  }
+
+  async #build(
+    wanted: readonly number[],
+    maxBytes: number,
+  ): Promise<{ builder: BatchBuilder; offsets: number[] }> {
+    const { id, topic, core, reader } = this.#source;
+    const { coordinators, settingsOf, clock } = this.#deps;
+    const { group, partition } = id;
+    const histories = await coordinators.call(group, 'histories', { ...id, offsets: wanted });
+    const builder = new BatchBuilder();
+    const offsets: number[] = [];
+    for (const [index, offset] of wanted.entries()) {
+      const record = await reader.record(offset);
+      const range = core.jobs.window.find(offset);
+      if (record === undefined || range?.state !== 'archiving') continue;
+      const attempts = range.deliveryCount;
+      const { firstError, error: lastError, isRejected = false } = histories[index] ?? {};
+      const reason =
+        isRejected || attempts < settingsOf(group).deliveryCountLimit
+          ? 'rejected'
+          : 'out-of-attempts';
+      const facts = {
+        group,
+        topic,
+        partition,
+        offset,
+        attempts,
+        reason,
+        firstError,
+        lastError,
+      } as const;
+      const headers = deadLetterHeaders(record.headers, facts);
+      const limit = offsets.length === 0 ? Infinity : maxBytes;
+      if (!builder.tryAppend(record.key, record.value, headers, clock.wallMs(), limit)) break;
+      offsets.push(offset);
+    }
+    return { builder, offsets };
+  }
+
+  async #begin(target: PartitionAddress, offsets: readonly number[]): Promise<DeadLetterBatch> {
+    const last = this.#last;
+    const batch =
+      last?.topicId === target.topicId && last.partition === target.partition
+        ? { ...last, sequence: sequenceAfter(last.sequence, last.offsets.length), offsets }
+        : { ...target, producerId: (await this.#deps.producerIds.take()).id, sequence: 0, offsets };
+    // Its next sequence number must never be used for other letters.
+    this.#last = undefined;
+    const { jobs } = this.#source.core;
+    jobs.deadLetters = batch;
+    jobs.changed();
+    await this.#store();
+    return batch;
+  }
+
+  #finish(offsets: readonly number[]): void {
+    const { core } = this.#source;
+    core.archived(offsets);
+    core.jobs.deadLetters = undefined;
+    core.jobs.changed();
+  }
+
+  async #store(): Promise<void> {
+    const refusal = await this.#source.store.stored();
+    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+  }
+
+  #failed({ code, message }: ApiError): void {
+    const { id, topic, core } = this.#source;
+    const offsets = core.jobs.deadLetters?.offsets ?? [];
+    if (BAD_LETTER.includes(code)) {
+      const lastOffset = offsets.at(-1) ?? -1;
+      this.#singlyTo = Math.max(this.#singlyTo, lastOffset);
+      if (offsets.length === 1) this.#from = lastOffset + 1;
+    }
+    if (BAD_LETTER.includes(code) || BAD_PRODUCER.includes(code)) this.#finish([]);
+    const nowMs = this.#deps.clock.monotonicMs();
+    this.#notBeforeMs = nowMs + RETRY_MS;
+    if (nowMs - this.#warnedMs < WARN_EVERY_MS) return;
+    this.#warnedMs = nowMs;
+    this.#deps.logger.warn('dead letters cannot be written now: their jobs are kept', {
+      group: id.group,
+      partition: `${topic}-${id.partition}`,
+      jobs: core.jobs.window.counts.archiving,
+      why: message,
+    });
+  }
+}

@@ -1,0 +1,161 @@
+/** A record batch with the position of each record, so that a few records can be sent without parsing it again. */
+import { utf8Encode } from '@relevo/base/bytes';
+import type { Crc32c } from '@relevo/base/ports';
+import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
+import { NO_KEY } from '@relevo/coordination/shares/job-window';
+import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
+import type { OffsetRange } from '@relevo/coordination/shares/share-types';
+import {
+  ATTRIBUTES_AT,
+  BATCH_LENGTH_AT,
+  BATCH_OVERHEAD,
+  COMPRESSION_MASK,
+  LOG_OVERHEAD,
+  RECORD_COUNT_AT,
+  readBatchHeader,
+  writeCrc,
+} from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { setInt16, setInt32 } from '@relevo/record/ints';
+import { murmur2 } from '@relevo/record/murmur2';
+import { RecordCursor } from '@relevo/record/records';
+
+const DELIVER_AT = utf8Encode(DELIVER_AT_HEADER);
+const DIGIT_ZERO = 0x30;
+/** About the memory of the objects, and of the index per record. */
+const BATCH_BYTES = 768;
+const INDEX_BYTES = 16;
+
+/** Records by their index in the batch; `to` is not included. */
+export interface Span {
+  readonly from: number;
+  readonly to: number;
+}
+
+export class IndexedBatch {
+  readonly header: BatchHeader;
+  readonly offsets: number[] = [];
+  /** Where each record starts, and where the last one ends. */
+  readonly #positions: number[] = [];
+  readonly #decompressed: Uint8Array | undefined;
+  #bytes: Uint8Array;
+  #hasHeaders = false;
+
+  constructor(
+    bytes: Uint8Array,
+    header: BatchHeader = readBatchHeader(bytes),
+    decompressed?: Uint8Array,
+  ) {
+    this.header = header;
+    this.#bytes = bytes;
+    this.#decompressed = decompressed;
+    const cursor = this.#cursor();
+    while (cursor.next()) {
+      this.offsets.push(cursor.offset);
+      this.#positions.push(cursor.start);
+      this.#hasHeaders ||= cursor.hasHeaders;
+    }
+    this.#positions.push(cursor.end);
+  }
+
+  get memoryBytes(): number {
+    const indexBytes = this.offsets.length * INDEX_BYTES;
+    return BATCH_BYTES + indexBytes + this.#bytes.length + (this.#decompressed?.length ?? 0);
+  }
+
+  /** Copies the bytes, so that the memory of the read can be used again. */
+  detach(): this {
+    this.#bytes = new Uint8Array(this.#bytes);
+    return this;
+  }
+
+  /** Keys and headers are read only when they are asked for, which must be in order of index. */
+  jobs(wallMs: number): BatchJobs {
+    let cursor: RecordCursor | undefined;
+    let read = 0;
+    const recordAt = (index: number): RecordCursor => {
+      cursor ??= this.#cursor();
+      for (; read <= index; read++) cursor.next();
+      return cursor;
+    };
+    return {
+      nextOffset: this.header.nextOffset,
+      offsets: this.offsets,
+      dueMsAt: (index) => (this.#hasHeaders ? dueMsOf(recordAt(index), wallMs) : 0),
+      keyAt: (index) => {
+        const { key } = recordAt(index);
+        return key === null ? NO_KEY : murmur2(key) >>> 2;
+      },
+    };
+  }
+
+  has(offset: number): boolean {
+    return this.offsets[this.#indexOf(offset)] === offset;
+  }
+
+  spanOf({ firstOffset, lastOffset }: OffsetRange): Span {
+    return { from: this.#indexOf(firstOffset), to: this.#indexOf(lastOffset + 1) };
+  }
+
+  /** The records from the start of `range` that have consecutive offsets and fit into `maxBytes`; at least one. */
+  runOf(range: OffsetRange, maxBytes: number): Span {
+    const all = this.spanOf(range);
+    const { from } = all;
+    const fits = (to: number): boolean =>
+      this.offsets[to - 1] === range.firstOffset + (to - 1 - from) &&
+      this.bytesOf({ from, to }) <= maxBytes;
+    if (fits(all.to)) return all;
+    let to = from + 1;
+    while (to < all.to && fits(to + 1)) to++;
+    return { from, to };
+  }
+
+  bytesOf({ from, to }: Span): number {
+    return (this.#positions[to] ?? 0) - (this.#positions[from] ?? 0);
+  }
+
+  /** Like `cut`, but the batch stays as it is if the spans cover it. */
+  select(spans: readonly Span[], crc32c: Crc32c): Uint8Array {
+    return countOf(spans) === this.offsets.length ? this.#bytes : this.cut(spans, crc32c);
+  }
+
+  /** An uncompressed batch with only these records. Its range of offsets stays, as after compaction. */
+  cut(spans: readonly Span[], crc32c: Crc32c): Uint8Array {
+    const records = this.#decompressed ?? this.#bytes;
+    const size = spans.reduce((sum, span) => sum + this.bytesOf(span), BATCH_OVERHEAD);
+    const bytes = new Uint8Array(size);
+    bytes.set(this.#bytes.subarray(0, BATCH_OVERHEAD));
+    let at = BATCH_OVERHEAD;
+    for (const span of spans) {
+      bytes.set(records.subarray(this.#positions[span.from], this.#positions[span.to]), at);
+      at += this.bytesOf(span);
+    }
+    setInt32(bytes, BATCH_LENGTH_AT, size - LOG_OVERHEAD);
+    setInt16(bytes, ATTRIBUTES_AT, this.header.attributes & ~COMPRESSION_MASK);
+    setInt32(bytes, RECORD_COUNT_AT, countOf(spans));
+    writeCrc(bytes, 0, size, crc32c);
+    return bytes;
+  }
+
+  #indexOf(offset: number): number {
+    return firstIndexWhere(this.offsets, (each) => each >= offset);
+  }
+
+  #cursor(): RecordCursor {
+    return new RecordCursor(this.#bytes, 0, this.header, this.#decompressed);
+  }
+}
+
+export const countOf = (spans: readonly Span[]): number =>
+  spans.reduce((sum, { from, to }) => sum + to - from, 0);
+
+/** 0 if the header is missing, is not a decimal number, or was in the past when the record was made. */
+function dueMsOf(record: RecordCursor, wallMs: number): number {
+  let dueMs = 0;
+  for (const byte of record.lastHeader(DELIVER_AT) ?? []) {
+    if (byte < DIGIT_ZERO || byte > DIGIT_ZERO + 9) return 0;
+    dueMs = dueMs * 10 + byte - DIGIT_ZERO;
+  }
+  return dueMs > Math.min(record.timestamp, wallMs) ? dueMs : 0;
+}

@@ -1,0 +1,256 @@
+/**
+ * Reads the log for one share partition. Of each batch that it reads, it caches the records that are in the window or
+ * are due soon. Delayed jobs can be spread over the whole log, so they are read ahead: each batch once for all its jobs
+ * of the next seconds.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { learnKeys } from '@relevo/coordination/shares/job-intake';
+import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
+import { NO_KEY } from '@relevo/coordination/shares/job-window';
+import { only } from '@relevo/coordination/shares/offset-ranges';
+import type { SharePartition } from '@relevo/coordination/shares/share-partition';
+import type { OffsetRange } from '@relevo/coordination/shares/share-types';
+import { BatchFilter } from '@relevo/record/batch-filter';
+import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { decodeRecords, recordsSection } from '@relevo/record/records';
+import type { RecordView } from '@relevo/record/records';
+import type { LogQuery } from '../partitions/partition-io.ts';
+import { CACHE_BYTES_MAX } from './batch-cache.ts';
+import type { CachedBatches } from './batch-cache.ts';
+import { IndexedBatch, countOf } from './indexed-batch.ts';
+import type { Span } from './indexed-batch.ts';
+import { nextTurn, nowOf } from './share-deps.ts';
+import type { ShareDeps } from './share-deps.ts';
+
+const SCAN_BYTES = 256 * 1024;
+const LOOKUP_BYTES = 4 * 1024;
+/** Delayed jobs are read this long before their time. */
+const SOON_MS = 20_000;
+
+/** Gets each batch, and the offset after it. Without a batch, there is no job before that offset. False: stop. */
+type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
+
+export interface Collected {
+  readonly batches: readonly Uint8Array[];
+  /** The records from here on did not fit. */
+  readonly endOffset: number;
+}
+
+export class JobReader {
+  readonly #at: LogQuery;
+  readonly #core: SharePartition;
+  readonly #deps: ShareDeps;
+  readonly #cached: CachedBatches = [];
+  /** Delayed jobs up to this time were read ahead. */
+  #readAheadToMs = 0;
+  #isReadingAhead = false;
+  #isClosed = false;
+
+  constructor(at: LogQuery, core: SharePartition, deps: ShareDeps) {
+    this.#at = at;
+    this.#core = core;
+    this.#deps = deps;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#deps.cache.dropBelow(this.#cached, Infinity);
+  }
+
+  /** Passes the next batches to the share partition. All reads reject with an ApiError. */
+  scan(upTo: 'stable' | 'committed'): Promise<void> {
+    const core = this.#core;
+    this.#deps.cache.dropBelow(this.#cached, core.jobs.startOffset);
+    return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset) => {
+      const now = nowOf(this.#deps);
+      const isComplete = core.scan(batch?.jobs(now.wallMs) ?? noJobs(nextOffset), now);
+      if (batch !== undefined) this.#keep(batch);
+      return isComplete;
+    });
+  }
+
+  readKeys(offset: number): Promise<void> {
+    const { jobs } = this.#core;
+    let from = offset;
+    return this.#read(offset, SCAN_BYTES, 'committed', (batch, nextOffset) => {
+      learnKeys(jobs, from, batch?.jobs(0) ?? noJobs(nextOffset));
+      if (batch !== undefined) this.#keep(batch);
+      from = nextOffset;
+      return jobs.window.counts.unknownKeys > 0;
+    });
+  }
+
+  /** The records of `ranges` that fit into `maxBytes`. Jobs whose records are gone are removed from the window. */
+  async collect(
+    ranges: readonly OffsetRange[],
+    maxBytes: number,
+    atLeastOne: boolean,
+  ): Promise<Collected> {
+    const parts: { batch: IndexedBatch; spans: Span[] }[] = [];
+    let room = maxBytes;
+    const upTo = (endOffset: number): Collected => ({
+      batches: parts.map(({ batch, spans }) => batch.select(spans, this.#deps.crc32c)),
+      endOffset,
+    });
+    for (const { firstOffset, lastOffset } of ranges) {
+      for (let offset = firstOffset; offset <= lastOffset;) {
+        const rest = { firstOffset: offset, lastOffset };
+        const batch = this.#deps.cache.find(this.#cached, offset) ?? (await this.#lookUp(rest));
+        if (typeof batch === 'number') {
+          offset = batch;
+          continue;
+        }
+        const last = parts.at(-1);
+        if (last?.batch !== batch) room -= BATCH_OVERHEAD;
+        const span = batch.runOf(rest, room);
+        room -= batch.bytesOf(span);
+        if (room < 0 && !(atLeastOne && last === undefined)) return upTo(offset);
+        if (last?.batch === batch) last.spans.push(span);
+        else parts.push({ batch, spans: [span] });
+        offset += span.to - span.from;
+      }
+    }
+    return upTo(Infinity);
+  }
+
+  /** Undefined: the record is gone, and its job was removed from the window. */
+  async record(offset: number): Promise<RecordView | undefined> {
+    const batch = this.#deps.cache.find(this.#cached, offset) ?? (await this.#lookUp(only(offset)));
+    if (typeof batch === 'number') return undefined;
+    return decodeRecords(batch.cut([batch.spanOf(only(offset))], this.#deps.crc32c))[0];
+  }
+
+  /** Call it regularly. It reads one batch per event-loop turn, and uses at most half of the cache. */
+  async readAhead(): Promise<void> {
+    const { cache, timers } = this.#deps;
+    const { delayed } = this.#core.jobs;
+    const untilMs = this.#soonMs;
+    if (this.#isReadingAhead || delayed.nextDueMs > untilMs) return;
+    if (Math.abs(untilMs - this.#readAheadToMs) < SOON_MS / 2) return;
+    this.#isReadingAhead = true;
+    try {
+      for (let from = 0, bytes = 0; bytes < CACHE_BYTES_MAX / 2 && !this.#isClosed;) {
+        const [job] = delayed.between(from, Infinity, untilMs);
+        if (job === undefined) break;
+        const known = cache.find(this.#cached, job.offset);
+        const visit: Visitor = (batch, nextOffset) => {
+          bytes += (batch === known ? batch : batch && this.#keep(batch))?.memoryBytes ?? 0;
+          from = nextOffset;
+          return false;
+        };
+        if (known !== undefined && this.#hasAllNeeded(known)) visit(known, known.header.nextOffset);
+        else await this.#read(job.offset, 1, 'committed', visit);
+        await nextTurn(timers);
+      }
+      this.#readAheadToMs = untilMs;
+    } finally {
+      this.#isReadingAhead = false;
+    }
+  }
+
+  /** If the members are behind, this counts from the earliest delayed job. */
+  get #soonMs(): number {
+    return Math.min(this.#deps.clock.wallMs(), this.#core.jobs.delayed.nextDueMs) + SOON_MS;
+  }
+
+  /** The batch with the first record of `range`. If that job is gone, the next offset to try. */
+  async #lookUp({ firstOffset, lastOffset }: OffsetRange): Promise<IndexedBatch | number> {
+    let found: IndexedBatch | number | undefined;
+    await this.#read(firstOffset, LOOKUP_BYTES, 'committed', (batch, nextOffset) => {
+      const kept = batch && this.#keep(batch);
+      if (found !== undefined) return true;
+      const next = batch?.offsets[batch.spanOf(only(firstOffset)).from] ?? nextOffset;
+      if (next > firstOffset)
+        this.#core.missing({ firstOffset, lastOffset: Math.min(lastOffset, next - 1) });
+      found = kept?.has(firstOffset) === true ? kept : Math.max(next, firstOffset + 1);
+      return true;
+    });
+    return found ?? lastOffset + 1;
+  }
+
+  #needed({ baseOffset, lastOffset, nextOffset }: BatchHeader): OffsetRange[] {
+    const { window, delayed } = this.#core.jobs;
+    const ranges: OffsetRange[] = window.overlapping({ firstOffset: baseOffset, lastOffset });
+    for (const job of delayed.between(baseOffset, nextOffset, this.#soonMs))
+      ranges.push(only(job.offset));
+    return ranges.sort((a, b) => a.firstOffset - b.firstOffset);
+  }
+
+  #hasAllNeeded(batch: IndexedBatch): boolean {
+    return this.#needed(batch.header).every(({ firstOffset }) => batch.has(firstOffset));
+  }
+
+  #keep(batch: IndexedBatch): IndexedBatch | undefined {
+    const spans = this.#needed(batch.header).map((range) => batch.spanOf(range));
+    const count = countOf(spans);
+    if (count === 0) return undefined;
+    const { cache, crc32c } = this.#deps;
+    const kept =
+      2 * count >= batch.offsets.length
+        ? batch.detach()
+        : new IndexedBatch(batch.cut(spans, crc32c));
+    cache.put(this.#cached, kept);
+    return kept;
+  }
+
+  /** Calls `visit` at least once, unless the reader is closed. The bytes of a batch are valid only during that call. */
+  async #read(
+    offset: number,
+    maxBytes: number,
+    upTo: 'stable' | 'committed',
+    visit: Visitor,
+  ): Promise<void> {
+    const { partitions, memory, codecs } = this.#deps;
+    const logStartOffset = partitions.led(this.#at)?.logStartOffset ?? 0;
+    if (offset < logStartOffset) return void visit(undefined, logStartOffset);
+    const taken: Uint8Array[] = [];
+    const allocate = (length: number): Uint8Array => {
+      const bytes = memory.take(length);
+      taken.push(bytes);
+      return bytes;
+    };
+    const { leaderEpoch } = this.#at;
+    const read = await partitions.read(this.#at, {
+      offset,
+      leaderEpoch,
+      maxBytes,
+      atLeastOne: true,
+      upTo,
+      allocate,
+    });
+    if (read.kind === 'refused') throw new ApiError(read.code, read.message);
+    if (read.kind !== 'records' || read.batches.length === 0) {
+      throw new ApiError(
+        'OFFSET_NOT_AVAILABLE',
+        `the leader cannot read offset ${offset} yet: try again shortly`,
+      );
+    }
+    const filter = new BatchFilter(read.aborted);
+    for (let at = 0; at < read.batches.length;) {
+      const header = readBatchHeader(read.batches, at);
+      const bytes = read.batches.subarray(at, at + header.sizeInBytes);
+      at += bytes.length;
+      const hasJobs = header.recordCount > 0 && filter.isVisible(header);
+      const decompressed =
+        hasJobs && header.compression !== 'none'
+          ? await codecs.decompress(
+              header.compression,
+              recordsSection(bytes, 0, header),
+              DECOMPRESSED_BYTES_MAX,
+            )
+          : undefined;
+      const batch = hasJobs ? new IndexedBatch(bytes, header, decompressed) : undefined;
+      if (this.#isClosed || !visit(batch, header.nextOffset)) break;
+    }
+    for (const bytes of taken) memory.give(bytes);
+  }
+}
+
+const noJobs = (nextOffset: number): BatchJobs => ({
+  nextOffset,
+  offsets: [],
+  dueMsAt: () => 0,
+  keyAt: () => NO_KEY,
+});

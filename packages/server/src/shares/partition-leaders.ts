@@ -1,0 +1,19 @@
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { PartitionAddress } from '../partitions/partition-io.ts';
+import { notLed } from '../partitions/refusals.ts';
+
+export function topicAt(image: ClusterImage, at: PartitionAddress): TopicImage | undefined {
+  // An invalid id is just not found.
+  return image.topicsById.get(at.topicId as Uuid);
+}
+
+/** Throws an ApiError if the partition does not exist or has no leader. */
+export function leaderOf(image: ClusterImage, at: PartitionAddress): BrokerId {
+  const leader = topicAt(image, at)?.partitions[at.partition]?.leader ?? NO_BROKER;
+  if (leader !== NO_BROKER) return leader;
+  const { code, message } = notLed(image, at, undefined);
+  throw new ApiError(code, message);
+}

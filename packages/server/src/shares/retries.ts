@@ -1,0 +1,27 @@
+import { ApiError } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+
+/** Repeats `call` after retriable errors while `goesOn`. A leader that was replaced does not try again. */
+export async function retrying<Result>(
+  { timers, random }: Pick<Ports, 'timers' | 'random'>,
+  goesOn: () => boolean,
+  call: () => Promise<Result>,
+): Promise<Result> {
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await call();
+    } catch (error) {
+      const mayWork = error instanceof ApiError && error.retriable && !isFenced(error);
+      if (!mayWork || !goesOn()) throw error;
+      await new Promise<void>((resume) =>
+        timers.after(backoffMs(FAILOVER_RETRY, attempt, random), resume),
+      );
+      if (!goesOn()) throw error;
+    }
+  }
+}
+
+export const isFenced = (error: unknown): boolean =>
+  error instanceof ApiError &&
+  (error.code === 'FENCED_LEADER_EPOCH' || error.code === 'FENCED_STATE_EPOCH');

@@ -1,0 +1,369 @@
+/**
+ * One share partition, while this broker leads its partition under one epoch:
+ *
+ *     loading ──(the coordinator has sent the state)──> serving ──> closed
+ *
+ * It closes when leadership ends, a write is refused, the group is reset, or nobody uses it. The next request loads it again.
+ */
+import { concatBytes } from '@relevo/base/bytes';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
+import type { ShareSettings } from '@relevo/controller/group-config';
+import type { Demand } from '@relevo/coordination/shares/job-choice';
+import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import { SharePartition } from '@relevo/coordination/shares/share-partition';
+import type { Grant } from '@relevo/coordination/shares/share-partition';
+import type { AcquiredRange } from '@relevo/coordination/shares/share-types';
+import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+import type { LedPartition, LogQuery, Refusal } from '../partitions/partition-io.ts';
+import { DeadLetters } from './dead-letters.ts';
+import { JobReader } from './job-reader.ts';
+import { isFenced, retrying } from './retries.ts';
+import { nextTurn, nowOf } from './share-deps.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type { AcknowledgeRequest } from './share-io.ts';
+import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
+import { StateStore } from './state-store.ts';
+
+/** How often `review` must be called. */
+export const REVIEW_EVERY_MS = 250;
+const LOAD_TIMEOUT_MS = 10_000;
+/** A share partition is unloaded this long after the last request. */
+const IDLE_MS = 5 * 60_000;
+
+/** A request that waits for records. */
+export interface Waiter {
+  /** It waits only until partitions have been loaded or read. */
+  readonly isDeferred: boolean;
+  attempt(): void;
+  /** The share partition cannot serve it. Without a refusal, the member can simply ask again. */
+  abort(share: RunningShare, refusal: Refusal | undefined): void;
+}
+
+export interface GrantedRecords {
+  readonly batches: Uint8Array;
+  /** The granted records from here on are not included. */
+  readonly endOffset: number;
+  readonly refusal?: Refusal | undefined;
+}
+
+export const NO_RECORDS: GrantedRecords = { batches: new Uint8Array(0), endOffset: 0 };
+
+export class RunningShare {
+  /** Longest waiting first. */
+  readonly waiters: Set<Waiter> = new Set();
+  /** Resolves when it serves or has closed. A refusal says why it could not be loaded. */
+  readonly loaded: Promise<Refusal | undefined>;
+  readonly #id: SharePartitionId & LogQuery;
+  readonly #name: string;
+  readonly #deps: ShareDeps;
+  readonly #onClosed: () => void;
+  readonly #core: SharePartition;
+  readonly #store: StateStore;
+  readonly #reader: JobReader;
+  readonly #deadLetters: DeadLetters;
+  #settings: ShareSettings;
+  #state: 'loading' | 'serving' | 'closed' = 'loading';
+  /** `failed`: the next review tries again. */
+  #reading: 'idle' | 'busy' | 'failed' = 'idle';
+  /** A member has asked for records. Questions of operators create no state. */
+  #hasMembers = false;
+  #usedMs: number;
+  /** When it last gave out records, as a number that the caller chooses. */
+  turn = 0;
+  #timer: TimerHandle | undefined;
+  #timerMs = Infinity;
+
+  constructor(
+    group: string,
+    { held, leaderEpoch }: LedPartition,
+    deps: ShareDeps,
+    onClosed: () => void,
+  ) {
+    const id = { group, topicId: held.topicId, partition: held.number, leaderEpoch };
+    this.#id = id;
+    this.#name = held.name;
+    this.#deps = deps;
+    this.#onClosed = onClosed;
+    this.#usedMs = deps.clock.monotonicMs();
+    this.#settings = deps.settingsOf(group);
+    const core = new SharePartition(rulesOf(this.#settings), (outcome, records) =>
+      deps.shareMetrics.count(outcome, records),
+    );
+    this.#core = core;
+    this.#store = new StateStore(id, core.jobs, deps, {
+      written: this.advance,
+      failed: this.#failed,
+    });
+    this.#reader = new JobReader(id, core, deps);
+    this.#deadLetters = new DeadLetters(
+      { id, topic: held.topic, core, store: this.#store, reader: this.#reader },
+      deps,
+    );
+    this.loaded = this.#load().catch(this.#failed);
+  }
+
+  /** Undefined: it does not serve. */
+  get jobs(): UnfinishedJobs | undefined {
+    return this.#state === 'serving' ? this.#core.jobs : undefined;
+  }
+
+  /** It may have records in a moment. */
+  get isPreparing(): boolean {
+    return this.#state === 'loading' || this.#reading === 'busy';
+  }
+
+  /** Resolves when all that is in memory now is replicated. */
+  stored(): Promise<Refusal | undefined> {
+    this.#usedMs = this.#deps.clock.monotonicMs();
+    return this.#store.stored();
+  }
+
+  // --------------------------------------------------------------------------------------- members
+
+  addWaiter(waiter: Waiter): void {
+    this.#hasMembers = true;
+    this.#usedMs = this.#deps.clock.monotonicMs();
+    this.waiters.add(waiter);
+  }
+
+  /** Locks records. The caller must then call `recordsOf` and `deliver`. */
+  acquire(demand: Omit<Demand, 'highWatermark'>): Grant | undefined {
+    const led = this.#led();
+    if (led === undefined || !this.#isOpenToMembers) return undefined;
+    const grant = this.#core.acquire(
+      { ...demand, highWatermark: led.highWatermark },
+      nowOf(this.#deps),
+    );
+    this.#startWork();
+    return grant;
+  }
+
+  async recordsOf(grant: Grant, maxBytes: number, atLeastOne: boolean): Promise<GrantedRecords> {
+    try {
+      const { batches, endOffset } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
+      const [first] = batches;
+      return { batches: first && batches.length === 1 ? first : concatBytes(batches), endOffset };
+    } catch (error) {
+      return { ...NO_RECORDS, refusal: this.#readRefusal(error) };
+    }
+  }
+
+  /** Starts the locks of the records below `endOffset`, and gives back the others. */
+  deliver(grant: Grant, endOffset: number): AcquiredRange[] {
+    if (this.#state !== 'serving') return [];
+    // P7: the process may have been frozen since the records were locked.
+    const end = this.#deps.partitions.hasLease() ? endOffset : 0;
+    const ranges = this.#core.deliver(grant, end, nowOf(this.#deps));
+    this.advance();
+    return ranges;
+  }
+
+  /** Only while it serves. It needs no lease for what is stored: the coordinator refuses a leader that was replaced. */
+  acknowledge(
+    { member, acknowledgements }: AcknowledgeRequest,
+    done: (refusal: Refusal | undefined) => void,
+  ): void {
+    const onlyRenews = acknowledgements.every(({ type }) => type === 'renew');
+    if (onlyRenews && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
+    const refusal = this.#store.isFull
+      ? STORE_FULL
+      : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));
+    if (refusal === undefined && !onlyRenews) this.#store.whenStored(done);
+    this.advance();
+    if (refusal !== undefined) done({ ...refusal, message: `${this.#name}: ${refusal.message}` });
+    else if (onlyRenews) done(undefined);
+  }
+
+  releaseAll(member: string): void {
+    if (this.#state !== 'serving') return;
+    this.#core.releaseAll(member);
+    this.advance();
+  }
+
+  // ---------------------------------------------------------------------------------------- events
+
+  /** Serves waiting members and starts the work that is due. Call it after any change. */
+  readonly advance = (): void => {
+    if (this.#state !== 'serving') return;
+    this.#startWork();
+    for (const waiter of [...this.waiters]) {
+      if (waiter.isDeferred || (this.#core.mayDeliver && this.#isOpenToMembers)) waiter.attempt();
+    }
+  };
+
+  settingsChanged(): void {
+    const settings = this.#deps.settingsOf(this.#id.group);
+    if (settings === this.#settings) return;
+    this.#settings = settings;
+    this.#core.configure(rulesOf(settings));
+    this.advance();
+  }
+
+  review(): void {
+    if (this.#state !== 'serving') return;
+    const { acquired, archiving } = this.#core.jobs.window.counts;
+    const isUsed = this.waiters.size + acquired + archiving > 0 || !this.#store.isStored;
+    if (!isUsed && this.#deps.clock.monotonicMs() - this.#usedMs > IDLE_MS) return this.close();
+    if (this.#reading === 'failed') this.#reading = 'idle';
+    if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE);
+    this.#store.review();
+    this.#readAhead();
+    this.advance();
+  }
+
+  close(refusal?: Refusal): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#timer?.cancel();
+    this.#onClosed();
+    this.#reader.close();
+    this.#store.close(refusal?.message ?? 'the group was reset or deleted');
+    this.#abortWaiters(refusal);
+  }
+
+  // ------------------------------------------------------------------------------------------ work
+
+  async #load(): Promise<undefined> {
+    const deps = this.#deps;
+    const untilMs = deps.clock.monotonicMs() + LOAD_TIMEOUT_MS;
+    const goesOn = (): boolean => this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
+    // The caller adds its waiter first.
+    await Promise.resolve();
+    let state = this.#hasMembers ? undefined : await this.#store.open(undefined, goesOn);
+    if (state === undefined && this.#hasMembers) {
+      // Asked first, so that `latest` includes what is produced while the coordinator starts.
+      const offset = await retrying(deps, goesOn, () =>
+        firstOffsetOf(this.#id.group, this.#id, deps),
+      );
+      if (this.#state === 'loading') state = await this.#store.open(offset, goesOn);
+    }
+    const led = deps.partitions.led(this.#id);
+    if (this.#state !== 'loading' || state === undefined || led === undefined)
+      return void this.close();
+    this.#core.restore(state, led.logEndOffset, nowOf(deps));
+    this.#state = 'serving';
+    this.#readAhead();
+    this.#tick();
+    return undefined;
+  }
+
+  get #isOpenToMembers(): boolean {
+    return !this.#settings.paused && !this.#store.isBehind && this.#deps.partitions.hasLease();
+  }
+
+  /** Also applies the start of the log. Undefined: it does not serve. */
+  #led(): LedPartition | undefined {
+    const led = this.#state === 'serving' ? this.#deps.partitions.led(this.#id) : undefined;
+    const deleted = led === undefined ? 0 : this.#core.logStartsAt(led.logStartOffset);
+    if (deleted > 0) {
+      this.#deps.logger.warn('records were deleted before a share group had finished them', {
+        group: this.#id.group,
+        partition: this.#name,
+        offsets: deleted,
+        do: 'check the retention and group.protects.retention of the topic',
+      });
+    }
+    return led;
+  }
+
+  #startWork(): void {
+    if (this.#reading === 'idle' && this.#nextRead() !== undefined) void this.#read();
+    if (this.#deadLetters.isDue) this.#deadLetters.writeSome().then(this.advance, this.#failed);
+    this.#store.flush();
+    const now = nowOf(this.#deps);
+    const deadlineMs = this.#core.nextDeadlineMs(now);
+    const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
+    // A review comes before a later deadline. So a jump of the wall clock does not delay jobs.
+    if (waitMs > 2 * REVIEW_EVERY_MS || deadlineMs + 1 >= this.#timerMs) return;
+    this.#timer?.cancel();
+    this.#timerMs = deadlineMs;
+    this.#timer = this.#deps.timers.after(waitMs, () => this.#tick());
+  }
+
+  #tick(): void {
+    this.#timerMs = Infinity;
+    this.#core.tick(nowOf(this.#deps));
+    this.advance();
+  }
+
+  #nextRead(): (() => Promise<void>) | undefined {
+    const led = this.#led();
+    if (led === undefined || this.#store.isBehind) return undefined;
+    const offset = this.#core.firstUnknownKey;
+    if (offset !== undefined)
+      return offset < led.highWatermark ? () => this.#reader.readKeys(offset) : undefined;
+    const upTo = readLimitOf(this.#settings);
+    const end = upTo === 'stable' ? led.lastStableOffset : led.highWatermark;
+    return this.#core.jobs.endOffset < end && this.#core.wantsMore
+      ? () => this.#reader.scan(upTo)
+      : undefined;
+  }
+
+  async #read(): Promise<void> {
+    this.#reading = 'busy';
+    try {
+      for (let read = this.#nextRead(); read !== undefined; read = this.#nextRead()) {
+        await read();
+        if (this.#nextRead() === undefined) break;
+        this.advance();
+        await nextTurn(this.#deps.timers);
+      }
+      this.#reading = 'idle';
+    } catch (error) {
+      this.#reading = 'failed';
+      this.#abortWaiters(this.#readRefusal(error));
+    }
+    this.advance();
+  }
+
+  #readAhead(): void {
+    // A member that needs the same records gets the refusal.
+    if (this.#hasMembers)
+      this.#reader.readAhead().catch((error: unknown) => this.#readRefusal(error));
+  }
+
+  /** Undefined: the bounds of the log have just moved, and the next attempt will work. */
+  #readRefusal(error: unknown): Refusal | undefined {
+    if (!(error instanceof ApiError)) return this.#failed(error);
+    const { code, message } = error;
+    return code === 'OFFSET_OUT_OF_RANGE' || code === 'OFFSET_NOT_AVAILABLE'
+      ? undefined
+      : { code, message };
+  }
+
+  #abortWaiters(refusal: Refusal | undefined): void {
+    for (const waiter of [...this.waiters]) waiter.abort(this, refusal);
+  }
+
+  readonly #failed = (error: unknown): Refusal => {
+    const { group } = this.#id;
+    const why = messageOf(error);
+    const isKnown = error instanceof ApiError;
+    if (this.#state !== 'closed' && !isFenced(error)) {
+      this.#deps.logger[isKnown ? 'warn' : 'error']('a share partition was unloaded', {
+        group,
+        partition: this.#name,
+        why,
+      });
+    }
+    const code = isKnown ? error.code : 'UNKNOWN_SERVER_ERROR';
+    const refusal: Refusal = {
+      code: isFenced(error) ? 'NOT_LEADER_OR_FOLLOWER' : code,
+      message: `share group "${group}" cannot read ${this.#name} here now: ${why}`,
+    };
+    this.close(refusal);
+    return refusal;
+  };
+}
+
+export const NO_LEASE: Refusal = {
+  code: 'NOT_LEADER_OR_FOLLOWER',
+  message: 'this broker has lost contact with the controllers: refresh the metadata and try again',
+};
+
+const STORE_FULL: Refusal = {
+  code: 'THROTTLED',
+  message:
+    'too many changes wait for the share coordinator, so nothing was acknowledged: try again shortly',
+};

@@ -1,0 +1,200 @@
+/** Questions and changes that work on any broker. They go to the group's coordinator and to the leaders of its partitions. */
+import { ApiError } from '@relevo/base/errors';
+import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
+import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
+import type { PartitionAddress, Refusal } from '../partitions/partition-io.ts';
+import { groupRefusal } from './led-shares.ts';
+import type { LedShares } from './led-shares.ts';
+import { leaderOf, topicAt } from './partition-leaders.ts';
+import { retrying } from './retries.ts';
+import { RunningShare } from './running-share.ts';
+import type { ShareDeps } from './share-deps.ts';
+import type { PeekedJob, SharePartitionDescription, ShareStart } from './share-io.ts';
+
+const PEEK_MAX = 1_000;
+/** Each can have a large progress. */
+const HISTORIES_PER_CALL_MAX = 100;
+/** How long to wait for a leader, and to try again during a failover. */
+const PATIENCE_MS = 3_000;
+const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
+
+/** Asks about the job at `offset`, or else about the first `limit` unfinished ones. */
+interface Question extends SharePartitionId {
+  readonly offset?: number;
+  readonly limit?: number;
+}
+
+interface LeaderView {
+  /** Undefined: the group has no state for the partition. */
+  readonly figures?: Pick<SharePartitionDescription, 'startOffset' | 'lag' | 'held' | 'delayed'>;
+  readonly jobs: readonly PeekedJob[];
+}
+
+/** See `ShareIo` for the methods. */
+export class ShareAdmin {
+  readonly #shares: LedShares;
+  readonly #deps: ShareDeps;
+  readonly #inspect: BrokerCall<Question, LeaderView>;
+  readonly #unload: BrokerCall<SharePartitionId, null>;
+
+  constructor(shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+    this.#shares = shares;
+    this.#deps = deps;
+    this.#inspect = brokerCalls.define('inspectShare', (question: Question) =>
+      this.#inspectHere(question),
+    );
+    this.#unload = brokerCalls.define('unloadShare', (id: SharePartitionId) => {
+      shares.find(id.group, id)?.close();
+      return Promise.resolve(null);
+    });
+  }
+
+  async describe(group: string): Promise<readonly SharePartitionDescription[]> {
+    if (!(await this.#hasState())) return [];
+    const starts = await this.#call(group, 'describe', { group });
+    const described = starts.map(async (start) => {
+      const view = await this.#ask(this.#inspect, idOf(group, start)).catch(ignoreApiError);
+      const leaderEpoch =
+        topicAt(this.#deps.image(), start)?.partitions[start.partition]?.leaderEpoch ?? -1;
+      return { ...start, leaderEpoch, lag: -1, held: 0, delayed: 0, ...view?.figures };
+    });
+    return Promise.all(described);
+  }
+
+  async status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus> {
+    checkOffset(offset);
+    const [job] = await this.#jobs({ ...idOf(group, at), offset });
+    return job ?? UNKNOWN_JOB;
+  }
+
+  peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]> {
+    return this.#jobs({ ...idOf(group, at), limit: Math.min(limit, PEEK_MAX) });
+  }
+
+  async reset(group: string, all: readonly ShareStart[]): Promise<void> {
+    throwIfRefused(groupRefusal(group));
+    for (const { startOffset } of all) checkOffset(startOffset);
+    for (let from = 0; from < all.length; from += PARTITIONS_PER_CALL_MAX) {
+      const starts = all.slice(from, from + PARTITIONS_PER_CALL_MAX);
+      await this.#call(group, 'reset', { group, starts });
+      await this.#tellLeaders(group, starts);
+    }
+  }
+
+  async delete(group: string, topicIds?: readonly string[]): Promise<void> {
+    for (let hasMore = await this.#hasState(); hasMore;) {
+      const deleted = await this.#call(group, 'delete', { group, topicIds });
+      await this.#tellLeaders(group, deleted);
+      hasMore = deleted.length === PARTITIONS_PER_CALL_MAX;
+    }
+  }
+
+  /** Questions do not create the coordinators' topic. */
+  async #hasState(): Promise<boolean> {
+    const { coordinators, standing } = this.#deps;
+    if (coordinators.topic === undefined) await standing.untilCurrent();
+    return coordinators.topic !== undefined;
+  }
+
+  async #jobs(question: Question): Promise<PeekedJob[]> {
+    if (!(await this.#hasState())) return [];
+    const { jobs } = await this.#patiently(() => this.#ask(this.#inspect, question));
+    const found: PeekedJob[] = [];
+    while (found.length < jobs.length) {
+      const some = jobs.slice(found.length, found.length + HISTORIES_PER_CALL_MAX);
+      const offsets = some.map(({ offset }) => offset);
+      const histories = await this.#call(question.group, 'histories', { ...question, offsets });
+      for (const [index, job] of some.entries()) {
+        const { state, deliveryCount, progress, result, error } = histories[index] ?? job;
+        found.push({
+          ...job,
+          progress,
+          error,
+          ...(job.state === 'done' && { state, deliveryCount, result }),
+        });
+      }
+    }
+    return found;
+  }
+
+  async #inspectHere(question: Question): Promise<LeaderView> {
+    const share = this.#shares.open(question.group, question);
+    if (!(share instanceof RunningShare)) throw new ApiError(share.code, share.message);
+    throwIfRefused(await share.loaded);
+    const led = this.#deps.partitions.led(question);
+    if (share.jobs === undefined || led === undefined) return { jobs: [] };
+    const view = viewOf(share.jobs, question, led.highWatermark);
+    // Nobody learns of a change that could still be lost.
+    throwIfRefused(await share.stored());
+    return view;
+  }
+
+  /** A leader that does not answer finds out with its next write or check. */
+  async #tellLeaders(group: string, partitions: readonly PartitionAddress[]): Promise<void> {
+    await Promise.all(
+      partitions.map((at) => this.#ask(this.#unload, idOf(group, at)).catch(ignoreApiError)),
+    );
+  }
+
+  async #ask<Response>(
+    call: BrokerCall<Question, Response>,
+    question: Question,
+  ): Promise<Response> {
+    return call(leaderOf(this.#deps.image(), question), question, PATIENCE_MS);
+  }
+
+  #call<Kind extends keyof ShareCalls>(
+    group: string,
+    kind: Kind,
+    request: ShareCalls[Kind][0],
+  ): Promise<ShareCalls[Kind][1]> {
+    return this.#patiently(() => this.#deps.coordinators.call(group, kind, request));
+  }
+
+  #patiently<Result>(call: () => Promise<Result>): Promise<Result> {
+    const { clock } = this.#deps;
+    const untilMs = clock.monotonicMs() + PATIENCE_MS;
+    return retrying(this.#deps, () => clock.monotonicMs() < untilMs, call);
+  }
+}
+
+function viewOf(
+  jobs: UnfinishedJobs,
+  { offset: asked, limit = 0 }: Question,
+  highWatermark: number,
+): LeaderView {
+  const offsets =
+    asked === undefined ? jobs.firstOffsets(Math.max(0, limit), highWatermark) : [asked];
+  return {
+    figures: {
+      startOffset: jobs.startOffset,
+      lag: jobs.lag(highWatermark),
+      held: jobs.window.counts.acquired,
+      delayed: jobs.delayed.count,
+    },
+    jobs: offsets.map((offset) => ({ offset, ...jobs.statusOf(offset, highWatermark) })),
+  };
+}
+
+const idOf = (group: string, { topicId, partition }: PartitionAddress): SharePartitionId => ({
+  group,
+  topicId,
+  partition,
+});
+
+function checkOffset(offset: number): void {
+  if (Number.isSafeInteger(offset) && offset >= 0) return;
+  throw new ApiError('INVALID_REQUEST', `${offset} is not an offset: use a whole number from 0`);
+}
+
+function throwIfRefused(refusal: Refusal | undefined): void {
+  if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+}
+
+function ignoreApiError(error: unknown): undefined {
+  if (!(error instanceof ApiError)) throw error;
+  return undefined;
+}

@@ -1,0 +1,38 @@
+/** What the share partitions of one broker have in common. */
+import type { Ports, Timers } from '@relevo/base/ports';
+import type { ShareSettings } from '@relevo/controller/group-config';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { Now } from '@relevo/coordination/shard';
+import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import type { Coordinators } from '../coordinators/coordinators.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import type { PartitionIo } from '../partitions/partition-io.ts';
+import type { ProducerIds } from '../services/producer-ids.ts';
+import type { BatchCache } from './batch-cache.ts';
+import type { DeadLetterTopics } from './dead-letter-topics.ts';
+import type { ShareMetrics } from './share-metrics.ts';
+
+export interface ShareDeps extends Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger' | 'memory' | 'crc32c'
+> {
+  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+  readonly image: () => ClusterImage;
+  readonly partitions: PartitionIo;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'topic'>;
+  readonly settingsOf: (group: string) => ShareSettings;
+  readonly cache: BatchCache;
+  readonly deadLetterTopics: DeadLetterTopics;
+  readonly shareMetrics: ShareMetrics;
+}
+
+export const nowOf = ({ clock }: ShareDeps): Now => ({
+  monotonicMs: clock.monotonicMs(),
+  wallMs: clock.wallMs(),
+});
+
+export const nextTurn = (timers: Timers): Promise<void> =>
+  new Promise((resume) => timers.soon(resume));

@@ -1,0 +1,65 @@
+import type { Counter, Histogram, Metrics } from '@relevo/base/ports';
+import type { JobOutcome } from '@relevo/coordination/shares/share-partition';
+import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+
+const WRITE_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5];
+
+/** The metrics of all share partitions on a broker. */
+export class ShareMetrics {
+  readonly #outcomes: Readonly<Record<JobOutcome, Counter>>;
+  readonly #deadLetters: Counter;
+  readonly #writes: Histogram;
+
+  constructor(metrics: Metrics, loaded: () => readonly UnfinishedJobs[]) {
+    const counter = (outcome: JobOutcome): Counter =>
+      metrics.counter('relevo_share_jobs_total', 'Deliveries of jobs, and how they ended.', {
+        outcome,
+      });
+    this.#outcomes = {
+      delivered: counter('delivered'),
+      accepted: counter('accepted'),
+      released: counter('released'),
+      abandoned: counter('abandoned'),
+      rejected: counter('rejected'),
+      exhausted: counter('exhausted'),
+      deleted: counter('deleted'),
+    };
+    this.#deadLetters = metrics.counter(
+      'relevo_share_dead_letters_total',
+      'Jobs written to dead-letter topics.',
+    );
+    this.#writes = metrics.histogram(
+      'relevo_share_write_seconds',
+      'Time to store the state of a share partition.',
+      WRITE_BUCKETS,
+    );
+    metrics.measure('relevo_share_partitions', 'Share partitions loaded on this broker.', () => [
+      { value: loaded().length },
+    ]);
+    metrics.measure(
+      'relevo_share_unfinished_jobs',
+      'Jobs that are held, delayed, or wait for the dead-letter topic.',
+      () => {
+        const sums = { held: 0, delayed: 0, archiving: 0 };
+        for (const { window, delayed } of loaded()) {
+          sums.held += window.counts.acquired;
+          sums.delayed += delayed.count;
+          sums.archiving += window.counts.archiving;
+        }
+        return Object.entries(sums).map(([state, value]) => ({ value, labels: { state } }));
+      },
+    );
+  }
+
+  count(outcome: JobOutcome, records: number): void {
+    this.#outcomes[outcome].add(records);
+  }
+
+  deadLettered(records: number): void {
+    this.#deadLetters.add(records);
+  }
+
+  written(tookMs: number): void {
+    this.#writes.observe(tookMs / 1000);
+  }
+}

@@ -1,0 +1,38 @@
+/** Applies the settings of a group to a partition. */
+import { ApiError } from '@relevo/base/errors';
+import type { ShareSettings } from '@relevo/controller/group-config';
+import type { ShareRules } from '@relevo/coordination/shares/share-rules';
+import type { LogQuery, OffsetQuery } from '../partitions/partition-io.ts';
+import type { ShareDeps } from './share-deps.ts';
+
+export const rulesOf = (settings: ShareSettings): ShareRules => ({
+  lockDurationMs: settings.recordLockDurationMs,
+  deliveryCountLimit: settings.deliveryCountLimit,
+  locksMax: settings.partitionMaxRecordLocks,
+  backoffMs: settings.retryBackoffMs,
+  backoffMaxMs: settings.retryBackoffMaxMs,
+  isOrderedByKey: settings.ordering === 'key',
+  hasDeadLetters: settings.deadLetterTopic !== '',
+});
+
+export const readLimitOf = ({ isolationLevel }: ShareSettings): 'stable' | 'committed' =>
+  isolationLevel === 'read_committed' ? 'stable' : 'committed';
+
+/** Where the group starts if it has never read the partition (`share.auto.offset.reset`). */
+export async function firstOffsetOf(group: string, at: LogQuery, deps: ShareDeps): Promise<number> {
+  // The setting may just have been changed through another broker.
+  await deps.standing.untilCurrent();
+  const settings = deps.settingsOf(group);
+  const reset = settings.autoOffsetReset;
+  const specs: OffsetQuery['spec'][] =
+    reset.kind === 'byDuration'
+      ? [Math.max(0, deps.clock.wallMs() - reset.durationMs), 'latest']
+      : [reset.kind];
+  const upTo = readLimitOf(settings);
+  const outcomes = await deps.partitions.offsetsFor(specs.map((spec) => ({ ...at, spec, upTo })));
+  const offsets = outcomes.map((outcome) => {
+    if (outcome.kind === 'refused') throw new ApiError(outcome.code, outcome.message);
+    return outcome.offset;
+  });
+  return offsets.find((offset) => offset >= 0) ?? 0;
+}
