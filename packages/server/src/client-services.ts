@@ -10,6 +10,7 @@ import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
+import { queuesOverGrpc } from './doors/grpc/queues/queue-door.ts';
 import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
@@ -22,6 +23,7 @@ import type { Admin } from './services/admin.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
 import type { LogsOfNode } from './services/log-dirs.ts';
+import { createQueueAdmin } from './services/queues/create-queue-admin.ts';
 import { createRecordServices } from './services/record-services.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
@@ -61,6 +63,7 @@ export function clientServices(
   );
   const transactionalOffsets = new TransactionalOffsets({ ...transactionServices, groups });
   const { shares, component: sharePartitions } = createShares(config, deps);
+  const queues = createQueueAdmin(config, { ...deps, groups, shares, offsets });
   return [
     brokerCalls,
     records.component,
@@ -70,6 +73,7 @@ export function clientServices(
     sharePartitions,
     transactionCoordinators,
     transactionsOverGrpc(config, transactionServices),
+    queuesOverGrpc(config, { ...deps, groups, shares, queues }),
     groupsOverGrpc({ ...deps, groups, transactionalOffsets }),
     groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
     overKafka(config, { ...deps, ...transactionServices, transactionalOffsets, groups }),
