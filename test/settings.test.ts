@@ -5,6 +5,11 @@
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { ApiError } from '@relevo/base/errors';
+import {
+  SHARE_DEFAULTS,
+  checkGroupSetting,
+  describeGroupSettings,
+} from '@relevo/controller/group-config';
 import { SETTINGS_WITHOUT_EFFECT } from '@relevo/controller/settings-without-effect';
 import {
   TOPIC_SETTING_NAMES,
@@ -82,9 +87,9 @@ function validFor(key: string): string {
   throw new Error(`no value of ${key} is refused with a text that says what is valid`);
 }
 
-function validForTopic(name: string): string {
+function validBy(check: typeof checkTopicSetting, name: string): string {
   try {
-    checkTopicSetting(name, '!!');
+    check(name, '!!');
   } catch (error) {
     if (error instanceof ApiError) return /: set it to (.*)/.exec(error.message)?.[1] ?? '';
     throw error;
@@ -158,7 +163,28 @@ function topicRows(): string[] {
     const stated = isNumber ? numberText(name, Number(value), byDefault) : value;
     const key = ofBrokers.get(field);
     const ofBroker = key === undefined ? '' : `\`${key}\``;
-    return row(`\`${name}\``, meaning, stated, ofBroker, shortened(validForTopic(name)));
+    return row(
+      `\`${name}\``,
+      meaning,
+      stated,
+      ofBroker,
+      shortened(validBy(checkTopicSetting, name)),
+    );
+  });
+}
+
+/** The comment of each setting starts with its name. */
+function groupRows(): string[] {
+  const comments = [...commentsIn(source('controller/src/group-config.ts')).values()];
+  const settings = describeGroupSettings({ groupSettings: new Map() }, '', SHARE_DEFAULTS);
+  return settings.map(({ name, value }) => {
+    const start = `\`${name}\`: `;
+    const { meaning = '', byDefault = '' } =
+      comments.find((one) => one.meaning.startsWith(start)) ?? {};
+    expect([name, meaning.length > 10]).toEqual([name, true]);
+    const sentence = meaning.slice(start.length).replace(/^./, (letter) => letter.toUpperCase());
+    const stated = /^\d+$/.test(value) ? numberText(name, Number(value), byDefault) : byDefault;
+    return row(`\`${name}\``, sentence, stated, shortened(validBy(checkGroupSetting, name)));
   });
 }
 
@@ -191,6 +217,13 @@ ${[row('setting', 'meaning', 'default', 'default set by', 'valid values'), row('
 Programs for Kafka may also set these for topics. They are accepted, stored and shown, but change nothing.
 
 ${[row('setting', 'why', 'default'), row('---', '---', '---'), ...rowsWithoutEffect()].join('\n')}
+
+## Share groups
+
+A share group (a queue) can have these settings before it exists. Changes apply to running members. The broker settings
+\`group.share.…\` change some of the defaults.
+
+${[row('setting', 'meaning', 'default', 'valid'), row('---', '---', '---', '---'), ...groupRows()].join('\n')}
 `;
 
 function meaningsText(): string {

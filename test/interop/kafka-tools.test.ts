@@ -270,7 +270,43 @@ const TOOLS: readonly Tool[] = [
   },
 ];
 
-test.for(TOOLS)('$tool $args', async (one, context) => {
+const shareGroups = (args: string, ...prints: Tool['prints']): Tool => ({
+  tool: 'consumer.group.ShareGroupCommand',
+  args: `${server} ${args}`,
+  prints,
+});
+
+const QUEUE_TOOLS: readonly Tool[] = [
+  { tool: 'TopicCommand', args: `${server} --create --topic mail.jobs --partitions 1`, prints: [] },
+  { tool: 'ConsoleProducer', args: `${server} --topic mail.jobs`, input: 'a\nb\nc\n', prints: [] },
+  {
+    tool: 'kafka.admin.ConfigCommand',
+    args: `${server} --alter --group mail --add-config share.auto.offset.reset=earliest`,
+    prints: ['Completed updating config for group mail'],
+  },
+  {
+    tool: 'kafka.admin.ConfigCommand',
+    args: `${server} --describe --group mail`,
+    prints: ['share.auto.offset.reset=earliest'],
+  },
+  {
+    tool: 'consumer.ConsoleShareConsumer',
+    args: `${server} --topic mail.jobs --group mail --max-messages 3`,
+    prints: [/^a\nb\nc$/m],
+  },
+  shareGroups('--describe --group mail --state', /mail\s.*Empty\s+0/),
+  shareGroups('--describe --group mail', /mail\s+mail.jobs\s+0\s+3\s+0/),
+  shareGroups('--list', /^mail$/m),
+  shareGroups(
+    '--reset-offsets --group mail --topic mail.jobs --to-earliest --execute',
+    /mail.jobs\s+0\s+0/,
+  ),
+  shareGroups('--describe --group mail', /mail\s+mail.jobs\s+0\s+0\s+3/),
+  shareGroups('--delete-offsets --group mail --topic mail.jobs', /mail.jobs\s+Successful/),
+  shareGroups('--delete --group mail', 'was successful'),
+];
+
+test.for([...TOOLS, ...QUEUE_TOOLS])('$tool $args', async (one, context) => {
   if (java === undefined) {
     console.warn(`SKIPPED: Kafka's tools cannot be started: ${whyNot}`);
     context.skip();

@@ -85,7 +85,20 @@ interface Actions {
   /** The offsets by partition. */
   readonly committed: [OfTopic & OfGroup, Readonly<Record<string, number>>];
   readonly deleteGroup: [OfGroup, null];
+
+  // Share groups: only `JavaShares.java`, which can run several members.
+  readonly setGroupConfig: [OfGroup & { config: Config }, null];
+  readonly shareJoin: [OfTopic & OfGroup & { member: string; config: Config }, null];
+  readonly sharePoll: [
+    { member: string; ms: number },
+    readonly { value: string; deliveryCount: number }[],
+  ];
+  /** One type for each record of the last poll; none with implicit acknowledgements. The answer has the errors. */
+  readonly shareCommit: [{ member: string; types: readonly AcknowledgeType[] }, readonly string[]];
+  readonly shareLeave: [{ member: string }, null];
 }
+
+export type AcknowledgeType = 'ACCEPT' | 'RELEASE' | 'REJECT' | 'RENEW';
 
 export type Protocol = 'eager' | 'cooperative' | 'consumer';
 

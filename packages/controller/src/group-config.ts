@@ -18,11 +18,11 @@ export type ShareOffsetReset =
 /** Parsed settings. */
 export interface ShareSettings {
   /**
-   * `share.auto.offset.reset`: `latest`, `earliest`, or `by_duration:` with an ISO 8601 duration such
-   * as PT1H. Default: latest.
+   * `share.auto.offset.reset`: where the group starts in a partition that it has not read before. Durations are
+   * in ISO 8601. Default: latest.
    */
   readonly autoOffsetReset: ShareOffsetReset;
-  /** `share.isolation.level`. Default: read_uncommitted. */
+  /** `share.isolation.level`: with `read_committed`, aborted and open transactions are not delivered. Default: read_uncommitted. */
   readonly isolationLevel: 'read_uncommitted' | 'read_committed';
   /** `share.record.lock.duration.ms`: how long a member holds a record without renewing it. Default: 30,000. */
   readonly recordLockDurationMs: number;
@@ -32,7 +32,7 @@ export interface ShareSettings {
   readonly partitionMaxRecordLocks: number;
   /** `share.session.timeout.ms`: a member that is silent for this long is removed. Default: 45,000. */
   readonly sessionTimeoutMs: number;
-  /** `share.heartbeat.interval.ms`. At most a third of the session timeout is used. Default: 1,000. */
+  /** `share.heartbeat.interval.ms`: the time between heartbeats; at most a third of the session timeout is used. Default: 1,000. */
   readonly heartbeatIntervalMs: number;
   /** `errors.deadletterqueue.topic.name`: gets the records that are rejected or given up. Default: empty, for none. */
   readonly deadLetterTopic: string;
@@ -40,7 +40,7 @@ export interface ShareSettings {
   readonly retryBackoffMs: number;
   /** `share.retry.backoff.max.ms`: the limit of that delay. Default: 1 h. */
   readonly retryBackoffMaxMs: number;
-  /** `share.ordering`. With `key`, records with the same key are delivered one at a time, in order. Default: none. */
+  /** `share.ordering`: with `key`, records with the same key are delivered one at a time, in order. Default: none. */
   readonly ordering: 'none' | 'key';
   /** `share.paused`: members get no records, but can acknowledge those they hold. Default: false. */
   readonly paused: boolean;

@@ -76,6 +76,13 @@ export function clientServices(
     queuesOverGrpc(config, { ...deps, groups, shares, queues }),
     groupsOverGrpc({ ...deps, groups, transactionalOffsets }),
     groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
-    overKafka(config, { ...deps, ...transactionServices, transactionalOffsets, groups }),
+    overKafka(config, {
+      ...deps,
+      ...transactionServices,
+      transactionalOffsets,
+      groups,
+      shares,
+      queues,
+    }),
   ];
 }

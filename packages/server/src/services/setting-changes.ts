@@ -1,10 +1,14 @@
 /**
- * Changes of a topic's settings that depend on the present ones. The controller only sets and resets whole values. Two
+ * Changes of the settings of a topic or group that depend on the present ones. The controller only sets and resets whole values. Two
  * callers that change the same list at the same moment may therefore undo each other's change.
  */
 import { ApiError } from '@relevo/base/errors';
 import { isListSetting } from '@relevo/controller/topic-config';
-import type { DescribedTopic, SettingsChange } from './admin.ts';
+import type { DescribedSetting } from '@relevo/controller/topic-config';
+import type { SettingsChange } from './admin.ts';
+
+export type PresentSettings = readonly Pick<DescribedSetting, 'name' | 'value' | 'isDefault'>[];
+export type WholeValues = Pick<SettingsChange, 'set' | 'unset'>;
 
 export interface SettingChange {
   readonly name: string;
@@ -16,9 +20,9 @@ export interface SettingChange {
 
 /** The other settings keep their values. Throws an ApiError. */
 export function changedSettings(
-  { topic, config }: DescribedTopic,
+  config: PresentSettings,
   changes: readonly SettingChange[],
-): SettingsChange {
+): WholeValues {
   if (new Set(changes.map(({ name }) => name)).size !== changes.length) {
     throw new ApiError(
       'INVALID_REQUEST',
@@ -42,17 +46,18 @@ export function changedSettings(
       set.set(name, (operation === 'append' ? [...others, ...given] : others).join(','));
     }
   }
-  return { topic: topic.name, set, unset };
+  return { set, unset };
 }
 
-/** The topic gets these settings and no others. */
+/** The topic or group gets these settings and no others. */
 export const replacedSettings = (
-  { topic }: DescribedTopic,
+  config: PresentSettings,
   wanted: ReadonlyMap<string, string>,
-): SettingsChange => ({
-  topic: topic.name,
+): WholeValues => ({
   set: wanted,
-  unset: [...topic.config.keys()].filter((name) => !wanted.has(name)),
+  unset: config
+    .filter(({ name, isDefault }) => !isDefault && !wanted.has(name))
+    .map(({ name }) => name),
 });
 
 const itemsOf = (list: string): string[] =>

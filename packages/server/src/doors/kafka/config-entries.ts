@@ -1,8 +1,10 @@
 /** Settings as clients of the Kafka protocol see them. */
+import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import type { DescribedSetting, SettingSource } from '@relevo/controller/topic-config';
 import { describeConfigsSynonym } from '@relevo/kafka/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka/gen/describe-configs-response';
 import { TOPIC_SETTING_MEANINGS } from '../../config/setting-meanings.ts';
+import { shareGroupFields } from '../../config/share-group-config.ts';
 
 export type ConfigEntry = DescribeConfigsResourceResult;
 
@@ -12,7 +14,12 @@ export const RESOURCE: Readonly<
 > = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 };
 
 /** Where a value comes from. */
-export const SOURCE: Readonly<Record<SettingSource, number>> = { topic: 1, broker: 4, default: 5 };
+export const SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
+  topic: 1,
+  broker: 4,
+  default: 5,
+  group: 8,
+};
 
 export const TYPE: Readonly<Record<DescribedSetting['type'], number>> = {
   boolean: 1,
@@ -49,23 +56,37 @@ const KAFKA_NO_LIMIT = '9223372036854775807';
 export const kafkaText = (value: string): string => (value === NO_LIMIT ? KAFKA_NO_LIMIT : value);
 
 export function topicEntry(setting: DescribedSetting): ConfigEntry {
-  const { name, source, inherited, type, note } = setting;
+  const { name, note } = setting;
+  const documentation =
+    note === '' ? (TOPIC_SETTING_MEANINGS[name] ?? null) : `It has no effect. ${note}`;
+  return { ...entryOf(setting, brokerNameOf(name)), documentation };
+}
+
+export function groupEntry(setting: DescribedGroupSetting): ConfigEntry {
+  const brokerName = `group.${setting.name}`;
+  return entryOf(setting, brokerName in shareGroupFields ? brokerName : setting.name);
+}
+
+function entryOf(
+  setting: DescribedSetting | DescribedGroupSetting,
+  defaultName: string,
+): ConfigEntry {
+  const { name, source, inherited, type, isDefault } = setting;
   const value = kafkaText(setting.value);
   const below = describeConfigsSynonym({
-    name: brokerNameOf(name),
+    name: defaultName,
     value: kafkaText(inherited.value),
     source: SOURCE[inherited.source],
   });
-  const own = describeConfigsSynonym({ name, value, source: SOURCE.topic });
+  const own = describeConfigsSynonym({ name, value, source: SOURCE[source] });
   return {
     name,
     value,
     readOnly: false,
     configSource: SOURCE[source],
     isSensitive: false,
-    synonyms: source === 'topic' ? [own, below] : [below],
+    synonyms: isDefault ? [below] : [own, below],
     configType: TYPE[type],
-    documentation:
-      note === '' ? (TOPIC_SETTING_MEANINGS[name] ?? null) : `It has no effect. ${note}`,
+    documentation: null,
   };
 }

@@ -1,6 +1,8 @@
 /** Changes of settings, for AlterConfigs and IncrementalAlterConfigs. */
 import { ApiError } from '@relevo/base/errors';
-import type { Admin, DescribedTopic, SettingsChange } from '../../services/admin.ts';
+import type { Admin } from '../../services/admin.ts';
+import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
 import { RESOURCE } from './config-entries.ts';
 
 export interface Resource {
@@ -19,16 +21,28 @@ const KINDS: ReadonlyMap<number, string> = new Map([
   [RESOURCE.group, 'group'],
 ]);
 
+export interface AlterResourceDeps {
+  readonly admin: Pick<Admin, 'alterTopicConfig' | 'describeTopics'>;
+  readonly queues: Pick<QueueAdmin, 'settings'>;
+}
+
 /** Throws an ApiError. */
 export async function alterResource(
-  admin: Pick<Admin, 'alterTopicConfig' | 'describeTopics'>,
+  { admin, queues }: AlterResourceDeps,
   resource: Resource,
-  changeOf: (topic: DescribedTopic) => SettingsChange,
+  changeOf: (present: PresentSettings) => WholeValues,
   validateOnly: boolean,
 ): Promise<void> {
-  if (resource.resourceType !== RESOURCE.topic) throw readOnly(resource);
-  for (const topic of await admin.describeTopics([resource.resourceName])) {
-    await admin.alterTopicConfig(changeOf(topic), validateOnly);
+  const { resourceType, resourceName: name } = resource;
+  if (resourceType === RESOURCE.group) {
+    const change = changeOf(await queues.settings.describe(name));
+    if ([...change.set.keys()].some((key) => key.startsWith('consumer.'))) throw readOnly(resource);
+    await queues.settings.change({ group: name, ...change, validateOnly });
+    return;
+  }
+  if (resourceType !== RESOURCE.topic) throw readOnly(resource);
+  for (const { config } of await admin.describeTopics([name])) {
+    await admin.alterTopicConfig({ topic: name, ...changeOf(config) }, validateOnly);
   }
 }
 
@@ -38,7 +52,7 @@ function readOnly(resource: Resource): ApiError {
     [RESOURCE.brokerLogger, 'change log.level in the configuration of the broker, and restart it'],
     [
       RESOURCE.group,
-      'change group.consumer.… in the configuration of all brokers, and restart them',
+      'for consumer.…, change group.consumer.… in the configuration of all brokers, and restart them',
     ],
   ]);
   const hint = hints.get(resource.resourceType) ?? 'Relevo has no such settings';

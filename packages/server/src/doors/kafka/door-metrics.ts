@@ -48,6 +48,13 @@ const NAMES: Readonly<Record<number, string>> = {
   69: 'ConsumerGroupDescribe',
   74: 'ListConfigResources',
   75: 'DescribeTopicPartitions',
+  76: 'ShareGroupHeartbeat',
+  77: 'ShareGroupDescribe',
+  78: 'ShareFetch',
+  79: 'ShareAcknowledge',
+  90: 'DescribeShareGroupOffsets',
+  91: 'AlterShareGroupOffsets',
+  92: 'DeleteShareGroupOffsets',
 };
 const nameOf = (key: number): string => NAMES[key] ?? String(key);
 

@@ -75,14 +75,19 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 };
 
 /** Rejects with an ApiError whose code Kafka's coordinators use. */
-export async function askCoordinator<Kind extends CallOfGroup>(
+export function askCoordinator<Kind extends CallOfGroup>(
   groups: Pick<GroupHost, 'callHere'>,
   kind: Kind,
   request: GroupCalls[Kind][0],
   options?: LocalCallOptions,
 ): Promise<GroupCalls[Kind][1]> {
+  return withCoordinatorCodes(groups.callHere(kind, request, options));
+}
+
+/** Rejects like `askCoordinator`. */
+export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promise<Answer> {
   try {
-    return await groups.callHere(kind, request, options);
+    return await call;
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     const { code, message } = error;

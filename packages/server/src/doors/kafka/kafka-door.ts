@@ -14,6 +14,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
+import type { BrokerCalls } from '../../coordinators/broker-calls.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { ImageCatalog } from '../../coordinators/image-catalog.ts';
 import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
@@ -27,6 +28,8 @@ import type { TransactionalOffsets } from '../../services/groups/transactional-o
 import type { LogsOfNode } from '../../services/log-dirs.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
+import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { ShareIo } from '../../shares/share-io.ts';
 import type { TransactionServices } from '../../transactions/create-transactions.ts';
 import type { KafkaApi } from './api.ts';
 import { produce } from './apis/00-produce.ts';
@@ -72,11 +75,20 @@ import { CONSUMER_GROUP_HEARTBEAT } from './apis/68-consumer-group-heartbeat.ts'
 import { consumerGroupDescribe } from './apis/69-consumer-group-describe.ts';
 import { listConfigResources } from './apis/74-list-config-resources.ts';
 import { describeTopicPartitions } from './apis/75-describe-topic-partitions.ts';
+import { SHARE_GROUP_HEARTBEAT } from './apis/76-share-group-heartbeat.ts';
+import { shareGroupDescribe } from './apis/77-share-group-describe.ts';
+import { shareFetch } from './apis/78-share-fetch.ts';
+import { shareAcknowledge } from './apis/79-share-acknowledge.ts';
+import { describeShareGroupOffsets } from './apis/90-describe-share-group-offsets.ts';
+import { alterShareGroupOffsets } from './apis/91-alter-share-group-offsets.ts';
+import { deleteShareGroupOffsets } from './apis/92-delete-share-group-offsets.ts';
 import { Endpoints } from './endpoints.ts';
 import { groupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
+import { SharesOfLeaders } from './proxy/shares-of-leaders.ts';
+import { ShareSessions } from './shares/share-sessions.ts';
 
 export interface KafkaDoorDeps extends TransactionServices {
   readonly clock: Clock;
@@ -98,16 +110,28 @@ export interface KafkaDoorDeps extends TransactionServices {
   readonly transactionalOffsets: TransactionalOffsets;
   readonly admin: Admin;
   readonly logs: LogsOfNode;
+  readonly brokerCalls: BrokerCalls;
+  readonly shares: ShareIo;
+  readonly queues: QueueAdmin;
   readonly groups: GroupHost;
 }
 
 export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Component {
   const deps = { ...nodeDeps, logger: limitedLogger(nodeDeps) };
-  const apis = apisOf(config, deps);
-  const forwarding = new Forwarding({ ...deps, apis });
   const id = brokerId(config['node.id']);
+  const sharesOfLeaders = new SharesOfLeaders({ ...deps, brokerId: id });
+  const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], (client) =>
+    client.onlyBroker === undefined ? deps.shares : sharesOfLeaders,
+  );
+  const apis = apisOf(config, { ...deps, shareSessions });
+  const forwarding = new Forwarding({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, brokerId: id, forwarding });
-  const listeners = new KafkaListeners(config, { ...deps, apis, proxied });
+  const listeners = new KafkaListeners(config, {
+    ...deps,
+    apis,
+    proxied,
+    onDisconnected: (client) => shareSessions.disconnected(client),
+  });
   return {
     name: 'the Kafka protocol',
     routes: () => forwarding.routes(),
@@ -121,7 +145,10 @@ export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Componen
 }
 
 /** All that clients can ask for. A new API is one line. */
-function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, KafkaApi> {
+function apisOf(
+  config: NodeConfig,
+  deps: KafkaDoorDeps & { readonly shareSessions: ShareSessions },
+): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
   const { image } = deps;
   const endpoints = new Endpoints({
@@ -186,6 +213,13 @@ function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, Ka
       groupApi(parts, OFFSET_DELETE),
       groupApi(parts, CONSUMER_GROUP_HEARTBEAT),
       consumerGroupDescribe(parts),
+      groupApi(parts, SHARE_GROUP_HEARTBEAT),
+      shareGroupDescribe(parts),
+      shareFetch(parts),
+      shareAcknowledge(parts),
+      describeShareGroupOffsets(parts),
+      alterShareGroupOffsets(parts),
+      deleteShareGroupOffsets(parts),
     ].map((api) => [api.key, api]),
   );
   return apis;

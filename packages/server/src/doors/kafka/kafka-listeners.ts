@@ -13,7 +13,7 @@ import type {
 import { kafkaListenerName } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { Produces } from '../../services/produces.ts';
-import type { Endpoint, KafkaApi } from './api.ts';
+import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
 import { Arrivals } from './arrivals.ts';
 import { Connection } from './connection.ts';
 import { DoorMetrics } from './door-metrics.ts';
@@ -38,6 +38,7 @@ export interface KafkaListenersDeps {
   readonly apis: ReadonlyMap<number, KafkaApi>;
   /** For clients of `kafka.proxy`. */
   readonly proxied: ReadonlyMap<number, KafkaApi>;
+  readonly onDisconnected: (client: KafkaClient) => void;
 }
 
 export class KafkaListeners {
@@ -70,6 +71,7 @@ export class KafkaListeners {
           onEnded: () => {
             detach();
             this.#connections.delete(connection);
+            this.#deps.onDisconnected(connection.client);
           },
         });
         const detach = produces.attach(connection);

@@ -12,6 +12,7 @@ import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { GroupHost, ListedGroups } from '../../coordinators/group-host.ts';
+import type { Refusal } from '../../partitions/partition-io.ts';
 import type { ShareIo, SharePartitionDescription } from '../../shares/share-io.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
 import { ResetPlanner, checkPlans } from '../groups/reset-planner.ts';
@@ -128,23 +129,29 @@ export class QueueAdmin {
   }
 
   /** Returns the id of the topic. Throws if `setStarts` would refuse this entry. */
-  checkStart({ topic, partition, startOffset }: QueueStart): Uuid {
-    checkNameLength(topic);
-    const { id, partitions, internal } = topicNamed(this.#deps.image(), topic);
-    if (internal) {
-      throw new ApiError(
-        'INVALID_TOPIC_EXCEPTION',
-        `groups cannot read the internal topic ${topic}`,
-      );
-    }
-    if (partitions[partition] === undefined) {
-      const message = `topic "${topic}" has the partitions 0 to ${partitions.length - 1}, not ${partition}`;
-      throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
-    }
-    if (!Number.isSafeInteger(startOffset) || startOffset < 0) {
-      throw new ApiError('INVALID_REQUEST', `${startOffset} is not a valid start offset`);
-    }
+  checkStart(start: QueueStart): Uuid {
+    checkNameLength(start.topic);
+    const { id } = topicNamed(this.#deps.image(), start.topic);
+    const refusal = this.refusalOfStart(start);
+    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     return id;
+  }
+
+  /** The same check for thousands of entries: it does not search for similar topic names. */
+  refusalOfStart({ topic, partition, startOffset }: QueueStart): Refusal | undefined {
+    const known = this.#deps.image().topicsByName.get(topic);
+    const code = 'UNKNOWN_TOPIC_OR_PARTITION';
+    if (known === undefined) return { code, message: 'the topic does not exist' };
+    if (known.internal) {
+      const message = `groups cannot read the internal topic ${topic}`;
+      return { code: 'INVALID_TOPIC_EXCEPTION', message };
+    }
+    if (known.partitions[partition] === undefined) {
+      const message = `topic "${topic}" has the partitions 0 to ${known.partitions.length - 1}, not ${partition}`;
+      return { code, message };
+    }
+    if (Number.isSafeInteger(startOffset) && startOffset >= 0) return undefined;
+    return { code: 'INVALID_REQUEST', message: `${startOffset} is not a valid start offset` };
   }
 
   /** The group starts these topics anew, as `share.auto.offset.reset` says. Rejects with NON_EMPTY_GROUP. */
@@ -169,7 +176,9 @@ export class QueueAdmin {
       options.keepsSettings !== true &&
       (await this.settings.describe(group)).some(({ isDefault }) => !isDefault);
     await this.#whileEmpty(group, [], async (exists) => {
-      if (!exists && !deletesSettings) throw unknownGroup(group);
+      // A client that fetches without joining leaves offsets without a group.
+      const isKnown = exists || deletesSettings || (await this.offsets(group)).length > 0;
+      if (!isKnown) throw unknownGroup(group);
       await this.#deps.shares.delete(group);
       if (deletesSettings) await this.settings.change({ group, set: new Map(), unset: 'others' });
       return 'delete';

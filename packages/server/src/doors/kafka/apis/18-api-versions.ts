@@ -1,7 +1,7 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { responseFrame } from '@relevo/kafka/frames';
 import { ApiVersionsRequestCodec } from '@relevo/kafka/gen/api-versions-request';
@@ -26,6 +26,8 @@ const FEATURES = [
   { name: 'group.version', level: 1, from: 0 },
   // An epoch for each transaction (KIP-890).
   { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
+  // Share groups of KIP-932.
+  { name: 'share.version', level: 1, from: SHARE_GROUPS_LEVEL },
 ];
 
 /** The versions in which clients give their names, and in which features may have level 0. */

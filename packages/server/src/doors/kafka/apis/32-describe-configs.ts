@@ -10,10 +10,11 @@ import {
 } from '@relevo/kafka/gen/describe-configs-response';
 import type { NodeConfig } from '../../../config/node-config.ts';
 import type { Admin } from '../../../services/admin.ts';
+import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { brokerSettings } from '../broker-settings.ts';
-import { RESOURCE, SOURCE, TYPE, topicEntry } from '../config-entries.ts';
+import { RESOURCE, SOURCE, TYPE, groupEntry, topicEntry } from '../config-entries.ts';
 import type { ConfigEntry } from '../config-entries.ts';
 import { resourceKey } from '../config-resources.ts';
 import { handleEntries } from '../entries.ts';
@@ -23,6 +24,7 @@ export interface DescribeConfigsDeps extends EntriesDeps {
   readonly config: NodeConfig;
   readonly brokerId: BrokerId;
   readonly admin: Pick<Admin, 'describeTopics'>;
+  readonly queues: Pick<QueueAdmin, 'settings'>;
 }
 
 export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
@@ -59,7 +61,7 @@ export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
   });
 
 async function entriesOf(
-  { admin, config, brokerId }: DescribeConfigsDeps,
+  { admin, queues, config, brokerId }: DescribeConfigsDeps,
   resource: DescribeConfigsResource,
 ): Promise<readonly ConfigEntry[]> {
   const { resourceType, resourceName } = resource;
@@ -79,7 +81,10 @@ async function entriesOf(
         readOnlyEntry('root', config['log.level'].toUpperCase(), TYPE.text, 'See log.level.'),
       ];
     case RESOURCE.group:
-      return groupSettings(config);
+      return [
+        ...consumerSettings(config),
+        ...(await queues.settings.describe(resourceName)).map(groupEntry),
+      ];
     case RESOURCE.clientMetrics:
       return [];
     default:
@@ -97,7 +102,7 @@ function checkBroker(own: BrokerId, resource: DescribeConfigsResource): void {
   );
 }
 
-const groupSettings = (config: NodeConfig): readonly ConfigEntry[] =>
+const consumerSettings = (config: NodeConfig): readonly ConfigEntry[] =>
   (['consumer.heartbeat.interval.ms', 'consumer.session.timeout.ms'] as const).map((name) =>
     readOnlyEntry(name, String(config[`group.${name}`]), TYPE.int, `See group.${name}.`),
   );

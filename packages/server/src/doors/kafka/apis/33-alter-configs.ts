@@ -1,4 +1,4 @@
-/** AlterConfigs: the topic gets the given settings and loses all others. IncrementalAlterConfigs has replaced it. */
+/** AlterConfigs: a topic or group gets the given settings and loses all others. IncrementalAlterConfigs has replaced it. */
 import { ApiError } from '@relevo/base/errors';
 import { AlterConfigsRequestCodec } from '@relevo/kafka/gen/alter-configs-request';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/alter-configs-request';
@@ -7,17 +7,15 @@ import {
   alterConfigsResourceResponse,
   alterConfigsResponse,
 } from '@relevo/kafka/gen/alter-configs-response';
-import type { Admin, DescribedTopic, SettingsChange } from '../../../services/admin.ts';
 import { replacedSettings } from '../../../services/setting-changes.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { alterResource, resourceKey } from '../config-resources.ts';
+import type { AlterResourceDeps } from '../config-resources.ts';
 import { handleEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
 
-export interface AlterConfigsDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'alterTopicConfig' | 'describeTopics'>;
-}
+export type AlterConfigsDeps = EntriesDeps & AlterResourceDeps;
 
 export const alterConfigs = (deps: AlterConfigsDeps): KafkaApi =>
   api(deps, {
@@ -29,9 +27,12 @@ export const alterConfigs = (deps: AlterConfigsDeps): KafkaApi =>
         keyOf: resourceKey,
         handle: async (resource) => {
           const wanted = settingsOf(resource);
-          const changeOf = (topic: DescribedTopic): SettingsChange =>
-            replacedSettings(topic, wanted);
-          await alterResource(deps.admin, resource, changeOf, validateOnly);
+          await alterResource(
+            deps,
+            resource,
+            (present) => replacedSettings(present, wanted),
+            validateOnly,
+          );
           const { resourceType, resourceName } = resource;
           return alterConfigsResourceResponse({ resourceType, resourceName });
         },

@@ -1,4 +1,5 @@
-/** DeleteGroups: groups without members go, with their offsets. */
+/** DeleteGroups: groups without members go, with their offsets. Their settings stay, as in Kafka. */
+import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { DeleteGroupsRequestCodec } from '@relevo/kafka/gen/delete-groups-request';
 import {
@@ -7,15 +8,17 @@ import {
   deleteGroupsResponse,
 } from '@relevo/kafka/gen/delete-groups-response';
 import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { askCoordinator } from '../group-api.ts';
+import { askCoordinator, withCoordinatorCodes } from '../group-api.ts';
 
 export interface DeleteGroupsDeps {
   readonly logger: Logger;
   readonly groups: Pick<GroupHost, 'callHere'>;
+  readonly queues: Pick<QueueAdmin, 'delete'>;
 }
 
 export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
@@ -26,7 +29,7 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
     handle: async ({ groupsNames }) => {
       const results = distinct('groups', groupsNames).map(async (groupId) => {
         try {
-          await askCoordinator(deps.groups, 'deleteGroup', { group: groupId });
+          await deleteGroup(deps, groupId);
           return deletableGroupResult({ groupId });
         } catch (thrown) {
           const { errorCode } = wireErrorOf(thrown, deps.logger);
@@ -40,3 +43,15 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
         results: groupsNames.map((groupId) => deletableGroupResult({ groupId, errorCode })),
       }),
   });
+
+async function deleteGroup({ groups, queues }: DeleteGroupsDeps, group: string): Promise<void> {
+  try {
+    await askCoordinator(groups, 'describeShareGroup', { group });
+  } catch (error) {
+    const code = error instanceof ApiError ? error.code : undefined;
+    // It is no share group, or the cluster has none yet.
+    if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
+    return askCoordinator(groups, 'deleteGroup', { group });
+  }
+  return withCoordinatorCodes(queues.delete(group, { keepsSettings: true }));
+}

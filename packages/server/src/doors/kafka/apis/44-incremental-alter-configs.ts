@@ -1,4 +1,4 @@
-/** IncrementalAlterConfigs: changes some settings of a topic, and parts of those that are lists. */
+/** IncrementalAlterConfigs: changes some settings of a topic or group, and parts of those that are lists. */
 import { ApiError } from '@relevo/base/errors';
 import { IncrementalAlterConfigsRequestCodec } from '@relevo/kafka/gen/incremental-alter-configs-request';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/incremental-alter-configs-request';
@@ -29,9 +29,9 @@ export const incrementalAlterConfigs = (deps: AlterConfigsDeps): KafkaApi =>
         handle: async (resource) => {
           const changes = changesOf(resource);
           await alterResource(
-            deps.admin,
+            deps,
             resource,
-            (topic) => changedSettings(topic, changes),
+            (present) => changedSettings(present, changes),
             validateOnly,
           );
           const { resourceType, resourceName } = resource;

@@ -33,6 +33,7 @@ export const listConfigResources = (deps: ListConfigResourcesDeps): KafkaApi =>
         { resourceType: RESOURCE.topic, names: [...deps.image().topicsByName.keys()] },
         { resourceType: RESOURCE.broker, names: brokers },
         { resourceType: RESOURCE.brokerLogger, names: brokers },
+        { resourceType: RESOURCE.group, names: [...deps.image().groupSettings.keys()] },
       ];
       return listConfigResourcesResponse({
         configResources: named

@@ -35,7 +35,7 @@ interface Deps extends AskAllDeps {
 }
 
 /** APIs whose requests have one group each. */
-const OF_ONE_GROUP: ReadonlySet<number> = new Set([8, 11, 12, 13, 14, 28, 47, 68]);
+const OF_ONE_GROUP: ReadonlySet<number> = new Set([8, 11, 12, 13, 14, 28, 47, 68, 76]);
 
 const UNREACHED: ConstructorParameters<typeof ApiError> = [
   'NOT_COORDINATOR',

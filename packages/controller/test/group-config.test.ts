@@ -1,0 +1,90 @@
+import type { AlterGroupConfig } from '@relevo/controller/commands';
+import { METADATA_VERSION, SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
+import { GROUPS_WITH_SETTINGS_MAX } from '@relevo/controller/group-commands';
+import {
+  SHARE_DEFAULTS,
+  describeGroupSettings,
+  shareSettingsOf,
+} from '@relevo/controller/group-config';
+import { imageHash } from '@relevo/controller/image-hash';
+import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
+import { expect, test } from 'vitest';
+import { Cluster } from './cluster.ts';
+
+function upgraded(): Cluster {
+  const cluster = new Cluster();
+  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: SHARE_GROUPS_LEVEL }]);
+  return cluster;
+}
+
+const change = (
+  set: Record<string, string>,
+  more: Partial<AlterGroupConfig> = {},
+): AlterGroupConfig => ({
+  kind: 'alterGroupConfig',
+  group: 'mail',
+  set: new Map(Object.entries(set)),
+  unset: [],
+  onlyIfUnset: false,
+  ...more,
+});
+
+test('settings of a group override the defaults of the broker, survive a snapshot, and can be reset', () => {
+  const cluster = upgraded();
+  const defaults = { ...SHARE_DEFAULTS, deliveryCountLimit: 9 };
+  const set = { 'share.auto.offset.reset': 'by_duration:P1DT1M0.5S', 'share.paused': ' TRUE' };
+  cluster.run(change(set));
+  const { image } = cluster;
+  expect(shareSettingsOf(image, 'mail', defaults)).toEqual({
+    ...defaults,
+    paused: true,
+    autoOffsetReset: { kind: 'byDuration', durationMs: 86_460_500 },
+  });
+  expect(describeGroupSettings(image, 'mail', defaults).slice(0, 3)).toMatchObject([
+    { name: 'errors.deadletterqueue.topic.name', value: '', source: 'default' },
+    { name: 'share.auto.offset.reset', source: 'group', inherited: { value: 'latest' } },
+    { name: 'share.delivery.count.limit', value: '9', source: 'broker' },
+  ]);
+  expect(imageHash(imageFromRecords(imageToRecords(image), image))).toBe(imageHash(image));
+  cluster.run(change({}, { unset: Object.keys(set) }));
+  expect([cluster.image.groupSettings.size, image.groupSettings.size]).toEqual([0, 1]);
+});
+
+test('the defaults of an application do not replace what an operator has set', () => {
+  const cluster = upgraded();
+  cluster.run(change({ 'share.delivery.count.limit': '2' }));
+  cluster.run(
+    change({ 'share.delivery.count.limit': '7', 'share.ordering': 'key' }, { onlyIfUnset: true }),
+  );
+  expect(shareSettingsOf(cluster.image, 'mail')).toMatchObject({
+    deliveryCountLimit: 2,
+    ordering: 'key',
+  });
+});
+
+test.each([
+  ['share.pause', 'true', 'did you mean share.paused?'],
+  ['share.delivery.count.limit', '0', 'from 1 to 1000'],
+  ['share.retry.backoff.ms', '31536000000', 'from 0 to 2592000000'],
+  ['share.auto.offset.reset', 'by_duration:PT', 'by_duration:PT1H'],
+  ['share.auto.offset.reset', 'by_duration:-PT1H', 'by_duration:PT1H'],
+  ['errors.deadletterqueue.topic.name', '__consumer_offsets', 'does not start with'],
+  ['errors.deadletterqueue.topic.name', 'a\nb', 'a topic name'],
+])('%s=%j is refused', (name, value, message) => {
+  expect(() => upgraded().run(change({ [name]: value }))).toThrow(message);
+});
+
+test('settings need the feature level, a valid group id, and room', () => {
+  const paused = { 'share.paused': 'true' };
+  expect(new Cluster().refusal(change(paused))).toBe('UNSUPPORTED_VERSION');
+  const cluster = upgraded();
+  for (const group of ['', 'a\u0000', 'x'.repeat(1025)]) {
+    expect(cluster.refusal(change(paused, { group }))).toBe('INVALID_GROUP_ID');
+  }
+  const record = { kind: 'groupSetting', name: 'share.ordering', value: 'key' } as const;
+  cluster.apply(
+    Array.from({ length: GROUPS_WITH_SETTINGS_MAX }, (_, at) => ({ ...record, groupId: `g${at}` })),
+  );
+  expect(cluster.refusal(change(paused))).toBe('POLICY_VIOLATION');
+  expect(cluster.refusal(change(paused, { group: 'g1' }))).toBe('NONE');
+});

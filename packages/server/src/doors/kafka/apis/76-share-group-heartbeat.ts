@@ -1,0 +1,36 @@
+/** ShareGroupHeartbeat: how members of share groups (KIP-932) join, learn their partitions, and leave. */
+import { ShareGroupHeartbeatRequestCodec } from '@relevo/kafka/gen/share-group-heartbeat-request';
+import type { ShareGroupHeartbeatRequest } from '@relevo/kafka/gen/share-group-heartbeat-request';
+import {
+  ShareGroupHeartbeatResponseCodec,
+  shareGroupHeartbeatResponse,
+} from '@relevo/kafka/gen/share-group-heartbeat-response';
+import type { ShareGroupHeartbeatResponse } from '@relevo/kafka/gen/share-group-heartbeat-response';
+import type { GroupApi } from '../group-api.ts';
+
+export const SHARE_GROUP_HEARTBEAT: GroupApi<
+  'shareHeartbeat',
+  ShareGroupHeartbeatRequest,
+  ShareGroupHeartbeatResponse
+> = {
+  key: 76,
+  request: ShareGroupHeartbeatRequestCodec,
+  response: ShareGroupHeartbeatResponseCodec,
+  kind: 'shareHeartbeat',
+  callOf: ({ groupId, memberId, memberEpoch, rackId, subscribedTopicNames }, { caller }) => ({
+    group: groupId,
+    memberId,
+    memberEpoch,
+    rack: rackId ?? undefined,
+    topics: subscribedTopicNames ?? undefined,
+    caller,
+  }),
+  answer: ({ memberId, memberEpoch, heartbeatIntervalMs, assignment }) =>
+    shareGroupHeartbeatResponse({
+      memberId,
+      memberEpoch,
+      heartbeatIntervalMs,
+      assignment: assignment === undefined ? null : { topicPartitions: assignment },
+    }),
+  refuse: (error) => shareGroupHeartbeatResponse(error),
+};

@@ -1,0 +1,68 @@
+/** ShareGroupDescribe: the members of share groups. Any broker answers it. */
+import type { ShareMemberDescription } from '@relevo/coordination/groups/share-calls';
+import { ShareGroupDescribeRequestCodec } from '@relevo/kafka/gen/share-group-describe-request';
+import {
+  ShareGroupDescribeResponseCodec,
+  describedGroup,
+  shareGroupDescribeResponse,
+} from '@relevo/kafka/gen/share-group-describe-response';
+import type { Member } from '@relevo/kafka/gen/share-group-describe-response';
+import type { GroupHost } from '../../../coordinators/group-host.ts';
+import { distinct } from '../../../services/request-limits.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+import { GROUP_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
+import { handleEntries } from '../entries.ts';
+import type { EntriesDeps } from '../entries.ts';
+import { hostText, withCoordinatorCodes } from '../group-api.ts';
+
+/** Every member is assigned all partitions of its topics. */
+const ASSIGNOR = 'all';
+
+export interface ShareGroupDescribeDeps extends EntriesDeps {
+  readonly groups: Pick<GroupHost, 'call'>;
+}
+
+export const shareGroupDescribe = (deps: ShareGroupDescribeDeps): KafkaApi =>
+  api(deps, {
+    key: 77,
+    request: ShareGroupDescribeRequestCodec,
+    response: ShareGroupDescribeResponseCodec,
+    handle: async ({ groupIds, includeAuthorizedOperations }) => {
+      const groups = await handleEntries(deps, distinct('groups', groupIds), {
+        keyOf: (group) => group,
+        handle: async (group) => {
+          const { state, epoch, members } = await withCoordinatorCodes(
+            deps.groups.call('describeShareGroup', { group }),
+          );
+          return describedGroup({
+            groupId: group,
+            groupState: state,
+            groupEpoch: epoch,
+            assignmentEpoch: epoch,
+            assignorName: ASSIGNOR,
+            members: members.map(memberOf),
+            authorizedOperations: includeAuthorizedOperations ? GROUP_OPERATIONS : NOT_ASKED,
+          });
+        },
+        refuse: (error, groupId) => describedGroup({ groupId, ...error }),
+      });
+      return shareGroupDescribeResponse({ groups });
+    },
+    refuse: (error, { groupIds }) =>
+      shareGroupDescribeResponse({
+        groups: groupIds.map((groupId) => describedGroup({ groupId, ...error })),
+      }),
+  });
+
+const memberOf = (member: ShareMemberDescription): Member => ({
+  memberId: member.memberId,
+  rackId: member.rack ?? null,
+  memberEpoch: member.memberEpoch,
+  clientId: member.caller.clientId,
+  clientHost: hostText(member.caller),
+  subscribedTopicNames: member.topics,
+  assignment: {
+    topicPartitions: member.assignment.map((one) => ({ ...one, topicName: one.topic })),
+  },
+});

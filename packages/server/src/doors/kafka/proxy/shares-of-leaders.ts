@@ -1,0 +1,164 @@
+/**
+ * Share consumers of `kafka.proxy`. Their sessions stay on this broker, which acquires and acknowledges records at the
+ * leaders. A response has records of one leader only, so it keeps the limits of its request:
+ *
+ *     ask the leaders in turn, without waiting ──> records: respond
+ *         └─> none: wait at all leaders ──> respond with the first records; the other leaders get theirs back
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Logger, Random } from '@relevo/base/ports';
+import type { BrokerCall, BrokerCalls } from '../../../coordinators/broker-calls.ts';
+import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
+import type {
+  AcknowledgeRequest,
+  AcquireOutcome,
+  AcquireRequest,
+  ShareMember,
+} from '../../../shares/share-io.ts';
+import { giveBack } from '../shares/acknowledgements.ts';
+import type { ShareSource } from '../shares/share-sessions.ts';
+import { leaderOf } from './leaders.ts';
+import type { LeadersDeps } from './leaders.ts';
+
+/** How long a leader may take beyond the wait of the request. */
+const ANSWER_MS = 10_000;
+const NOTHING: AcquireOutcome = { partitions: [], lockDurationMs: 0 };
+
+export interface SharesOfLeadersDeps extends LeadersDeps {
+  readonly logger: Logger;
+  readonly random: Random;
+  readonly brokerCalls: Pick<BrokerCalls, 'define'>;
+  readonly shares: ShareSource;
+}
+
+interface Search {
+  /** Unique among the brokers. */
+  readonly id: string;
+  readonly request: AcquireRequest;
+  /** The leaders that have not answered. */
+  readonly asked: Set<BrokerId>;
+  isOver: boolean;
+}
+
+type Led = readonly [leader: BrokerId, partitions: readonly PartitionAddress[]];
+
+export class SharesOfLeaders implements ShareSource {
+  readonly #deps: SharesOfLeadersDeps;
+  readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, AcquireOutcome>;
+  readonly #cancel: BrokerCall<string, void>;
+  readonly #acknowledge: BrokerCall<AcknowledgeRequest, Refusal | undefined>;
+  readonly #release: BrokerCall<ShareMember, void>;
+  #searches = 0;
+
+  constructor(deps: SharesOfLeadersDeps) {
+    const { brokerCalls: calls, shares } = deps;
+    this.#deps = deps;
+    // On the leader: at most one for each share session of the other brokers.
+    const cancels = new Map<string, () => void>();
+    this.#acquire = calls.define('proxy.acquire', ({ id, request }) =>
+      new Promise<AcquireOutcome>((resolve) =>
+        cancels.set(id, shares.acquire(request, resolve)),
+      ).finally(() => cancels.delete(id)),
+    );
+    this.#cancel = calls.define('proxy.cancelAcquire', async (id) => cancels.get(id)?.());
+    this.#acknowledge = calls.define(
+      'proxy.acknowledge',
+      (request) => new Promise((resolve) => shares.acknowledge(request, resolve)),
+    );
+    this.#release = calls.define('proxy.releaseAll', async (member) => shares.releaseAll(member));
+  }
+
+  acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
+    const id = `${this.#deps.brokerId}:${++this.#searches}`;
+    const search: Search = { id, request, asked: new Set(), isOver: false };
+    const end = (outcome: AcquireOutcome): void => {
+      if (search.isOver) {
+        giveBack(this, request, outcome.partitions);
+        return;
+      }
+      search.isOver = true;
+      for (const leader of search.asked) this.#tell(this.#cancel(leader, id));
+      done(outcome);
+    };
+    void this.#search(search, end);
+    return () => end(NOTHING);
+  }
+
+  acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
+    this.#acknowledge(this.#leaderOf(request.at), request).then(done, (error: unknown) => {
+      const message = `the leader may or may not have got the acknowledgement: ${messageOf(error)}`;
+      done({ code: 'REQUEST_TIMED_OUT', message });
+    });
+  }
+
+  releaseAll(member: ShareMember): void {
+    for (const { id, fenced } of this.#deps.image().brokers.values()) {
+      if (!fenced) this.#tell(this.#release(id, member));
+    }
+  }
+
+  /** The first call of `end` decides. */
+  async #search(search: Search, end: (outcome: AcquireOutcome) => void): Promise<void> {
+    const leaders = this.#leadersOf(search.request);
+    const { maxWaitMs } = search.request;
+    if (leaders.length > 1) {
+      const refused: AcquireOutcome['partitions'][] = [];
+      for (const led of leaders) {
+        const outcome = await this.#ask(search, led, 0);
+        if (search.isOver || outcome.partitions.some(({ kind }) => kind === 'acquired'))
+          return end(outcome);
+        refused.push(outcome.partitions);
+      }
+      const partitions = refused.flat();
+      if (partitions.length > 0 || maxWaitMs === 0) return end({ ...NOTHING, partitions });
+    }
+    await Promise.all(leaders.map((led) => this.#ask(search, led, maxWaitMs).then(end)));
+    return end(NOTHING);
+  }
+
+  async #ask(
+    { id, request, asked }: Search,
+    [leader, led]: Led,
+    maxWaitMs: number,
+  ): Promise<AcquireOutcome> {
+    const part = { ...request, partitions: [led], maxWaitMs };
+    asked.add(leader);
+    try {
+      return await this.#acquire(leader, { id, request: part }, maxWaitMs + ANSWER_MS);
+    } catch (error) {
+      const code = error instanceof ApiError ? error.code : 'UNKNOWN_SERVER_ERROR';
+      const message = messageOf(error);
+      return { ...NOTHING, partitions: led.map((at) => ({ kind: 'refused', at, code, message })) };
+    } finally {
+      asked.delete(leader);
+    }
+  }
+
+  /** A random leader comes first, so that the backlog of one does not starve the others. */
+  #leadersOf({ partitions }: AcquireRequest): Led[] {
+    const byLeader = new Map<BrokerId, PartitionAddress[]>();
+    for (const at of partitions.flat()) {
+      const leader = this.#leaderOf(at);
+      const led = byLeader.get(leader) ?? [];
+      led.push(at);
+      byLeader.set(leader, led);
+    }
+    const all = [...byLeader];
+    const first = Math.floor(this.#deps.random.float() * all.length);
+    return [...all.slice(first), ...all.slice(0, first)];
+  }
+
+  #leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
+    return leaderOf(this.#deps, { name: '', topicId }, partition);
+  }
+
+  /** If the call is lost, the wait or the locks end by their timeouts. */
+  #tell(call: Promise<void>): void {
+    call.catch((error: unknown) => {
+      this.#deps.logger.debug('a leader was not told about a share consumer', {
+        reason: messageOf(error),
+      });
+    });
+  }
+}

@@ -1,0 +1,84 @@
+/** What the responses of ShareFetch and ShareAcknowledge have in common: errors of partitions, and leader hints. */
+import { ERRORS } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import type { LeaderIdAndEpoch, NodeEndpoint } from '@relevo/kafka/gen/share-fetch-response';
+import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
+import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
+import type { KafkaClient } from '../api.ts';
+import type { Endpoints } from '../endpoints.ts';
+import { errorNumber, shortened } from '../error-numbers.ts';
+import type { ShareSessions } from './share-sessions.ts';
+
+export interface ShareApiDeps {
+  readonly logger: Logger;
+  readonly brokerId: BrokerId;
+  readonly endpoints: Endpoints;
+  readonly shareSessions: ShareSessions;
+  readonly queues: Pick<QueueAdmin, 'settings'>;
+}
+
+interface PartitionError {
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+export const partitionError = (refusal: Refusal | undefined): PartitionError =>
+  refusal === undefined
+    ? { errorCode: 0, errorMessage: null }
+    : { errorCode: errorNumber(refusal.code), errorMessage: shortened(refusal.message) };
+
+/** Kafka's share consumer throws if a fetch fails with a code that it does not expect. */
+const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'CORRUPT_MESSAGE',
+  'STORAGE_ERROR',
+  'UNKNOWN_TOPIC_ID',
+  'UNKNOWN_TOPIC_OR_PARTITION',
+]);
+
+/** Other errors that pass by themselves make the client look for the leader and try again. */
+export function fetchError({ code, message }: Refusal): PartitionError {
+  const isReplaced = ERRORS[code].retriable && !EXPECTED.has(code);
+  return partitionError({ code: isReplaced ? 'NOT_LEADER_OR_FOLLOWER' : code, message });
+}
+
+export interface PartitionAnswer<Data> {
+  readonly at: PartitionAddress;
+  readonly isRefused: boolean;
+  readonly data: Data;
+}
+
+type Placed<Data> = Data & { partitionIndex: number; currentLeader: LeaderIdAndEpoch };
+
+interface ByTopic<Data> {
+  readonly responses: { readonly topicId: string; readonly partitions: Placed<Data>[] }[];
+  readonly nodeEndpoints: NodeEndpoint[];
+}
+
+const NO_HINT: LeaderIdAndEpoch = { leaderId: -1, leaderEpoch: -1 };
+
+/** A refused partition names its leader, if that is another broker which the client can reach (KIP-951). */
+export function byTopic<Data>(
+  { endpoints, brokerId }: ShareApiDeps,
+  client: KafkaClient,
+  answers: Iterable<PartitionAnswer<Data>>,
+): ByTopic<Data> {
+  const topics = new Map<string, Placed<Data>[]>();
+  const leaders = new Map<number, NodeEndpoint>();
+  const hintFor = (at: PartitionAddress): LeaderIdAndEpoch => {
+    const leader = endpoints.leader(at);
+    const endpoint = endpoints.find(leader.leaderId, client);
+    if (endpoint === undefined || endpoint.nodeId === brokerId) return NO_HINT;
+    leaders.set(endpoint.nodeId, endpoint);
+    return leader;
+  };
+  for (const { at, isRefused, data } of answers) {
+    const currentLeader = isRefused && client.onlyBroker === undefined ? hintFor(at) : NO_HINT;
+    const partitions = topics.get(at.topicId) ?? [];
+    partitions.push({ ...data, partitionIndex: at.partition, currentLeader });
+    topics.set(at.topicId, partitions);
+  }
+  const responses = [...topics].map(([topicId, partitions]) => ({ topicId, partitions }));
+  return { responses, nodeEndpoints: [...leaders.values()] };
+}
