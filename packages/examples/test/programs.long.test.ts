@@ -255,3 +255,37 @@ test('the link checker retries a failing server, and rejects what is not a URL',
   expect(await ended).toEqual([0, null]);
   server.close();
 });
+
+test('transfers: each one is in the ledger once, with both entries', async () => {
+  for (const topic of ['transfers', 'ledger'])
+    await relevo.admin.createTopic({ topic, partitions: PARTITIONS });
+  const entries: number[] = [];
+  const ledger = relevo.consumer({
+    topics: ['ledger'],
+    from: 'earliest',
+    value: serializers.json<{ cents: number }>(),
+  });
+  ledger.stream().on('data', ({ value }) => entries.push(value?.cents ?? 0));
+  const stop = keepSending('transfers', (index) => ({
+    from: 'anna',
+    to: `shop ${index % 7}`,
+    cents: index + 1,
+  }));
+  for (let round = 0; round < KILLS; round++) {
+    const before = entries.length;
+    const { child } = start('transfers');
+    await expect.poll(() => entries.length, PATIENCE).toBeGreaterThan(before);
+    await kill(child);
+  }
+  const count = await stop();
+  const last = start('transfers');
+  // Only the last instance can handle this one, so it is running when it gets the signal.
+  await relevo
+    .producer()
+    .send({ topic: 'transfers', value: JSON.stringify({ from: 'a', to: 'b', cents: count + 1 }) });
+  await expect.poll(() => new Set(entries).size, PATIENCE).toBe(2 * (count + 1));
+  last.child.kill('SIGTERM');
+  expect(await last.ended, last.errors()).toEqual([0, null]);
+  expect(entries).toHaveLength(2 * (count + 1));
+  await ledger.close();
+});

@@ -89,6 +89,15 @@ const numbersOf = ({ numbers }: ReturnType<ReturnType<typeof started>['send']>):
   numbers && [numbers.producerId, numbers.producerEpoch, numbers.baseSequence];
 
 describe('numbers', () => {
+  test.each(['INVALID_TXN_STATE', 'OUT_OF_ORDER_SEQUENCE_NUMBER'] as const)(
+    'of a transaction never get the epoch of the next one: %s',
+    (code) => {
+      const { send, outcome } = started({ isTransactional: true });
+      expect(outcome(code)).toBe('failed');
+      expect(send().numbers).toMatchObject({ producerEpoch: 3, isTransactional: true });
+    },
+  );
+
   test('continue after each batch, and stay with it when it is sent again', () => {
     const { producer, send } = started();
     const first = send();

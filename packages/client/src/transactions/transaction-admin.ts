@@ -208,10 +208,21 @@ const checkPartition = (value: number): number => wholeWithin('a partition', val
 
 const known = (value: number): number | undefined => (value < 0 ? undefined : value);
 
-const listed = ({ topics: _, ...rest }: TransactionDescription): ListedTransaction => ({
-  ...rest,
-  startedMs: known(rest.startedMs),
-});
+function listed(description: TransactionDescription): ListedTransaction {
+  const { transactionalId, state, producerId, producerEpoch, timeoutMs, updatedMs, coordinator } =
+    description;
+  const startedMs = known(description.startedMs);
+  return {
+    transactionalId,
+    state,
+    producerId,
+    producerEpoch,
+    timeoutMs,
+    startedMs,
+    updatedMs,
+    coordinator,
+  };
+}
 
 const described = (description: TransactionDescription): DescribedTransaction => ({
   ...listed(description),

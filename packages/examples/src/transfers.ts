@@ -1,0 +1,38 @@
+/**
+ * Turns each transfer into two ledger entries, exactly once: readers of the ledger get both entries or neither, and none
+ * twice. Start as many instances as you like, and kill them at any time.
+ *
+ *     npx tsx transfers.ts
+ */
+import { Relevo, serializers } from '@relevo/client';
+
+interface Transfer {
+  readonly from: string;
+  readonly to: string;
+  readonly cents: number;
+}
+
+const { RELEVO_BOOTSTRAP = 'localhost:9093' } = process.env;
+const relevo = await Relevo.connect({ bootstrap: RELEVO_BOOTSTRAP });
+
+const processor = relevo.processor({
+  group: 'bookkeeping',
+  topics: ['transfers'],
+  value: serializers.json<Transfer>(),
+  output: { value: serializers.json<{ readonly cents: number }>() },
+  deadLetterTopic: 'transfers.failed',
+  handler: ({ value }, { send }) => {
+    if (!value?.from || !value.to || !Number.isSafeInteger(value.cents)) {
+      throw new Error('a transfer needs from, to and cents');
+    }
+    send({ topic: 'ledger', key: value.from, value: { cents: -value.cents } });
+    send({ topic: 'ledger', key: value.to, value: { cents: value.cents } });
+  },
+});
+
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void processor.close());
+try {
+  await processor.run();
+} finally {
+  await relevo.close();
+}
