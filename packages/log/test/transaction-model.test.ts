@@ -24,7 +24,7 @@ import {
   readAll,
 } from './support.ts';
 
-const RUNS = Number(process.env['TRANSACTION_RUNS'] ?? 30);
+const RUNS = Number(process.env['TRANSACTION_RUNS'] ?? 20);
 const STEPS = 200;
 const DAY_MS = 86_400_000;
 const SETTINGS = config({

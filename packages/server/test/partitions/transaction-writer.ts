@@ -45,11 +45,11 @@ export class TransactionWriter {
     return found !== 'ongoing' && found.kind === 'guard' ? found : undefined;
   }
 
-  /** Appends one record with the key "key". Returns the error code. */
+  /** Appends one record whose key is its value. Returns the error code. */
   async send(value: string, more: Partial<AppendOptions> = {}): Promise<string> {
     const { clock, crc32c } = this.#world.broker(this.#world.state('orders').leader).ports;
     const builder = new BatchBuilder();
-    builder.append('key', value, NO_HEADERS, clock.wallMs());
+    builder.append(value, value, NO_HEADERS, clock.wallMs());
     const producer = { producerId: this.producerId, producerEpoch: producerEpoch(this.#epoch) };
     const batch = builder.build(
       { ...producer, baseSequence: this.#sequence, isTransactional: true },
