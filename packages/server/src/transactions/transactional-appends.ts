@@ -157,7 +157,11 @@ export class TransactionalAppends {
       refuse(batch, unconfirmed('an earlier batch was refused: send that one first'));
     } else {
       this.#missing.delete(verification);
-      partitions.append(request, request.batch, { ...options, guard: verification }, done);
+      partitions.append(request, request.batch, { ...options, guard: verification }, (outcome) => {
+        // The guard can become void while the batch is decompressed. Producers give up after the log's code for that.
+        const isVoid = outcome.kind === 'refused' && outcome.code === 'INVALID_TXN_STATE';
+        done(isVoid ? { ...outcome, ...unconfirmed(outcome.message) } : outcome);
+      });
     }
   }
 

@@ -14,7 +14,7 @@ import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
 import { SILENT, ask } from './group-world.ts';
-import { RecordsClient, UNKNOWN_ID, codeOf } from './records-client.ts';
+import { NO_TRANSACTIONS, RecordsClient, UNKNOWN_ID, codeOf } from './records-client.ts';
 
 type Scenario = (kafka: RecordsClient, client: TestClient, world: PartitionWorld) => Promise<void>;
 
@@ -211,6 +211,7 @@ describe('an idempotent Kafka producer', () => {
     new ApiError('STALE_BROKER_EPOCH', 'the broker has registered again'),
   ])('asks again for an id while the broker cannot give one: %s', async (error) => {
     const api = initProducerId({
+      transactions: NO_TRANSACTIONS,
       logger: SILENT,
       producerIds: { take: () => Promise.reject(error) },
     });

@@ -46,6 +46,11 @@ const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec
 const newest = (codec: { readonly versions: readonly [number, number] }): number =>
   codec.versions[1];
 
+/** A `PartitionWorld` has no coordinators. */
+export const NO_TRANSACTIONS = {
+  initProducer: (): Promise<never> => Promise.reject(new Error('there is no coordinator')),
+};
+
 export class RecordsClient {
   readonly #world: PartitionWorld;
   readonly #apis = new Map<Broker, ReadonlyMap<number, KafkaApi>>();
@@ -172,9 +177,7 @@ export class RecordsClient {
       ...broker.ports,
       ...broker,
       partitions: broker.manager,
-      transactions: {
-        initProducer: () => Promise.reject(new Error('this world has no coordinators')),
-      },
+      transactions: NO_TRANSACTIONS,
       image,
       endpoints: new Endpoints({ image, brokerId: broker.id, usesDialedHost: () => false }),
     };
