@@ -156,7 +156,8 @@ export class TransactionMonitor {
       offset: transaction.firstOffset,
       transactionalId,
       producerId,
-      since: new Date(transaction.startedMs).toISOString(),
+      sinceMs: transaction.startedMs,
+      openMs: Math.round(this.#deps.clock.wallMs() - transaction.startedMs),
       do: 'see `relevo transaction describe` and `relevo transaction find-hanging`',
     });
   }
