@@ -1,0 +1,114 @@
+/**
+ * `npm run bench:queue-peers -- [--rounds N] [--jobs N] [--nats DIR]`
+ *
+ * Compares queues with BullMQ on Redis and with work queues of NATS, each with its own Node.js client. One process adds jobs
+ * of 100 bytes, 200 at a time, and then works them off. Only what the server has confirmed counts. At the end, all servers
+ * of a system get SIGKILL while jobs are added. That is not a power cut: the page cache survives it.
+ *
+ * Needs redis-server, and Go for the script DIR/nats (default: ../shared/peers). Fails if Relevo loses a job.
+ */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import Table from 'cli-table3';
+import { atExit } from '../lib/at-exit.ts';
+import { LineProcess } from '../lib/line-process.ts';
+import { pause } from '../lib/wait.ts';
+import { median, rounded } from './programs.ts';
+import { startNats, startRedis, startRelevo, type QueueServers } from './queues/servers.ts';
+import { ROOT } from './systems.ts';
+
+const KILL_AFTER_MS = 2000;
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '4' },
+    jobs: { type: 'string', default: '30000' },
+    nats: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+  },
+});
+
+interface Worked {
+  readonly perS: number;
+  readonly lost: number;
+}
+
+class MeasuredQueue {
+  readonly added: number[] = [];
+  readonly done: number[] = [];
+  readonly #servers: QueueServers;
+  #load: LineProcess;
+
+  constructor(servers: QueueServers) {
+    this.#servers = servers;
+    this.#load = new LineProcess(process.execPath, servers.load);
+  }
+
+  /** Round 0 is a warm-up. */
+  async measure(round: number): Promise<void> {
+    const request = { queue: `round-${round}`, jobs: Number(values.jobs) };
+    const added = await this.#ask<number>('add', request);
+    const { perS, lost } = await this.#ask<Worked>('work', request);
+    if (lost > 0) throw new Error(`${lost} jobs were lost without a fault`);
+    if (round === 0) return;
+    this.added.push(added);
+    this.done.push(perS);
+  }
+
+  async kill(): Promise<{ readonly confirmed: number; readonly lost: number }> {
+    await this.#ask('startAdding', { queue: 'killed', jobs: 1_000_000 });
+    await pause(KILL_AFTER_MS);
+    await this.#servers.kill();
+    const numbers = await this.#ask<number[]>('confirmed', {});
+    // The client must not send anything again.
+    this.#load.signal('SIGKILL');
+    await this.#servers.restart();
+    this.#load = new LineProcess(process.execPath, this.#servers.load);
+    const { lost } = await this.#ask<Worked>('work', { queue: 'killed', numbers });
+    return { confirmed: numbers.length, lost };
+  }
+
+  async #ask<Answer>(action: string, request: object): Promise<Answer> {
+    const line = await this.#load.ask(JSON.stringify({ action, ...request }));
+    const { answer, error } = JSON.parse(line) as { answer: Answer; error?: string };
+    if (error !== undefined) throw new Error(error);
+    return answer;
+  }
+}
+
+const peers = join(tmpdir(), 'relevo-peers');
+const directory = mkdtempSync(join(tmpdir(), 'relevo-queue-peers-'));
+atExit(() => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
+process.env['TMPDIR'] = directory;
+
+const ALWAYS_SYNCED = ['--appendonly', 'yes', '--appendfsync', 'always'];
+const systems = Object.entries({
+  'Relevo, 3 brokers, fsync': await startRelevo(3),
+  'Relevo, 1 broker, fsync': await startRelevo(1),
+  'BullMQ, Redis as shipped': await startRedis(join(directory, 'redis')),
+  'BullMQ, Redis with fsync': await startRedis(join(directory, 'synced'), ...ALWAYS_SYNCED),
+  'NATS, 3 servers, as shipped': await startNats(resolve(values.nats, 'nats'), peers),
+}).map(([name, servers]) => ({ name, queue: new MeasuredQueue(servers) }));
+
+for (let round = 0; round <= Number(values.rounds); round++) {
+  console.log(round === 0 ? 'warm-up' : `round ${round} of ${values.rounds}`);
+  for (const { queue } of round % 2 === 0 ? systems : systems.toReversed())
+    await queue.measure(round);
+}
+const table = new Table({
+  head: ['medians', 'added/s', 'done/s', 'confirmed jobs lost by SIGKILL'],
+});
+let hasFailed = false;
+for (const { name, queue } of systems) {
+  const { confirmed, lost } = await queue.kill();
+  hasFailed ||= name.startsWith('Relevo') && (lost > 0 || confirmed === 0);
+  table.push([
+    name,
+    rounded(median(queue.added)),
+    rounded(median(queue.done)),
+    `${lost} of ${confirmed}`,
+  ]);
+}
+console.log(table.toString());
+process.exit(hasFailed ? 1 : 0);
