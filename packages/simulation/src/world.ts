@@ -235,13 +235,14 @@ export class World {
         this.note(level, owner.name, `${event} ${printFields(all)}`);
         // A handler threw something other than a refusal. That is a bug, wherever it was caught.
         if (event === 'rpc handler failed') this.fail(new Error(printFields(all)));
-        this.#options.onLog?.({
+        const line = {
           timeMs: this.nowMs,
           process: owner.name,
           level,
           event,
           fields: all,
-        });
+        };
+        for (const listener of this.#logListeners) listener(line);
       };
     return {
       debug: log('debug'),

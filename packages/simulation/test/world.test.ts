@@ -437,3 +437,12 @@ test('the caller gets a copy of the RpcError that the handler throws', async () 
     expect(error).toMatchObject({ status: 'ABORTED', detail });
   });
 });
+
+test('a scenario can wait for a log line', async () => {
+  const world = new World({ seed: 1 });
+  await world.run(async () => {
+    const logged = world.untilLogged(({ event }) => event === 'elected', 1_000);
+    world.process('node').boot(({ logger }) => logger.info('elected', {}));
+    expect(await logged).toMatchObject({ process: 'node', event: 'elected' });
+  });
+});
