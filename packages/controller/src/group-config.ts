@@ -38,7 +38,7 @@ export interface ShareSettings {
   readonly deadLetterTopic: string;
   /** `share.retry.backoff.ms`: the delay after the first failed attempt. It doubles with each further one. Default: 0. */
   readonly retryBackoffMs: number;
-  /** `share.retry.backoff.max.ms`: the limit of that delay. Default: 1 h. */
+  /** `share.retry.backoff.max.ms`: the longest delay after a failed attempt. Default: 1 h. */
   readonly retryBackoffMaxMs: number;
   /** `share.ordering`: with `key`, records with the same key are delivered one at a time, in order. Default: none. */
   readonly ordering: 'none' | 'key';

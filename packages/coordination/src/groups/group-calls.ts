@@ -7,14 +7,10 @@ import type { ShardMarker, ShardProducer } from '../shard.ts';
 import type { Caller, MemberClaim } from './callers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
 import type { ShareGroupCalls } from './share-calls.ts';
+import type { TopicPartitions } from './topic-catalog.ts';
 
 export type { Caller, MemberClaim } from './callers.ts';
-
-export interface TopicPartitions {
-  readonly topicId: string;
-  readonly topic: string;
-  readonly partitions: readonly number[];
-}
+export type { TopicPartitions } from './topic-catalog.ts';
 
 export interface Subscription {
   readonly topics: readonly string[];

@@ -1,6 +1,6 @@
 /** What the group coordinator can be asked about share groups (KIP-932). Any broker passes these calls on. */
 import type { Caller } from './callers.ts';
-import type { TopicPartitions } from './group-calls.ts';
+import type { TopicPartitions } from './topic-catalog.ts';
 
 /**
  * Refusals:

@@ -12,3 +12,9 @@ export interface TopicCatalog {
   byId(topicId: string): CatalogTopic | undefined;
   names(): Iterable<string>;
 }
+
+export interface TopicPartitions {
+  readonly topicId: string;
+  readonly topic: string;
+  readonly partitions: readonly number[];
+}

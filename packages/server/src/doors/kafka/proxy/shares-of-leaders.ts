@@ -85,10 +85,10 @@ export class SharesOfLeaders implements ShareSource {
     return () => end(NOTHING);
   }
 
-  acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
-    this.#acknowledge(this.#leaderOf(request.at), request).then(done, (error: unknown) => {
+  acknowledge(request: AcknowledgeRequest, answer: (refusal: Refusal | undefined) => void): void {
+    this.#acknowledge(this.#leaderOf(request.at), request).then(answer, (error: unknown) => {
       const message = `the leader may or may not have got the acknowledgement: ${messageOf(error)}`;
-      done({ code: 'REQUEST_TIMED_OUT', message });
+      answer({ code: 'REQUEST_TIMED_OUT', message });
     });
   }
 
