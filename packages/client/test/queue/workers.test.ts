@@ -110,6 +110,26 @@ describe('sharing jobs', () => {
 
 describe('locks', () => {
   test(
+    'an idle worker gets no jobs while it is frozen, and gets them afterwards',
+    queueScenario(async (scene) => {
+      const worker = await scene.worker('a', { concurrency: 10 });
+      scene.work(worker);
+      await scene.world.sleep(2000);
+      worker.process.pause();
+      await scene.world.sleep(2000);
+      await scene.write(2);
+      await scene.world.sleep(100);
+      expect(await scene.queues.peek('crew')).toMatchObject([
+        { state: 'waiting' },
+        { state: 'waiting' },
+      ]);
+      worker.process.resume();
+      await scene.world.sleep(500);
+      expect(scene.started.map(({ job }) => job.attempt)).toEqual([1, 1]);
+    }),
+  );
+
+  test(
     'run renews the lock of a long job; a loop loses it, and is told first',
     queueScenario(async (scene) => {
       await scene.write(1);

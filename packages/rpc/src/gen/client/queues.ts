@@ -936,7 +936,8 @@ function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse
 }
 
 /**
- * A request without credits and acknowledgements is answered at once. Workers use it as a heartbeat.
+ * A request without credits and acknowledgements is answered at once. Workers use it as a heartbeat: one that is silent
+ * for half of `grace_ms` gets no jobs.
  */
 export interface LeaderWorkRequest {
   /** Only in the first message. */

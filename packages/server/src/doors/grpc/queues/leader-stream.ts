@@ -55,6 +55,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     if (Math.abs(clockMs) > CLOCK_MAX_MS) {
       throw new ApiError('INVALID_REQUEST', `clock_ms is ${clockMs}: it must count milliseconds`);
     }
+    const wasSilent = this.#isSilent;
     this.#workerMs = Math.max(clockMs, this.#workerClockMs());
     this.#heardMs = this.#deps.clock.monotonicMs();
     const holder = this.#holderOf(open);
@@ -78,6 +79,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       }
       feed.changeCredit(change);
     }
+    if (wasSilent) this.#reviewFeeds();
     if (stop || credits.length + acknowledgements.length === 0) this.#next();
     this.#reviewPause();
   }
@@ -135,8 +137,8 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   #feedOwner(holder: ShareMember): FeedOwner {
     return {
       holder,
-      wantsJobs: () => this.#state === 'working' && !this.#isBlocked,
-      isOpen: () => this.#state !== 'ended',
+      wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,
+      isOpen: () => this.#state !== 'ended' && !this.#isSilent,
       workerClockMs: () => this.#workerClockMs(),
       onJobs: (jobs, bytes) => {
         if ((this.#outbox?.bytes ?? 0) + bytes > JOBS_BYTES_AIM) this.#flush();
@@ -170,6 +172,11 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
         done,
       );
     }
+  }
+
+  /** The worker has missed its heartbeats. It may be frozen or cut off, so new jobs go to others. */
+  get #isSilent(): boolean {
+    return this.#deps.clock.monotonicMs() - this.#heardMs > this.#holders.graceMs / 2;
   }
 
   #workerClockMs(): number {

@@ -24,7 +24,7 @@ export interface FeedOwner {
   readonly holder: ShareMember;
   /** Call `review` after a change. */
   wantsJobs(): boolean;
-  /** False: jobs cannot be sent any more. */
+  /** False: acquired jobs are given back instead of being sent. */
   isOpen(): boolean;
   workerClockMs(): number;
   onJobs(jobs: readonly LockedJobs[], bytes: number): void;
