@@ -1,9 +1,9 @@
 /** Estimates how many jobs a worker will start soon. Fast jobs are fetched ahead; slow ones are left to other workers. */
 
 /** Jobs are fetched for this much work. It hides a round trip, and lets one message carry several jobs. */
-const AHEAD_MS = 40;
+const AHEAD_MS = 80;
 /** If no job has finished for this long, the estimate starts again. */
-const STALE_MS = 100;
+const STALE_MS = 200;
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 /** The weight of the latest job in the averages. */
 const WEIGHT = 1 / 8;

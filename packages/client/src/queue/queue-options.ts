@@ -51,7 +51,7 @@ export interface QueueOptions<Key, Value>
   /** How many jobs this worker works on at a time, 1 to 10,000. Default: 1. */
   readonly concurrency?: number;
   /**
-   * The limit of jobs that are fetched ahead, 0 to 10,000. The worker only fetches what it expects to start within 40 ms. If
+   * The limit of jobs that are fetched ahead, 0 to 10,000. The worker only fetches what it expects to start within 80 ms. If
    * it is killed, these jobs lose an attempt too. Default: 500.
    */
   readonly prefetch?: number;

@@ -60,7 +60,7 @@ describe('sharing jobs', () => {
       await scene.write(100);
       await scene.write(30, 'urgent');
       const worker = await scene.worker('a', { topics: ['urgent', 'jobs'], prioritized: true });
-      scene.work(worker, () => worker.sleep(50));
+      scene.work(worker, () => worker.sleep(100));
       await scene.untilStarted(40);
       await scene.write(9, 'urgent');
       await scene.untilStarted(60);

@@ -40,7 +40,7 @@ const SLOW_ANSWER_MS = 500;
 /** A job that waits longer in the worker is given back, because other workers may be idle. */
 const START_WITHIN_MS = 200;
 /** How long an acknowledgement that can wait does so. */
-const LINGER_MS = 40;
+const LINGER_MS = 60;
 
 export interface LinkOptions {
   readonly address: string;
