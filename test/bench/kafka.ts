@@ -52,9 +52,14 @@ export class KafkaCluster {
     await this.#run('classpath');
   }
 
+  /** Kafka's libraries and tools. */
+  async classPath(): Promise<string> {
+    return (await this.#run('classpath')).trim();
+  }
+
   /** Compiles Java programs that use Kafka. Returns the class path to run them. */
   async compile(...sources: readonly string[]): Promise<string> {
-    const libraries = (await this.#run('classpath')).trim();
+    const libraries = await this.classPath();
     const classes = join(this.directory, 'classes');
     await output('javac', ['-cp', libraries, '-d', classes, ...sources]);
     return `${classes}:${libraries}`;

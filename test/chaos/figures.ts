@@ -18,13 +18,25 @@ export interface Context {
  */
 export type Figures = Record<string, number>;
 
-const atMost = (limit: number): { text: string; met: (value: number) => boolean } => ({
+interface Bar {
+  readonly text: string;
+  readonly met: (value: number) => boolean;
+}
+
+const EXAMPLES_SHOWN = 3;
+
+const atMost = (limit: number): Bar => ({
   text: `≤ ${limit}`,
   met: (value) => value <= limit,
 });
 
+const never = (prefixes: readonly string[], names: readonly string[]): Record<string, Bar> =>
+  Object.fromEntries(
+    prefixes.flatMap((prefix) => names.map((name) => [named(prefix, name), atMost(0)])),
+  );
+
 /** The limit for each figure. */
-export const bars: Readonly<Record<string, { text: string; met: (value: number) => boolean }>> = {
+export const bars: Readonly<Record<string, Bar>> = {
   failoverMsP50: atMost(150),
   failoverMsMax: atMost(1000),
   controllerFailoverMsP50: atMost(500),
@@ -49,14 +61,20 @@ export const bars: Readonly<Record<string, { text: string; met: (value: number) 
   groupFrozenTakeoverMsMax: atMost(11_000),
   groupOthersPauseMsMax: atMost(200),
   groupCoordinatorFailoverMsMax: atMost(1000),
-  ...Object.fromEntries(
-    ['', 'controller', 'freeze', 'rolling', 'whole'].flatMap((prefix) =>
-      ['failed', 'lost', 'duplicated', 'reordered', 'misplaced', 'consumerAnomalies'].map(
-        (name) => [named(prefix, name), atMost(0)],
-      ),
-    ),
+  ...never(
+    ['', 'controller', 'freeze', 'rolling', 'whole'],
+    ['failed', 'lost', 'duplicated', 'reordered', 'misplaced', 'consumerAnomalies'],
   ),
+  ...never(['transaction', 'queue', 'ordered'], ['crashes', 'stuck']),
+  ...never(['transaction', 'liveReader'], ['lost', 'duplicated', 'reordered', 'foreign']),
+  ...never(
+    ['queue', 'ordered'],
+    ['lost', 'endedTwice', 'deliveredAfterEnd', 'heldTwice', 'wrongAttempts', 'reordered'],
+  ),
+  workersSpeedup: { text: '≥ 7', met: (value) => value >= 7 },
 };
+
+export const isAboutSpeed = (figure: string): boolean => /Ms|Speedup/.test(figure);
 
 export const judge = (figure: string, value: number): 'met' | 'missed' | '' => {
   const bar = bars[figure];
@@ -68,10 +86,25 @@ export function named(prefix: string, name: string): string {
   return prefix === '' ? name : `${prefix}${name.charAt(0).toUpperCase()}${name.slice(1)}`;
 }
 
+export const prefixed = (prefix: string, figures: Figures): Figures =>
+  Object.fromEntries(Object.entries(figures).map(([name, value]) => [named(prefix, name), value]));
+
 export const verdictFigures = (prefix: string, verdict: Verdict): Figures =>
-  Object.fromEntries(
-    Object.entries(verdict).map(([name, value]: [string, number]) => [named(prefix, name), value]),
-  );
+  prefixed(prefix, { ...verdict });
+
+/** Counts the cases of each anomaly, and prints the first ones. */
+export function anomalyFigures(
+  prefix: string,
+  anomalies: Readonly<Record<string, readonly string[]>>,
+  say: Context['say'],
+): Figures {
+  const figures: Figures = {};
+  for (const [name, cases] of Object.entries(anomalies)) {
+    figures[named(prefix, name)] = cases.length;
+    for (const each of cases.slice(0, EXAMPLES_SHOWN)) say(`${named(prefix, name)}: ${each}`);
+  }
+  return figures;
+}
 
 export function percentile(values: readonly number[], share: number): number {
   const sorted = values.toSorted((a, b) => a - b);

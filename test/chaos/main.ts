@@ -1,21 +1,23 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups]`
+ * FILE] [--keep] [--groups | --transactions | --queues] [--client NAME] [--records N] [--jobs N]
+ * [--faults N]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
- * `--groups` does the same with the instances of a consumer group.
+ * `--groups` does the same with the instances of a consumer group. test/README.md describes
+ * `--transactions` and `--queues`.
  */
 import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import Table from 'cli-table3';
-import { TestCluster } from '../lib/cluster.ts';
+import { TestCluster, type ClusterOptions } from '../lib/cluster.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
 import { rollingRestart } from './rolling-restart.ts';
 import { wholeClusterKill } from './whole-cluster-kill.ts';
-import { bars, judge, type Context, type Figures } from './figures.ts';
+import { bars, isAboutSpeed, judge, type Context, type Figures } from './figures.ts';
 
 const { values } = parseArgs({
   options: {
@@ -27,13 +29,24 @@ const { values } = parseArgs({
     json: { type: 'string' },
     keep: { type: 'boolean', default: false },
     groups: { type: 'boolean', default: false },
+    transactions: { type: 'boolean', default: false },
+    queues: { type: 'boolean', default: false },
+    client: { type: 'string', default: 'sdk' },
+    records: { type: 'string', default: '100000' },
+    jobs: { type: 'string', default: '100000' },
+    faults: { type: 'string', default: '30' },
     /** Missed bars only count as failures if they are about lost records, not about speed. */
     'losses-only': { type: 'boolean', default: false },
   },
 });
 
+interface Suite {
+  readonly scenarios: Readonly<Record<string, (context: Context) => Promise<Figures>>>;
+  readonly settings?: ClusterOptions['settings'];
+}
+
 const kills = Number(values.kills);
-const SCENARIOS: Readonly<Record<string, (context: Context) => Promise<Figures>>> = {
+const SCENARIOS: Suite['scenarios'] = {
   leader: (context) => leaderKills(context, { kills, controllerToo: false }),
   controller: (context) => leaderKills(context, { kills, controllerToo: true }),
   freeze: (context) => freeze(context, { freezes: Number(values.freezes), frozenMs: 20_000 }),
@@ -41,31 +54,18 @@ const SCENARIOS: Readonly<Record<string, (context: Context) => Promise<Figures>>
   whole: (context) => wholeClusterKill(context),
 };
 
-/**
- * Not among those that run by default: it takes three minutes. It is loaded on demand, because `bench:peers`
- * also runs this program with earlier versions of Relevo, and some have no groups.
- */
-const groups = values.groups ? await import('./groups.ts') : undefined;
-const FURTHER = { ...(groups && { groups: groups.groups }) };
-const only = values.groups ? 'groups' : values.only;
-const names = only === undefined ? Object.keys(SCENARIOS) : only.split(',');
+const { scenarios, settings = {} } = await chosenSuite();
+const names = values.only?.split(',') ?? Object.keys(scenarios);
 const all: Record<string, number> = {};
 let missed = 0;
 for (const name of names) {
-  const scenario = { ...SCENARIOS, ...FURTHER }[name];
-  if (scenario === undefined) {
-    console.error(
-      `unknown scenario "${name}"; use one of: ${Object.keys({ ...SCENARIOS, ...FURTHER }).join(', ')}`,
-    );
-    process.exit(2);
-  }
+  const scenario = scenarios[name] ?? unknown('scenario', name, Object.keys(scenarios));
   console.log(`\n${name} …`);
-  const cluster = await TestCluster.start({
-    settings: groups ? { 'group.consumer.session.timeout.ms': groups.GROUP_SESSION_MS } : {},
-  });
+  const cluster = await TestCluster.start({ settings });
   let failed = false;
+  let relevo: Relevo | undefined;
   try {
-    const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
+    relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     const figures = await scenario({
       cluster,
       relevo,
@@ -74,17 +74,76 @@ for (const name of names) {
       ratePerSecond: Number(values.rate),
       say: (line) => console.log(`  ${line}`),
     });
-    await relevo.close();
     missed += print(name, figures);
+    failed = Object.entries(figures).some(
+      ([figure, value]) => !isAboutSpeed(figure) && judge(figure, value) === 'missed',
+    );
     Object.assign(all, figures);
   } catch (error) {
     failed = true;
     missed++;
     console.error(`${name} failed:`, error);
-    console.error(`the brokers' data and logs are kept in ${cluster.directory}`);
   } finally {
-    await cluster.destroy({ keep: failed || values.keep });
+    await relevo?.close().catch(console.error);
+    const keep = failed || values.keep;
+    if (keep) console.error(`the data and logs are kept in ${cluster.directory}`);
+    await cluster.destroy({ keep });
   }
+}
+
+/** Suites are loaded on demand, because `bench:peers` also runs this program with earlier versions of Relevo. */
+async function chosenSuite(): Promise<Suite> {
+  if ([values.groups, values.transactions, values.queues].filter(Boolean).length > 1) {
+    refuse('use only one of --groups, --transactions and --queues');
+  }
+  if (values.groups) {
+    const { groups, GROUP_SESSION_MS } = await import('./groups.ts');
+    return {
+      scenarios: { groups },
+      settings: { 'group.consumer.session.timeout.ms': GROUP_SESSION_MS },
+    };
+  }
+  if (values.transactions) {
+    const { transactions, TRANSACTION_SETTINGS } = await import('./transactions.ts');
+    const client = clientAmong(['sdk', 'java', 'librdkafka', 'copier']);
+    const options = { client, records: count('records'), faults: count('faults') };
+    return {
+      scenarios: { transactions: (context) => transactions(context, options) },
+      settings: TRANSACTION_SETTINGS,
+    };
+  }
+  if (values.queues) {
+    const { queues, queueScaling } = await import('./queues.ts');
+    const client = clientAmong(['sdk', 'java']);
+    const options = { client, jobs: count('jobs'), faults: count('faults') };
+    return {
+      scenarios: {
+        unordered: (context) => queues(context, { ...options, ordering: 'none' }),
+        ordered: (context) => queues(context, { ...options, ordering: 'key' }),
+        scaling: (context) => queueScaling(context, client),
+      },
+    };
+  }
+  return { scenarios: SCENARIOS };
+}
+
+function clientAmong<const Name extends string>(known: readonly Name[]): Name {
+  return known.find((name) => name === values.client) ?? unknown('client', values.client, known);
+}
+
+function count(option: 'records' | 'jobs' | 'faults'): number {
+  const text = values[option];
+  if (/^[1-9]\d{0,6}$/.test(text)) return Number(text);
+  return refuse(`--${option} must be a number from 1 to 9999999, but is "${text}"`);
+}
+
+function unknown(what: string, name: string, known: readonly string[]): never {
+  return refuse(`unknown ${what} "${name}"; use one of: ${known.join(', ')}`);
+}
+
+function refuse(message: string): never {
+  console.error(message);
+  process.exit(2);
 }
 
 function print(name: string, figures: Figures): number {
@@ -92,7 +151,7 @@ function print(name: string, figures: Figures): number {
   let misses = 0;
   for (const [figure, value] of Object.entries(figures)) {
     const verdict = judge(figure, value);
-    const counts = !values['losses-only'] || !figure.includes('Ms');
+    const counts = !values['losses-only'] || !isAboutSpeed(figure);
     if (verdict === 'missed' && counts) misses++;
     table.push([figure, Math.round(value * 10) / 10, bars[figure]?.text ?? '', verdict]);
   }

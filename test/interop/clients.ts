@@ -16,6 +16,10 @@ export type Ability =
   | 'failover'
   /** Topics, their settings and groups can be changed. */
   | 'admin'
+  /** Writes in transactions. */
+  | 'transactions'
+  /** Lists and describes transactions. */
+  | 'transaction admin'
   /** Kinds of groups. */
   | 'eager'
   | 'cooperative'
@@ -30,7 +34,7 @@ export interface Client {
 export const KAFKAJS: Client = {
   name: 'KafkaJS',
   installation: fromNpm('kafkajs.mjs', 'kafkajs@2.2.4', 'kafkajs-snappy@1.1.0'),
-  lacks: ['null headers', 'cooperative', 'consumer'],
+  lacks: ['null headers', 'cooperative', 'consumer', 'transaction admin'],
 };
 
 /** The last version that runs on Node.js 20. */
@@ -39,14 +43,16 @@ export const PLATFORMATIC: Client = {
   installation: fromNpm('platformatic.mjs', '@platformatic/kafka@1.35.0'),
   // zstd needs a newer Node.js. Sends are repeated at the broker that was killed, until they fail. A member with the
   // consumer protocol that the coordinator has removed (UNKNOWN_MEMBER_ID) never joins again.
-  lacks: ['cooperative', 'consumer', 'zstd', 'snappy frames', 'failover'],
+  lacks: ['cooperative', 'consumer', 'zstd', 'snappy frames', 'failover', 'transaction admin'],
 };
+
+export const CONFLUENT_KAFKA_PACKAGE = 'confluent-kafka==2.16.1';
 
 /** librdkafka, which is also in node-rdkafka and in Confluent's clients for JavaScript, Go and .NET. */
 export const CONFLUENT_KAFKA: Client = {
   name: 'confluent-kafka',
-  installation: fromPypi('confluent.py', 'confluent-kafka==2.16.1'),
-  lacks: [],
+  installation: fromPypi('confluent.py', CONFLUENT_KAFKA_PACKAGE),
+  lacks: ['transaction admin'],
 };
 
 export const KAFKA_PYTHON: Client = {
@@ -55,13 +61,22 @@ export const KAFKA_PYTHON: Client = {
     'kafka_python.py',
     ...['kafka-python==3.0.12', 'python-snappy==0.7.3', 'lz4==4.4.5', 'zstandard==0.26.0'],
   ),
-  lacks: ['null headers', 'consumer'],
+  lacks: ['null headers', 'consumer', 'transaction admin'],
 };
 
 export const KCAT: Client = {
   name: 'kcat',
   installation: fromDebian('kcat.mjs', 'usr/bin/kcat', 'kcat', 'librdkafka1', 'libyajl2'),
-  lacks: ['bytes', 'null headers', 'timestamps', 'admin', 'cooperative', 'consumer'],
+  lacks: [
+    'bytes',
+    'null headers',
+    'timestamps',
+    'admin',
+    'cooperative',
+    'consumer',
+    'transactions',
+    'transaction admin',
+  ],
 };
 
 export const JAVA: Client = {

@@ -4,7 +4,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 
 const ROOT = resolve(import.meta.dirname, '..', '..');
 const CACHE = join(ROOT, 'node_modules', '.cache', 'interop');
@@ -71,7 +71,7 @@ export const fromPypi = (program: string, ...packages: string[]): Installation =
     // Without a compiler: only what is built already.
     run(folder, 'python/bin/pip', 'install', '--quiet', '--only-binary=:all:', ...packages);
   },
-  command: (folder) => [join(folder, 'python', 'bin', 'python'), join(PROGRAMS, program)],
+  command: (folder) => [join(folder, 'python', 'bin', 'python'), resolve(PROGRAMS, program)],
 });
 
 /** Unpacks the packages instead of installing them, so that the system stays as it is. */
@@ -101,36 +101,36 @@ export const fromDebian = (
   },
 });
 
+/** For programs that live for seconds: a quick start counts more than speed. */
+export const QUICK_JAVA: Command = [
+  'java',
+  '-Xmx128m',
+  '-XX:TieredStopAtLevel=1',
+  '-XX:+UseSerialGC',
+];
+
+/** `program`: its path from `programs/`, without `.java`. */
 export const fromMaven = (program: string): Installation => ({
   needs: 'mvn',
   version:
     readFileSync(join(PROGRAMS, 'pom.xml'), 'utf8') +
-    readFileSync(join(PROGRAMS, `${program}.java`), 'utf8'),
+    readFileSync(resolve(PROGRAMS, `${program}.java`), 'utf8'),
   install: (folder) => {
     const pom = ['-f', join(PROGRAMS, 'pom.xml'), 'dependency:copy-dependencies'];
     run(folder, 'mvn', '-q', '-B', ...pom, `-DoutputDirectory=${join(folder, 'lib')}`);
-    const source = join(PROGRAMS, `${program}.java`);
+    const source = resolve(PROGRAMS, `${program}.java`);
     run(folder, 'javac', '-cp', 'lib/*', '-d', 'classes', source);
   },
   command: (folder) => {
     const classPath = `${join(folder, 'classes')}:${join(folder, 'lib', '*')}`;
-    // They live for seconds: a quick start counts more than speed.
-    return [
-      'java',
-      '-Xmx128m',
-      '-XX:TieredStopAtLevel=1',
-      '-XX:+UseSerialGC',
-      '-cp',
-      classPath,
-      program,
-    ];
+    return [...QUICK_JAVA, '-cp', classPath, basename(program)];
   },
 });
 
 /** Its folder in `programs/` is a module. */
 export const fromGo = (program: string): Installation => ({
   needs: 'go',
-  version: ['main.go', 'go.mod']
+  version: readdirSync(join(PROGRAMS, program))
     .map((file) => readFileSync(join(PROGRAMS, program, file), 'utf8'))
     .join(''),
   install: (folder) => {

@@ -39,6 +39,10 @@ interface Place extends OfTopic {
 interface OfGroup {
   readonly group: string;
 }
+interface OfTransaction {
+  /** The transactional id. */
+  readonly id: string;
+}
 interface Produce extends OfTopic {
   readonly records: readonly PlainRecord[];
   readonly compression?: string;
@@ -59,7 +63,7 @@ export interface Gaps {
 interface Actions {
   /** The offset of each record; null: the client does not tell. */
   readonly produce: [Produce, readonly number[] | null];
-  /** Reads from the beginning of the partition, seeks to the offset, and returns the next records. */
+  /** Reads from the beginning of the partition, seeks to the offset, and returns the next committed records. */
   readonly read: [Place & { offset: number; count: number }, readonly ReadRecord[]];
   /** The first offset with this timestamp or a later one. */
   readonly offsetAt: [Place & { timestamp: number }, number];
@@ -85,6 +89,16 @@ interface Actions {
   /** The offsets by partition. */
   readonly committed: [OfTopic & OfGroup, Readonly<Record<string, number>>];
   readonly deleteGroup: [OfGroup, null];
+  /** Answers when the records are acknowledged. A program has one producer per id. */
+  readonly beginTransaction: [OfTransaction & Pick<Produce, 'topic' | 'records'>, null];
+  readonly endTransaction: [OfTransaction & { commits: boolean }, null];
+  /** Joins, reads a record, adds the position to a transaction, ends it and leaves. Returns the record's offset. */
+  readonly consumeInTransaction: [OfTransaction & OfTopic & OfGroup & { commits: boolean }, number];
+  readonly openTransactions: [object, readonly string[]];
+  readonly describeTransaction: [
+    OfTransaction,
+    { readonly state: string; readonly partitions: readonly string[] },
+  ];
 
   // Share groups: only `JavaShares.java`, which can run several members.
   readonly setGroupConfig: [OfGroup & { config: Config }, null];

@@ -1,5 +1,5 @@
 /** What a case works with: a cluster, the SDK, and programs that use another client. */
-import type { ConsumedRecord, Relevo } from '@relevo/client';
+import type { ConsumedRecord, Isolation, Relevo } from '@relevo/client';
 import type { TestCluster } from '../lib/cluster.ts';
 import type { Ability, Client } from './clients.ts';
 import type { PlainRecord, Program, ReadRecord } from './program.ts';
@@ -48,9 +48,17 @@ export class Stage {
   }
 
   /** The first `count` records, read by the SDK; in the order of their offsets, partition after partition. */
-  async read(topic: string, count: number): Promise<readonly ReadRecord[]> {
+  async read(
+    topic: string,
+    count: number,
+    isolation: Isolation = 'read_committed',
+  ): Promise<readonly ReadRecord[]> {
     const records: ReadRecord[] = [];
-    for await (const record of this.relevo.consumer({ topics: [topic], from: 'earliest' })) {
+    for await (const record of this.relevo.consumer({
+      topics: [topic],
+      from: 'earliest',
+      isolation,
+    })) {
       if (records.push(readRecord(record)) === count) break;
     }
     return records.toSorted((a, b) => a.partition - b.partition || a.offset - b.offset);

@@ -11,6 +11,13 @@ import { installed } from './install.ts';
 import { Program } from './program.ts';
 import { itReadsWhatTheSdkWrites, itSeeks, theSdkReadsWhatItWrites } from './records.ts';
 import { Stage } from './stage.ts';
+import {
+  itCommitsAndAborts,
+  itCommitsOffsetsInTransactions,
+  itFindsTransactions,
+  itIsFenced,
+  itReadsOnlyCommitted,
+} from './transactions.ts';
 
 interface Case {
   readonly what: string;
@@ -31,6 +38,19 @@ const CASES: readonly Case[] = [
   { what: 'seeks, and finds offsets by time', run: itSeeks },
   { what: 'creates, changes and deletes topics', needs: 'admin', run: itManagesTopics },
   { what: 'finds and deletes groups', needs: 'admin', run: itManagesGroups },
+  { what: 'skips aborted transactions', run: itReadsOnlyCommitted },
+  { what: 'commits and aborts transactions', needs: 'transactions', run: itCommitsAndAborts },
+  {
+    what: 'commits offsets in transactions',
+    needs: 'transactions',
+    run: itCommitsOffsetsInTransactions,
+  },
+  { what: 'is fenced in a transaction', needs: 'transactions', run: itIsFenced },
+  {
+    what: 'lists and describes transactions',
+    needs: 'transaction admin',
+    run: itFindsTransactions,
+  },
 ];
 
 const WITH_DEATHS: readonly Case[] = [

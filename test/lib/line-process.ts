@@ -5,6 +5,8 @@ import { atExit } from './at-exit.ts';
 interface LineProcessOptions {
   /** Gets what it writes to stderr. Default: stderr of this process. */
   readonly onErrors?: (text: string) => void;
+  /** Gets the lines that it prints without being asked. Default: they are printed. */
+  readonly onLine?: (line: string) => void;
 }
 
 /**
@@ -22,12 +24,13 @@ export class LineProcess {
     this.#child = child;
     // The program may end while it is told something.
     child.stdin.on('error', () => undefined);
-    const { onErrors = (text: string) => process.stderr.write(text) } = options;
+    const { onErrors = (text: string) => process.stderr.write(text), onLine = console.log } =
+      options;
     child.stderr.setEncoding('utf8').on('data', onErrors);
     child.once('exit', () => (this.#isRunning = false));
     createInterface({ input: child.stdout }).on('line', (line) => {
       const answer = this.#asked.shift();
-      if (answer === undefined) console.log(line);
+      if (answer === undefined) onLine(line);
       else answer(line);
     });
     const forget = atExit(() => this.signal('SIGKILL'));

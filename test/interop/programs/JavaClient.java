@@ -17,9 +17,11 @@ import java.util.stream.Collectors;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.ListTransactionsOptions;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.RecordsToDelete;
+import org.apache.kafka.clients.admin.TransactionState;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -38,7 +40,7 @@ class JavaClient {
   record Request(
       String action, String topic, List<Data> records, String compression, boolean idempotent,
       int partition, long offset, int count, long timestamp, String group, String protocol, int ms,
-      int partitions, short replicas, Map<String, String> config) {}
+      int partitions, short replicas, Map<String, String> config, String id, boolean commits) {}
 
   record Data(
       int partition, long offset, Long timestamp, String key, String value,
@@ -136,6 +138,22 @@ class JavaClient {
               .collect(Collectors.toMap(
                   each -> "" + each.getKey().partition(), each -> each.getValue().offset()));
       case "deleteGroup" -> admin.deleteConsumerGroups(groups).all().get();
+      case "beginTransaction" -> {
+        send(begin(request.id), request);
+        yield null;
+      }
+      case "endTransaction" -> end(request);
+      case "consumeInTransaction" -> consumeInTransaction(request);
+      case "openTransactions" -> {
+        var open = new ListTransactionsOptions().filterStates(List.of(TransactionState.ONGOING));
+        yield admin.listTransactions(open).all().get().stream()
+            .map(each -> each.transactionalId()).toList();
+      }
+      case "describeTransaction" -> {
+        var found = admin.describeTransactions(List.of(request.id)).description(request.id).get();
+        var partitions = found.topicPartitions().stream().map(Object::toString).toList();
+        yield Map.of("state", found.state().toString(), "partitions", partitions);
+      }
       default -> throw new IllegalArgumentException(request.action);
     };
   }
@@ -150,6 +168,11 @@ class JavaClient {
           return new KafkaProducer<>(
               settings, new ByteArraySerializer(), new ByteArraySerializer());
         });
+    return send(producer, request);
+  }
+
+  private List<Long> send(KafkaProducer<byte[], byte[]> producer, Request request)
+      throws Exception {
     var sent = new ArrayList<Future<RecordMetadata>>();
     for (var data : request.records) {
       var record = new ProducerRecord<>(
@@ -164,6 +187,35 @@ class JavaClient {
     return offsets;
   }
 
+  private KafkaProducer<byte[], byte[]> begin(String id) {
+    var producer = producers.computeIfAbsent(id, key -> {
+      var settings = new HashMap<>(servers);
+      settings.put("transactional.id", id);
+      var made =
+          new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+      made.initTransactions();
+      return made;
+    });
+    producer.beginTransaction();
+    return producer;
+  }
+
+  private Object end(Request request) {
+    if (request.commits) producers.get(request.id).commitTransaction();
+    else producers.get(request.id).abortTransaction();
+    return null;
+  }
+
+  private long consumeInTransaction(Request request) {
+    try (var consumer = consumer(Map.of("group.id", request.group))) {
+      consumer.subscribe(List.of(request.topic));
+      var records = consumer.poll(PATIENCE);
+      begin(request.id).sendOffsetsToTransaction(records.nextOffsets(), consumer.groupMetadata());
+      end(request);
+      return records.iterator().next().offset();
+    }
+  }
+
   private KafkaConsumer<byte[], byte[]> consumer(Map<String, Object> more) {
     var settings = new HashMap<>(servers);
     settings.put("enable.auto.commit", false);
@@ -173,7 +225,7 @@ class JavaClient {
   }
 
   private List<Data> read(TopicPartition place, long offset, int count) {
-    try (var consumer = consumer(Map.of())) {
+    try (var consumer = consumer(Map.of("isolation.level", "read_committed"))) {
       consumer.assign(List.of(place));
       consumer.seek(place, offset);
       var records = new ArrayList<Data>();

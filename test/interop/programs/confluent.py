@@ -41,7 +41,10 @@ def produce(topic, records, compression="none", idempotent=False):
     kind = (compression, idempotent)
     if kind not in producers:
         producers[kind] = Producer({**SERVERS, **settings})
-    producer = producers[kind]
+    return send(producers[kind], topic, records)
+
+
+def send(producer, topic, records):
     offsets = [None] * len(records)
     errors = []
 
@@ -68,6 +71,34 @@ def produce(topic, records, compression="none", idempotent=False):
     if errors:
         raise RuntimeError(errors[0])
     return offsets
+
+
+def begin_transaction(id, topic, records):
+    if id not in producers:
+        producers[id] = Producer({**SERVERS, "transactional.id": id})
+        producers[id].init_transactions(SECONDS)
+    producers[id].begin_transaction()
+    send(producers[id], topic, records)
+
+
+def end_transaction(id, commits):
+    if commits:
+        producers[id].commit_transaction(SECONDS)
+    else:
+        producers[id].abort_transaction(SECONDS)
+
+
+def consume_in_transaction(id, group, topic, commits):
+    settings = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer({**SERVERS, **settings})
+    consumer.subscribe([topic])
+    offset = consumer.poll(SECONDS).offset()
+    begin_transaction(id, topic, [])
+    offsets = [TopicPartition(topic, 0, offset + 1)]
+    producers[id].send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), SECONDS)
+    end_transaction(id, commits)
+    consumer.close()
+    return offset
 
 
 def read(topic, partition, offset, count):
@@ -219,6 +250,9 @@ serve(
         "sendFor": send_for,
         "receiveFor": receive_for,
         "produce": produce,
+        "beginTransaction": begin_transaction,
+        "endTransaction": end_transaction,
+        "consumeInTransaction": consume_in_transaction,
         "read": read,
         "offsetAt": offset_at,
         "join": join,

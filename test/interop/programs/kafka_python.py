@@ -12,6 +12,7 @@ from kafka.errors import (
     NodeNotReadyError,
     RebalanceInProgressError,
 )
+from kafka.structs import OffsetAndMetadata
 from lines import Gaps, bytes_of, serve, text_of
 
 SERVERS = {"bootstrap_servers": sys.argv[1].split(",")}
@@ -50,8 +51,12 @@ def produce(topic, records, compression="none", idempotent=False):
             compression_type=None if compression == "none" else compression,
             enable_idempotence=idempotent,
         )
+    return send(producers[kind], topic, records)
+
+
+def send(producer, topic, records):
     sent = [
-        producers[kind].send(
+        producer.send(
             topic,
             partition=record["partition"],
             key=bytes_of(record["key"]),
@@ -64,9 +69,37 @@ def produce(topic, records, compression="none", idempotent=False):
     return [each.get(SECONDS).offset for each in sent]
 
 
+def begin_transaction(id, topic, records):
+    if id not in producers:
+        producers[id] = KafkaProducer(**SERVERS, transactional_id=id)
+        producers[id].init_transactions()
+    producers[id].begin_transaction()
+    send(producers[id], topic, records)
+
+
+def end_transaction(id, commits):
+    if commits:
+        producers[id].commit_transaction()
+    else:
+        producers[id].abort_transaction()
+
+
+def consume_in_transaction(id, group, topic, commits):
+    consumer = KafkaConsumer(
+        topic, **SERVERS, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False
+    )
+    offset = next(consumer).offset
+    begin_transaction(id, topic, [])
+    offsets = {TopicPartition(topic, 0): OffsetAndMetadata(offset + 1, "", -1)}
+    producers[id].send_offsets_to_transaction(offsets, consumer.group_metadata())
+    end_transaction(id, commits)
+    consumer.close()
+    return offset
+
+
 def read(topic, partition, offset, count):
     place = TopicPartition(topic, partition)
-    consumer = KafkaConsumer(**SERVERS, auto_offset_reset="earliest")
+    consumer = KafkaConsumer(**SERVERS, auto_offset_reset="earliest", isolation_level="read_committed")
     consumer.assign([place])
     consumer.seek(place, offset)
     records = []
@@ -202,6 +235,9 @@ def quietly(act):
 serve(
     {
         "produce": produce,
+        "beginTransaction": begin_transaction,
+        "endTransaction": end_transaction,
+        "consumeInTransaction": consume_in_transaction,
         "read": read,
         "offsetAt": offset_at,
         "join": join,

@@ -76,6 +76,36 @@ async function produce({ topic, records, compression = 'none', idempotent = fals
   return offsets;
 }
 
+const transactions = new Map();
+async function beginTransaction({ id, topic, records }) {
+  if (!producers.has(id)) {
+    producers.set(id, kafka.producer({ transactionalId: id, idempotent: true }));
+    await producers.get(id).connect();
+  }
+  const transaction = await producers.get(id).transaction();
+  transactions.set(id, transaction);
+  for (const record of records) await transaction.send({ topic, messages: [record] });
+}
+
+const endTransaction = ({ id, commits }) =>
+  commits ? transactions.get(id).commit() : transactions.get(id).abort();
+
+async function consumeInTransaction({ id, group, topic, commits }) {
+  const consumer = kafka.consumer({ groupId: group, maxWaitTimeInMs: 200 });
+  await consumer.connect();
+  await consumer.subscribe({ topic, fromBeginning: true });
+  const offset = await new Promise((done, fail) => {
+    const eachMessage = async ({ message }) => done(Number(message.offset));
+    consumer.run({ autoCommit: false, eachMessage }).catch(fail);
+  });
+  await beginTransaction({ id, topic, records: [] });
+  const topics = [{ topic, partitions: [{ partition: 0, offset: String(offset + 1) }] }];
+  await transactions.get(id).sendOffsets({ consumerGroupId: group, topics });
+  await endTransaction({ id, commits });
+  await consumer.disconnect();
+  return offset;
+}
+
 let readers = 0;
 /** Without a group, KafkaJS does not read. */
 async function read({ topic, partition, offset, count }) {
@@ -90,7 +120,9 @@ async function read({ topic, partition, offset, count }) {
       records.push(recordOf(partition, message));
       if (records.length === count) done();
     };
-    consumer.on('consumer.crash', ({ payload }) => fail(payload.error));
+    consumer.on('consumer.crash', ({ payload }) => {
+      if (!payload.restart) fail(payload.error);
+    });
     consumer.run({ autoCommit: false, eachMessage }).then(() => {
       if (offset > 0) consumer.seek({ topic, partition, offset: String(offset) });
     }, fail);
@@ -146,6 +178,9 @@ void serve({
   sendFor,
   receiveFor,
   produce,
+  beginTransaction,
+  endTransaction,
+  consumeInTransaction,
   read,
   join,
   poll: async ({ ms }) => {

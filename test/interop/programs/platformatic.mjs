@@ -1,4 +1,5 @@
 /** @platformatic/kafka. Arguments: the folder where it is installed, and the brokers. */
+import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { inspect } from 'node:util';
 import { pathToFileURL } from 'node:url';
@@ -36,6 +37,46 @@ async function produce({ topic, records, compression = 'none', idempotent = fals
     next.set(partition, offset + 1);
     return offset;
   });
+}
+
+/** By default a new producer claims id 0 and epoch 0. It is then fenced if its transactional id was used before (KIP-360). */
+const NO_PRODUCER = { producerId: -1n, producerEpoch: -1 };
+const transactions = new Map();
+async function begin(id) {
+  const producer =
+    producers.get(id) ??
+    new Producer({ ...common, idempotent: true, transactionalId: id, ...NO_PRODUCER });
+  producers.set(id, producer);
+  transactions.set(id, await producer.beginTransaction());
+  return transactions.get(id);
+}
+
+async function beginTransaction({ id, topic, records }) {
+  const messages = records.map(({ partition, value }) => ({
+    topic,
+    partition,
+    value: bytesOf(value),
+  }));
+  await (await begin(id)).send({ messages, acks: -1 });
+}
+
+const endTransaction = ({ id, commits }) =>
+  commits ? transactions.get(id).commit() : transactions.get(id).abort();
+
+async function consumeInTransaction({ id, group, topic, commits }) {
+  const consumer = new Consumer({ ...common, groupId: group, autocommit: false, maxWaitTime: 200 });
+  const stream = await consumer.consume({
+    topics: [topic],
+    mode: 'committed',
+    fallbackMode: 'earliest',
+  });
+  const [message] = await once(stream, 'data');
+  const transaction = await begin(id);
+  await transaction.addConsumer(consumer);
+  await transaction.addOffset(message);
+  await endTransaction({ id, commits });
+  await consumer.close(true);
+  return Number(message.offset);
 }
 
 let readers = 0;
@@ -81,6 +122,9 @@ const resource = (topic) => ({ resourceType: ConfigResourceTypes.TOPIC, resource
 
 void serve({
   produce,
+  beginTransaction,
+  endTransaction,
+  consumeInTransaction,
   read,
   join,
   poll: async ({ ms }) => {

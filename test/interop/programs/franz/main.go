@@ -20,8 +20,9 @@ const patience = 60 * time.Second
 
 type request struct {
 	Action, Topic, Compression, Group, Protocol string
+	ID                                          string
 	Records                                     []record
-	Idempotent                                  bool
+	Idempotent, Commits                         bool
 	Partition, Partitions                       int32
 	Replicas                                    int16
 	Offset, Timestamp                           int64
@@ -88,6 +89,17 @@ func act(ctx context.Context, asked request) (any, error) {
 	switch asked.Action {
 	case "produce":
 		return produce(ctx, asked)
+	case "beginTransaction":
+		return nil, beginTransaction(ctx, asked)
+	case "endTransaction":
+		return nil, transactional[asked.ID].EndTransaction(ctx, kgo.TransactionEndTry(asked.Commits))
+	case "consumeInTransaction":
+		return consumeInTransaction(ctx, asked)
+	case "openTransactions":
+		found, err := admin.ListTransactions(ctx, nil, []string{"Ongoing"})
+		return append([]string{}, found.TransactionalIDs()...), err
+	case "describeTransaction":
+		return describeTransaction(ctx, asked.ID)
 	case "read":
 		return read(ctx, asked)
 	case "offsetAt":
@@ -204,6 +216,10 @@ func produce(ctx context.Context, asked request) ([]int64, error) {
 		producer = connect(options...)
 		producers[kind] = producer
 	}
+	return send(ctx, producer, asked)
+}
+
+func send(ctx context.Context, producer *kgo.Client, asked request) ([]int64, error) {
 	records := []*kgo.Record{}
 	for _, each := range asked.Records {
 		made := kgo.Record{
@@ -229,7 +245,7 @@ func read(ctx context.Context, asked request) ([]record, error) {
 	place := map[string]map[int32]kgo.Offset{
 		asked.Topic: {asked.Partition: kgo.NewOffset().At(asked.Offset)},
 	}
-	reader := connect(kgo.ConsumePartitions(place))
+	reader := connect(kgo.ConsumePartitions(place), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	defer reader.Close()
 	records := []record{}
 	for len(records) < asked.Count {

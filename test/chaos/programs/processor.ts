@@ -1,0 +1,15 @@
+/** Copies a topic with the SDK. Arguments: brokers, input, output, group, timeout in ms. */
+import { Relevo } from '@relevo/client';
+
+const [, , bootstrap = '', input = '', output = '', group = '', timeoutMs] = process.argv;
+
+const relevo = await Relevo.connect({ bootstrap, logLevel: 'warn' });
+const processor = relevo.processor({
+  group,
+  topics: [input],
+  from: 'earliest',
+  transactionTimeoutMs: Number(timeoutMs),
+  handler: ({ key, value }, { send }) => send({ topic: output, key, value }),
+});
+console.log('ready');
+await processor.run();
