@@ -129,6 +129,7 @@ export class LeaderLink implements JobOrigin {
 
   /** Sends credits and acknowledgements. `isIdle`: no further acknowledgements are worth waiting for. */
   flush(isIdle: boolean): void {
+    this.#pending.failExpired(this.#deps.clock.monotonicMs(), EXPIRED_UNSENT);
     const credits = this.#state === 'active' ? this.#takeCredits() : [];
     // Acknowledgements on a stream that may never connect would have an unknown outcome.
     const canAcknowledge = this.#isAnswered && this.#pending.hasUnsent;
@@ -320,6 +321,7 @@ export class LeaderLink implements JobOrigin {
       if (source.credit > 0 && nowMs - source.askedMs >= SLOW_ANSWER_MS) source.isDrained = true;
     }
     for (const job of this.#held) this.#watchLock(job, nowMs);
+    this.#pending.retryThrottled();
     this.#mustSend ||= this.#pending.hasUnsent;
     this.#events.onChanged();
   }
@@ -361,3 +363,5 @@ const lostLock = (why: string): JobFailure => ({
   code: 'INVALID_RECORD_STATE',
   message: `its lock was lost: ${why}; another worker may get the job`,
 });
+
+const EXPIRED_UNSENT = lostLock('it expired before the leader could take the acknowledgement');

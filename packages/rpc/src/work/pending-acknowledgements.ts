@@ -16,6 +16,8 @@ type Range = [Entry, ...Entry[]];
 
 export class PendingAcknowledgements {
   #unsent: Range[] = [];
+  /** The leader was too busy for these. */
+  #throttled: Range[] = [];
   readonly #sent = new Map<number, Range>();
   #nextId = 1;
   #size = 0;
@@ -56,7 +58,22 @@ export class PendingAcknowledgements {
     if (failure?.code === 'INVALID_RECORD_STATE' && range.length > 1) {
       // One lost lock makes the leader refuse the whole range, so each job is sent again alone.
       for (const entry of range) this.#unsent.push([{ ...entry, action: { ...entry.action } }]);
-    } else this.#settle(range, failure);
+    } else if (failure?.code === 'THROTTLED') this.#throttled.push(range);
+    else this.#settle(range, failure);
+  }
+
+  /** Call this from a timer. */
+  retryThrottled(): void {
+    this.#unsent = [...this.#throttled, ...this.#unsent];
+    this.#throttled = [];
+  }
+
+  /** An acknowledgement that is sent after the end of its lock could hit the next delivery of the job. */
+  failExpired(nowMs: number, failure: JobFailure): void {
+    const isExpired = ([{ job }]: Range): boolean => nowMs >= job.lockEndMs;
+    const expired = this.#unsent.filter(isExpired);
+    if (expired.length > 0) this.#unsent = this.#unsent.filter((range) => !isExpired(range));
+    for (const range of expired) this.#settle(range, failure);
   }
 
   /** The stream has ended, so no answers will come. */
@@ -67,6 +84,7 @@ export class PendingAcknowledgements {
   }
 
   failUnsent(failure: JobFailure): void {
+    this.retryThrottled();
     const ranges = this.#unsent;
     this.#unsent = [];
     for (const range of ranges) this.#settle(range, failure);
@@ -83,6 +101,7 @@ function continues(range: Range, { job, action }: Entry): boolean {
   const [first] = range;
   return (
     action === first.action &&
+    job.lockEndMs === first.job.lockEndMs &&
     job.record.offset === first.job.record.offset + range.length &&
     job.record.partition === first.job.record.partition &&
     job.topicId === first.job.topicId
