@@ -1,0 +1,82 @@
+import { expect, test } from 'vitest';
+import { ID, ShareRig, plainJobs } from './share-rig.ts';
+
+test('a slow job does not stop the queue, and the stored state stays small', () => {
+  const rig = new ShareRig(plainJobs(25_001), { locksMax: 501 });
+  rig.take('slow', 1);
+  for (let round = 0; round < 50; round++) {
+    rig.acknowledge('fast', rig.take('fast', 1_000));
+    rig.store();
+  }
+  expect(rig.writes.at(-1)?.window).toMatchObject({ endOffset: 25_001, ranges: [{ lastOffset: 0 }] });
+  expect(rig.compacted.size).toBeLessThanOrEqual(3);
+});
+
+test('a job that kills its workers runs out of attempts, and its neighbours do not', () => {
+  const rig = new ShareRig(plainJobs(6), { hasDeadLetters: true });
+  for (let jobs = rig.take('a'); jobs.length > 0; jobs = rig.take('a')) {
+    if (jobs.includes(2)) rig.core.releaseAll('a');
+    else rig.acknowledge('a', jobs);
+  }
+  expect(rig.core.jobs.window.stored()).toEqual([{ firstOffset: 2, lastOffset: 2, state: 'archiving', deliveryCount: 5 }]);
+});
+
+test('the back-off doubles up to its limit', () => {
+  const rig = new ShareRig(plainJobs(1), { backoffMs: 300 });
+  for (const delayMs of [300, 600, 1_000, 1_000]) {
+    rig.acknowledge('a', rig.take('a'), { type: 'release' });
+    rig.nowMs += delayMs;
+    expect(rig.core.jobs.statusOf(0, 1).deliverAtMs).toBe(rig.nowMs);
+  }
+});
+
+test('overdue jobs come in order of time, then of offset', () => {
+  const jobs = plainJobs(600).map((_, offset) => ({ offset, dueMs: 10 + ((offset * 37) % 101) }));
+  const rig = new ShareRig(jobs, { locksMax: 600 });
+  rig.nowMs = 1_000;
+  const expected = [...jobs].sort((a, b) => a.dueMs - b.dueMs).map(({ offset }) => offset);
+  expect(jobs.flatMap(() => rig.take('a', 1))).toEqual(expected);
+});
+
+test('many due jobs of one key do not keep out the retry that they wait for', () => {
+  const rig = new ShareRig(plainJobs(2_500).fill({ key: 1, dueMs: 1 }), { isOrderedByKey: true });
+  rig.acknowledge('a', rig.take('a'), { type: 'release', delayMs: 50 });
+  for (let round = 0; round < 20; round++) expect(rig.take('a')).toEqual([]);
+  rig.nowMs += 60;
+  expect(rig.acknowledge('a', rig.take('a'))).toBe(true);
+  expect(rig.take('a')).toEqual([1]);
+});
+
+test('the coordinator refuses old leaders, old state epochs, and writes that skip one', () => {
+  const rig = new ShareRig(plainJobs(2));
+  rig.acknowledge('a', rig.take('a', 1));
+  rig.store();
+  const write = (sequence: number) => (): void => rig.writes.forEach((each) => rig.call('write', { ...each, sequence }));
+  expect(write(3)).toThrow('FENCED_STATE_EPOCH');
+  rig.call('reset', { ...ID, starts: [{ ...ID, startOffset: 0 }] });
+  expect(write(1)).toThrow('FENCED_STATE_EPOCH');
+  rig.failOver();
+  expect(write(1)).toThrow('FENCED_LEADER_EPOCH');
+});
+
+test('a partition that is added to the topic starts at 0', () => {
+  const rig = new ShareRig([]);
+  rig.partitionCount = 2;
+  const { state } = rig.call('open', { ...ID, partition: 1, leaderEpoch: 0, writerId: ID.topicId, startOffset: 9 });
+  expect(state?.window.startOffset).toBe(0);
+});
+
+test('results are limited and expire, and nothing is left of a deleted topic', () => {
+  const rig = new ShareRig([...plainJobs(100), { dueMs: 1e9 }]);
+  for (let job = 0; job < 100; job++) {
+    rig.acknowledge('a', rig.take('a', 1), { type: 'accept', result: new Uint8Array(8_000) });
+    rig.store();
+  }
+  expect(rig.call('histories', { ...ID, offsets: [90, 99] })).toMatchObject([{ state: 'done' }, { state: 'accepted' }]);
+  rig.nowMs += 1_000;
+  rig.sweep();
+  expect(rig.compacted.size).toBeLessThanOrEqual(4);
+  rig.partitionCount = 0;
+  rig.sweep();
+  expect(rig.compacted.size).toBe(0);
+});

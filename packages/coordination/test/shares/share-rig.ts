@@ -1,0 +1,132 @@
+/** A share partition, its coordinator, and the coordinator's log, which is always fully compacted. */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type { CallId, CoordinatorRecord, Now, RequestOf } from '@relevo/coordination/shard';
+import { learnKeys } from '@relevo/coordination/shares/job-intake';
+import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
+import { NO_KEY } from '@relevo/coordination/shares/job-window';
+import { offsetsOf, only } from '@relevo/coordination/shares/offset-ranges';
+import type { ShareCalls, StateWriter, WriteRequest } from '@relevo/coordination/shares/share-calls';
+import { SharePartition } from '@relevo/coordination/shares/share-partition';
+import type { ShareRules } from '@relevo/coordination/shares/share-rules';
+import { ShareShard } from '@relevo/coordination/shares/share-shard';
+import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
+
+const uuidOf = (number: number): string => `${String(number).padStart(21, 'A')}A`;
+
+export const ID = { group: 'workers', topicId: uuidOf(0), partition: 0 };
+export const RULES: ShareRules = {
+  lockDurationMs: 100,
+  deliveryCountLimit: 5,
+  locksMax: 10,
+  backoffMs: 0,
+  backoffMaxMs: 1_000,
+  isOrderedByKey: false,
+  hasDeadLetters: false,
+};
+
+export interface LoggedJob {
+  readonly key?: number;
+  readonly dueMs?: number;
+}
+
+export const plainJobs = (length: number): LoggedJob[] => Array.from({ length }, () => ({}));
+
+export class ShareRig {
+  readonly compacted = new Map<string, CoordinatorRecord>();
+  readonly writes: WriteRequest[] = [];
+  nowMs = 1;
+  /** 0: the topic was deleted. */
+  partitionCount = 1;
+  core: SharePartition;
+  readonly #rules: ShareRules;
+  readonly #log: BatchJobs;
+  #shard = this.#newShard();
+  #writer: StateWriter = { ...ID, leaderEpoch: 0, stateEpoch: 0, writerId: '' };
+  #sequence = 0;
+  #ids = 0;
+
+  constructor(jobs: readonly LoggedJob[], rules: Partial<ShareRules> = {}) {
+    this.#rules = { ...RULES, ...rules };
+    this.#log = {
+      nextOffset: jobs.length,
+      offsets: [...jobs.keys()],
+      dueMsAt: (index) => jobs[index]?.dueMs ?? 0,
+      keyAt: (index) => jobs[index]?.key ?? NO_KEY,
+    };
+    this.core = this.failOver();
+  }
+
+  get now(): Now {
+    return { monotonicMs: this.nowMs, wallMs: this.nowMs };
+  }
+
+  /** Replaces the coordinator and the leader. What was not stored is lost. */
+  failOver(): SharePartition {
+    this.restartCoordinator();
+    const writer = { ...ID, leaderEpoch: this.#writer.leaderEpoch + 1, writerId: uuidOf(++this.#ids) };
+    const state = defined(this.call('open', { ...writer, startOffset: 0 }).state, 'the state');
+    this.#writer = { ...writer, stateEpoch: state.stateEpoch };
+    this.#sequence = 0;
+    this.core = new SharePartition(this.#rules, () => undefined);
+    for (const page of this.call('pages', { ...this.#writer, fromPage: 0 })) this.core.jobs.delayed.load(page);
+    this.core.restore(state, this.#log.nextOffset, this.now);
+    if (this.#rules.isOrderedByKey) learnKeys(this.core.jobs, 0, this.#log);
+    this.core.scan(this.#log, this.now);
+    return this.core;
+  }
+
+  restartCoordinator(): void {
+    this.#shard = this.#newShard();
+    for (const record of this.compacted.values()) this.#shard.replay(record);
+  }
+
+  take(member: string, maxRecords = 100): number[] {
+    if (this.core.wantsMore) this.core.scan(this.#log, this.now);
+    const grant = this.core.acquire({ member, maxRecords, isStrict: true, highWatermark: Infinity }, this.now);
+    return grant ? this.core.deliver(grant, Infinity, this.now).flatMap(offsetsOf) : [];
+  }
+
+  /** False: they were refused. */
+  acknowledge(member: string, offsets: readonly number[], action: AcknowledgeAction = { type: 'accept' }): boolean {
+    const all = offsets.map((offset) => ({ ...only(offset), ...action }));
+    return this.core.acknowledge(member, all, this.now) === undefined;
+  }
+
+  store(): void {
+    const { jobs } = this.core;
+    for (let change = jobs.takeChange(); change; change = jobs.takeChange()) {
+      const write = { ...this.#writer, ...change, sequence: ++this.#sequence, resultRetentionMs: 1_000 };
+      this.writes.push(write);
+      this.call('write', write);
+    }
+  }
+
+  sweep(): void {
+    this.#append(this.#shard.tick(this.now).records);
+  }
+
+  call<Kind extends keyof ShareCalls>(kind: Kind, request: ShareCalls[Kind][0]): ShareCalls[Kind][1] {
+    const { records, replies } = this.#shard.handle({ kind, request } as RequestOf<ShareCalls>, 0 as CallId, this.now);
+    this.#append(records);
+    const { outcome } = defined(replies[0], 'the reply');
+    if ('refusal' in outcome) throw new ApiError(outcome.refusal.code, outcome.refusal.code);
+    return outcome.response;
+  }
+
+  #append(records: readonly CoordinatorRecord[]): void {
+    for (const record of records) {
+      this.#shard.replay(record);
+      const key = record.key.join();
+      this.compacted.delete(key);
+      if (record.value !== null) this.compacted.set(key, record);
+    }
+  }
+
+  #newShard(): ShareShard {
+    const find = () =>
+      this.partitionCount === 0 ? undefined : { ...ID, name: 'jobs', partitionCount: this.partitionCount, racks: () => [] };
+    const topics = { find, byId: find, names: () => ['jobs'] };
+    return new ShareShard({ noteBytesMax: 64 * 1024 }, { topics, newUuid: () => uuidOf(++this.#ids) });
+  }
+}
