@@ -10,7 +10,7 @@ interface Deadline {
 
 interface Queued<Key> {
   readonly key: Key;
-  readonly atMs: number;
+  atMs: number;
 }
 
 export class DeadlineQueue<Key> {
@@ -61,6 +61,20 @@ export class DeadlineQueue<Key> {
     for (let top = this.#heap[0]; top !== undefined; top = this.#heap[0]) {
       if (this.#deadlines.get(top.key)?.queuedMs === top.atMs) return top.atMs;
       this.#pop();
+    }
+    return undefined;
+  }
+
+  /** The key with the earliest deadline. It stays in the queue. */
+  first(): Key | undefined {
+    while (this.nextMs() !== undefined) {
+      const [top] = this.#heap;
+      const deadline = top && this.#deadlines.get(top.key);
+      if (deadline === undefined || deadline.atMs === deadline.queuedMs) return top?.key;
+      const entry = this.#pop();
+      deadline.queuedMs = deadline.atMs;
+      entry.atMs = deadline.atMs;
+      this.#push(entry);
     }
     return undefined;
   }

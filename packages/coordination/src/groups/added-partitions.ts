@@ -5,7 +5,7 @@
  */
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
 import type { CoordinatorRecord, Now } from '../shard.ts';
-import { recordOf } from './consumer-group-records.ts';
+import { recordOf } from '../record-of.ts';
 import type { GroupChange } from './group-change.ts';
 import { hasPartition } from './partitions.ts';
 import type { Moves } from './partitions.ts';

@@ -4,12 +4,7 @@
  */
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { RecordKind } from '@relevo/kafka/coordinator-record';
-import {
-  decodeRecordKey,
-  decodeRecordValue,
-  encodeRecordKey,
-  encodeRecordValue,
-} from '@relevo/kafka/coordinator-record';
+import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka/coordinator-record';
 import type { TopicPartitions as OwnedTopic } from '@relevo/kafka/gen/consumer-group-current-member-assignment-value';
 import {
   consumerGroupCurrentMemberAssignmentRecord,
@@ -21,6 +16,7 @@ import {
   groupMemberJoinRecord,
   groupRebalanceRecord,
 } from '@relevo/kafka/gen/record-kinds';
+import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup, MemberFacts } from './consumer-group.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
@@ -30,17 +26,6 @@ import type { MemberAssignment, MemberState } from './reconciliation.ts';
 
 /** Kafka's numbers. */
 const STATES: readonly MemberState[] = ['stable', 'unrevoked', 'unreleased'];
-
-export function recordOf<Key, Value>(
-  kind: RecordKind<Key, Value>,
-  key: Key,
-  value: Value | undefined,
-): CoordinatorRecord {
-  return {
-    key: encodeRecordKey(kind, key),
-    value: value === undefined ? null : encodeRecordValue(kind, value),
-  };
-}
 
 // ------------------------------------------------------------------------------------------ encoding
 

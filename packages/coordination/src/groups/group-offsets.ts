@@ -17,7 +17,7 @@ import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker } from '../shard.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
-import { recordOf } from './consumer-group-records.ts';
+import { recordOf } from '../record-of.ts';
 import type {
   CommitOffsets,
   CommittedOffset,

@@ -10,7 +10,7 @@ import {
 import type { ShareGroupCurrentMemberAssignmentValue } from '@relevo/kafka/gen/share-group-current-member-assignment-value';
 import type { ShareGroupMemberMetadataValue } from '@relevo/kafka/gen/share-group-member-metadata-value';
 import type { CoordinatorRecord } from '../shard.ts';
-import { recordOf } from './consumer-group-records.ts';
+import { recordOf } from '../record-of.ts';
 import type { TopicPartitions } from './group-calls.ts';
 
 export type ShareMemberFacts = ShareGroupMemberMetadataValue;

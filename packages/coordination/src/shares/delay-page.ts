@@ -9,7 +9,7 @@
  */
 import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 
-export const PAGE_OFFSETS = 64;
+const PAGE_OFFSETS = 64;
 
 export interface DelayedJob {
   readonly offset: number;
@@ -23,6 +23,7 @@ export const pageOf = (offset: number): number => Math.floor(offset / PAGE_OFFSE
 
 const writer = new ByteWriter();
 
+/** Returns a view that is valid until the next call. */
 export function encodePage(jobs: readonly DelayedJob[]): Uint8Array {
   writer.reset();
   let beforeMs = 0;
@@ -31,7 +32,7 @@ export function encodePage(jobs: readonly DelayedJob[]): Uint8Array {
     writer.varint(deliveryCount).varint(key);
     beforeMs = dueMs;
   }
-  return writer.finish();
+  return writer.written();
 }
 
 export function decodePage(page: number, bytes: Uint8Array): DelayedJob[] {

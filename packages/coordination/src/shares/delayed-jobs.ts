@@ -4,12 +4,11 @@ import { DeadlineQueue } from '../deadline-queue.ts';
 import { decodePage, encodePage, pageOf } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 import { firstIndexWhere } from './offset-ranges.ts';
+import { PageTable } from './page-table.ts';
 import type { StoredPage } from './share-calls.ts';
 
-const NO_JOBS: Uint8Array = new Uint8Array(0);
-
 export class DelayedJobs {
-  readonly #pages = new Map<number, Uint8Array>();
+  readonly #pages = new PageTable();
   /** The keys of `#pages`, in order. */
   readonly #numbers: number[] = [];
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
@@ -37,7 +36,7 @@ export class DelayedJobs {
 
   /** No job is due before this time. */
   get nextDueMs(): number {
-    return this.#times.nextMs() ?? Infinity;
+    return this.#times.get(this.#times.first() ?? -1) ?? Infinity;
   }
 
   /** Undefined: no job with this key waits for another attempt. */
@@ -66,8 +65,8 @@ export class DelayedJobs {
 
   /** Removes the earliest job if it is due. Of jobs with the same time, the lowest offset is first. */
   takeDue(wallMs: number): DelayedJob | undefined {
-    const page = this.#times.take(wallMs);
-    if (page === undefined) return undefined;
+    const page = this.#times.first();
+    if (page === undefined || this.nextDueMs > wallMs) return undefined;
     const jobs = this.#jobsOf(page);
     const dueMs = earliestMs(jobs);
     const job = jobs.find((each) => each.dueMs === dueMs);
@@ -108,12 +107,11 @@ export class DelayedJobs {
   takeChanges(): StoredPage[] {
     const pages = [...this.#changed];
     this.#changed.clear();
-    return pages.map((page) => ({ page, jobs: this.#pages.get(page) ?? NO_JOBS }));
+    return pages.map((page) => ({ page, jobs: this.#pages.get(page).slice() }));
   }
 
   #jobsOf(page: number): DelayedJob[] {
-    const bytes = this.#pages.get(page);
-    return bytes === undefined ? [] : decodePage(page, bytes);
+    return this.#pages.has(page) ? decodePage(page, this.#pages.get(page)) : [];
   }
 
   #indexOf(page: number): number {
@@ -122,17 +120,13 @@ export class DelayedJobs {
 
   #store(page: number, jobs: readonly DelayedJob[], bytes?: Uint8Array): void {
     this.#changed.add(page);
-    if (jobs.length === 0) {
-      if (this.#pages.delete(page)) this.#numbers.splice(this.#indexOf(page), 1);
-      this.#times.delete(page);
-      return;
-    }
     if (!this.#pages.has(page)) this.#numbers.splice(this.#indexOf(page), 0, page);
     this.#pages.set(page, bytes ?? encodePage(jobs));
-    const dueMs = earliestMs(jobs);
-    // A deadline that is only put off would keep its place in the order.
-    if (dueMs !== this.#times.get(page)) this.#times.delete(page);
-    this.#times.set(page, dueMs);
+    if (jobs.length > 0) this.#times.set(page, earliestMs(jobs));
+    else {
+      this.#numbers.splice(this.#indexOf(page), 1);
+      this.#times.delete(page);
+    }
   }
 
   #added(job: DelayedJob): void {

@@ -5,9 +5,10 @@ import { decodeRecordKey, recordType } from '@relevo/kafka/coordinator-record';
 import { shareJobNoteRecord } from '@relevo/kafka/gen/record-kinds';
 import type { ShareJobNoteKey } from '@relevo/kafka/gen/share-job-note-key';
 import type { ShareJobNoteValue } from '@relevo/kafka/gen/share-job-note-value';
+import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { JobEvent, JobHistory } from './share-calls.ts';
-import { recordOf, valueIn } from './share-states.ts';
+import { valueIn } from './share-states.ts';
 
 /** These numbers are on disk. */
 const KIND = {

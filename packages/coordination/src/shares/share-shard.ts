@@ -8,6 +8,7 @@ import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
+import { recordOf } from '../record-of.ts';
 import { NOTHING } from '../shard.ts';
 import type {
   CallId,
@@ -32,7 +33,6 @@ import type {
 import {
   ShareStates,
   pageRecord,
-  recordOf,
   snapshotRecord,
   startOffsetOf,
   storedWindow,
@@ -123,11 +123,10 @@ export class ShareShard implements Shard<
       case 'write':
         return this.#write(request, now);
       case 'pages': {
-        const pages = [...this.#states.pagesOf(this.#stateOf(request))];
-        const rest = pages.filter(([page]) => page >= request.fromPage).sort(([a], [b]) => a - b);
-        return {
-          response: rest.slice(0, PAGES_PER_CALL_MAX).map(([page, jobs]) => ({ page, jobs })),
-        };
+        const pages = this.#states.pagesOf(this.#stateOf(request));
+        const rest = [...pages.numbers()].filter((page) => page >= request.fromPage);
+        const some = rest.sort((a, b) => a - b).slice(0, PAGES_PER_CALL_MAX);
+        return { response: some.map((page) => ({ page, jobs: pages.get(page).slice() })) };
       }
       case 'check':
         this.#stateOf(request);

@@ -7,13 +7,7 @@
  *
  * Pages of delayed jobs and notes belong to a store. A reset takes a new store, and the old one is deleted bit by bit.
  */
-import {
-  decodeRecordKey,
-  decodeRecordValue,
-  encodeRecordKey,
-  encodeRecordValue,
-  recordType,
-} from '@relevo/kafka/coordinator-record';
+import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
 import type { RecordKind } from '@relevo/kafka/coordinator-record';
 import {
   shareDelayPageRecord,
@@ -25,12 +19,13 @@ import type { ShareSnapshotKey } from '@relevo/kafka/gen/share-snapshot-key';
 import type { ShareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
 import type { ShareUpdateValue } from '@relevo/kafka/gen/share-update-value';
 import type { ShareWriterValue } from '@relevo/kafka/gen/share-writer-value';
+import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
+import { PageTable } from './page-table.ts';
 import type { SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
 import { batchesOf, changedBatches, windowOf } from './state-batches.ts';
 
 const EPOCH_COUNT = 2 ** 31;
-const NO_PAGES: ReadonlyMap<number, Uint8Array> = new Map();
 
 interface Parts {
   readonly key: ShareSnapshotKey;
@@ -46,7 +41,7 @@ export interface ShareState extends Readonly<Parts> {
 
 export class ShareStates {
   readonly #groups = new Map<string, Map<string, Parts>>();
-  readonly #pages = new Map<string, Map<number, Uint8Array>>();
+  readonly #pages = new Map<string, PageTable>();
   #count = 0;
 
   get count(): number {
@@ -66,15 +61,15 @@ export class ShareStates {
     return [...this.#groups.keys()].flatMap((group) => this.ofGroup(group));
   }
 
-  pagesOf({ writer }: ShareState): ReadonlyMap<number, Uint8Array> {
-    return this.#pages.get(writer.storeId) ?? NO_PAGES;
+  pagesOf({ writer }: ShareState): PageTable {
+    return this.#pages.get(writer.storeId) ?? new PageTable();
   }
 
   /** Tombstones for the pages of all other stores. */
   *unusedPages(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
     for (const [storeId, pages] of this.#pages) {
       if (usedStores.has(storeId)) continue;
-      for (const page of pages.keys()) yield recordOf(shareDelayPageRecord, { storeId, page });
+      for (const page of pages.numbers()) yield recordOf(shareDelayPageRecord, { storeId, page });
     }
   }
 
@@ -105,10 +100,8 @@ export class ShareStates {
   #replayPage(record: CoordinatorRecord): void {
     const { storeId, page } = decodeRecordKey(shareDelayPageRecord, record.key);
     const jobs = valueIn(shareDelayPageRecord, record)?.jobs;
-    const pages = this.#pages.get(storeId) ?? new Map<number, Uint8Array>();
-    if (jobs === undefined) pages.delete(page);
-    // A view would keep the whole batch in memory.
-    else pages.set(page, new Uint8Array(jobs));
+    const pages = this.#pages.get(storeId) ?? new PageTable();
+    pages.set(page, jobs ?? new Uint8Array(0));
     if (pages.size === 0) this.#pages.delete(storeId);
     else this.#pages.set(storeId, pages);
   }
@@ -122,16 +115,6 @@ export const startOffsetOf = ({ snapshot, update }: ShareState): number =>
 
 export const storedWindow = (state: ShareState): StoredWindow =>
   windowOf(startOffsetOf(state), state.snapshot.stateBatches, state.update?.stateBatches ?? []);
-
-/** Without a value: a tombstone. */
-export const recordOf = <Key, Value>(
-  kind: RecordKind<Key, Value>,
-  key: Key,
-  value?: Value,
-): CoordinatorRecord => ({
-  key: encodeRecordKey(kind, key),
-  value: value === undefined ? null : encodeRecordValue(kind, value),
-});
 
 export const valueIn = <Key, Value>(
   kind: RecordKind<Key, Value>,

@@ -8,7 +8,10 @@ test('a slow job does not stop the queue, and the stored state stays small', () 
     rig.acknowledge('fast', rig.take('fast', 1_000));
     rig.store();
   }
-  expect(rig.writes.at(-1)?.window).toMatchObject({ endOffset: 25_001, ranges: [{ lastOffset: 0 }] });
+  expect(rig.writes.at(-1)?.window).toMatchObject({
+    endOffset: 25_001,
+    ranges: [{ lastOffset: 0 }],
+  });
   expect(rig.compacted.size).toBeLessThanOrEqual(3);
 });
 
@@ -18,7 +21,9 @@ test('a job that kills its workers runs out of attempts, and its neighbours do n
     if (jobs.includes(2)) rig.core.releaseAll('a');
     else rig.acknowledge('a', jobs);
   }
-  expect(rig.core.jobs.window.stored()).toEqual([{ firstOffset: 2, lastOffset: 2, state: 'archiving', deliveryCount: 5 }]);
+  expect(rig.core.jobs.window.stored()).toEqual([
+    { firstOffset: 2, lastOffset: 2, state: 'archiving', deliveryCount: 5 },
+  ]);
 });
 
 test('the back-off doubles up to its limit', () => {
@@ -51,7 +56,8 @@ test('the coordinator refuses old leaders, old state epochs, and writes that ski
   const rig = new ShareRig(plainJobs(2));
   rig.acknowledge('a', rig.take('a', 1));
   rig.store();
-  const write = (sequence: number) => (): void => rig.writes.forEach((each) => rig.call('write', { ...each, sequence }));
+  const write = (sequence: number) => (): void =>
+    rig.writes.forEach((each) => rig.call('write', { ...each, sequence }));
   expect(write(3)).toThrow('FENCED_STATE_EPOCH');
   rig.call('reset', { ...ID, starts: [{ ...ID, startOffset: 0 }] });
   expect(write(1)).toThrow('FENCED_STATE_EPOCH');
@@ -62,7 +68,13 @@ test('the coordinator refuses old leaders, old state epochs, and writes that ski
 test('a partition that is added to the topic starts at 0', () => {
   const rig = new ShareRig([]);
   rig.partitionCount = 2;
-  const { state } = rig.call('open', { ...ID, partition: 1, leaderEpoch: 0, writerId: ID.topicId, startOffset: 9 });
+  const { state } = rig.call('open', {
+    ...ID,
+    partition: 1,
+    leaderEpoch: 0,
+    writerId: ID.topicId,
+    startOffset: 9,
+  });
   expect(state?.window.startOffset).toBe(0);
 });
 
@@ -72,7 +84,10 @@ test('results are limited and expire, and nothing is left of a deleted topic', (
     rig.acknowledge('a', rig.take('a', 1), { type: 'accept', result: new Uint8Array(8_000) });
     rig.store();
   }
-  expect(rig.call('histories', { ...ID, offsets: [90, 99] })).toMatchObject([{ state: 'done' }, { state: 'accepted' }]);
+  expect(rig.call('histories', { ...ID, offsets: [90, 99] })).toMatchObject([
+    { state: 'done' },
+    { state: 'accepted' },
+  ]);
   rig.nowMs += 1_000;
   rig.sweep();
   expect(rig.compacted.size).toBeLessThanOrEqual(4);

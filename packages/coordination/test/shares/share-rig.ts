@@ -6,7 +6,11 @@ import { learnKeys } from '@relevo/coordination/shares/job-intake';
 import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
 import { NO_KEY } from '@relevo/coordination/shares/job-window';
 import { offsetsOf, only } from '@relevo/coordination/shares/offset-ranges';
-import type { ShareCalls, StateWriter, WriteRequest } from '@relevo/coordination/shares/share-calls';
+import type {
+  ShareCalls,
+  StateWriter,
+  WriteRequest,
+} from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { ShareRules } from '@relevo/coordination/shares/share-rules';
 import { ShareShard } from '@relevo/coordination/shares/share-shard';
@@ -64,12 +68,17 @@ export class ShareRig {
   /** Replaces the coordinator and the leader. What was not stored is lost. */
   failOver(): SharePartition {
     this.restartCoordinator();
-    const writer = { ...ID, leaderEpoch: this.#writer.leaderEpoch + 1, writerId: uuidOf(++this.#ids) };
+    const writer = {
+      ...ID,
+      leaderEpoch: this.#writer.leaderEpoch + 1,
+      writerId: uuidOf(++this.#ids),
+    };
     const state = defined(this.call('open', { ...writer, startOffset: 0 }).state, 'the state');
     this.#writer = { ...writer, stateEpoch: state.stateEpoch };
     this.#sequence = 0;
     this.core = new SharePartition(this.#rules, () => undefined);
-    for (const page of this.call('pages', { ...this.#writer, fromPage: 0 })) this.core.jobs.delayed.load(page);
+    for (const page of this.call('pages', { ...this.#writer, fromPage: 0 }))
+      this.core.jobs.delayed.load(page);
     this.core.restore(state, this.#log.nextOffset, this.now);
     if (this.#rules.isOrderedByKey) learnKeys(this.core.jobs, 0, this.#log);
     this.core.scan(this.#log, this.now);
@@ -83,12 +92,19 @@ export class ShareRig {
 
   take(member: string, maxRecords = 100): number[] {
     if (this.core.wantsMore) this.core.scan(this.#log, this.now);
-    const grant = this.core.acquire({ member, maxRecords, isStrict: true, highWatermark: Infinity }, this.now);
+    const grant = this.core.acquire(
+      { member, maxRecords, isStrict: true, highWatermark: Infinity },
+      this.now,
+    );
     return grant ? this.core.deliver(grant, Infinity, this.now).flatMap(offsetsOf) : [];
   }
 
   /** False: they were refused. */
-  acknowledge(member: string, offsets: readonly number[], action: AcknowledgeAction = { type: 'accept' }): boolean {
+  acknowledge(
+    member: string,
+    offsets: readonly number[],
+    action: AcknowledgeAction = { type: 'accept' },
+  ): boolean {
     const all = offsets.map((offset) => ({ ...only(offset), ...action }));
     return this.core.acknowledge(member, all, this.now) === undefined;
   }
@@ -96,7 +112,12 @@ export class ShareRig {
   store(): void {
     const { jobs } = this.core;
     for (let change = jobs.takeChange(); change; change = jobs.takeChange()) {
-      const write = { ...this.#writer, ...change, sequence: ++this.#sequence, resultRetentionMs: 1_000 };
+      const write = {
+        ...this.#writer,
+        ...change,
+        sequence: ++this.#sequence,
+        resultRetentionMs: 1_000,
+      };
       this.writes.push(write);
       this.call('write', write);
     }
@@ -106,8 +127,15 @@ export class ShareRig {
     this.#append(this.#shard.tick(this.now).records);
   }
 
-  call<Kind extends keyof ShareCalls>(kind: Kind, request: ShareCalls[Kind][0]): ShareCalls[Kind][1] {
-    const { records, replies } = this.#shard.handle({ kind, request } as RequestOf<ShareCalls>, 0 as CallId, this.now);
+  call<Kind extends keyof ShareCalls>(
+    kind: Kind,
+    request: ShareCalls[Kind][0],
+  ): ShareCalls[Kind][1] {
+    const { records, replies } = this.#shard.handle(
+      { kind, request } as RequestOf<ShareCalls>,
+      0 as CallId,
+      this.now,
+    );
     this.#append(records);
     const { outcome } = defined(replies[0], 'the reply');
     if ('refusal' in outcome) throw new ApiError(outcome.refusal.code, outcome.refusal.code);
@@ -125,8 +153,13 @@ export class ShareRig {
 
   #newShard(): ShareShard {
     const find = () =>
-      this.partitionCount === 0 ? undefined : { ...ID, name: 'jobs', partitionCount: this.partitionCount, racks: () => [] };
+      this.partitionCount === 0
+        ? undefined
+        : { ...ID, name: 'jobs', partitionCount: this.partitionCount, racks: () => [] };
     const topics = { find, byId: find, names: () => ['jobs'] };
-    return new ShareShard({ noteBytesMax: 64 * 1024 }, { topics, newUuid: () => uuidOf(++this.#ids) });
+    return new ShareShard(
+      { noteBytesMax: 64 * 1024 },
+      { topics, newUuid: () => uuidOf(++this.#ids) },
+    );
   }
 }

@@ -37,6 +37,8 @@ export interface CoordinatorsOptions<
   readonly partitions: number;
   readonly replicationFactor: number;
   readonly segmentBytes: number;
+  /** Further settings of the topic. Default: none. */
+  readonly topicConfig?: Readonly<Record<string, string>>;
   /** For messages, for example `groups`, `group` and `offsets.topic.replication.factor`. */
   readonly names: {
     readonly feature: string;
@@ -195,6 +197,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
       ['segment.bytes', String(this.#options.segmentBytes)],
       // The default of the brokers may be less than a coordinator needs.
       ['max.message.bytes', String(DECISION_BYTES_MAX)],
+      ...Object.entries(this.#options.topicConfig ?? {}),
     ]);
     const topic = { name, partitions, replicationFactor, config };
     this.#creating ??= internalTopics.ensure(topic).finally(() => (this.#creating = undefined));

@@ -263,6 +263,10 @@ export class PartitionManager implements PartitionIo {
     }
   }
 
+  isLeaseCertain(): boolean {
+    return this.#deps.lease.isCertain();
+  }
+
   hasLease(): boolean {
     return this.#deps.lease.isValid();
   }

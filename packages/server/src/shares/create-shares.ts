@@ -24,6 +24,8 @@ import { ShareMetrics } from './share-metrics.ts';
 
 /** About the memory of a range or an event in a request. */
 const ITEM_BYTES = 64;
+/** Each result leaves a tombstone. With those of a whole day, a coordinator would need minutes to load. */
+const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
 type CreateSharesDeps = CreateGroupsDeps & Pick<ShareDeps, 'standing' | 'producerIds'>;
 
@@ -87,6 +89,7 @@ function createCoordinators(
     partitions: config['share.coordinator.state.topic.num.partitions'],
     replicationFactor: config[replicationSetting] ?? config['offsets.topic.replication.factor'],
     segmentBytes: config['share.coordinator.state.topic.segment.bytes'],
+    topicConfig: { 'delete.retention.ms': String(TOMBSTONE_RETENTION_MS) },
     names: { feature: 'share groups', key: 'share group', replicationSetting },
     newShard: () => new ShareShard({ noteBytesMax }, { topics, newUuid }),
     notify: (start) => floors.committed([start]),

@@ -54,6 +54,8 @@ export class RunningShare {
   readonly waiters: Set<Waiter> = new Set();
   /** Resolves when it serves or has closed. A refusal says why it could not be loaded. */
   readonly loaded: Promise<Refusal | undefined>;
+  /** Among partitions of one priority, the one with the lowest number is asked first. */
+  turn = 0;
   readonly #id: SharePartitionId & LogQuery;
   readonly #name: string;
   readonly #deps: ShareDeps;
@@ -69,8 +71,6 @@ export class RunningShare {
   /** A member has asked for records. Questions of operators create no state. */
   #hasMembers = false;
   #usedMs: number;
-  /** When it last gave out records, as a number that the caller chooses. */
-  turn = 0;
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
 
@@ -135,8 +135,11 @@ export class RunningShare {
       { ...demand, highWatermark: led.highWatermark },
       nowOf(this.#deps),
     );
+    // If another broker may lead already, the coordinator must confirm that these jobs are still unfinished.
+    const isInDoubt = grant !== undefined && !this.#deps.partitions.isLeaseCertain();
+    if (isInDoubt) this.#core.jobs.changed();
     this.#startWork();
-    return grant;
+    return isInDoubt ? { ...grant, needsWrite: true } : grant;
   }
 
   async recordsOf(grant: Grant, maxBytes: number, atLeastOne: boolean): Promise<GrantedRecords> {

@@ -12,7 +12,7 @@ export class ShareMetrics {
 
   constructor(metrics: Metrics, loaded: () => readonly UnfinishedJobs[]) {
     const counter = (outcome: JobOutcome): Counter =>
-      metrics.counter('relevo_share_jobs_total', 'Deliveries of jobs, and how they ended.', {
+      metrics.counter('relevo_share_jobs_total', 'Deliveries of jobs, and how they ended', {
         outcome,
       });
     this.#outcomes = {
@@ -26,19 +26,19 @@ export class ShareMetrics {
     };
     this.#deadLetters = metrics.counter(
       'relevo_share_dead_letters_total',
-      'Jobs written to dead-letter topics.',
+      'Jobs written to dead-letter topics',
     );
     this.#writes = metrics.histogram(
       'relevo_share_write_seconds',
-      'Time to store the state of a share partition.',
+      'Time to store the state of a share partition',
       WRITE_BUCKETS,
     );
-    metrics.measure('relevo_share_partitions', 'Share partitions loaded on this broker.', () => [
+    metrics.measure('relevo_share_partitions', 'Share partitions loaded on this broker', () => [
       { value: loaded().length },
     ]);
     metrics.measure(
       'relevo_share_unfinished_jobs',
-      'Jobs that are held, delayed, or wait for the dead-letter topic.',
+      'Jobs that are held, delayed, or wait for the dead-letter topic',
       () => {
         const sums = { held: 0, delayed: 0, archiving: 0 };
         for (const { window, delayed } of loaded()) {

@@ -14,56 +14,66 @@ const ORDERED = {
 };
 
 const deadOffsets = async (it: ShareWorld): Promise<number[]> =>
-  (await it.read('dead')).map(({ headers }) => Number(headers[DEAD_LETTER_HEADERS.offset])).sort((a, b) => a - b);
+  (await it.read('dead'))
+    .map(({ headers }) => Number(headers[DEAD_LETTER_HEADERS.offset]))
+    .sort((a, b) => a - b);
 
 function actionFor({ offset, attempt }: Job): AcknowledgeAction {
   if (offset % 5 === 0) return { type: 'reject' };
   return offset % 3 === 0 && attempt === 1 ? { type: 'release' } : { type: 'accept' };
 }
 
-test.each([1, 2])('no job is lost, finished twice or out of order while brokers fail (seed %i)', (seed) =>
-  ShareWorld.run({ seed, brokers: 3, group: { ...DEAD, ...ORDERED } }, async (it) => {
-    await it.createTopic('dead');
-    await it.produce(numbered(JOBS).map((job, index) => ({ ...job, key: `key ${index % 7}` })));
-    const [confirmed, sent] = [new Set<number>(), new Set<number>()];
-    const last = new Map<string, number>();
-    const busy = new Set<string>();
-    let isOver = false;
-    const work = async (member: string): Promise<void> => {
-      while (!isOver) {
-        const [job] = await it.take(member, 1);
-        if (job === undefined) {
-          await it.world.sleep(50);
-          continue;
+test.each([1, 2])(
+  'no job is lost, finished twice or out of order while brokers fail (seed %i)',
+  (seed) =>
+    ShareWorld.run({ seed, brokers: 3, group: { ...DEAD, ...ORDERED } }, async (it) => {
+      await it.createTopic('dead');
+      await it.produce(numbered(JOBS).map((job, index) => ({ ...job, key: `key ${index % 7}` })));
+      const [confirmed, sent] = [new Set<number>(), new Set<number>()];
+      const last = new Map<string, number>();
+      const busy = new Set<string>();
+      let isOver = false;
+      const work = async (member: string): Promise<void> => {
+        while (!isOver) {
+          const [job] = await it.take(member, 1);
+          if (job === undefined) {
+            await it.world.sleep(50);
+            continue;
+          }
+          const { key, offset } = job;
+          expect({ isAgain: confirmed.has(offset), isBusy: busy.has(key) }).toEqual({
+            isAgain: false,
+            isBusy: false,
+          });
+          expect(offset).toBeGreaterThanOrEqual(last.get(key) ?? 0);
+          last.set(key, offset);
+          busy.add(key);
+          await it.world.sleep(100);
+          busy.delete(key);
+          const action = actionFor(job);
+          if (action.type !== 'release') sent.add(offset);
+          if ((await it.acknowledge([job], action)) === 'ok' && sent.has(offset))
+            confirmed.add(offset);
         }
-        const { key, offset } = job;
-        expect({ isAgain: confirmed.has(offset), isBusy: busy.has(key) }).toEqual({ isAgain: false, isBusy: false });
-        expect(offset).toBeGreaterThanOrEqual(last.get(key) ?? 0);
-        last.set(key, offset);
-        busy.add(key);
-        await it.world.sleep(100);
-        busy.delete(key);
-        const action = actionFor(job);
-        if (action.type !== 'release') sent.add(offset);
-        if ((await it.acknowledge([job], action)) === 'ok' && sent.has(offset)) confirmed.add(offset);
-      }
-    };
-    for (const member of 'abcdefghijkl') work(member).catch((error: unknown) => it.world.fail(error));
-    const progress = (count: number): Promise<void> => it.world.until(`${count} jobs are done`, () => sent.size >= count, 60_000);
-    await progress(20);
-    await it.restart(it.coordinator);
-    await progress(80);
-    const heal = it.cluster.cut(it.leaderId(), { out: seed === 1, into: true });
-    await it.world.sleep(3_000);
-    heal();
-    await it.untilAllServe();
-    await it.restart(it.leaderId());
-    await progress(JOBS);
-    await it.world.sleep(4_000);
-    isOver = true;
-    expect(await it.any.shares.describe(GROUP)).toMatchObject([{ startOffset: JOBS, lag: 0 }]);
-    expect(await deadOffsets(it)).toEqual(numbered(JOBS / 5).map((_, index) => index * 5));
-  }),
+      };
+      for (const member of 'abcdefghijkl')
+        work(member).catch((error: unknown) => it.world.fail(error));
+      const progress = (count: number): Promise<void> =>
+        it.world.until(`${count} jobs are done`, () => sent.size >= count, 60_000);
+      await progress(20);
+      await it.restart(it.coordinator);
+      await progress(80);
+      const heal = it.cluster.cut(it.leaderId(), { out: seed === 1, into: true });
+      await it.world.sleep(3_000);
+      heal();
+      await it.untilAllServe();
+      await it.restart(it.leaderId());
+      await progress(JOBS);
+      await it.world.sleep(4_000);
+      isOver = true;
+      expect(await it.any.shares.describe(GROUP)).toMatchObject([{ startOffset: JOBS, lag: 0 }]);
+      expect(await deadOffsets(it)).toEqual(numbered(JOBS / 5).map((_, index) => index * 5));
+    }),
 );
 
 test('a dead letter is written once, although the broker dies before it has archived the job', () =>
@@ -71,7 +81,9 @@ test('a dead letter is written once, although the broker dies before it has arch
     await it.createTopic('dead');
     await it.produce(numbered(2));
     const written = new Promise<void>((resolve) => {
-      it.any.partitions.watch({ committed: ({ topic }) => (topic === 'dead' ? resolve() : undefined) });
+      it.any.partitions.watch({
+        committed: ({ topic }) => (topic === 'dead' ? resolve() : undefined),
+      });
     });
     await it.acknowledge(await it.take('a'), { type: 'reject' });
     await written;
@@ -88,9 +100,14 @@ test('a leader without a lease hands out nothing and confirms nothing', () =>
     const held = await it.take('a', 1, { maxWaitMs: 5_000 });
     const old = it.leader().shares;
     it.cluster.cut(it.leaderId(), { out: true, into: true });
+    await it.world.sleep(700);
+    // Its lease is still valid, but it may have been replaced.
+    expect(await it.take('a')).toEqual([]);
     await it.world.sleep(4_000);
     const limits = { maxRecords: 1, maxBytes: 1, isStrict: true, maxWaitMs: 0 };
-    const outcome = await new Promise((done) => old.acquire({ group: GROUP, member: 'a', partitions: [[it.at()]], ...limits }, done));
+    const outcome = await new Promise((done) =>
+      old.acquire({ group: GROUP, member: 'a', partitions: [[it.at()]], ...limits }, done),
+    );
     expect(outcome).toMatchObject({ partitions: [{ kind: 'refused' }] });
     expect(await it.acknowledge(held, { type: 'renew' })).toMatch(/^NOT_LEADER_OR_FOLLOWER/);
     expect(await it.acknowledge(held)).not.toBe('ok');

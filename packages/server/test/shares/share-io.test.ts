@@ -203,6 +203,33 @@ test('deleted records leave the queue', () =>
     expect(await it.any.shares.describe(GROUP)).toMatchObject([{ startOffset: 4, delayed: 0 }]);
   }));
 
+test('jobs that compaction has removed are skipped', () => {
+  const topic = { 'cleanup.policy': 'compact', 'segment.ms': '1000' };
+  return ShareWorld.run({ topic, broker: { 'log.cleaner.backoff.ms': '1000' } }, async (it) => {
+    await it.produce(['a', 'b', 'c', 'b', 'c'].map((key) => ({ key, value: key })));
+    await it.acknowledge(await it.take('a'), { type: 'release' });
+    await it.world.sleep(2_000);
+    await it.produce([{ key: 'd', value: 'd' }]);
+    await it.world.sleep(5_000);
+    await it.restart();
+    const jobs = await it.take('a');
+    jobs.push(...(await it.take('a')));
+    expect(offsets(jobs)).toEqual([0, 3, 4, 5]);
+    await it.acknowledge(jobs);
+    expect(await it.any.shares.describe(GROUP)).toMatchObject([{ lag: 0 }]);
+  });
+});
+
+test('an idle share partition is unloaded, and goes on where it was', () =>
+  ShareWorld.run({}, async (it) => {
+    await it.produce(numbered(2));
+    const jobs = await it.take('a', 1);
+    await it.acknowledge(jobs);
+    await it.world.sleep(301_000);
+    expect(await it.acknowledge(jobs)).toMatch(/holds no records here/);
+    expect(offsets(await it.take('a'))).toEqual([1]);
+  }));
+
 test('retention keeps a delayed job until it is finished', () => {
   const topic = { 'retention.ms': '5000', 'group.protects.retention': 'true' };
   return ShareWorld.run(
