@@ -22,6 +22,8 @@ export interface RetentionHold {
   readonly bytesMax: number;
   /** Records that are older than this are deleted all the same. */
   readonly ageMaxMs: number;
+  /** Segments that exceed the retention size are deleted all the same. Default: false. */
+  readonly yieldsToSize?: boolean;
   /** Called with the size of the segments that are kept only because of this. */
   readonly kept: (bytes: number) => void;
 }
@@ -61,7 +63,9 @@ function isAllBefore(segment: Segment, limit: number): boolean {
  */
 export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLimits): number {
   const due = segmentsDue(segments, limits);
-  return due - segmentsOnHold(segments.slice(0, due), limits);
+  const bySize = { ...limits, config: { ...limits.config, retentionMs: -1 } };
+  const first = limits.hold?.yieldsToSize === true ? segmentsDue(segments, bySize) : 0;
+  return due - segmentsOnHold(segments.slice(first, due), limits);
 }
 
 function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): number {

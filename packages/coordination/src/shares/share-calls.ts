@@ -121,6 +121,7 @@ export type ShareCalls = {
     OfGroup & { readonly topicIds?: readonly string[] | undefined },
     readonly PartitionStart[],
   ];
+  /** The start offsets in these topics, and in other partitions until all jobs that were delayed are finished. */
   readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
 };
 

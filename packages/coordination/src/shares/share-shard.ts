@@ -19,6 +19,7 @@ import type {
   ResponseOf,
   Shard,
 } from '../shard.ts';
+import { pageOf } from './delay-page.ts';
 import { JobNotes } from './job-notes.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
@@ -200,10 +201,11 @@ export class ShareShard implements Shard<
       const message = `the state of share group "${request.group}" lacks earlier writes: load it again`;
       throw new ApiError('FENCED_STATE_EPOCH', message);
     }
+    const lastDelayPage = Math.max(writer.lastDelayPage, ...request.pages.map(({ page }) => page));
     const deadLetters = request.deadLetters === undefined ? [] : [request.deadLetters];
     const records = [
       windowRecord(state, request.window, wallMs),
-      recordOf(shareWriterRecord, key, { ...writer, sequence, deadLetters }),
+      recordOf(shareWriterRecord, key, { ...writer, sequence, deadLetters, lastDelayPage }),
       ...request.pages.map((page) => pageRecord(writer.storeId, page)),
       ...this.#notes.decide(writer.storeId, events, wallMs, resultRetentionMs),
     ];
@@ -238,6 +240,7 @@ export class ShareShard implements Shard<
       writer: {
         storeId: this.#deps.newUuid(),
         topicPartitions: this.#topicOf(id).partitionCount,
+        lastDelayPage: -1,
         writerId: ZERO_UUID,
         sequence: 0,
         deadLetters: [],
@@ -274,7 +277,9 @@ export class ShareShard implements Shard<
     return this.#states.all().flatMap((state) => {
       const { groupId: group, topicId, partition } = state.key;
       const topic = this.#deps.topics.byId(topicId)?.name ?? '';
-      return topics.has(topic) ? [{ group, topic, partition, offset: startOffsetOf(state) }] : [];
+      const offset = startOffsetOf(state);
+      const hasDelayed = pageOf(offset) <= state.writer.lastDelayPage;
+      return topics.has(topic) || hasDelayed ? [{ group, topic, partition, offset }] : [];
     });
   }
 

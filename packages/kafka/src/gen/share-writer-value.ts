@@ -13,6 +13,7 @@ import {
 export interface ShareWriterValue {
   readonly storeId: string;
   readonly topicPartitions: number;
+  readonly lastDelayPage: number;
   readonly writerId: string;
   readonly sequence: number;
   readonly deadLetters: readonly PendingDeadLetters[];
@@ -22,6 +23,7 @@ export interface ShareWriterValue {
 export const shareWriterValue = (init: Partial<ShareWriterValue> = {}): ShareWriterValue => ({
   storeId: init.storeId ?? ZERO_UUID,
   topicPartitions: init.topicPartitions ?? 0,
+  lastDelayPage: init.lastDelayPage ?? 0,
   writerId: init.writerId ?? ZERO_UUID,
   sequence: init.sequence ?? 0,
   deadLetters: init.deadLetters ?? [],
@@ -32,7 +34,7 @@ function sizeShareWriterValue(
   encoder: Encoder,
   version: number,
 ): number {
-  let size = 45;
+  let size = 53;
   size += encoder.listSize(message.deadLetters, sizePendingDeadLetters, version);
   return size;
 }
@@ -40,6 +42,7 @@ function sizeShareWriterValue(
 function writeShareWriterValue(message: ShareWriterValue, encoder: Encoder, version: number): void {
   encoder.uuid(message.storeId);
   encoder.int32(message.topicPartitions);
+  encoder.int64(message.lastDelayPage);
   encoder.uuid(message.writerId);
   encoder.int64(message.sequence);
   encoder.list(message.deadLetters, writePendingDeadLetters, version);
@@ -50,6 +53,7 @@ function readShareWriterValue(decoder: Decoder, version: number): ShareWriterVal
   const message: ShareWriterValue = {
     storeId: decoder.uuid(),
     topicPartitions: decoder.int32(),
+    lastDelayPage: decoder.int64(),
     writerId: decoder.uuid(),
     sequence: decoder.int64(),
     deadLetters: decoder.list(readPendingDeadLetters, version),

@@ -1,6 +1,7 @@
 /**
  * Tells the leaders of partitions how far the groups that this broker coordinates have read them. Only for topics with
- * `group.protects.retention`: there retention waits for the groups.
+ * `group.protects.retention`: there retention waits for the groups. Share coordinators report about all topics, because
+ * retention always waits for delayed jobs.
  *
  * What a coordinator answers is committed. An offset that a failover could take back would let retention go too far.
  */
@@ -141,10 +142,12 @@ export class FloorSender {
 
   async #report(): Promise<void> {
     const { image, brokerEpoch, localId, lowestOffsets } = this.#deps;
-    const topics = [...image().topicsById.values()].filter((topic) => this.#isProtected(topic));
+    const all = [...image().topicsById.values()].filter(({ internal }) => !internal);
+    const protectedTopics = all.filter((topic) => this.#isProtected(topic));
+    const topics = this.#deps.isOfShareGroups === true ? all : protectedTopics;
     const epoch = brokerEpoch();
     if (topics.length === 0 || epoch === undefined) return;
-    const offsets = await lowestOffsets(new Set(topics.map(({ name }) => name)));
+    const offsets = await lowestOffsets(new Set(protectedTopics.map(({ name }) => name)));
     if (offsets.length === 0 || this.#closed) return;
     const common = {
       ...{ brokerId: localId, brokerEpoch: epoch },

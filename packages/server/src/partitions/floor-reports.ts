@@ -56,6 +56,11 @@ export class FloorReports {
     return lowerFloor(this.#lowestOf(role, GROUPS_TOPIC), this.#lowestOf(role, SHARE_STATE_TOPIC));
   }
 
+  /** The same for share groups only. Without `group.protects.retention`, only those with delayed jobs count. */
+  lowestOfShareGroups(role: LeaderRole): LowestFloor {
+    return this.#lowestOf(role, SHARE_STATE_TOPIC);
+  }
+
   #lowestOf(role: LeaderRole, name: CoordinatorTopic): LowestFloor {
     const { clock, image } = this.#deps;
     const topic = image().topicsByName.get(name);

@@ -6,12 +6,15 @@
  *
  *     coordinators ──floors──> leader ──log start──> followers
  *
+ * In all other topics, retention by time waits in the same way for the delayed jobs of share groups.
  * When the disk is almost full, retention waits for no group.
  */
+import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
+import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { LowestFloor } from '@relevo/broker/group-floors';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
@@ -124,7 +127,8 @@ export class Retention {
     if (start === before) return keptBytes;
     for (const subscriber of role.subscribers) subscriber.boundsMoved();
     if (hold === undefined || hold.from >= start) this.#gaveUp.delete(role);
-    else this.#tellGivenUp(partition, role, hold.from);
+    // Share partitions report the loss of delayed jobs themselves.
+    else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
     return keptBytes;
   }
 
@@ -140,7 +144,8 @@ export class Retention {
   /** Undefined: retention waits for nobody. */
   #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const settings = this.#settingsOf(partition);
-    if (settings?.groupProtectsRetention !== true || this.#deps.space.isLow) return undefined;
+    if (settings === undefined || this.#deps.space.isLow) return undefined;
+    if (!settings.groupProtectsRetention) return this.#holdForDelays(partition, kept);
     const { leader: role, logStartOffset: start } = partition;
     if (role === undefined) {
       if (isMutated('followers-delete-alone')) return undefined;
@@ -155,6 +160,19 @@ export class Retention {
       ageMaxMs: limitOf(settings.groupProtectsRetentionMs),
       kept,
     };
+  }
+
+  /** Extends the retention time by the longest delay at most. */
+  #holdForDelays(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
+    const { image, floors, lease } = this.#deps;
+    const { leader: role, logStartOffset: start, log, topicId } = partition;
+    const { topicsByName, topicsById } = image();
+    if (!topicsByName.has(SHARE_STATE_TOPIC) || topicsById.get(topicId)?.internal) return undefined;
+    const lowest = role && lease.isValid() ? floors.lowestOfShareGroups(role) : undefined;
+    if (lowest?.kind === 'none') return undefined;
+    const from = lowest?.kind === 'known' ? lowest.offset : start;
+    const ageMaxMs = log.config.retentionMs + DELAY_MAX_MS;
+    return { from, bytesMax: Infinity, ageMaxMs, yieldsToSize: true, kept };
   }
 
   /** An old leader that does not know of its successor yet may have missed new groups. */

@@ -242,8 +242,10 @@ export class RunningShare {
       if (this.#state === 'loading') state = await this.#store.open(offset, goesOn);
     }
     const led = deps.partitions.led(this.#id);
-    if (this.#state !== 'loading' || state === undefined || led === undefined)
-      return void this.close();
+    if (this.#state !== 'loading' || state === undefined || led === undefined) {
+      this.close();
+      return undefined;
+    }
     this.#core.restore(state, led.logEndOffset, nowOf(deps));
     this.#state = 'serving';
     this.#readAhead();

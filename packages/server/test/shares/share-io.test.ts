@@ -230,21 +230,25 @@ test('an idle share partition is unloaded, and goes on where it was', () =>
     expect(offsets(await it.take('a'))).toEqual([1]);
   }));
 
-test('retention keeps a delayed job until it is finished', () => {
-  const topic = { 'retention.ms': '5000', 'group.protects.retention': 'true' };
-  return ShareWorld.run(
-    { topic, broker: { 'log.retention.check.interval.ms': '1000' } },
-    async (it) => {
-      await it.produce([dueAt(it.wallMs + 20_000)]);
-      await it.take('a');
-      await it.restart();
-      await it.world.sleep(20_000);
-      expect(await it.acknowledge(await it.take('a'))).toBe('ok');
-      await it.world.until(
-        'the job is deleted',
-        () => it.any.partitions.led(it.at())?.logStartOffset === 1,
-        20_000,
-      );
-    },
-  );
-});
+test.each(['true', 'false'])(
+  'retention keeps a delayed job until it is finished (group.protects.retention=%s)',
+  (protects) => {
+    const topic = { 'retention.ms': '5000', 'group.protects.retention': protects };
+    return ShareWorld.run(
+      { topic, brokers: 3, broker: { 'log.retention.check.interval.ms': '1000' } },
+      async (it) => {
+        await it.produce([dueAt(it.wallMs + 20_000)]);
+        await it.take('a');
+        await it.world.sleep(10_000);
+        await it.restart(it.leaderId());
+        await it.world.sleep(20_000);
+        expect(await it.acknowledge(await it.take('a'))).toBe('ok');
+        await it.world.until(
+          'the job is deleted',
+          () => it.leader().partitions.led(it.at())?.logStartOffset === 1,
+          20_000,
+        );
+      },
+    );
+  },
+);
