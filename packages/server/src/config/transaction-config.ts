@@ -1,4 +1,4 @@
-/** The settings of the coordinators of transactions. They have Kafka's names if Kafka has them. */
+/** The settings of producers and transactions. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
 import type { z } from 'zod';
 import { GIB, KIB, MIB, integer } from './setting-types.ts';
@@ -11,6 +11,7 @@ type Fields = Readonly<Record<Exclude<keyof TransactionConfig, Derived>, z.ZodTy
   Readonly<Record<Derived, z.ZodType<number | undefined>>>;
 
 export const transactionFields: Fields = {
+  'producer.id.expiration.ms': integer(1000, INT32_MAX).default(86_400_000),
   'transaction.state.log.num.partitions': integer(1, PARTITIONS_PER_TOPIC_MAX).default(3),
   'transaction.state.log.replication.factor': integer(1, 32_767).optional(),
   'transaction.state.log.segment.bytes': integer(64 * KIB, 2 * GIB - 1).default(16 * MIB),
@@ -21,6 +22,11 @@ export const transactionFields: Fields = {
 };
 
 export interface TransactionConfig {
+  /**
+   * A partition forgets a producer this long after its last batch or marker, unless its transaction is open. Keep it
+   * above the delivery timeout of all producers, or a repeated batch may be written twice. Default: 86,400,000.
+   */
+  readonly 'producer.id.expiration.ms': number;
   /**
    * Partitions of `__transaction_state`, the topic with the state of all transactions. Only used when
    * the topic is created. The transactions of a partition share their syncs, so one per broker is enough. Default: 3.

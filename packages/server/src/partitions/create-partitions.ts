@@ -39,6 +39,7 @@ export function createPartitions(
       topicDefaults,
       replicaLagMs: config['replica.lag.time.max.ms'],
       retentionCheckMs: config['log.retention.check.interval.ms'],
+      producerIdExpirationMs: config['producer.id.expiration.ms'],
       strayDelayMs: config['deleted.topic.directory.retention.ms'],
       topicMetricsMax: config['metrics.topics.max'],
       scrub: {

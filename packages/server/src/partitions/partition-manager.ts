@@ -104,6 +104,8 @@ export interface PartitionManagerOptions {
   readonly replicaLagMs: number;
   /** `log.retention.check.interval.ms`. */
   readonly retentionCheckMs: number;
+  /** `producer.id.expiration.ms`. */
+  readonly producerIdExpirationMs: number;
   /** `deleted.topic.directory.retention.ms`. */
   readonly strayDelayMs: number;
   readonly scrub: ScrubberOptions;

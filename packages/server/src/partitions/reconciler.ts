@@ -34,7 +34,6 @@ import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controlle
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { isCompacted, minInSync, topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import { DEFAULT_LOG_CONFIG } from '@relevo/log/log-config';
 import type { LogConfig } from '@relevo/log/log-config';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import { LogError } from '@relevo/log/log-error';
@@ -68,6 +67,7 @@ export interface ReconcilerDeps {
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly localId: BrokerId;
   readonly topicDefaults: TopicSettings;
+  readonly producerIdExpirationMs: number;
   readonly strays: StrayDirectories;
 }
 
@@ -283,10 +283,11 @@ export class Reconciler {
     if (replica === undefined || replica.failure !== undefined) return;
     const settings = this.settingsOf(topic);
     if (this.#recoveries.has(replica)) return;
-    if (replica.isOpen) configure(replica, settings);
+    if (replica.isOpen) configure(replica, logConfigOf(settings, this.#deps));
     else this.#open(replica, wanted, settings);
     if (!replica.isOpen || replica.failure !== undefined) return;
-    if (!wanted.offline.includes(localId)) this.#deps.directory.settled(replica.name);
+    const isHealthy = !wanted.offline.includes(localId) && !replica.isCut;
+    if (isHealthy) this.#deps.directory.settled(replica.name);
     this.#assign(replica, wanted, settings);
   }
 
@@ -313,7 +314,7 @@ export class Reconciler {
       topic,
       partition: number,
       topicId,
-      config: logConfigOf(settings),
+      config: logConfigOf(settings, this.#deps),
       nowMs: clock.wallMs(),
       onOffline: (reason: LogError) => partition.fail(reason.message),
       goesOnDamaged: (damage: LogError) => partition.damageFound(damage),
@@ -537,10 +538,9 @@ const isDamage = (error: Error): boolean => error instanceof LogError && error.k
 
 const newTally = (): Tally => ({ leading: 0, following: 0, idle: 0, deleted: 0, names: [] });
 
-function configure(partition: Partition, settings: TopicSettings): void {
+function configure(partition: Partition, config: Required<LogConfig>): void {
   const { log } = partition;
   if (log.state !== 'online') return;
-  const config = logConfigOf(settings);
   if (sameConfig(config, log.config)) return;
   log.configure(config);
   // If flush.mode is sync from now on, earlier appends are not durable yet.
@@ -548,8 +548,8 @@ function configure(partition: Partition, settings: TopicSettings): void {
 }
 
 /** Names every field, so that the compiler reports a new setting that is missing here. */
-const logConfigOf = (settings: TopicSettings): Required<LogConfig> => ({
-  producerIdExpirationMs: DEFAULT_LOG_CONFIG.producerIdExpirationMs,
+const logConfigOf = (settings: TopicSettings, deps: ReconcilerDeps): Required<LogConfig> => ({
+  producerIdExpirationMs: deps.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,
   segmentMs: isCompacted(settings)
     ? Math.min(settings.segmentMs, settings.maxCompactionLagMs)

@@ -21,6 +21,7 @@ import type {
 } from '@relevo/base/ports';
 import { judgePosition } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { LogDirectory } from '@relevo/log/log-directory';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,
@@ -49,6 +50,7 @@ export interface ReplicationServerDeps {
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
   readonly table: PartitionTable;
+  readonly directory: Pick<LogDirectory, 'noteOffline'>;
   readonly clusterId: string;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
@@ -326,6 +328,8 @@ export class ReplicationServer {
     const stated = { lastEpoch: position.lastEpoch as LeaderEpoch, endOffset: end };
     const endsAt = partition.logEndOffset;
     if (partition.giveWayTo(session.brokerId, stated)) {
+      // It is reported as offline now. Without this note, a restart would take its log for failed.
+      this.#deps.directory.noteOffline(partition.name, partition.topicId);
       this.#deps.logger.warn('another in-sync replica has more records and takes over', {
         partition: partition.name,
         endsAt,

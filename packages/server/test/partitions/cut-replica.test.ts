@@ -164,6 +164,26 @@ describe('after a restart of all brokers, some of which have lost the end of the
     },
   );
 
+  test('a leader that has given way still trusts its log after a restart', async () => {
+    const world = new PartitionWorld();
+    await world.run(async () => {
+      await stop(world);
+      keepBatches(world, 1, 1);
+      await world.boot(1);
+      await leading(world, 1);
+      await world.boot(2, 3);
+      await world.world.until(
+        'it holds back',
+        () => world.state('orders').offline.length > 0,
+        5000,
+      );
+      await world.kill(1, 'keep');
+      await world.boot(1);
+      await whole(world);
+      expect(events(world, 1)).not.toContain('a replica is offline');
+    });
+  });
+
   test('a leader that lacks records does not say where the log ends before the eligible leaders are back', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {

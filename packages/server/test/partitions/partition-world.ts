@@ -310,6 +310,7 @@ export class PartitionWorld {
           replicaLagMs: LAG_MS,
           topicMetricsMax: 2,
           retentionCheckMs: 1000,
+          producerIdExpirationMs: 86_400_000,
           strayDelayMs: 60_000,
           scrub: this.#options.scrub ?? { intervalMs: 0, bytesPerSecond: 2 ** 20 },
           clean: this.#options.clean ?? {
