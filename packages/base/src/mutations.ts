@@ -8,6 +8,8 @@
  * false.
  */
 export type Mutation =
+  | 'aborted-keys-count'
+  | 'aborted-offsets-count'
   | 'absent-is-deleted'
   | 'answers-overtake'
   | 'any-proof-is-taken'
@@ -21,6 +23,7 @@ export type Mutation =
   | 'damaged-replica-leaves'
   | 'damaged-replica-stays'
   | 'deleted-directories-stay'
+  | 'expiry-ignores-markers'
   | 'failed-write-forgotten'
   | 'failover-ends-sessions'
   | 'fenced-before-all-are-heard'
@@ -31,11 +34,17 @@ export type Mutation =
   | 'heartbeats-unconfirmed'
   | 'impossible-messages-are-taken'
   | 'keys-cut-short'
+  | 'late-end-ends-next'
+  | 'late-marker-ends-next'
   | 'lease-has-no-end'
+  | 'loaded-transactions-forgotten'
+  | 'log-end-behind-marker'
   | 'long-names-as-they-are'
   | 'longer-logs-out-of-sync'
   | 'lost-learner-stays'
+  | 'markers-before-decision'
   | 'missing-segment-passes'
+  | 'needed-markers-compacted'
   | 'no-eligible-leaders'
   | 'nonces-come-again'
   | 'older-disk-registers'
@@ -43,6 +52,7 @@ export type Mutation =
   | 'older-voter-is-heard'
   | 'only-segment-not-read'
   | 'partition-passes-early'
+  | 'pending-offsets-ignored'
   | 'producer-id-given-twice'
   | 'producer-id-to-come-taken'
   | 'producer-ids-guessable'
@@ -61,19 +71,28 @@ export type Mutation =
   | 'starting-broker-denies-topics'
   | 'stored-batches-unchecked'
   | 'stored-epochs-trusted'
+  | 'successor-does-not-fence'
   | 'terms-grow-at-will'
   | 'tombstones-wait-for-nobody'
   | 'truncation-untold'
   | 'unfenced-unaware'
   | 'unfinished-records-committed'
   | 'unknown-groups-are-none'
+  | 'unreplicated-marker-counts'
+  | 'verified-only-before-append'
   | 'voter-keeps-identity-without-log'
   | 'voter-trusts-shortened-log'
+  | 'waiting-init-bumps-epoch'
   | 'watermark-below-min-isr'
+  | 'watermark-read-twice'
   | 'young-log-unsynced';
 
 /** What each bug does. */
 export const MUTATIONS: Readonly<Record<Mutation, string>> = {
+  'aborted-keys-count':
+    'compaction lets an aborted record replace a committed one with the same key',
+  'aborted-offsets-count':
+    'offsets of an aborted transaction become the committed offsets of the group',
   'absent-is-deleted':
     'directories of topics that are not in the metadata image are removed, as if the topics were deleted',
   'answers-overtake':
@@ -93,6 +112,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'damaged-replica-stays': 'a damaged replica keeps leading though an intact one could take over',
   'deleted-directories-stay':
     'directories of topics that were deleted while the broker was down are kept forever',
+  'expiry-ignores-markers':
+    'a partition forgets a producer though its last marker is recent (mistake 30)',
   'failed-write-forgotten':
     'a log is trusted at the next start though a write or sync of it has failed',
   'failover-ends-sessions':
@@ -110,14 +131,24 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a controller extends leases without confirming with a majority that it still leads',
   'impossible-messages-are-taken': 'messages to the quorum are not validated',
   'keys-cut-short': 'compaction compares only the beginning of the keys',
+  'late-end-ends-next': 'a late request to end a transaction ends the next one (mistake 28)',
+  'late-marker-ends-next':
+    'a marker of an earlier epoch clears the open transaction of its producer (mistake 29)',
   'lease-has-no-end':
     'a member of a group reads on though the coordinator has been silent for too long',
+  'loaded-transactions-forgotten':
+    'a new coordinator neither times out nor completes the transactions that it has loaded',
+  'log-end-behind-marker':
+    'a marker is written but the log end stays, as after a failed update of the index (mistake 30)',
   'long-names-as-they-are': 'the directory of a topic with a long name uses the full name',
   'longer-logs-out-of-sync':
     'a leader whose log has lost its end only gives way to in-sync followers, not to eligible leaders',
   'lost-learner-stays': 'a new voter that loses its disk before it can vote is not replaced',
+  'markers-before-decision': 'markers are written before the decision is replicated',
   'missing-segment-passes':
     'a log whose first segment is missing is taken for one that starts at a later offset',
+  'needed-markers-compacted':
+    'compaction removes a marker though records of its transaction stay (mistake 30)',
   'no-eligible-leaders':
     'only the last member of an in-sync set is remembered as having all acknowledged records',
   'nonces-come-again': 'a listener does not use a new nonce for each stream',
@@ -129,6 +160,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a segment that ends at the recovery point is not read after a crash, though no file has its epochs',
   'partition-passes-early':
     'a group gives a partition to a member before the last owner has given it up',
+  'pending-offsets-ignored':
+    'a member gets the committed offset though an open transaction may change it',
   'producer-id-given-twice': 'a broker gives the same producer id to two producers',
   'producer-id-to-come-taken':
     'a leader accepts batches with producer ids that were not assigned yet',
@@ -159,6 +192,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'stored-batches-unchecked': 'a leader sends batches from its log without checking them',
   'stored-epochs-trusted':
     'the leader epoch in a stored batch, which no CRC covers, is not checked against the epoch cache',
+  'successor-does-not-fence':
+    'a new producer continues the open transaction of its predecessor, in the same epoch',
   'terms-grow-at-will':
     'a single message to the quorum can raise the term by half a year of elections',
   'tombstones-wait-for-nobody':
@@ -168,10 +203,18 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'unfinished-records-committed': 'a consumer commits records that are still being processed',
   'unknown-groups-are-none':
     'a new leader deletes old records before the coordinators have said which of them their groups need',
+  'unreplicated-marker-counts':
+    'the last stable offset passes a transaction whose marker is not replicated',
+  'verified-only-before-append':
+    'a batch is appended though its transaction has ended since the coordinator confirmed it (mistake 29)',
   'voter-keeps-identity-without-log':
     'a voter that has lost its log keeps the identity it had with the log',
   'voter-trusts-shortened-log':
     'a voter continues with a log that is shorter than what was durable',
+  'waiting-init-bumps-epoch':
+    'an attempt to initialize a producer uses up an epoch though it has to wait (mistake 30)',
+  'watermark-read-twice':
+    'a read_committed fetch checks the last stable offset, but then reads up to the high watermark (mistake 29)',
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',
   'watermark-below-min-isr':
     'the high watermark advances with fewer in-sync replicas than min.insync.replicas',

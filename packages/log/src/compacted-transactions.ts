@@ -4,9 +4,10 @@
  *
  * A marker is needed while any batch of its transaction is left, even an empty one: without the
  * marker, a replica that reads the batch would take the transaction for open. After that the marker
- * expires like a tombstone.
+ * expires like a tombstone (mistake 30).
  */
 import type { ProducerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { BatchFilter, NONE_ABORTED } from '@relevo/record/batch-filter';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { AbortedIndex } from './aborted-index.ts';
@@ -40,6 +41,6 @@ export class CompactedTransactions {
 
   /** Call it for each marker. True if a batch of its transaction stays. */
   end({ producerId }: BatchHeader): boolean {
-    return this.#withBatches.delete(producerId);
+    return this.#withBatches.delete(producerId) && !isMutated('needed-markers-compacted');
   }
 }

@@ -241,7 +241,8 @@ export class CompactionPass {
             if (!isNew(header)) continue;
             this.#lastBatches.note(header);
             records += header.recordCount;
-            if (!header.isControl && !this.#transactions.isAborted(header)) {
+            const counts = !this.#transactions.isAborted(header) || isMutated('aborted-keys-count');
+            if (!header.isControl && counts) {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;

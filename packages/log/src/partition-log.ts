@@ -12,6 +12,7 @@ import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Allocate } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -450,6 +451,7 @@ export class PartitionLog {
       this.#epochs.begin(header.partitionLeaderEpoch, this.#endOffset);
       this.#producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
       at += header.sizeInBytes;
+      if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
       this.#endOffset = header.nextOffset;
     }
     this.#durability.changed(segment);

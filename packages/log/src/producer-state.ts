@@ -203,7 +203,7 @@ export class ProducerState {
     }
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
-    if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
+    if (marker.transactionVersion >= EPOCH_BUMP_VERSION && !isMutated('late-marker-ends-next')) {
       // An open transaction at the marker's epoch is the next one, and must stay open.
       if (isSame) return repeatOf(last);
       throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
@@ -306,7 +306,8 @@ export class ProducerState {
       known?.epoch === epoch
         ? known
         : { producerId, epoch, batches: [], marker: known?.marker, receivedMs };
-    entry.receivedMs = receivedMs;
+    const isIgnored = isMutated('expiry-ignores-markers') && marker !== undefined;
+    entry.receivedMs = isIgnored ? (known?.receivedMs ?? 0) : receivedMs;
     if (marker !== undefined) {
       const before = entry.marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
       entry.marker = {

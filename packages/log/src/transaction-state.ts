@@ -7,6 +7,7 @@
  * its marker.
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { AbortedIndex } from './aborted-index.ts';
 import type { Marker } from './markers.ts';
@@ -83,7 +84,7 @@ export class TransactionState {
     if (count > 0) this.#ended.splice(0, count);
   }
 
-  /** Where the first transaction without a committed marker begins, or else the high watermark. */
+  /** Where the first transaction without a committed marker begins, or else the high watermark (T2). */
   lastStableOffset(highWatermark: Offset): Offset {
     this.noteHighWatermark(highWatermark);
     const firstEnded = this.#ended[0]?.firstOffset ?? highWatermark;
@@ -99,7 +100,7 @@ export class TransactionState {
     if (firstOffset === undefined) return;
     this.#open?.delete(producerId);
     while ((this.#ended.at(-1)?.firstOffset ?? -1) > firstOffset) this.#ended.pop();
-    this.#ended.push({ firstOffset, markerOffset });
+    if (!isMutated('unreplicated-marker-counts')) this.#ended.push({ firstOffset, markerOffset });
     if (result === 'commit') return;
     const lastStableOffset = this.#firstOpen ?? markerOffset + 1;
     const entry = { producerId, firstOffset, lastOffset: markerOffset, lastStableOffset };

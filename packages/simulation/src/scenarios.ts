@@ -23,6 +23,7 @@ import { overloadRun } from './scenarios/overload.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
+import { transactionsRun } from './scenarios/transactions.ts';
 import { truncationsRun } from './scenarios/truncations.ts';
 
 export type Scenario = (seed: number | string, options?: RunOptions) => Promise<RunFigures>;
@@ -56,6 +57,7 @@ export type ScenarioName =
   | 'quiet-damage'
   | 'slow-groups'
   | 'stale-reads'
+  | 'transactions'
   | 'truncations';
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
@@ -84,6 +86,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   'quiet-damage': quietDamageRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,
+  transactions: transactionsRun,
   truncations: truncationsRun,
 };
 

@@ -59,7 +59,16 @@ export interface PacketHandler {
   onBroken(reason: string): void;
 }
 
+/** Extra delays for the connections that call one method, so that others overtake them. */
+interface Hiccups {
+  readonly path: string;
+  /** Per packet. */
+  readonly chance: number;
+  readonly maxMs: number;
+}
+
 export interface LinkProfile {
+  readonly hiccups?: Hiccups;
   /** The minimum delay, one way. */
   readonly minMs: number;
   /** The mean of the exponentially distributed delay that is added to it. */
@@ -105,6 +114,11 @@ export class Link {
     const { minMs, meanMs, tailChance, tailMs } = this.profile;
     const tail = this.#prng.chance(tailChance) ? this.#prng.float() * tailMs : 0;
     return 1000 * (minMs + this.#prng.exponential(meanMs) + tail);
+  }
+
+  hiccupUs(): number {
+    const { chance = 0, maxMs = 0 } = this.profile.hiccups ?? {};
+    return this.#prng.chance(chance) ? 1000 * this.#prng.between(0, maxMs) : 0;
   }
 
   transferUs(bytes: number): number {
@@ -162,11 +176,11 @@ export class Lane {
     return this.#queue.at(-1)?.dueUs ?? 0;
   }
 
-  push(packet: Packet, notBeforeUs = 0): void {
+  push(packet: Packet, notBeforeUs = 0, extraUs = 0): void {
     const now = this.#scheduler.nowUs;
     const leavesUs = Math.max(now, this.#busyUntilUs) + this.link.transferUs(sizeOf(packet));
     this.#busyUntilUs = leavesUs;
-    const arrivesUs = leavesUs + this.link.delayUs();
+    const arrivesUs = leavesUs + this.link.delayUs() + extraUs;
     this.#queue.push({ packet, dueUs: Math.max(arrivesUs, this.lastDueUs, notBeforeUs) });
     this.#scheduleHead();
   }
@@ -253,7 +267,10 @@ export class ConnectionEnd {
     if (lane.link.breaks()) this.#connection.sever('connection reset by the network');
     else {
       lane.link.overhear(packet);
-      lane.push(packet);
+      const connection = this.#connection;
+      connection.hasHiccups ||=
+        packet.kind === 'open' && packet.path === lane.link.profile.hiccups?.path;
+      lane.push(packet, 0, connection.hasHiccups ? lane.link.hiccupUs() : 0);
     }
   }
 
@@ -306,6 +323,7 @@ export class ConnectionEnd {
 export class Connection {
   readonly client: ConnectionEnd;
   readonly server: ConnectionEnd;
+  hasHiccups = false;
   readonly #forget: (connection: Connection) => void;
 
   constructor(options: {

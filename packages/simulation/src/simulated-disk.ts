@@ -67,6 +67,8 @@ export class SimulatedDisk implements PortedDisk {
   latency: DiskLatency;
   capacityBytes: number;
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
+  /** For checkers. Gets the path that the file was opened with, and must copy what it keeps. */
+  onWrite: ((path: string, bytes: Uint8Array) => void) | undefined;
   #usedBytes = 0;
   readonly #faults: { fault: DiskFault; left: number }[] = [];
   readonly #locks: Map<string, EventOwner | undefined> = new Map();

@@ -30,6 +30,8 @@ const WRONG_VOTER = /K1|K2|all are voters and have applied everything/;
 
 /** One entry per mutation, sorted by name. */
 const CAUGHT: readonly Caught[] = [
+  { mutation: 'aborted-keys-count', scenario: 'transactions', seed: 1, says: /lost-write/ },
+  { mutation: 'aborted-offsets-count', scenario: 'transactions', seed: 1, says: /not-processed/ },
   { mutation: 'absent-is-deleted', scenario: 'names', seed: 1, says: /N1|P6/ },
   { mutation: 'answers-overtake', scenario: 'kafka', seed: 1, says: /came, but \d+ was next/ },
   {
@@ -78,6 +80,7 @@ const CAUGHT: readonly Caught[] = [
     seed: 2,
     says: /directories of its replicas \(N1\)/,
   },
+  { mutation: 'expiry-ignores-markers', scenario: 'transactions', seed: 1, says: /I0/ },
   {
     mutation: 'failed-write-forgotten',
     scenario: 'log-injuries',
@@ -113,7 +116,31 @@ const CAUGHT: readonly Caught[] = [
     says: /the controller on this node has failed/,
   },
   { mutation: 'keys-cut-short', scenario: 'compaction', seed: 2, says: /the latest value/ },
+  {
+    mutation: 'late-end-ends-next',
+    scenario: 'transactions',
+    seed: 1,
+    says: /torn-transaction|unwanted-commit|precommitted-read/,
+  },
+  {
+    mutation: 'late-marker-ends-next',
+    scenario: 'transactions',
+    seed: 1,
+    says: /not ended by its own decision/,
+  },
   { mutation: 'lease-has-no-end', scenario: 'groups', seed: 40, says: /G1/ },
+  {
+    mutation: 'loaded-transactions-forgotten',
+    scenario: 'transactions',
+    seed: 1,
+    says: /liveness/,
+  },
+  {
+    mutation: 'log-end-behind-marker',
+    scenario: 'transactions',
+    seed: 1,
+    says: /increases the log end/,
+  },
   { mutation: 'long-names-as-they-are', scenario: 'names', seed: 2, says: /N1/ },
   {
     mutation: 'longer-logs-out-of-sync',
@@ -128,11 +155,18 @@ const CAUGHT: readonly Caught[] = [
     says: /all are voters and have applied everything/,
   },
   {
+    mutation: 'markers-before-decision',
+    scenario: 'transactions',
+    seed: 1,
+    says: /without a replicated decision/,
+  },
+  {
     mutation: 'missing-segment-passes',
     scenario: 'log-injuries',
     seed: 18,
     says: /the log begins at/,
   },
+  { mutation: 'needed-markers-compacted', scenario: 'transactions', seed: 1, says: /lost-marker/ },
   { mutation: 'no-eligible-leaders', scenario: 'damaged-restart', seed: 1, says: /leader -1/ },
   {
     mutation: 'nonces-come-again',
@@ -155,6 +189,12 @@ const CAUGHT: readonly Caught[] = [
     says: /its leader epoch is/,
   },
   { mutation: 'partition-passes-early', scenario: 'groups', seed: 1, says: /G1|are processed/ },
+  {
+    mutation: 'pending-offsets-ignored',
+    scenario: 'transactions',
+    seed: 1,
+    says: /processed-twice/,
+  },
   {
     mutation: 'producer-ids-guessable',
     scenario: 'numbered-sends',
@@ -234,6 +274,12 @@ const CAUGHT: readonly Caught[] = [
   },
   { mutation: 'stored-epochs-trusted', scenario: 'flipped-bits', seed: 6, says: /of epoch .*L5/ },
   {
+    mutation: 'successor-does-not-fence',
+    scenario: 'transactions',
+    seed: 1,
+    says: /zombie-commit/,
+  },
+  {
     mutation: 'terms-grow-at-will',
     scenario: 'forging-outsider',
     seed: 4,
@@ -254,6 +300,13 @@ const CAUGHT: readonly Caught[] = [
     says: /is committed, but/,
   },
   { mutation: 'unknown-groups-are-none', scenario: 'slow-groups', seed: 1, says: /G3/ },
+  { mutation: 'unreplicated-marker-counts', scenario: 'transactions', seed: 1, says: /T2/ },
+  {
+    mutation: 'verified-only-before-append',
+    scenario: 'transactions',
+    seed: 1,
+    says: /hanging-transaction|are in one transaction/,
+  },
   {
     mutation: 'voter-keeps-identity-without-log',
     scenario: 'damaged-voters',
@@ -266,7 +319,14 @@ const CAUGHT: readonly Caught[] = [
     seed: 1,
     says: WRONG_VOTER,
   },
+  { mutation: 'waiting-init-bumps-epoch', scenario: 'transactions', seed: 1, says: /wasted-epoch/ },
   { mutation: 'watermark-below-min-isr', scenario: 'damaged-restart', seed: 2, says: /P6/ },
+  {
+    mutation: 'watermark-read-twice',
+    scenario: 'transactions',
+    seed: 1,
+    says: /precommitted-read/,
+  },
   {
     mutation: 'young-log-unsynced',
     scenario: 'log-injuries',

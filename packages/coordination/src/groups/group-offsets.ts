@@ -4,6 +4,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
+import { isMutated } from '@relevo/base/mutations';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import {
   decodeRecordKey,
@@ -174,7 +175,7 @@ export class GroupOffsets {
     { group, topics }: FetchOffsets,
   ): readonly FetchedOffset[] {
     const pending = this.#pending.keysOf(group);
-    if (pending.length === 0) return found;
+    if (pending.length === 0 || isMutated('pending-offsets-ignored')) return found;
     const asked = topics?.flatMap(({ topic, partitions }) =>
       partitions.length === 0
         ? pending.filter((key) => key.topic === topic)

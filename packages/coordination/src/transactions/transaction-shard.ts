@@ -5,6 +5,7 @@
  * Markers are ordered with a notice. The runtime delivers it only when the decision is committed (T1).
  */
 import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply, Shard } from '../shard.ts';
@@ -112,7 +113,8 @@ export class TransactionShard implements Shard<
     const draft = new Draft();
     for (const id of this.#table.all.keys()) {
       const known = this.#table.get(id);
-      if (known !== undefined) this.#entered(draft, id, known, now);
+      if (known === undefined || isMutated('loaded-transactions-forgotten')) continue;
+      this.#entered(draft, id, known, now);
     }
     return draft;
   }

@@ -10,6 +10,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
 import type { CallId, CallRefusal, Decision, Now, Reply, Shard } from '@relevo/coordination/shard';
@@ -245,7 +246,8 @@ export class RunningShard<Request, Response, Notice> {
       this.#refuse(replies, refusal);
       return false;
     }
-    if (this.#nextOffset <= this.#highWatermark) this.#deliver(decision);
+    const isEarly = isMutated('markers-before-decision') && notices.length > 0;
+    if (this.#nextOffset <= this.#highWatermark || isEarly) this.#deliver(decision);
     else if (replies.length > 0 || notices.length > 0) {
       const deadlineMs = this.#deps.clock.monotonicMs() + COMMIT_TIMEOUT_MS;
       this.#waiting.add(this.#nextOffset, deadlineMs, decision);

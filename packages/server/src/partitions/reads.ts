@@ -112,7 +112,9 @@ export class Reads {
         };
       }
       this.#checkRange(partition, offset);
-      const end = endOf(partition, options.upTo);
+      const readsAgain =
+        isMutated('watermark-read-twice') && options.upTo === 'stable' && offset < lastStableOffset;
+      const end = endOf(partition, readsAgain ? 'committed' : options.upTo);
       const isNothing = offset >= end || (options.maxBytes === 0 && !options.atLeastOne);
       const { maxBytes, atLeastOne, allocate } = options;
       const batches = isNothing

@@ -9,6 +9,7 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -135,7 +136,8 @@ export class TransactionalAppends {
         );
       }
       const latest = partitions.verify(write.at, write.producerId, write.producerEpoch);
-      if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
+      const isValid = latest === guard || isMutated('verified-only-before-append');
+      if (!isGuard(latest) || (isValid && failure === undefined)) return latest;
       guard = latest;
       if (clock.monotonicMs() < untilMs) continue;
       this.#missing.set(guard, Math.min(sequence, this.#missing.get(guard) ?? sequence));

@@ -28,6 +28,9 @@ const TOPIC_NAMES_TO: ReadonlyMap<number, number> = new Map([
 /** Fewer refreshes than this, as `retry.backoff.ms` of Kafka's clients. */
 const REFRESH_EVERY_MS = 100;
 
+/** By API key. */
+export type VersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
+
 export interface KafkaClientOptions {
   readonly ports: Ports;
   readonly prng: Prng;
@@ -35,6 +38,8 @@ export interface KafkaClientOptions {
   readonly clientId: string;
   /** One of these is drawn. Default: 1, 5 or 30 s. */
   readonly requestTimeoutsMs?: readonly number[] | undefined;
+  /** Versions are drawn within these. Default: all that both sides know. */
+  readonly versions?: VersionLimits | undefined;
   /** A broker has done what none may do. */
   readonly onWrong: (error: unknown) => void;
 }
@@ -186,7 +191,9 @@ export class KafkaClient {
     const { ports, clientId } = this.#options;
     return KafkaLink.open({
       ...{ ports, address, clientId, requestTimeoutMs: this.#requestTimeoutMs },
-      choose: (apiKey, min, max) => {
+      choose: (apiKey, oldest, newest) => {
+        const [from, to] = this.#options.versions?.get(apiKey) ?? [oldest, newest];
+        const [min, max] = [Math.max(from, oldest), Math.min(to, newest)];
         const drawn = this.#versions.get(apiKey) ?? this.prng.integer(min, max);
         this.#versions.set(apiKey, drawn);
         const knowsIds = (this.#versions.get(METADATA.key) ?? 0) >= TOPIC_IDS_FROM;

@@ -3,6 +3,7 @@ import type { Ports } from '@relevo/base/ports';
 import { hostOf } from '../simulated-cluster.ts';
 import type { World } from '../world.ts';
 import { KafkaClient } from './kafka-client.ts';
+import type { KafkaClientOptions } from './kafka-client.ts';
 
 const KAFKA_PORT = 9092;
 const HOST = 'kafka';
@@ -37,13 +38,17 @@ export class KafkaClients {
     return new KafkaClients(world, ports, hasProxies);
   }
 
-  connect(clientId: string): KafkaClient {
+  connect(
+    clientId: string,
+    options: Pick<KafkaClientOptions, 'requestTimeoutsMs' | 'versions'> = {},
+  ): KafkaClient {
     return new KafkaClient({
       ...{ ports: this.#ports, bootstrap: BOOTSTRAP, clientId },
       // On a slow network, the records of all leaders take longer than a second.
       requestTimeoutsMs: this.#hasProxies ? [5_000, 30_000] : undefined,
       onWrong: (error) => this.#world.fail(error),
       prng: this.#world.prng.split(`kafka/${clientId}`),
+      ...options,
     });
   }
 }

@@ -16,6 +16,7 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import { simulatedCodecs } from '../simulated-codecs.ts';
+import { AbortedProducers } from './aborted-producers.ts';
 import type { KafkaClient } from './kafka-client.ts';
 
 const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
@@ -60,6 +61,8 @@ interface Session {
 export interface KafkaFetchesOptions {
   readonly topic: string;
   readonly maxWaitMs: number;
+  /** `isolation.level=read_committed`. Default: false. */
+  readonly isCommittedOnly?: boolean;
 }
 
 export class KafkaFetches {
@@ -101,7 +104,8 @@ export class KafkaFetches {
       }),
     );
     const names = { topic, topicId: this.#client.topicId(topic) };
-    const facts = { maxWaitMs, minBytes: 1, maxBytes: 2 ** 23 };
+    const isolationLevel = this.#options.isCommittedOnly === true ? 1 : 0;
+    const facts = { isolationLevel, maxWaitMs, minBytes: 1, maxBytes: 2 ** 23 };
     if (!this.#hasSessions) {
       const topics = [fetchTopic({ ...names, partitions })];
       return fetchRequest({ ...facts, sessionEpoch: NO_SESSION, topics });
@@ -154,6 +158,7 @@ export class KafkaFetches {
       throw new Error(`lost-write: ${this.#options.topic}-${partition}: ${what}`);
     }
     const read: KafkaRecord[] = [];
+    const aborted = new AbortedProducers(data.abortedTransactions ?? []);
     let next = from;
     for (const { at, sizeInBytes, complete } of batchesOf(bytes)) {
       if (!complete) break;
@@ -162,7 +167,7 @@ export class KafkaFetches {
       }
       const header = readBatchHeader(bytes, at);
       next = { offset: header.nextOffset, epoch: header.partitionLeaderEpoch };
-      if (header.isControl) continue;
+      if (aborted.hides(header, bytes, at)) continue;
       const section = recordsSection(bytes, at, header);
       const plain =
         header.compression === 'none'

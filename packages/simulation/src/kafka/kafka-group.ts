@@ -7,11 +7,6 @@ import {
   ConsumerProtocolSubscriptionCodec,
   consumerProtocolSubscription,
 } from '@relevo/kafka/gen/consumer-protocol-subscription';
-import {
-  FindCoordinatorRequestCodec,
-  findCoordinatorRequest,
-} from '@relevo/kafka/gen/find-coordinator-request';
-import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
 import { HeartbeatRequestCodec, heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
 import { HeartbeatResponseCodec } from '@relevo/kafka/gen/heartbeat-response';
 import {
@@ -48,6 +43,7 @@ import {
   syncGroupRequestAssignment,
 } from '@relevo/kafka/gen/sync-group-request';
 import { SyncGroupResponseCodec } from '@relevo/kafka/gen/sync-group-response';
+import { findCoordinator } from './find-coordinator.ts';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
 import type { KafkaApi } from './kafka-link.ts';
@@ -61,11 +57,6 @@ const OFFSET_FETCH = {
   key: 9,
   request: OffsetFetchRequestCodec,
   response: OffsetFetchResponseCodec,
-};
-const FIND_COORDINATOR = {
-  key: 10,
-  request: FindCoordinatorRequestCodec,
-  response: FindCoordinatorResponseCodec,
 };
 const JOIN_GROUP = { key: 11, request: JoinGroupRequestCodec, response: JoinGroupResponseCodec };
 const HEARTBEAT = { key: 12, request: HeartbeatRequestCodec, response: HeartbeatResponseCodec };
@@ -90,6 +81,14 @@ export interface KafkaGroupOptions {
   readonly topic: string;
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;
+  /** `committed` waits for offsets in open transactions (KIP-447). Default: false. */
+  readonly requireStable?: boolean;
+}
+
+export interface MemberIdentity {
+  readonly groupId: string;
+  readonly generationId: number;
+  readonly memberId: string;
 }
 
 export class KafkaGroup {
@@ -146,7 +145,7 @@ export class KafkaGroup {
     const synced = await this.#ask(
       SYNC_GROUP,
       syncGroupRequest({
-        ...this.#identity(),
+        ...this.identity(),
         ...{ protocolType: PROTOCOL_TYPE, protocolName: joined.protocolName ?? ASSIGNOR },
         assignments: this.#assign(joined),
       }),
@@ -160,7 +159,7 @@ export class KafkaGroup {
   /** False: join again. */
   async heartbeat(): Promise<boolean> {
     const sentMs = this.#nowMs();
-    const answer = await this.#ask(HEARTBEAT, heartbeatRequest(this.#identity()));
+    const answer = await this.#ask(HEARTBEAT, heartbeatRequest(this.identity()));
     if (answer?.errorCode === 0) this.#renewedMs = sentMs;
     return (
       answer === undefined || answer.errorCode === 0 || OTHER_COORDINATOR.has(answer.errorCode)
@@ -175,6 +174,7 @@ export class KafkaGroup {
     const answer = await this.#ask(
       OFFSET_FETCH,
       offsetFetchRequest({
+        requireStable: this.#options.requireStable ?? false,
         groupId,
         topics: [offsetFetchRequestTopic({ name, partitionIndexes })],
         groups: [
@@ -200,7 +200,7 @@ export class KafkaGroup {
     const partitions = [...offsets].map(([partitionIndex, committedOffset]) =>
       offsetCommitRequestPartition({ partitionIndex, committedOffset, committedMetadata: '' }),
     );
-    const { groupId, generationId, memberId } = this.#identity();
+    const { groupId, generationId, memberId } = this.identity();
     const answer = await this.#ask(
       OFFSET_COMMIT,
       offsetCommitRequest({
@@ -217,7 +217,7 @@ export class KafkaGroup {
 
   async leave(): Promise<void> {
     if (this.#memberId === '') return;
-    const { groupId, memberId } = this.#identity();
+    const { groupId, memberId } = this.identity();
     const members = [memberIdentity({ memberId })];
     await this.#ask(LEAVE_GROUP, leaveGroupRequest({ groupId, memberId, members }));
   }
@@ -226,7 +226,7 @@ export class KafkaGroup {
     return this.#client.ports.clock.monotonicMs();
   }
 
-  #identity(): { groupId: string; generationId: number; memberId: string } {
+  identity(): MemberIdentity {
     const { group: groupId } = this.#options;
     return { groupId, generationId: this.#generation, memberId: this.#memberId };
   }
@@ -278,13 +278,7 @@ export class KafkaGroup {
     await this.#client.pause(BACKOFF_MS);
     // Its address comes with the metadata.
     await this.#client.refresh([this.#options.topic]);
-    const request = findCoordinatorRequest({ key, keyType: 0, coordinatorKeys: [key] });
-    const { errorCode, nodeId, coordinators } = await this.#client.callAny(
-      FIND_COORDINATOR,
-      request,
-    );
-    const found = coordinators[0] ?? { errorCode, nodeId };
-    return found.errorCode === 0 ? found.nodeId : undefined;
+    return findCoordinator(this.#client, 'group', key);
   }
 }
 

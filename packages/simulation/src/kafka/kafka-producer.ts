@@ -16,25 +16,33 @@ import {
   InitProducerIdRequestCodec,
   initProducerIdRequest,
 } from '@relevo/kafka/gen/init-producer-id-request';
+import type { InitProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
 import { InitProducerIdResponseCodec } from '@relevo/kafka/gen/init-producer-id-response';
+import type { InitProducerIdResponse } from '@relevo/kafka/gen/init-producer-id-response';
 import {
   ProduceRequestCodec,
   partitionProduceData,
   produceRequest,
   topicProduceData,
 } from '@relevo/kafka/gen/produce-request';
+import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
 import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
-import type { PartitionProduceResponse } from '@relevo/kafka/gen/produce-response';
+import type { PartitionProduceResponse, ProduceResponse } from '@relevo/kafka/gen/produce-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
+import type { KafkaApi } from './kafka-link.ts';
 
-const INIT_PRODUCER_ID = {
+export const INIT_PRODUCER_ID: KafkaApi<InitProducerIdRequest, InitProducerIdResponse> = {
   key: 22,
   request: InitProducerIdRequestCodec,
   response: InitProducerIdResponseCodec,
 };
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
+export const PRODUCE: KafkaApi<ProduceRequest, ProduceResponse> = {
+  key: 0,
+  request: ProduceRequestCodec,
+  response: ProduceResponseCodec,
+};
 
 /** `max.in.flight.requests.per.connection` */
 const UNDER_WAY_MAX = 5;

@@ -1,0 +1,203 @@
+/** The requests of a transactional producer of the Kafka protocol, and who gets each of them. */
+import { defined } from '@relevo/base/assert';
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { AddOffsetsToTxnRequestCodec } from '@relevo/kafka/gen/add-offsets-to-txn-request';
+import { AddOffsetsToTxnResponseCodec } from '@relevo/kafka/gen/add-offsets-to-txn-response';
+import {
+  AddPartitionsToTxnRequestCodec,
+  addPartitionsToTxnRequest,
+} from '@relevo/kafka/gen/add-partitions-to-txn-request';
+import { AddPartitionsToTxnResponseCodec } from '@relevo/kafka/gen/add-partitions-to-txn-response';
+import { EndTxnRequestCodec } from '@relevo/kafka/gen/end-txn-request';
+import { EndTxnResponseCodec } from '@relevo/kafka/gen/end-txn-response';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { produceRequest } from '@relevo/kafka/gen/produce-request';
+import {
+  TxnOffsetCommitRequestCodec,
+  txnOffsetCommitRequest,
+  txnOffsetCommitRequestPartition,
+} from '@relevo/kafka/gen/txn-offset-commit-request';
+import { TxnOffsetCommitResponseCodec } from '@relevo/kafka/gen/txn-offset-commit-response';
+import { findCoordinator } from './find-coordinator.ts';
+import type { KafkaClient, VersionLimits } from './kafka-client.ts';
+import type { MemberIdentity } from './kafka-group.ts';
+import { KafkaDisconnected } from './kafka-link.ts';
+import { INIT_PRODUCER_ID, PRODUCE } from './kafka-producer.ts';
+
+const ADD_PARTITIONS = {
+  key: 24,
+  request: AddPartitionsToTxnRequestCodec,
+  response: AddPartitionsToTxnResponseCodec,
+};
+const ADD_OFFSETS = {
+  key: 25,
+  request: AddOffsetsToTxnRequestCodec,
+  response: AddOffsetsToTxnResponseCodec,
+};
+const END_TXN = { key: 26, request: EndTxnRequestCodec, response: EndTxnResponseCodec };
+const COMMIT_OFFSETS = {
+  key: 28,
+  request: TxnOffsetCommitRequestCodec,
+  response: TxnOffsetCommitResponseCodec,
+};
+const FIND_COORDINATOR_KEY = 10;
+const PRODUCE_TIMEOUT_MS = 5_000;
+
+/** The versions of the requests tell a broker which `transaction.version` a client follows. */
+export const versionLimits = (version: 1 | 2): VersionLimits =>
+  new Map<number, readonly [number, number]>([
+    [FIND_COORDINATOR_KEY, [1, Infinity]],
+    [INIT_PRODUCER_ID.key, [3, Infinity]],
+    [ADD_PARTITIONS.key, [0, 3]],
+    [PRODUCE.key, version === 1 ? [3, 11] : [12, Infinity]],
+    [END_TXN.key, version === 1 ? [0, 4] : [5, Infinity]],
+    [COMMIT_OFFSETS.key, version === 1 ? [3, 4] : [5, Infinity]],
+  ]);
+
+export interface Identity {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+export interface Claim extends Identity {
+  readonly transactionalId: string;
+}
+
+export interface TopicPartition {
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export interface GroupOffsets {
+  readonly member: MemberIdentity;
+  readonly topic: string;
+  readonly offsets: ReadonlyMap<number, number>;
+}
+
+export interface Answer<Response = unknown> {
+  /** Undefined: the request has succeeded. */
+  readonly error: ErrorCode | undefined;
+  readonly response: Response;
+  /** An earlier attempt may have been carried out, or may still be. */
+  readonly wasRepeated: boolean;
+}
+
+type Target = TopicPartition | { readonly kind: 'group' | 'transaction'; readonly key: string };
+
+/** Each call is repeated until it has an answer that is not retriable. */
+export class TransactionCalls {
+  readonly #client: KafkaClient;
+  readonly #topics: readonly string[];
+  readonly #coordinators = new Map<string, number | undefined>();
+  readonly #connected: Promise<void>;
+
+  constructor(client: KafkaClient, topics: readonly string[]) {
+    this.#client = client;
+    this.#topics = topics;
+    this.#connected = client.refresh(topics);
+  }
+
+  /** A new producer has id and epoch -1. */
+  init(claim: Claim, transactionTimeoutMs: number): Promise<Answer<Identity>> {
+    const request = initProducerIdRequest({ ...claim, transactionTimeoutMs });
+    return this.#call(coordinatorOf(claim), (node) =>
+      this.#client.call(node, INIT_PRODUCER_ID, request),
+    );
+  }
+
+  addPartition(claim: Claim, { topic, partition }: TopicPartition): Promise<Answer> {
+    const request = addPartitionsToTxnRequest({
+      v3AndBelowTransactionalId: claim.transactionalId,
+      v3AndBelowProducerId: claim.producerId,
+      v3AndBelowProducerEpoch: claim.producerEpoch,
+      v3AndBelowTopics: [{ name: topic, partitions: [partition] }],
+    });
+    return this.#call(coordinatorOf(claim), async (node) => {
+      const response = await this.#client.call(node, ADD_PARTITIONS, request);
+      const result = response.resultsByTopicV3AndBelow[0]?.resultsByPartition[0];
+      return { errorCode: defined(result, 'the response has the partition').partitionErrorCode };
+    });
+  }
+
+  produce(
+    { transactionalId }: Claim,
+    at: TopicPartition,
+    records: Uint8Array,
+  ): Promise<Answer<{ readonly baseOffset: number }>> {
+    return this.#call(at, async (node) => {
+      const partitionData = [{ index: at.partition, records }];
+      const topicData = [
+        { name: at.topic, topicId: this.#client.topicId(at.topic), partitionData },
+      ];
+      const request = produceRequest({
+        transactionalId,
+        acks: -1,
+        timeoutMs: PRODUCE_TIMEOUT_MS,
+        topicData,
+      });
+      const { responses } = await this.#client.call(node, PRODUCE, request);
+      return defined(responses[0]?.partitionResponses[0], 'the response has the partition');
+    });
+  }
+
+  addOffsets(claim: Claim, groupId: string): Promise<Answer> {
+    return this.#call(coordinatorOf(claim), (node) =>
+      this.#client.call(node, ADD_OFFSETS, { ...claim, groupId }),
+    );
+  }
+
+  commitOffsets(claim: Claim, { member, topic, offsets }: GroupOffsets): Promise<Answer> {
+    const partitions = Array.from(offsets, ([partitionIndex, committedOffset]) =>
+      txnOffsetCommitRequestPartition({ partitionIndex, committedOffset }),
+    );
+    const request = txnOffsetCommitRequest({
+      ...claim,
+      ...member,
+      topics: [{ name: topic, partitions }],
+    });
+    return this.#call({ kind: 'group', key: member.groupId }, async (node) => {
+      const { topics } = await this.#client.call(node, COMMIT_OFFSETS, request);
+      const results = defined(topics[0], 'the response has the topic').partitions;
+      return results.find(({ errorCode }) => errorCode !== 0) ?? { errorCode: 0 };
+    });
+  }
+
+  end(claim: Claim, committed: boolean): Promise<Answer<Identity>> {
+    return this.#call(coordinatorOf(claim), (node) =>
+      this.#client.call(node, END_TXN, { ...claim, committed }),
+    );
+  }
+
+  async #call<Response extends { readonly errorCode: number }>(
+    target: Target,
+    send: (node: number) => Promise<Response>,
+  ): Promise<Answer<Response>> {
+    await this.#connected;
+    for (let wasRepeated = false; ; wasRepeated = true) {
+      try {
+        const response = await send((await this.#nodeOf(target)) ?? -1);
+        const error = response.errorCode === 0 ? undefined : errorCodeOf(response.errorCode);
+        if (error === undefined || !ERRORS[error].retriable)
+          return { error, response, wasRepeated };
+      } catch (error) {
+        if (!(error instanceof KafkaDisconnected)) throw error;
+      }
+      this.#coordinators.clear();
+      await this.#client.refresh(this.#topics);
+    }
+  }
+
+  async #nodeOf(target: Target): Promise<number | undefined> {
+    if ('topic' in target) return this.#client.leaders(target.topic).get(target.partition)?.node;
+    const { kind, key } = target;
+    const node = this.#coordinators.get(kind) ?? (await findCoordinator(this.#client, kind, key));
+    this.#coordinators.set(kind, node);
+    return node;
+  }
+}
+
+const coordinatorOf = ({ transactionalId }: Claim): Target => ({
+  kind: 'transaction',
+  key: transactionalId,
+});

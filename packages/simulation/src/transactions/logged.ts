@@ -1,0 +1,86 @@
+/** The contents of logs, as the checkers see them. Times are those of the world, in ms. */
+
+export type Result = 'commit' | 'abort';
+
+export interface LoggedRecord {
+  readonly offset: number;
+  readonly key: string;
+  readonly value: string;
+}
+
+export interface Batch {
+  readonly offset: number;
+  readonly nextOffset: number;
+  readonly leaderEpoch: number;
+  /** -1: none. In this scenario all batches with a producer are transactional. */
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  /** -1: none. */
+  readonly sequence: number;
+  readonly marker: Result | undefined;
+  /** Without key and value in internal topics. */
+  readonly records: readonly LoggedRecord[];
+  /** Only in `__transaction_state`. */
+  readonly states: readonly CoordinatorState[];
+}
+
+export interface Times {
+  /** When the leader wrote it. */
+  readonly writtenMs: number;
+  /** When a second broker wrote it. */
+  replicatedMs: number;
+}
+
+export interface LoggedBatch extends Batch, Times {}
+
+export interface CoordinatorState {
+  readonly transactionalId: string;
+  /** Kafka's name of the state. `Dead`: the id has expired. */
+  readonly state: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  readonly partitions: readonly string[];
+}
+
+/** By partition: all batches from offset 0 on, as they were before compaction. */
+export type Logs = ReadonlyMap<string, readonly LoggedBatch[]>;
+
+/** What a transaction has written to one partition. */
+export interface Span<Of extends Batch = LoggedBatch> {
+  readonly batches: [Of, ...Of[]];
+  /** The producer's next marker; undefined: there is none. */
+  end: Of | undefined;
+}
+
+/** In the order of their first offsets. */
+export function spansOf<Of extends Batch>(log: readonly Of[]): Span<Of>[] {
+  const spans: Span<Of>[] = [];
+  const open = new Map<number, Span<Of>>();
+  for (const batch of log.filter(({ producerId }) => producerId >= 0)) {
+    const span = open.get(batch.producerId);
+    if (batch.marker !== undefined) {
+      if (span !== undefined) span.end = batch;
+      open.delete(batch.producerId);
+    } else if (span === undefined) {
+      const begun: Span<Of> = { batches: [batch], end: undefined };
+      open.set(batch.producerId, begun);
+      spans.push(begun);
+    } else span.batches.push(batch);
+  }
+  return spans;
+}
+
+export const recordsOf = ({ batches }: Span<Batch>): LoggedRecord[] =>
+  batches.flatMap(({ records }) => records);
+
+/** What a read_committed reader must get, in order. */
+export const committedRecords = (log: readonly Batch[]): LoggedRecord[] =>
+  spansOf(log)
+    .filter(({ end }) => end?.marker === 'commit')
+    .flatMap(recordsOf)
+    .sort((one, other) => one.offset - other.offset);
+
+/** What compaction must keep. */
+export const latestByKey = (records: readonly LoggedRecord[]): LoggedRecord[] => [
+  ...new Map(records.map((record) => [record.key, record])).values(),
+];

@@ -1,0 +1,150 @@
+/** Three brokers with short timeouts and tiny segments, and what the checkers can see of them. */
+import { defined } from '@relevo/base/assert';
+import { parsePartitionName } from '@relevo/log/file-names';
+import type { BrokerParts } from '@relevo/server/node-types';
+import type {
+  LedPartition,
+  PartitionAddress,
+  PartitionIo,
+} from '@relevo/server/partitions/partition-io';
+import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
+import { SimulatedCluster } from '../simulated-cluster.ts';
+import type { World } from '../world.ts';
+import { checkLeader, checkReplica } from './check-logs.ts';
+import { LogRecorder, storedLog } from './log-recorder.ts';
+import type { Logs } from './logged.ts';
+import { COMPACTED, EXPIRATION_MS, SESSION_TIMEOUT_MS } from './stage.ts';
+
+const DAY_MS = 86_400_000;
+/** Covers the drift of a broker's clock. */
+const DRIFT_MS = 5;
+
+export const isCompacted = (partition: string): boolean =>
+  partition.startsWith(COMPACTED) || partition.startsWith('__');
+
+interface Leader extends LedPartition {
+  readonly partitions: PartitionIo;
+  readonly at: PartitionAddress;
+}
+
+export class ObservedCluster {
+  readonly cluster: SimulatedCluster;
+  readonly recorder: LogRecorder;
+  readonly #world: World;
+  readonly #parts = new Map<number, BrokerParts>();
+  readonly #producerExpirationMs: number;
+
+  constructor(world: World) {
+    this.#world = world;
+    const prng = world.prng.split('settings');
+    this.#producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
+    const numbers = {
+      'broker.session.timeout.ms': 1_000,
+      'replica.lag.time.max.ms': 1_500,
+      'leader.handback.delay.ms': 200,
+      'log.roll.ms': prng.pick([1_000, 1_000, 1_000, DAY_MS]),
+      'log.cleaner.backoff.ms': 500,
+      'log.cleaner.dedupe.buffer.size': 65_536,
+      'offsets.topic.num.partitions': 1,
+      'group.consumer.session.timeout.ms': SESSION_TIMEOUT_MS,
+      'group.consumer.heartbeat.interval.ms': 400,
+      'group.consumer.disconnect.grace.ms': 1_200,
+      'group.min.session.timeout.ms': SESSION_TIMEOUT_MS,
+      'group.initial.rebalance.delay.ms': 0,
+      'transaction.state.log.num.partitions': prng.integer(1, 2),
+      'transactional.id.expiration.ms': prng.pick([EXPIRATION_MS, DAY_MS, DAY_MS]),
+      'producer.id.expiration.ms': this.#producerExpirationMs,
+    };
+    const settings = Object.fromEntries(
+      Object.entries(numbers).map(([name, value]) => [name, String(value)]),
+    );
+    this.cluster = new SimulatedCluster(world, {
+      settings: () => ({ ...KAFKA_SETTINGS, ...settings }),
+      components: (id, _, parts) => {
+        this.#parts.set(id, parts);
+        return [];
+      },
+    });
+    this.recorder = new LogRecorder(world, this.cluster.replicas());
+  }
+
+  /** Why brokers do not serve, or replicas are not in sync. */
+  unhealthy(): string[] {
+    const { ids } = this.cluster;
+    return [
+      ...ids.filter((id) => !this.#serves(id)).map((id) => `broker ${id} does not serve`),
+      ...this.recorder.partitions
+        .filter((name) => this.leaderOf(name)?.isr.length !== ids.length)
+        .map((name) => `${name} is not in sync`),
+    ];
+  }
+
+  /** The partitions with an open transaction, or with records that are not replicated. */
+  unstable(): string[] {
+    return this.recorder.partitions.flatMap((name) => {
+      const { lastStableOffset = -1, logEndOffset } = this.leaderOf(name) ?? {};
+      return lastStableOffset === logEndOffset
+        ? []
+        : [`${name} is stable up to ${lastStableOffset} of ${logEndOffset}`];
+    });
+  }
+
+  /** Complete if nothing is unhealthy or unstable. */
+  logs(): Logs {
+    const replica = defined(this.cluster.replicas()[0], 'the cluster has a broker');
+    return new Map(
+      this.recorder.partitions.map((name) => [name, this.recorder.logOf(replica, name)]),
+    );
+  }
+
+  *checkLeaders(): Generator<string> {
+    const expiredMs = this.#world.nowMs - this.#producerExpirationMs + DRIFT_MS;
+    for (const name of this.recorder.partitions) {
+      const leader = this.leaderOf(name);
+      if (leader === undefined) continue;
+      const producers = leader.partitions.producers(leader.at);
+      if ('kind' in producers) continue;
+      const producerIds = producers.map(({ producerId }) => producerId);
+      const own = this.recorder
+        .appended(name)
+        .filter(({ leaderEpoch }) => leaderEpoch === leader.leaderEpoch);
+      yield* checkLeader({ ...leader, name, producerIds }, own, expiredMs);
+    }
+  }
+
+  /** `count` is told where compaction has removed something. */
+  *checkReplicas(logs: Logs, count: (what: string) => void): Generator<string> {
+    for (const replica of this.cluster.replicas()) {
+      for (const [partition, log] of logs) {
+        const stored = storedLog(replica, partition);
+        const [kept, all] = [stored, log].map(
+          (batches) => batches.filter(({ marker }) => marker !== undefined).length,
+        );
+        if (stored.length < log.length) count(`compaction has removed batches of ${partition}`);
+        if (kept !== all) count(`compaction has removed markers of ${partition}`);
+        const name = `${partition} on broker ${replica.broker}`;
+        yield* checkReplica({ name, stored, isCompacted: isCompacted(partition) }, log);
+      }
+    }
+  }
+
+  #serves(id: number): boolean {
+    const { alive, paused } = this.cluster.process(id);
+    const node = alive && !paused ? this.cluster.node(id) : undefined;
+    return node !== undefined && node.unready() === undefined;
+  }
+
+  leaderOf(name: string): Leader | undefined {
+    const { topic, partition } = defined(
+      parsePartitionName(name),
+      'a log has the name of a partition',
+    );
+    for (const [id, { partitions, image }] of this.#parts) {
+      if (!this.#serves(id)) continue;
+      const at = { topicId: image().topicsByName.get(topic)?.id ?? '', partition };
+      const led = partitions.led(at);
+      if (led !== undefined) return { ...led, partitions, at };
+    }
+    return undefined;
+  }
+}

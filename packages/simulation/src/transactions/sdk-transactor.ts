@@ -1,0 +1,70 @@
+/** Transactions of the production SDK. */
+import { RelevoError } from '@relevo/client/errors';
+import type { Producer } from '@relevo/client/producer/producer';
+import type { Relevo } from '@relevo/client/relevo';
+import { TRANSACTION_TIMEOUT_MS } from './stage.ts';
+import type { Actor, Transactor, Write } from './stage.ts';
+import type { Outcome } from './transaction-history.ts';
+
+/** Any other error with a known outcome fails the run. */
+const EXPECTED: ReadonlySet<string> = new Set([
+  'PRODUCER_FENCED',
+  'TIMED_OUT',
+  'TRANSACTION_ABORTED',
+]);
+
+class WantedAbort extends Error {}
+
+export class SdkTransactor implements Transactor {
+  readonly #actor: Actor;
+  readonly #producer: Producer;
+  isFenced = false;
+
+  constructor(actor: Actor, client: Relevo) {
+    this.#actor = actor;
+    this.#producer = client.producer({
+      transactionalId: actor.name,
+      transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+      lingerMs: actor.prng.pick([0, 2]),
+      deliveryTimeoutMs: actor.prng.pick([1_500, 120_000]),
+    });
+  }
+
+  async run(work: (write: Write) => Promise<boolean>, attempts: number): Promise<Outcome> {
+    try {
+      await this.#producer.transaction(
+        async (tx) => {
+          let failure: RelevoError | undefined;
+          const commits = await work(async (at, records) => {
+            try {
+              const receipts = await Promise.all(
+                records.map((record) => tx.send({ ...at, ...record })),
+              );
+              return receipts.map(({ offset }) => offset);
+            } catch (error) {
+              if (!(error instanceof RelevoError)) throw error;
+              failure ??= error;
+              return undefined;
+            }
+          });
+          if (!commits) throw failure ?? new WantedAbort();
+        },
+        { attempts },
+      );
+      return 'committed';
+    } catch (error) {
+      return this.#outcomeOf(error);
+    }
+  }
+
+  #outcomeOf(error: unknown): Outcome {
+    if (error instanceof WantedAbort) return 'aborted';
+    if (!(error instanceof RelevoError)) throw error;
+    this.#actor.stage.count(`SDK: ${error.code}`);
+    this.#actor.stage.world.note('refused', this.#actor.name, error.message);
+    this.isFenced = error.code === 'PRODUCER_FENCED';
+    if (error.outcomeUnknown) return 'unknown';
+    if (!EXPECTED.has(error.code)) throw error;
+    return 'aborted';
+  }
+}
