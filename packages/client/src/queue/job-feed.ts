@@ -111,6 +111,7 @@ export class JobFeed {
       const held = this.#session?.take();
       if (held === undefined) return;
       this.#beginTurn(startedMs);
+      this.#prefetch.started(startedMs);
       this.#started.add(held);
       const bytes = (held.record.key?.length ?? 0) + (held.record.value?.length ?? 0);
       this.#waiting.shift()?.({ held, startedMs, bytes });

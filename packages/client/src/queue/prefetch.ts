@@ -2,8 +2,10 @@
 
 /** Jobs are fetched for this much work. It hides a round trip, and lets one message carry several jobs. */
 const AHEAD_MS = 80;
-/** If no job has finished for this long, the estimate starts again. */
-const STALE_MS = 200;
+/** If the worker has worked for this long without finishing a job, the estimate starts again. */
+const SLOW_JOB_MS = 200;
+/** It also starts again after waiting this long for jobs. This must exceed the round trip to a distant or busy leader. */
+const IDLE_MS = 2000;
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 /** The weight of the latest job in the averages. */
 const WEIGHT = 1 / 8;
@@ -14,15 +16,20 @@ export class Prefetch {
   #jobBytes = 0;
   /** The prefetch grows by at most one with each finished job, so a few fast jobs cannot make it large. */
   #finished = 0;
-  #finishedMs = -Infinity;
+  /** When the estimate starts again, unless a job finishes. */
+  #staleMs = -Infinity;
 
   constructor(max: number) {
     this.#max = max;
   }
 
+  started(nowMs: number): void {
+    this.#staleMs = Math.min(this.#staleMs, nowMs + SLOW_JOB_MS);
+  }
+
   finished(job: { readonly startedMs: number; readonly bytes: number }, nowMs: number): void {
-    if (nowMs - this.#finishedMs > STALE_MS) this.#finished = 0;
-    this.#finishedMs = nowMs;
+    if (nowMs > this.#staleMs) this.#finished = 0;
+    this.#staleMs = nowMs + IDLE_MS;
     const weight = Math.max(WEIGHT, 1 / ++this.#finished);
     this.#jobMs += (nowMs - job.startedMs - this.#jobMs) * weight;
     this.#jobBytes += (job.bytes - this.#jobBytes) * weight;
@@ -30,7 +37,7 @@ export class Prefetch {
 
   /** `loops`: how many jobs run side by side. */
   count(loops: number, nowMs: number): number {
-    if (nowMs - this.#finishedMs > STALE_MS) return 0;
+    if (nowMs > this.#staleMs) return 0;
     const byTime = this.#jobMs > 0 ? (loops * AHEAD_MS) / this.#jobMs : Infinity;
     const byBytes = AHEAD_BYTES_MAX / Math.max(1, this.#jobBytes);
     return Math.floor(Math.min(this.#max, this.#finished, byTime, byBytes));

@@ -1,3 +1,4 @@
+import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
 import { describe, expect, test } from 'vitest';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
@@ -50,6 +51,19 @@ describe('sharing jobs', () => {
       scene.work(await scene.worker('b'));
       await scene.world.sleep(1500);
       expect(scene.started.map(({ job }) => job.attempt)).toEqual(upTo(200).map(() => 1));
+    }),
+  );
+
+  test(
+    'a worker fetches fast jobs ahead also when a round trip takes 300 ms',
+    queueScenario(async (scene) => {
+      await scene.write(500);
+      const worker = await scene.worker('a');
+      scene.world.network.setProfile({ ...DEFAULT_LINK, minMs: 150 });
+      scene.work(worker, () => worker.sleep(1));
+      await scene.untilStarted(1);
+      await scene.world.sleep(5000);
+      expect(scene.started.length).toBe(500);
     }),
   );
 
