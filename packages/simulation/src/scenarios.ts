@@ -20,6 +20,7 @@ import { namesRun } from './scenarios/names.ts';
 import { numberedSendsRun } from './scenarios/numbered-sends.ts';
 import { olderDiskRun } from './scenarios/older-disk.ts';
 import { overloadRun } from './scenarios/overload.ts';
+import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
@@ -54,6 +55,7 @@ export type ScenarioName =
   | 'numbered-sends'
   | 'older-disk'
   | 'overload'
+  | 'queues'
   | 'quiet-damage'
   | 'slow-groups'
   | 'stale-reads'
@@ -83,6 +85,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   'numbered-sends': numberedSendsRun,
   'older-disk': olderDiskRun,
   overload: overloadRun,
+  queues: queuesRun,
   'quiet-damage': quietDamageRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,

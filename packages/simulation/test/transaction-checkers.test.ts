@@ -1,7 +1,7 @@
 /** Each checker of the scenario `transactions` accepts a correct run, and names what is wrong with a broken one. */
 import { checkExactlyOnce, checkHistory } from '@relevo/simulation/transactions/check-history';
 import { checkLeader, checkLogs, checkReplica } from '@relevo/simulation/transactions/check-logs';
-import type { LoggedBatch, LoggedRecord, Logs } from '@relevo/simulation/transactions/logged';
+import type { LoggedBatch, LoggedRecord, Logs } from '@relevo/simulation/stage/logged';
 import type { Attempt, Read } from '@relevo/simulation/transactions/transaction-history';
 import { describe, expect, test } from 'vitest';
 

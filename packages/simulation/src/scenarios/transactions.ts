@@ -2,19 +2,24 @@
  * Writers, processors and read_committed readers of both protocols, while brokers and clients fail. After the faults each
  * writer must commit again, and nothing may stay open. `../transactions/README.md` lists what is checked.
  */
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client/relevo';
-import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { Prng } from '../prng.ts';
+import type { Prng } from '../prng.ts';
+import { Faults } from '../stage/faults.ts';
+import type { Triggers } from '../stage/faults.ts';
+import { committedRecords } from '../stage/logged.ts';
+import type { LoggedRecord, Logs } from '../stage/logged.ts';
+import { ObservedCluster } from '../stage/observed-cluster.ts';
+import { bootActor } from '../stage/stage.ts';
+import { report, stagedRun } from '../stage/staged-run.ts';
+import type { WorkloadFigures } from '../stage/staged-run.ts';
+import { checkLeaders, checkReplicas, isCompacted } from '../transactions/check-cluster.ts';
 import { checkExactlyOnce, checkHistory } from '../transactions/check-history.ts';
 import { checkLogs } from '../transactions/check-logs.ts';
-import { Faults } from '../transactions/faults.ts';
 import { skipEpochs } from '../transactions/late-epochs.ts';
 import { copyMarkers } from '../transactions/late-markers.ts';
-import { committedRecords } from '../transactions/logged.ts';
-import type { LoggedRecord, Logs } from '../transactions/logged.ts';
-import { ObservedCluster, isCompacted } from '../transactions/observed-cluster.ts';
 import { runProcessor } from '../transactions/processors.ts';
 import { readWithKafka, readWithSdk } from '../transactions/readers.ts';
 import {
@@ -29,8 +34,7 @@ import type { Actor, ClientKind, Stage } from '../transactions/stage.ts';
 import type { Outcome, Read } from '../transactions/transaction-history.ts';
 import { Writer } from '../transactions/writer.ts';
 import { connectClient } from '../workload.ts';
-import { World, printFields } from '../world.ts';
-import type { LogLine } from '../world.ts';
+import type { World } from '../world.ts';
 
 const KINDS: readonly ClientKind[] = ['sdk', 1, 2];
 const WITHIN_MS = 40_000;
@@ -39,38 +43,20 @@ const LOOK_MS = 200;
 const ABORT_SLACK_MS = 300;
 /** A fault of a broker can still move coordinators this long after the cluster looks healthy. */
 const AFTERMATH_MS = 2_000;
-const SHOWN_PER_KIND = 2;
+const TRIGGERS: Triggers = {
+  'a partition is added': ({ states }) => states.some(({ state }) => state === 'Ongoing'),
+  'records are written': ({ sequence }) => sequence >= 0,
+  'offsets are written': ({ partition, producerId }) =>
+    partition.startsWith(GROUPS_TOPIC) && producerId >= 0,
+  'a decision is written': ({ states }) => states.some(({ state }) => state.startsWith('Prepare')),
+  'a marker is written': ({ marker }) => marker !== undefined,
+};
 
-export async function transactionsRun(
+export function transactionsRun(
   seed: number | string,
-  { onLog }: RunOptions = {},
+  options: RunOptions = {},
 ): Promise<RunFigures> {
-  const prng = new Prng(seed).split('world');
-  const profile = {
-    minMs: 0.02,
-    meanMs: prng.pick([0.2, 1]),
-    tailChance: prng.pick([0.005, 0.05]),
-    tailMs: 10,
-    // A marker can then overtake the coordinator's answer about the same transaction.
-    hiccups: {
-      path: CoordinatorsService.calls.path,
-      chance: prng.pick([0, 0.3, 0.3, 0.3]),
-      maxMs: 50,
-    },
-    breakChance: 0,
-    bytesPerMs: 100_000,
-  };
-  const world = new World({
-    seed,
-    network: { profile, lanes: prng.pick([1, 4]) },
-    onLog: (line) => {
-      onLog?.(line);
-      if (line.level === 'error') run.errorLogged(line);
-    },
-  });
-  const run: TransactionsRun = new TransactionsRun(world);
-  await world.run(() => run.run());
-  return run.figures();
+  return stagedRun(seed, options, (world) => new TransactionsRun(world));
 }
 
 class TransactionsRun {
@@ -78,7 +64,7 @@ class TransactionsRun {
   readonly #prng: Prng;
   readonly #observed: ObservedCluster;
   readonly #stage: Stage;
-  readonly #faults: Faults;
+  readonly faults: Faults;
   readonly #coverage: Record<string, number> = {};
   /** The writers and processors, each with the function that boots it. */
   readonly #clients = new Map<string, () => void>();
@@ -100,7 +86,7 @@ class TransactionsRun {
         world.note('count', 'scenario', what);
       },
     };
-    this.#faults = new Faults(this.#stage, this.#observed.cluster, this.#observed.recorder);
+    this.faults = new Faults(this.#stage, this.#observed.cluster, this.#observed.recorder);
   }
 
   async run(): Promise<void> {
@@ -131,24 +117,14 @@ class TransactionsRun {
     report(this.#check());
   }
 
-  errorLogged({ process, event, fields }: LogLine): void {
-    if (this.#faults.hadBadDisk(process)) return;
-    this.#world.fail(new Error(`${process} logged an error: ${event} ${printFields(fields)}`));
-  }
-
-  figures(): RunFigures {
-    const { trace, prng, nowMs } = this.#world;
+  figures(): WorkloadFigures {
     const count = (wanted: Outcome): number =>
       this.#stage.history.attempts.filter(({ outcome }) => outcome === wanted).length;
     return {
       acknowledged: count('committed'),
       unknown: count('unknown'),
       failed: count('aborted'),
-      ...{ failoverMs: [], wholeMs: [], elections: 0 },
-      events: trace.events,
-      virtualMs: nowMs,
       coverage: this.#coverage,
-      fingerprint: `${trace.hash}-${prng.recorder.last}`,
     };
   }
 
@@ -195,22 +171,16 @@ class TransactionsRun {
   }
 
   #boot(name: string, main: (actor: Actor) => Promise<void>): void {
-    const process = this.#world.process(name);
-    process.boot((ports) => {
-      const prng = this.#prng.split(`${name}/${process.incarnation}`);
-      main({ stage: this.#stage, name, ports, prng }).catch((error: unknown) =>
-        this.#world.fail(error),
-      );
-    });
+    bootActor({ stage: this.#stage, name, prng: this.#prng }, main);
   }
 
   // -------------------------------------------------------------------------------------- faults
 
   async #disturb(): Promise<void> {
     const prng = this.#prng;
-    const faults = this.#faults;
+    const faults = this.faults;
     for (let round = prng.integer(1, 3); round > 0; round--) {
-      const broker = await faults.aim();
+      const broker = await faults.aim(TRIGGERS);
       this.#stage.phase = 'faults';
       const hurt = [...this.#clients].filter(() => prng.chance(0.25));
       const running = hurt.map(([name, boot]) => faults.hurtClient(name, boot));
@@ -269,14 +239,14 @@ class TransactionsRun {
   async #watchLeaders(): Promise<void> {
     for (;;) {
       await this.#world.sleep(LOOK_MS);
-      report(this.#observed.checkLeaders());
+      report(checkLeaders(this.#observed, this.#world.nowMs));
     }
   }
 
   *#check(): Generator<string> {
     const logs = this.#observed.logs();
     yield* checkLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
-    yield* this.#observed.checkReplicas(logs, this.#stage.count);
+    yield* checkReplicas(this.#observed, logs, this.#stage.count);
     yield* checkHistory(this.#stage.history, ofUsers(logs), isCompacted);
     yield* checkExactlyOnce(committedIn(logs, INPUT), committedIn(logs, OUTPUT));
   }
@@ -306,15 +276,4 @@ function incomplete(logs: Logs): string[] {
   return [...latest]
     .filter(([, state]) => /Ongoing|Prepare/.test(state))
     .map(([id, state]) => `${id} is ${state}`);
-}
-
-/** Throws if there are anomalies, with the first ones of each kind. */
-function report(found: Iterable<string>): void {
-  const anomalies = [...found];
-  if (anomalies.length === 0) return;
-  const kinds = new Set(anomalies.map((line) => line.slice(0, line.indexOf(':') + 1)));
-  const shown = [...kinds].flatMap((kind) =>
-    anomalies.filter((line) => line.startsWith(kind)).slice(0, SHOWN_PER_KIND),
-  );
-  throw new Error(`${anomalies.length} anomalies:\n  ${shown.join('\n  ')}`);
 }

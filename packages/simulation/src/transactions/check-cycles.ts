@@ -6,7 +6,7 @@
  *
  * The order of two records alone is no dependency: open transactions interleave their records, as in Kafka.
  */
-import type { Span } from './logged.ts';
+import type { Span } from '../stage/logged.ts';
 import type { Attempt } from './transaction-history.ts';
 
 type Spans = ReadonlyMap<string, Span>;

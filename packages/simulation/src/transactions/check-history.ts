@@ -1,7 +1,7 @@
 /** Compares what clients did and saw with the logs. Each anomaly is a line that begins with its usual name. */
 import { checkCycles } from './check-cycles.ts';
-import { committedRecords, latestByKey, recordsOf, spansOf } from './logged.ts';
-import type { LoggedBatch, LoggedRecord, Logs, Span } from './logged.ts';
+import { committedRecords, latestByKey, recordsOf, spansOf } from '../stage/logged.ts';
+import type { LoggedBatch, LoggedRecord, Logs, Span } from '../stage/logged.ts';
 import type { Attempt, Read, TransactionHistory } from './transaction-history.ts';
 
 /** Where a record is. */

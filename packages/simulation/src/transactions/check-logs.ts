@@ -1,6 +1,6 @@
 /** Checks the logs of partitions and coordinators. Each anomaly is a line that begins with the name of its rule. */
-import { committedRecords, latestByKey, spansOf } from './logged.ts';
-import type { Batch, CoordinatorState, LoggedBatch, Logs, Times } from './logged.ts';
+import { committedRecords, latestByKey, spansOf } from '../stage/logged.ts';
+import type { Batch, CoordinatorState, LoggedBatch, Logs, Times } from '../stage/logged.ts';
 
 type LoggedState = CoordinatorState & Times;
 

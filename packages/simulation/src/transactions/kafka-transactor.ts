@@ -16,7 +16,8 @@ import type {
   Identity,
   TopicPartition,
 } from '../kafka/transaction-calls.ts';
-import { PARTITIONS, TRANSACTION_TIMEOUT_MS, connectKafka, pause } from './stage.ts';
+import { connectKafka, pause } from '../stage/stage.ts';
+import { PARTITIONS, TRANSACTION_TIMEOUT_MS } from './stage.ts';
 import type { Actor, NewRecord, Transactor, Write } from './stage.ts';
 import type { Outcome } from './transaction-history.ts';
 

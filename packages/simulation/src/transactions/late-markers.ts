@@ -3,8 +3,8 @@
  * broken stream at the right moment, which is too rare. Only with version 2 must the log itself recognise it.
  */
 import type { World } from '../world.ts';
-import type { Appended } from './log-recorder.ts';
-import type { ObservedCluster } from './observed-cluster.ts';
+import type { Appended } from '../stage/log-recorder.ts';
+import type { ObservedCluster } from '../stage/observed-cluster.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;

@@ -4,16 +4,8 @@ import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
 import { KafkaGroup } from '../kafka/kafka-group.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { PartitionReader, readOf } from './readers.ts';
-import {
-  GROUP,
-  INPUT,
-  OUTPUT,
-  SESSION_TIMEOUT_MS,
-  TRANSACTION_TIMEOUT_MS,
-  connectKafka,
-  connectSdk,
-  pause,
-} from './stage.ts';
+import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, pause } from '../stage/stage.ts';
+import { GROUP, INPUT, OUTPUT, TRANSACTION_TIMEOUT_MS } from './stage.ts';
 import type { Actor, ClientKind } from './stage.ts';
 
 const POLL_MS = 300;

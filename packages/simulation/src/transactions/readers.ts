@@ -5,7 +5,8 @@ import { KafkaFetches } from '../kafka/kafka-fetches.ts';
 import type { KafkaRecord, Position } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import { PARTITIONS, connectKafka, connectSdk, partitionsOf, pause } from './stage.ts';
+import { connectKafka, connectSdk, pause } from '../stage/stage.ts';
+import { PARTITIONS, partitionsOf } from './stage.ts';
 import type { Actor } from './stage.ts';
 import type { Read } from './transaction-history.ts';
 

@@ -3,15 +3,8 @@ import { partitionName } from '@relevo/base/ids';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { SdkTransactor } from './sdk-transactor.ts';
-import {
-  COMPACTED,
-  EXPIRATION_MS,
-  INPUT,
-  TRANSACTION_TIMEOUT_MS,
-  connectSdk,
-  partitionsOf,
-  pause,
-} from './stage.ts';
+import { EXPIRATION_MS, connectSdk, pause } from '../stage/stage.ts';
+import { COMPACTED, INPUT, TRANSACTION_TIMEOUT_MS, partitionsOf } from './stage.ts';
 import type { Actor, ClientKind, Transactor, Write } from './stage.ts';
 import type { Attempt, Outcome, Written } from './transaction-history.ts';
 

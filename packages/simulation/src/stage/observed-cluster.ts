@@ -9,18 +9,18 @@ import type {
 } from '@relevo/server/partitions/partition-io';
 import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
 import { SimulatedCluster } from '../simulated-cluster.ts';
+import type { ClusterOptions } from '../simulated-cluster.ts';
 import type { World } from '../world.ts';
-import { checkLeader, checkReplica } from './check-logs.ts';
-import { LogRecorder, storedLog } from './log-recorder.ts';
-import type { Logs } from './logged.ts';
-import { COMPACTED, EXPIRATION_MS, SESSION_TIMEOUT_MS } from './stage.ts';
+import { LogRecorder } from './log-recorder.ts';
+import type { Appended } from './log-recorder.ts';
+import { EXPIRATION_MS, SESSION_TIMEOUT_MS } from './stage.ts';
 
 const DAY_MS = 86_400_000;
-/** Covers the drift of a broker's clock. */
-const DRIFT_MS = 5;
 
-export const isCompacted = (partition: string): boolean =>
-  partition.startsWith(COMPACTED) || partition.startsWith('__');
+interface ObservedOptions extends Pick<ClusterOptions, 'settings'> {
+  /** Called at each start of a broker. */
+  readonly onBoot?: (parts: BrokerParts) => void;
+}
 
 interface Leader extends LedPartition {
   readonly partitions: PartitionIo;
@@ -30,14 +30,12 @@ interface Leader extends LedPartition {
 export class ObservedCluster {
   readonly cluster: SimulatedCluster;
   readonly recorder: LogRecorder;
-  readonly #world: World;
   readonly #parts = new Map<number, BrokerParts>();
-  readonly #producerExpirationMs: number;
+  readonly producerExpirationMs: number;
 
-  constructor(world: World) {
-    this.#world = world;
+  constructor(world: World, options: ObservedOptions = {}) {
     const prng = world.prng.split('settings');
-    this.#producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
+    this.producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
     const numbers = {
       'broker.session.timeout.ms': 1_000,
       'replica.lag.time.max.ms': 1_500,
@@ -53,15 +51,16 @@ export class ObservedCluster {
       'group.initial.rebalance.delay.ms': 0,
       'transaction.state.log.num.partitions': prng.integer(1, 2),
       'transactional.id.expiration.ms': prng.pick([EXPIRATION_MS, DAY_MS, DAY_MS]),
-      'producer.id.expiration.ms': this.#producerExpirationMs,
+      'producer.id.expiration.ms': this.producerExpirationMs,
     };
     const settings = Object.fromEntries(
       Object.entries(numbers).map(([name, value]) => [name, String(value)]),
     );
     this.cluster = new SimulatedCluster(world, {
-      settings: () => ({ ...KAFKA_SETTINGS, ...settings }),
+      settings: (id) => ({ ...KAFKA_SETTINGS, ...settings, ...options.settings?.(id) }),
       components: (id, _, parts) => {
         this.#parts.set(id, parts);
+        options.onBoot?.(parts);
         return [];
       },
     });
@@ -90,42 +89,11 @@ export class ObservedCluster {
   }
 
   /** Complete if nothing is unhealthy or unstable. */
-  logs(): Logs {
+  logs(): ReadonlyMap<string, readonly Appended[]> {
     const replica = defined(this.cluster.replicas()[0], 'the cluster has a broker');
     return new Map(
       this.recorder.partitions.map((name) => [name, this.recorder.logOf(replica, name)]),
     );
-  }
-
-  *checkLeaders(): Generator<string> {
-    const expiredMs = this.#world.nowMs - this.#producerExpirationMs + DRIFT_MS;
-    for (const name of this.recorder.partitions) {
-      const leader = this.leaderOf(name);
-      if (leader === undefined) continue;
-      const producers = leader.partitions.producers(leader.at);
-      if ('kind' in producers) continue;
-      const producerIds = producers.map(({ producerId }) => producerId);
-      const own = this.recorder
-        .appended(name)
-        .filter(({ leaderEpoch }) => leaderEpoch === leader.leaderEpoch);
-      yield* checkLeader({ ...leader, name, producerIds }, own, expiredMs);
-    }
-  }
-
-  /** `count` is told where compaction has removed something. */
-  *checkReplicas(logs: Logs, count: (what: string) => void): Generator<string> {
-    for (const replica of this.cluster.replicas()) {
-      for (const [partition, log] of logs) {
-        const stored = storedLog(replica, partition);
-        const [kept, all] = [stored, log].map(
-          (batches) => batches.filter(({ marker }) => marker !== undefined).length,
-        );
-        if (stored.length < log.length) count(`compaction has removed batches of ${partition}`);
-        if (kept !== all) count(`compaction has removed markers of ${partition}`);
-        const name = `${partition} on broker ${replica.broker}`;
-        yield* checkReplica({ name, stored, isCompacted: isCompacted(partition) }, log);
-      }
-    }
   }
 
   #serves(id: number): boolean {

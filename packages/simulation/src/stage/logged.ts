@@ -12,7 +12,7 @@ export interface Batch {
   readonly offset: number;
   readonly nextOffset: number;
   readonly leaderEpoch: number;
-  /** -1: none. In this scenario all batches with a producer are transactional. */
+  /** -1: none. `spansOf` treats all batches with a producer as transactional. */
   readonly producerId: number;
   readonly producerEpoch: number;
   /** -1: none. */

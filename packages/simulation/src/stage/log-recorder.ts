@@ -14,7 +14,7 @@ import { batchesOf } from '@relevo/record/validate';
 import { storedBatches } from '../replica-checker.ts';
 import type { ReplicaOnDisk } from '../replica-checker.ts';
 import type { World } from '../world.ts';
-import type { Batch, CoordinatorState, LoggedBatch, Times } from './logged.ts';
+import type { Batch, CoordinatorState, Times } from './logged.ts';
 
 /** The first segment may have been opened in a directory with a temporary suffix. */
 const SEGMENT = /\/(?!__cluster_metadata)(\w+-\d+)[^/]*\/\d+\.log$/;
@@ -52,6 +52,7 @@ interface DecodedBatch extends Batch {
 export interface Appended extends DecodedBatch, Times {
   readonly partition: string;
   readonly leader: number;
+  readonly bytes: Uint8Array;
 }
 
 export class LogRecorder {
@@ -86,7 +87,7 @@ export class LogRecorder {
   }
 
   /** The log of a replica without compaction. That keeps the last batch of each leader epoch, so their ends are known. */
-  logOf({ disk, dataDir }: ReplicaOnDisk, partition: string): LoggedBatch[] {
+  logOf({ disk, dataDir }: ReplicaOnDisk, partition: string): Appended[] {
     const headers = storedBatches(disk, dataDir, partition).map(({ bytes }) =>
       readBatchHeader(bytes, 0),
     );
@@ -112,6 +113,7 @@ export class LogRecorder {
           ...batch,
           partition,
           leader: broker,
+          bytes: new Uint8Array(bytes.subarray(at, at + sizeInBytes)),
           writtenMs: nowMs,
           replicatedMs: Infinity,
         };

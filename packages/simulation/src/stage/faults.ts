@@ -1,19 +1,13 @@
-/** Faults of brokers and clients. Most wait for a step of a transaction, and hit the broker that has just written it. */
-import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+/** Faults of brokers and clients. Most wait for a step of the workload, and hit the broker that has just written it. */
 import type { Prng } from '../prng.ts';
 import { hostOf } from '../simulated-cluster.ts';
 import type { SimulatedCluster } from '../simulated-cluster.ts';
 import type { Appended, LogRecorder } from './log-recorder.ts';
 import type { Stage } from './stage.ts';
 
-const TRIGGERS: Readonly<Record<string, (batch: Appended) => boolean>> = {
-  'a partition is added': ({ states }) => states.some(({ state }) => state === 'Ongoing'),
-  'records are written': ({ sequence }) => sequence >= 0,
-  'offsets are written': ({ partition, producerId }) =>
-    partition.startsWith(GROUPS_TOPIC) && producerId >= 0,
-  'a decision is written': ({ states }) => states.some(({ state }) => state.startsWith('Prepare')),
-  'a marker is written': ({ marker }) => marker !== undefined,
-};
+/** The steps that faults wait for, by their names in the coverage table. */
+export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
+
 const TRIGGER_MS = 700;
 /** Long enough for a new segment, with which the index is written. */
 const BAD_DISK_MS = 1_300;
@@ -48,10 +42,10 @@ export class Faults {
     return this.#badDisks.has(host);
   }
 
-  /** Waits for a step of a transaction. Returns the broker to hit. */
-  async aim(): Promise<number> {
+  /** Waits for a step of the workload. Returns the broker to hit. */
+  async aim(triggers: Triggers): Promise<number> {
     const { world, count } = this.#stage;
-    const [trigger, matches] = this.#prng.pick(Object.entries(TRIGGERS));
+    const [trigger, matches] = this.#prng.pick(Object.entries(triggers));
     const written = new Promise<number>((resolve) => {
       this.#recorder.listeners.add((batch) => {
         if (matches(batch)) resolve(batch.leader);

@@ -1,0 +1,84 @@
+/** Whether a leader was allowed to deliver a job: S1, S3, delays, transactions and order per key. */
+import { describe, effectsOf, isFinal, offsetOf, partitionOf } from './queue-history.ts';
+import type { Delivery, Evidence, JobEvent, LoggedJob, QueueRules } from './queue-history.ts';
+
+/** How far a broker's wall clock can be from the world's time. */
+const SKEW_MS = 51;
+
+export function* checkDeliveries(evidence: Evidence): Generator<string> {
+  const { jobs, rules } = evidence;
+  const earlier = new Map<string, JobEvent[]>();
+  for (const event of effectsOf(evidence)) {
+    const before = earlier.get(event.job) ?? [];
+    earlier.set(event.job, [...before, event]);
+    if (event.action !== 'deliver') continue;
+    yield* checkRecord(event, jobs.get(event.job));
+    yield* checkDecisions(event, before, rules);
+    yield* checkAttempt(event, before, rules);
+  }
+  if (rules.isOrdered) yield* checkOrder(evidence);
+}
+
+function* checkRecord(delivery: Delivery, job: LoggedJob | undefined): Generator<string> {
+  const { committedMs = Infinity, deliverAtMs = 0 } = job ?? {};
+  if (committedMs === Infinity) yield `aborted-read: ${describe(delivery)}`;
+  else if (delivery.atMs < committedMs) yield `precommitted-read: ${describe(delivery)}`;
+  if (delivery.atMs < deliverAtMs - SKEW_MS)
+    yield `early: ${describe(delivery)}, due at ${deliverAtMs} ms`;
+}
+
+/** A confirmed decision binds all leaders. One with an unknown outcome binds the leader that took it. */
+function* checkDecisions(
+  delivery: Delivery,
+  before: readonly JobEvent[],
+  rules: QueueRules,
+): Generator<string> {
+  for (const event of before) {
+    if (event.action === 'deliver') continue;
+    if (event.outcome !== 'confirmed' && event.leaderEpoch !== delivery.leaderEpoch) continue;
+    if (isFinal(event)) yield `S1 delivered-again: ${describe(delivery)} after ${describe(event)}`;
+    const delayMs = event.action === 'release' ? (event.delayMs ?? rules.backoffMs) : 0;
+    if (delivery.atMs < event.atMs + delayMs - 2 * SKEW_MS) {
+      yield `early: ${describe(delivery)} within ${delayMs} ms of ${describe(event)}`;
+    }
+  }
+}
+
+/**
+ * Each delivery counts one attempt, unless it is given back. A change of leader can add one that was stored but never
+ * sent. Without order per key, it can also forget a first delivery.
+ */
+function* checkAttempt(
+  delivery: Delivery,
+  before: readonly JobEvent[],
+  rules: QueueRules,
+): Generator<string> {
+  const { attempt, leaderEpoch } = delivery;
+  if (attempt > rules.attempts) yield `S3 above-limit: ${describe(delivery)} is attempt ${attempt}`;
+  const last = before.findLast((event) => event.action === 'deliver');
+  if (last === undefined) return;
+  const since = before.slice(before.indexOf(last));
+  const changes = Math.abs(leaderEpoch - last.leaderEpoch);
+  const expected = last.attempt + (since.some(({ action }) => action === 'giveBack') ? 0 : 1);
+  const isStored =
+    rules.isOrdered ||
+    last.attempt > 1 ||
+    since.some((event) => event.action === 'release' && event.outcome === 'confirmed');
+  const least = changes === 0 || isStored ? expected : 1;
+  if (attempt < least || attempt > expected + changes) {
+    yield `S3 miscounted: ${describe(delivery)} is attempt ${attempt}; ${describe(last)} was attempt ${last.attempt}`;
+  }
+}
+
+/** A job with `deliverAt` joins the order of its key when it is due, so later jobs may pass it. */
+function* checkOrder({ atLeaders, jobs }: Evidence): Generator<string> {
+  const furthest = new Map<string, Delivery>();
+  for (const delivery of atLeaders.filter((event) => event.action === 'deliver')) {
+    const job = jobs.get(delivery.job);
+    const key = `${partitionOf(delivery.job)} ${job?.key}`;
+    const other = furthest.get(key) ?? delivery;
+    if (offsetOf(delivery.job) >= offsetOf(other.job)) furthest.set(key, delivery);
+    else if (job?.deliverAtMs === undefined)
+      yield `key-order: ${describe(delivery)} after ${describe(other)}`;
+  }
+}

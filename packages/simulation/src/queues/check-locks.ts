@@ -1,0 +1,52 @@
+/** S2, the limit of locks, and one job per key at a time. The locks are rebuilt from what the leaders have answered. */
+import { describe, partitionOf } from './queue-history.ts';
+import type { Delivery, Evidence } from './queue-history.ts';
+
+/** Covers the drift of a broker's clock. */
+const DRIFT_MS = 1;
+
+interface Lock extends Delivery {
+  untilMs: number;
+}
+
+export function* checkLocks(evidence: Evidence): Generator<string> {
+  const { lockMs } = evidence.rules;
+  let locks: Lock[] = [];
+  for (const event of evidence.atLeaders) {
+    const { atMs } = event;
+    const isOwn = ({ holder, leaderEpoch }: Lock): boolean =>
+      holder === event.holder && leaderEpoch === event.leaderEpoch;
+    locks = locks.filter(({ untilMs }) => atMs < untilMs + DRIFT_MS);
+    if (event.action === 'leave') {
+      locks = locks.filter((lock) => !isOwn(lock) || partitionOf(lock.job) !== event.partition);
+    } else if (event.action === 'deliver') {
+      const held = locks.filter(
+        ({ job, untilMs }) =>
+          partitionOf(job) === partitionOf(event.job) && atMs < untilMs - DRIFT_MS,
+      );
+      yield* conflicts(event, held, evidence);
+      locks.push({ ...event, untilMs: atMs + lockMs });
+    } else if (event.outcome !== 'refused') {
+      const lock = locks.findLast((each) => each.job === event.job && isOwn(each));
+      if (lock === undefined) yield `S2 without-lock: ${describe(event)} was not refused`;
+      else if (event.action === 'renew') lock.untilMs = atMs + lockMs;
+      else locks = locks.filter((each) => each !== lock);
+    }
+  }
+}
+
+/** Locks end with their leadership. But a new leader of an ordered queue must wait for them. */
+function* conflicts(
+  delivery: Delivery,
+  held: readonly Lock[],
+  { rules, jobs }: Evidence,
+): Generator<string> {
+  const here = held.filter(({ leaderEpoch }) => leaderEpoch === delivery.leaderEpoch);
+  const same = here.find(({ job }) => job === delivery.job);
+  if (same !== undefined) yield `S2 two-holders: ${describe(delivery)} during ${describe(same)}`;
+  if (here.length >= rules.locksMax)
+    yield `too-many-locks: ${describe(delivery)} while ${here.length} jobs are held`;
+  const ofKey = held.find(({ job }) => jobs.get(job)?.key === jobs.get(delivery.job)?.key);
+  if (rules.isOrdered && ofKey !== undefined)
+    yield `key-overlap: ${describe(delivery)} during ${describe(ofKey)}`;
+}

@@ -1,0 +1,105 @@
+/** What workers were told, and how each job has ended: accepted once, or in the dead-letter topic once. */
+import { describe, effectsOf, isFinal, partitionOf } from './queue-history.ts';
+import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-history.ts';
+
+/** The doors and the SDK must pass on only what a leader has said. */
+export function* checkAnswers(evidence: Evidence): Generator<string> {
+  const effects = effectsOf(evidence);
+  const deliveries = effects.filter((event) => event.action === 'deliver');
+  for (const { job, value, attempt } of evidence.received) {
+    const index = deliveries.findIndex((each) => each.job === job && each.attempt === attempt);
+    if (index < 0)
+      yield `invented-delivery: no leader has sent attempt ${attempt} of ${job} this often`;
+    else deliveries.splice(index, 1);
+    if (value !== evidence.jobs.get(job)?.value)
+      yield `wrong-record: a worker got "${value}" as ${job}`;
+  }
+  const confirmed = effects.filter((event) => event.action !== 'deliver').filter(isConfirmed);
+  for (const told of evidence.acknowledgements.filter(isConfirmed)) {
+    const isBacked = confirmed.some(
+      ({ job, action, delayMs, atMs, answeredMs }) =>
+        job === told.job &&
+        action === told.action &&
+        delayMs === told.delayMs &&
+        atMs >= told.atMs &&
+        answeredMs <= told.answeredMs,
+    );
+    if (!isBacked) yield `invented-confirmation: no leader has confirmed ${describe(told)}`;
+  }
+}
+
+interface Ending {
+  readonly job: string;
+  /** The workers' accepts and rejections that were not refused. */
+  readonly decisions: readonly Acknowledgement[];
+  readonly atLeaders: readonly JobEvent[];
+}
+
+/** Only for a queue that has finished all its jobs. */
+export function* checkEndings(evidence: Evidence): Generator<string> {
+  const committed = [...evidence.jobs].filter(([, { committedMs }]) => committedMs < Infinity);
+  const values = new Set(committed.map(([, { value }]) => value));
+  for (const value of evidence.sent)
+    if (!values.has(value)) yield `lost-write: "${value}" is not in the log`;
+  for (const { job, value } of evidence.deadLetters) {
+    if (value !== evidence.jobs.get(job)?.value || !values.has(value))
+      yield `wrong-record: the dead letter of ${job} has "${value}"`;
+  }
+  const effects = effectsOf(evidence);
+  const decided = evidence.acknowledgements.filter(
+    (each) => isFinal(each) && each.outcome !== 'refused',
+  );
+  for (const [job] of committed) {
+    const isOwn = (each: { readonly job: string }): boolean => each.job === job;
+    const ending = { job, decisions: decided.filter(isOwn), atLeaders: effects.filter(isOwn) };
+    const confirmed = ending.decisions.filter(isConfirmed);
+    if (confirmed.length > 1) yield `S1 finished-twice: ${confirmed.map(describe).join(' and ')}`;
+    const [letter, ...copies] = evidence.deadLetters.filter(isOwn);
+    if (copies.length > 0) yield `duplicate-dead-letter: ${job} has ${copies.length + 1}`;
+    yield* letter === undefined
+      ? checkAccepted(ending, evidence)
+      : checkFailed(ending, letter, evidence);
+  }
+}
+
+/** An unknown outcome counts only if a leader took the decision, and the job was not delivered again. */
+function mayHaveEndedBy(wanted: 'accept' | 'reject', { decisions, atLeaders }: Ending): boolean {
+  const last = atLeaders.findLastIndex(({ action }) => action === 'deliver');
+  return [decisions, atLeaders.slice(last + 1)].every((events) =>
+    events.some(({ action }) => action === wanted),
+  );
+}
+
+function* checkAccepted(ending: Ending, { results }: Evidence): Generator<string> {
+  const { job, decisions } = ending;
+  if (!mayHaveEndedBy('accept', ending))
+    yield `lost-job: ${job} was neither accepted nor dead-lettered`;
+  else if (results.has(job)) {
+    const possible = decisions.some(isConfirmed) ? decisions.filter(isConfirmed) : decisions;
+    if (possible.every(({ result }) => result !== results.get(job)))
+      yield `wrong-result: ${job} has ${results.get(job) ?? 'none'}`;
+  }
+}
+
+function* checkFailed(
+  ending: Ending,
+  { reason, attempts }: DeadLetter,
+  { rules, states }: Evidence,
+): Generator<string> {
+  const { job, decisions, atLeaders } = ending;
+  const accept = decisions.find((each) => each.action === 'accept' && isConfirmed(each));
+  if (accept !== undefined) yield `S1 finished-twice: ${describe(accept)} and a dead letter`;
+  // Each replaced leader may have stored an attempt that it could not send any more.
+  const last = atLeaders.findLast((event) => event.action === 'deliver');
+  const epochs = states
+    .filter(({ partition }) => partition === partitionOf(job))
+    .map(({ leaderEpoch }) => leaderEpoch);
+  const unsent = new Set(epochs.filter((epoch) => epoch > (last?.leaderEpoch ?? epochs[0] ?? 0)))
+    .size;
+  const isExhausted = attempts === rules.attempts && (last?.attempt ?? 0) + unsent >= attempts;
+  if (reason === 'rejected' ? !mayHaveEndedBy('reject', ending) : !isExhausted) {
+    yield `unfounded-dead-letter: ${job} is "${reason}" after ${last?.attempt ?? 0} of ${rules.attempts} attempts`;
+  }
+}
+
+const isConfirmed = ({ outcome }: Acknowledgement): boolean => outcome === 'confirmed';

@@ -1,0 +1,59 @@
+/** S3 and S4 in the log of the share coordinator. */
+import { describe, effectsOf, offsetOf, partitionOf } from './queue-history.ts';
+import type { Evidence, JobEvent, StoredState } from './queue-history.ts';
+
+const GROWING = [
+  ['S3 start-offset', 'startOffset'],
+  ['S4 stale-state', 'leaderEpoch'],
+  ['S4 stale-state', 'stateEpoch'],
+] as const;
+
+export function* checkStates(evidence: Evidence): Generator<string> {
+  const latest = new Map<string, number>();
+  for (const state of evidence.states) {
+    for (const [anomaly, field] of GROWING) {
+      const name = `${field} of ${state.partition}`;
+      const before = latest.get(name) ?? -1;
+      const now = state[field] ?? before;
+      if (now < before)
+        yield `${anomaly}: ${name} went from ${before} to ${now} at ${state.writtenMs} ms`;
+      latest.set(name, now);
+    }
+  }
+  for (const event of effectsOf(evidence)) {
+    const name = partitionOf(event.job);
+    yield* checkEvent(
+      event,
+      evidence.states.filter(({ partition }) => partition === name),
+    );
+  }
+}
+
+function* checkEvent(event: JobEvent, states: readonly StoredState[]): Generator<string> {
+  if (event.action === 'deliver') {
+    const start = states.findLast(({ writtenMs }) => writtenMs < event.atMs)?.startOffset ?? 0;
+    if (offsetOf(event.job) < start)
+      yield `S3 below-start: ${describe(event)}, though the queue starts at ${start}`;
+  } else if (event.outcome === 'confirmed' && event.action !== 'renew') {
+    const isStored = states.some(
+      ({ leaderEpoch, writtenMs, replicatedMs }) =>
+        leaderEpoch === event.leaderEpoch &&
+        writtenMs >= event.atMs &&
+        replicatedMs <= event.answeredMs,
+    );
+    if (!isStored)
+      yield `S4 not-stored: ${describe(event)} was confirmed without a replicated write of leader epoch ${event.leaderEpoch}`;
+  }
+}
+
+/** The first committed job of each partition that the stored start offset has not passed. */
+export function unfinishedJobs({ jobs, states }: Evidence): string[] {
+  const starts = new Map(states.map(({ partition, startOffset }) => [partition, startOffset]));
+  const found: string[] = [];
+  for (const [job, { committedMs }] of jobs) {
+    if (committedMs === Infinity || offsetOf(job) < (starts.get(partitionOf(job)) ?? 0)) continue;
+    found.push(`${job} is not finished`);
+    starts.set(partitionOf(job), Infinity);
+  }
+  return found;
+}

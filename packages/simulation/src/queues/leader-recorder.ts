@@ -1,0 +1,86 @@
+/**
+ * Records the calls between a broker's doors and its share partitions, and changes none. Workers alone cannot tell when a
+ * lock began or ended: messages are late, and the SDK fetches ahead.
+ */
+import { partitionName } from '@relevo/base/ids';
+import type { BrokerParts } from '@relevo/server/node-types';
+import type { PartitionAddress } from '@relevo/server/partitions/partition-io';
+import type { AcknowledgeRequest } from '@relevo/server/shares/share-io';
+import type { Acknowledgement, Decision, LeaderEvent } from './queue-history.ts';
+import { JOBS, jobName, offsetsIn } from './queue-stage.ts';
+import type { QueueStage } from './queue-stage.ts';
+import { outcomeOf } from './work.ts';
+
+export function recordLeader(
+  { world, history }: QueueStage,
+  { shares, partitions, image }: BrokerParts,
+): void {
+  const acquire = shares.acquire.bind(shares);
+  const acknowledge = shares.acknowledge.bind(shares);
+  const releaseAll = shares.releaseAll.bind(shares);
+  const factsOf = (holder: string, at: PartitionAddress) => ({
+    holder,
+    atMs: world.nowMs,
+    leaderEpoch: partitions.led(at)?.leaderEpoch ?? -1,
+  });
+  const record = (event: LeaderEvent): void => {
+    history.atLeaders.push(event);
+    const what = event.action === 'leave' ? event.partition : event.job;
+    world.note(event.action, event.holder, `${what}, leader epoch ${event.leaderEpoch}`);
+  };
+
+  shares.acquire = (request, done) =>
+    acquire(request, (outcome) => {
+      for (const { at, ranges } of outcome.partitions.filter((part) => part.kind === 'acquired')) {
+        for (const range of ranges) {
+          const facts = { ...factsOf(request.member, at), attempt: range.deliveryCount };
+          for (const offset of offsetsIn(range))
+            record({ ...facts, action: 'deliver', job: jobName(at.partition, offset) });
+        }
+      }
+      done(outcome);
+    });
+
+  shares.acknowledge = (request, done) => {
+    const { member, at, acknowledgements } = request;
+    const open: Pick<Acknowledgement, 'outcome' | 'answeredMs'> = {
+      outcome: 'unknown',
+      answeredMs: Infinity,
+    };
+    const events = acknowledgements.flatMap((range) =>
+      offsetsIn(range).map((offset) => ({
+        ...factsOf(member, at),
+        ...decisionOf(range),
+        ...open,
+        job: jobName(at.partition, offset),
+      })),
+    );
+    events.forEach(record);
+    acknowledge(request, (refusal) => {
+      for (const event of events) {
+        event.outcome = outcomeOf(refusal?.code ?? 'NONE');
+        event.answeredMs = world.nowMs;
+      }
+      done(refusal);
+    });
+  };
+
+  shares.releaseAll = (member, some) => {
+    const topic = image().topicsByName.get(JOBS);
+    const all = topic?.partitions.map((_, partition) => ({ topicId: topic.id, partition })) ?? [];
+    for (const at of some ?? all)
+      record({
+        ...factsOf(member.member, at),
+        action: 'leave',
+        partition: partitionName(JOBS, at.partition),
+      });
+    releaseAll(member, some);
+  };
+}
+
+function decisionOf(range: AcknowledgeRequest['acknowledgements'][number]): Decision {
+  if (range.type === 'gap')
+    throw new Error('a job was acknowledged as a gap, but the topic has none');
+  if (range.type === 'release') return { action: 'release', delayMs: range.delayMs };
+  return { action: range.type === 'progress' ? 'renew' : range.type };
+}

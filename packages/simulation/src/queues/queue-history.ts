@@ -1,0 +1,123 @@
+/**
+ * What happened to the jobs of a queue: at the workers, at the leaders, and in the logs. Jobs have names like `jobs-0@17`.
+ * Times are those of the world, in ms.
+ */
+
+export interface QueueRules {
+  readonly attempts: number;
+  readonly lockMs: number;
+  /** Per partition. */
+  readonly locksMax: number;
+  readonly backoffMs: number;
+  readonly isOrdered: boolean;
+}
+
+export type Action = 'accept' | 'release' | 'reject' | 'renew' | 'giveBack';
+
+/** `refused`: nothing has changed. `unknown`: there was no answer, or it left this open. */
+export type Outcome = 'confirmed' | 'refused' | 'unknown';
+
+export interface Decision {
+  readonly action: Action;
+  /** Of a release. Default: the back-off. */
+  readonly delayMs?: number | undefined;
+  /** Of an accept. Unique in the run. */
+  readonly result?: string | undefined;
+}
+
+export interface Acknowledgement extends Decision {
+  readonly job: string;
+  readonly holder: string;
+  readonly atMs: number;
+  outcome: Outcome;
+  answeredMs: number;
+}
+
+export interface Received {
+  readonly job: string;
+  readonly value: string;
+  readonly attempt: number;
+}
+
+export interface Delivery {
+  readonly action: 'deliver';
+  readonly job: string;
+  readonly holder: string;
+  readonly atMs: number;
+  readonly attempt: number;
+  readonly leaderEpoch: number;
+}
+
+/** A leader was told to release all jobs of a holder. */
+interface Departure extends Pick<Delivery, 'holder' | 'atMs' | 'leaderEpoch'> {
+  readonly action: 'leave';
+  readonly partition: string;
+}
+
+export type JobEvent = Delivery | (Acknowledgement & { readonly leaderEpoch: number });
+export type LeaderEvent = JobEvent | Departure;
+
+export interface QueueHistory {
+  /** The values whose send or transaction was confirmed. */
+  readonly sent: string[];
+  /** At the workers. */
+  readonly received: Received[];
+  readonly acknowledgements: Acknowledgement[];
+  /** In the order in which they happened. */
+  readonly atLeaders: LeaderEvent[];
+  /** By job: what the cluster answered at the end, if any accept had a result. */
+  readonly results: Map<string, string | undefined>;
+}
+
+export interface LoggedJob {
+  readonly key: string;
+  readonly value: string;
+  /** When the record or its commit marker was replicated. Infinity: its transaction is aborted or open. */
+  readonly committedMs: number;
+  readonly deliverAtMs: number | undefined;
+}
+
+export interface DeadLetter {
+  readonly job: string;
+  readonly value: string;
+  readonly attempts: number;
+  readonly reason: string;
+}
+
+/** A ShareSnapshot or ShareUpdate. */
+export interface StoredState {
+  readonly partition: string;
+  readonly startOffset: number;
+  readonly leaderEpoch: number;
+  /** Only snapshots have one. */
+  readonly stateEpoch: number | undefined;
+  readonly writtenMs: number;
+  readonly replicatedMs: number;
+}
+
+export interface QueueLogs {
+  readonly jobs: ReadonlyMap<string, LoggedJob>;
+  readonly deadLetters: readonly DeadLetter[];
+  /** In the order of the log, including those that compaction has removed. */
+  readonly states: readonly StoredState[];
+}
+
+/** All that the checkers get. */
+export interface Evidence extends QueueHistory, QueueLogs {
+  readonly rules: QueueRules;
+}
+
+export const partitionOf = (job: string): string => job.slice(0, job.indexOf('@'));
+export const offsetOf = (job: string): number => Number(job.slice(job.indexOf('@') + 1));
+
+/** The deliveries, and the acknowledgements that a leader has not refused. */
+export const effectsOf = ({ atLeaders }: QueueHistory): JobEvent[] =>
+  atLeaders
+    .filter((event) => event.action !== 'leave')
+    .filter((event) => event.action === 'deliver' || event.outcome !== 'refused');
+
+export const isFinal = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
+  action === 'accept' || action === 'reject';
+
+export const describe = ({ action, job, holder, atMs }: Acknowledgement | Delivery): string =>
+  `${action} ${job} (${holder}, ${atMs.toFixed(1)} ms)`;
