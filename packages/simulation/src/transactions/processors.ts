@@ -74,8 +74,9 @@ class KafkaProcessor {
       readers ??= await this.#rewind(partitions);
       const polled = await Promise.all((readers ?? []).map((reader) => reader.poll()));
       const records = polled.flat();
-      if (records.length > 0 && !(await this.#process(records))) readers = undefined;
-      else await pause(this.#actor, POLL_MS);
+      const goesOn = records.length === 0 || (await this.#process(records));
+      if (!goesOn) readers = await this.#rewind(partitions);
+      await pause(this.#actor, POLL_MS);
     } while (await this.#group.heartbeat());
   }
 

@@ -75,8 +75,11 @@ export class PartitionReader {
       if (fetched === undefined) return [];
       if (fetched.isOutOfRange)
         throw new Error(`${topic}-${partition}@${this.#position.offset} is out of range`);
+      // A response ends with its segment, which may have only markers and aborted records.
+      const hasSkipped =
+        fetched.records.length === 0 && fetched.next.offset > this.#position.offset;
       this.#position = fetched.next;
-      return fetched.records;
+      return hasSkipped ? await this.poll() : fetched.records;
     } catch (error) {
       if (!(error instanceof KafkaDisconnected)) throw error;
       await this.#client.refresh([topic]);
