@@ -53,7 +53,7 @@ const CAUGHT: readonly Caught[] = [
     says: /is logged|are in sync/,
   },
   { mutation: 'compacted-file-unsynced', scenario: 'compaction', seed: 3, says: /is logged/ },
-  { mutation: 'cut-log-leads', scenario: 'lost-sectors', seed: 2, says: /found \d+ records, but/ },
+  { mutation: 'cut-log-leads', scenario: 'lost-sectors', seed: 1, says: /found \d+ records, but/ },
   {
     mutation: 'damage-reads-as-end',
     scenario: 'log-injuries',
@@ -192,7 +192,7 @@ const CAUGHT: readonly Caught[] = [
   {
     mutation: 'pending-offsets-ignored',
     scenario: 'transactions',
-    seed: 1,
+    seed: 10,
     says: /processed-twice/,
   },
   {
@@ -304,7 +304,7 @@ const CAUGHT: readonly Caught[] = [
   {
     mutation: 'verified-only-before-append',
     scenario: 'transactions',
-    seed: 1,
+    seed: 4,
     says: /hanging-transaction|are in one transaction/,
   },
   {
@@ -319,7 +319,7 @@ const CAUGHT: readonly Caught[] = [
     seed: 1,
     says: WRONG_VOTER,
   },
-  { mutation: 'waiting-init-bumps-epoch', scenario: 'transactions', seed: 1, says: /wasted-epoch/ },
+  { mutation: 'waiting-init-bumps-epoch', scenario: 'transactions', seed: 4, says: /wasted-epoch/ },
   { mutation: 'watermark-below-min-isr', scenario: 'damaged-restart', seed: 2, says: /P6/ },
   {
     mutation: 'watermark-read-twice',
