@@ -18,6 +18,8 @@
  * producer id. Kafka has two more states, which it never stores: Dead is the tombstone here, and PrepareEpochFence is the
  * step from Ongoing to PrepareAbort.
  *
+ * No transaction begins before the last one of its producer has all its markers, which keeps their order (G0).
+ *
  * The functions are pure. They throw an ApiError to refuse a call.
  */
 import { ApiError } from '@relevo/base/errors';
