@@ -67,6 +67,15 @@ export type Mutation =
   | 'scrub-finds-nothing'
   | 'segments-go-before-known'
   | 'send-numbers-ignored'
+  | 'share-aborted-jobs-delivered'
+  | 'share-anybody-acknowledges'
+  | 'share-confirmed-before-stored'
+  | 'share-dead-letter-sequence-reused'
+  | 'share-delayed-jobs-not-stored'
+  | 'share-delays-end-together'
+  | 'share-lock-timer-forgotten'
+  | 'share-renewal-ignored'
+  | 'share-retry-overtaken'
   | 'short-log-leads'
   | 'starting-broker-denies-topics'
   | 'stored-batches-unchecked'
@@ -185,6 +194,18 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'segments-go-before-known':
     'retention removes segments before the new log start offset is durable',
   'send-numbers-ignored': 'calls numbered by the client are appended again when they are repeated',
+  'share-aborted-jobs-delivered':
+    'a read_committed queue delivers the jobs of aborted transactions',
+  'share-anybody-acknowledges': 'a member can acknowledge a job that it does not hold',
+  'share-confirmed-before-stored':
+    'a leader answers an acknowledgement while its write is under way',
+  'share-dead-letter-sequence-reused':
+    'new dead letters get the sequence number of the last batch, so they are dropped as duplicates',
+  'share-delayed-jobs-not-stored': 'delayed jobs are only in the memory of their leader',
+  'share-delays-end-together': 'the first delayed job that is due takes the later ones with it',
+  'share-lock-timer-forgotten': 'a new lock sets no timer, so its job can be held for ever',
+  'share-renewal-ignored': 'a renewal is confirmed, but the lock ends at its old time',
+  'share-retry-overtaken': 'with order per key, later jobs pass one that waits for its retry',
   'short-log-leads':
     'a leader whose log has lost its end keeps leading, though an in-sync follower has more records',
   'starting-broker-denies-topics':

@@ -15,6 +15,7 @@
  * share partition if a write is refused (S4).
  */
 import { utf8Encode } from '@relevo/base/bytes';
+import { isMutated } from '@relevo/base/mutations';
 import { JOB_ERROR_LENGTH_MAX } from '@relevo/base/queue-headers';
 import type { CallRefusal, Now } from '../shard.ts';
 import { whyInvalid, whyNotHeld } from './acknowledgement-checks.ts';
@@ -212,7 +213,8 @@ export class SharePartition {
     if (invalid !== undefined) return { code: 'INVALID_REQUEST', message: invalid };
     this.#expireLocks(now);
     const notHeld = whyNotHeld(this.jobs, member, acknowledgements);
-    if (notHeld !== undefined) return { code: 'INVALID_RECORD_STATE', message: notHeld };
+    if (notHeld !== undefined && !isMutated('share-anybody-acknowledges'))
+      return { code: 'INVALID_RECORD_STATE', message: notHeld };
     for (const each of acknowledgements) {
       for (const range of this.jobs.window.isolate(each)) this.#apply(each, range, now);
     }
@@ -239,7 +241,11 @@ export class SharePartition {
   tick(now: Now): void {
     this.#expireLocks(now);
     if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
-    admitDue(this.jobs, this.#rules, now.wallMs);
+    admitDue(
+      this.jobs,
+      this.#rules,
+      isMutated('share-delays-end-together') ? Number.MAX_SAFE_INTEGER : now.wallMs,
+    );
     this.#isExhausted = false;
   }
 
@@ -292,7 +298,7 @@ export class SharePartition {
         jobs.changed();
         return this.#lock(range, now);
       case 'renew':
-        return this.#lock(range, now);
+        return isMutated('share-renewal-ignored') ? undefined : this.#lock(range, now);
       case 'giveBack':
         return this.#giveBack(range);
     }
@@ -301,6 +307,7 @@ export class SharePartition {
   #lock(range: JobRange, now: Now): void {
     const lockedUntilMs = now.monotonicMs + this.#rules.lockDurationMs;
     this.jobs.window.change(range, { lockedUntilMs, grant: 0 });
+    if (isMutated('share-lock-timer-forgotten')) return;
     this.#nextExpiryMs = Math.min(this.#nextExpiryMs, lockedUntilMs);
   }
 

@@ -1,4 +1,5 @@
 /** The lasting state of a share partition on its leader, and the changes of it that are not written yet. */
+import { isMutated } from '@relevo/base/mutations';
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
 import { offsetsOf, sizeOf } from './offset-ranges.ts';
@@ -111,6 +112,12 @@ export class UnfinishedJobs {
     this.#eventBytes = 0;
     this.#isChanged = false;
     const window = { startOffset, endOffset, ranges: this.window.stored() };
-    return { window, pages: this.delayed.takeChanges(), events, deadLetters };
+    const pages = this.delayed.takeChanges();
+    return {
+      window,
+      pages: isMutated('share-delayed-jobs-not-stored') ? [] : pages,
+      events,
+      deadLetters,
+    };
   }
 }

@@ -9,6 +9,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
 import type { DeadLetterBatch, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { SharePartition } from '@relevo/coordination/shares/share-partition';
@@ -93,7 +94,7 @@ export class DeadLetters {
     const options = {
       producerId: producerId(batch.producerId),
       producerEpoch: producerEpoch(0),
-      baseSequence: batch.sequence,
+      baseSequence: isMutated('share-dead-letter-sequence-reused') ? 0 : batch.sequence,
     };
     await deadLetterTopics.append(batch, builder.build(options, crc32c));
     this.#last = batch;

@@ -3,6 +3,7 @@
  * outcome is known. The changes that happen meanwhile share the next write.
  */
 import { uuidFromBytes } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type {
   OpenedState,
   SharePartitionId,
@@ -157,6 +158,7 @@ export class StateStore {
     const { resultRetentionMs } = settingsOf(group);
     const request = { ...this.#writer, ...change, sequence, resultRetentionMs };
     this.#state = 'writing';
+    if (isMutated('share-confirmed-before-stored')) this.#answer(() => true, undefined);
     this.#calledMs = clock.monotonicMs();
     await retrying(this.#deps, isOpen, () =>
       coordinators.call(group, 'write', request, CALL_DEADLINE_MS),

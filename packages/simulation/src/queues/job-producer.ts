@@ -45,7 +45,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
   };
   const plain = client.producer();
   const sending = [keepSending(300, (jobs) => Promise.all(jobs.map((job) => plain.send(job))))];
-  if (prng.chance(0.6)) {
+  if (prng.chance(0.8)) {
     const producer = client.producer({
       transactionalId: name,
       transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,

@@ -177,13 +177,22 @@ class QueuesRun {
     for (let round = prng.integer(1, 2); round > 0; round--) {
       const writer = await this.faults.aim(TRIGGERS);
       // The leader of the jobs waits for that write.
-      const leader = this.#observed.recorder.appended(`${JOBS}-0`).at(-1)?.leader ?? writer;
+      const leader = this.#healthyLeader() ?? writer;
       const running = Object.entries(WORKERS)
         .filter(() => prng.chance(0.25))
         .map(([name, main]) => this.faults.hurtClient(name, () => this.#boot(name, main)));
-      await Promise.all([...running, this.faults.hurtBroker(prng.pick([writer, leader]))]);
+      const fault = prng.chance(0.2)
+        ? this.faults.hideElection(leader, () => this.#healthyLeader())
+        : this.faults.hurtBroker(prng.pick([writer, leader]));
+      await Promise.all([...running, fault]);
       await this.#until(() => this.#observed.unhealthy());
     }
+  }
+
+  /** The leader of the first partition of jobs, if all replicas are in sync. */
+  #healthyLeader(): number | undefined {
+    const observed = this.#observed;
+    return observed.unhealthy().length > 0 ? undefined : observed.leaderOf(`${JOBS}-0`)?.broker;
   }
 
   /** Waits until nothing is `missing`. */

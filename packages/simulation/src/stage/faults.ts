@@ -3,6 +3,7 @@ import type { Prng } from '../prng.ts';
 import { hostOf } from '../simulated-cluster.ts';
 import type { SimulatedCluster } from '../simulated-cluster.ts';
 import type { Appended, LogRecorder } from './log-recorder.ts';
+import { HAND_BACK_MS } from './stage.ts';
 import type { Stage } from './stage.ts';
 
 /** The steps that faults wait for, by their names in the coverage table. */
@@ -81,6 +82,23 @@ export class Faults {
     } else if (fault === 'broken connections') {
       for (const { name } of world.processes) world.network.breakConnections(hostOf(id), name);
     } else await this.#hurt(hostOf(id), fault, () => cluster.boot(id));
+  }
+
+  /**
+   * Restarts the preferred leader of a partition, and cuts its stand-in off from the other brokers just before the
+   * hand-back. The stand-in then has a lease and clients, but does not know that it was replaced.
+   */
+  async hideElection(preferred: number, standIn: () => number | undefined): Promise<void> {
+    const { world, count } = this.#stage;
+    const cluster = this.#cluster;
+    await world.within(`broker ${preferred} has stopped`, STOP_WITHIN_MS, cluster.stop(preferred));
+    cluster.boot(preferred);
+    await world.until('all replicas are in sync', () => standIn() !== undefined, STOP_WITHIN_MS);
+    count('fault of a broker: hidden election');
+    await world.sleep(this.#prng.between(0, HAND_BACK_MS));
+    const undo = cluster.cut(standIn() ?? preferred, { out: true, into: true }, []);
+    await world.sleep(this.#prng.between(400, 1_200));
+    undo();
   }
 
   /** Resolves when the fault is over. */

@@ -13,7 +13,7 @@ import type { ClusterOptions } from '../simulated-cluster.ts';
 import type { World } from '../world.ts';
 import { LogRecorder } from './log-recorder.ts';
 import type { Appended } from './log-recorder.ts';
-import { EXPIRATION_MS, SESSION_TIMEOUT_MS } from './stage.ts';
+import { EXPIRATION_MS, HAND_BACK_MS, SESSION_TIMEOUT_MS } from './stage.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -23,6 +23,7 @@ interface ObservedOptions extends Pick<ClusterOptions, 'settings'> {
 }
 
 interface Leader extends LedPartition {
+  readonly broker: number;
   readonly partitions: PartitionIo;
   readonly at: PartitionAddress;
 }
@@ -39,7 +40,7 @@ export class ObservedCluster {
     const numbers = {
       'broker.session.timeout.ms': 1_000,
       'replica.lag.time.max.ms': 1_500,
-      'leader.handback.delay.ms': 200,
+      'leader.handback.delay.ms': HAND_BACK_MS,
       'log.roll.ms': prng.pick([1_000, 1_000, 1_000, DAY_MS]),
       'log.cleaner.backoff.ms': 500,
       'log.cleaner.dedupe.buffer.size': 65_536,
@@ -111,7 +112,7 @@ export class ObservedCluster {
       if (!this.#serves(id)) continue;
       const at = { topicId: image().topicsByName.get(topic)?.id ?? '', partition };
       const led = partitions.led(at);
-      if (led !== undefined) return { ...led, partitions, at };
+      if (led !== undefined) return { ...led, broker: id, partitions, at };
     }
     return undefined;
   }

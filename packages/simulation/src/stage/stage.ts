@@ -7,6 +7,7 @@ import type { Prng } from '../prng.ts';
 import { simulatedCodecs } from '../simulated-codecs.ts';
 import type { World } from '../world.ts';
 
+export const HAND_BACK_MS = 200;
 export const SESSION_TIMEOUT_MS = 2_000;
 /** Of producers and transactional ids, in the runs in which they expire. */
 export const EXPIRATION_MS = 1_200;

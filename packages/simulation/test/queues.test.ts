@@ -1,0 +1,14 @@
+import { queuesRun } from '@relevo/simulation/scenarios/queues';
+import { expect, test } from 'vitest';
+
+test.each([1, 2, 3])(
+  'workers of both protocols finish all jobs despite the faults of seed %i',
+  async (seed) => {
+    expect((await queuesRun(seed)).acknowledged).toBeGreaterThan(0);
+  },
+);
+
+test('equal seeds give equal runs', async () => {
+  const { fingerprint } = await queuesRun(4);
+  expect((await queuesRun(4)).fingerprint).toBe(fingerprint);
+});
