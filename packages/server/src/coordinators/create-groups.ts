@@ -11,6 +11,7 @@ import { groupSettingsOf } from '../config/group-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { shareDefaultsOf } from '../config/share-group-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
+import type { Standing } from '../lifecycle/standing.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { InternalTopics } from '../services/internal-topics.ts';
 import type { BrokerCalls } from './broker-calls.ts';
@@ -26,6 +27,7 @@ export interface CreateGroupsDeps extends Ports {
   readonly internalTopics: InternalTopics;
   readonly brokerCalls: BrokerCalls;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'> | undefined;
+  readonly standing: Pick<Standing, 'isCurrent'>;
   readonly topicDefaults: TopicSettings;
 }
 

@@ -4,7 +4,6 @@ import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { GROUPS_LEVEL } from '@relevo/controller/features';
-import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
   CommittedOffset,
@@ -17,6 +16,8 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '../partitions/partition-io.ts';
+import { checkShareLevel } from '../shares/share-level.ts';
+import type { ShareLevelDeps } from '../shares/share-level.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 import { offsetsOfCoordinators } from './floor-sender.ts';
@@ -30,7 +31,7 @@ import type { OtherCoordinators } from './other-coordinators.ts';
 const OFFSET_BYTES = 200;
 const APPEND_ROUND_MS = 10;
 
-export interface GroupsDeps extends CoordinatorsDeps {
+export interface GroupsDeps extends ShareLevelDeps, CoordinatorsDeps {
   readonly others: OtherCoordinators;
   readonly newShard: () => Shard<GroupRequest, GroupResponse, GroupNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
@@ -110,7 +111,7 @@ export class Groups implements GroupHost {
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
-    if (isShareCall(kind)) checkShareGroupsLevel(this.#deps.image());
+    if (isShareCall(kind)) checkShareLevel(this.#deps);
     // `GroupCalls` pairs each kind with its request.
     const offsets = offsetsIn({ kind, request } as GroupRequest);
     try {

@@ -1,4 +1,5 @@
 import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import { shareGroupHeartbeatRequest } from '@relevo/kafka/gen/share-group-heartbeat-request';
 import { describe, expect, test } from 'vitest';
 import { API } from './share-codecs.ts';
 import {
@@ -206,4 +207,23 @@ test('every broker has the settings of a group before the group exists', () =>
       resourceTypes: [GROUP_RESOURCE.resourceType],
     });
     expect(listed.configResources).toEqual([GROUP_RESOURCE]);
+  }));
+
+test('a starting broker does not claim that the cluster has no share groups', () =>
+  ShareWorld.run({}, async (shares) => {
+    const { cluster, world } = shares;
+    await cluster.process(0).kill({ unsynced: 'keep' });
+    cluster.cut(0, { out: true, into: true }, []);
+    cluster.boot(0);
+    await world.sleep(500);
+    const consumer = await shares.consumer('a');
+    expect(codeOf(await consumer.fetch())).toBe('SHARE_SESSION_NOT_FOUND');
+    const join = shareGroupHeartbeatRequest({
+      groupId: GROUP,
+      memberId: 'a',
+      subscribedTopicNames: ['jobs'],
+    });
+    expect(codeOf(await consumer.link.call(API.shareGroupHeartbeat, join))).toBe(
+      'COORDINATOR_NOT_AVAILABLE',
+    );
   }));

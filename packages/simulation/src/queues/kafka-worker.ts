@@ -2,7 +2,7 @@
  * A share consumer of the Kafka protocol, with one share session per leader. It does not track its locks, so late and
  * repeated acknowledgements reach the broker.
  */
-import { errorCodeOf } from '@relevo/base/errors';
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { ShareAcknowledgeRequestCodec } from '@relevo/kafka/gen/share-acknowledge-request';
 import type { ShareAcknowledgeRequest } from '@relevo/kafka/gen/share-acknowledge-request';
 import { ShareAcknowledgeResponseCodec } from '@relevo/kafka/gen/share-acknowledge-response';
@@ -88,6 +88,7 @@ async function sendHeartbeats(member: Member): Promise<void> {
         .catch(disconnected);
       const code = response && errorCodeOf(response.errorCode);
       if (code === 'UNKNOWN_MEMBER_ID' || code === 'FENCED_MEMBER_EPOCH') memberEpoch = 0;
+      else checkRetriable(response);
       if (response?.errorCode !== 0) break;
       memberEpoch = response.memberEpoch;
       member.assigned =
@@ -167,6 +168,7 @@ class ShareSession {
     const answer = await (fetches ? this.#fetch(sent) : this.#acknowledge(sent)).catch(
       disconnected,
     );
+    for (const part of [answer, ...(answer?.fetched ?? [])]) checkRetriable(part);
     for (const each of sent) each.answer(outcomeIn(answer, each.partition));
     for (const part of answer?.fetched ?? []) this.#start(part);
     this.#epoch = answer?.errorCode === 0 ? this.#epoch + 1 : 0;
@@ -281,6 +283,12 @@ function outcomeIn(answer: Answer | undefined, partition: number): Outcome {
       ? answer.partitions.find(({ partitionIndex }) => partitionIndex === partition)
       : answer;
   return outcomeOf(part === undefined ? 'nothing' : errorCodeOf(part.errorCode));
+}
+
+/** A real consumer would throw to its application. */
+function checkRetriable(answer: { readonly errorCode: number } | undefined): void {
+  const code = errorCodeOf(answer?.errorCode ?? 0);
+  if (code !== 'NONE' && !ERRORS[code].retriable) throw new Error(`a share consumer got ${code}`);
 }
 
 function disconnected(error: unknown): undefined {

@@ -8,7 +8,7 @@ import type { QueueSettingsDeps } from './queue-settings.ts';
 
 export interface CreateQueueAdminDeps
   extends Omit<QueueAdminDeps, 'settings'>, Pick<QueueSettingsDeps, 'controller' | 'admin'> {
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
 }
 
 export function createQueueAdmin(config: ShareGroupConfig, deps: CreateQueueAdminDeps): QueueAdmin {

@@ -4,7 +4,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
@@ -18,9 +17,11 @@ import type { LogOffsets } from '../groups/log-offsets.ts';
 import { ResetPlanner, checkPlans } from '../groups/reset-planner.ts';
 import type { OffsetReset, ResetPartition } from '../groups/reset-planner.ts';
 import { checkCount, distinct } from '../request-limits.ts';
+import { checkShareLevel } from '../../shares/share-level.ts';
+import type { ShareLevelDeps } from '../../shares/share-level.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
-export interface QueueAdminDeps {
+export interface QueueAdminDeps extends ShareLevelDeps {
   readonly image: () => ClusterImage;
   readonly groups: Pick<GroupHost, 'call' | 'list' | 'locate'>;
   readonly shares: Pick<ShareIo, 'describe' | 'reset' | 'delete'>;
@@ -64,8 +65,8 @@ export class QueueAdmin {
 
   /** A group that only has settings is described as empty. Rejects with GROUP_ID_NOT_FOUND. */
   async describe(group: string): Promise<QueueDescription> {
-    const { groups, image } = this.#deps;
-    checkShareGroupsLevel(image());
+    const { groups } = this.#deps;
+    checkShareLevel(this.#deps);
     const settings = await this.settings.describe(group);
     const description = await groups
       .call('describeShareGroup', { group })
@@ -82,7 +83,7 @@ export class QueueAdmin {
   async offsets(group: string): Promise<readonly QueuePartition[]> {
     const { shares, image } = this.#deps;
     checkGroupId(group);
-    checkShareGroupsLevel(image());
+    checkShareLevel(this.#deps);
     const named = (await shares.describe(group)).flatMap((partition) => {
       const topic = image().topicsById.get(partition.topicId as Uuid)?.name;
       return topic === undefined ? [] : [{ ...partition, topic }];
@@ -192,7 +193,7 @@ export class QueueAdmin {
     work: (exists: boolean) => Promise<'delete' | void>,
   ): Promise<void> {
     const { groups } = this.#deps;
-    checkShareGroupsLevel(this.#deps.image());
+    checkShareLevel(this.#deps);
     const { exists } = await groups.call('lockShareGroup', { group, topicIds });
     let deletes = false;
     try {

@@ -5,7 +5,6 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ShareFetchRequestCodec } from '@relevo/kafka/gen/share-fetch-request';
 import type { ShareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
@@ -17,6 +16,8 @@ import {
 import type { PartitionData, ShareFetchResponse } from '@relevo/kafka/gen/share-fetch-response';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '../../../services/fetches.ts';
 import type { AcquireOutcome } from '../../../shares/share-io.ts';
+import { checkShareLevel } from '../../../shares/share-level.ts';
+import type { ShareLevelDeps } from '../../../shares/share-level.ts';
 import { api } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { acknowledgeAll, giveBack, partitionsIn } from '../shares/acknowledgements.ts';
@@ -34,9 +35,8 @@ const REFUSAL_PAUSE_MS = 50;
 /** With RECORD_LIMIT, Kafka's consumer asks one broker at a time. A long wait here would hold up the jobs of the others. */
 const TURN_WAIT_MS = 50;
 
-export interface ShareFetchDeps extends ShareApiDeps {
+export interface ShareFetchDeps extends ShareLevelDeps, ShareApiDeps {
   readonly timers: Timers;
-  readonly image: () => ClusterImage;
 }
 
 type Parts = AcquireOutcome['partitions'];
@@ -61,7 +61,7 @@ async function serve(
 ): Promise<ShareFetchResponse> {
   const { shareSessions: sessions } = deps;
   const { shareSessionEpoch: epoch } = request;
-  checkShareGroupsLevel(deps.image());
+  checkShareLevel(deps, 'SHARE_SESSION_NOT_FOUND');
   const resumed = epoch === OPEN_EPOCH ? undefined : sessions.resume(request);
   const named = partitionsIn(request);
   const acknowledging = named.filter(({ batches }) => batches.length > 0);

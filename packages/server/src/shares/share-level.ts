@@ -1,0 +1,26 @@
+import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from '@relevo/controller/features';
+import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { Standing } from '../lifecycle/standing.ts';
+
+export interface ShareLevelDeps {
+  readonly image: () => ClusterImage;
+  readonly standing: Pick<Standing, 'isCurrent'>;
+}
+
+/**
+ * Throws UNSUPPORTED_VERSION if the cluster cannot serve share groups. Clients give up after that error, so a broker whose
+ * metadata may be old throws `retryCode` instead.
+ */
+export function checkShareLevel(
+  { image, standing }: ShareLevelDeps,
+  retryCode: ErrorCode = 'COORDINATOR_NOT_AVAILABLE',
+): void {
+  if (levelOf(image().features, METADATA_VERSION) >= SHARE_GROUPS_LEVEL) return;
+  if (standing.isCurrent) return checkShareGroupsLevel(image());
+  const message =
+    'this broker is starting or fenced, and does not know whether the cluster has share groups: retry shortly';
+  throw new ApiError(retryCode, message);
+}
