@@ -109,12 +109,22 @@ test('deliveries', () => {
   expect(found([deliver(10, 1, { job: B }), deliver(20, 2)], ORDERED)).toBe('key-order');
 });
 
+test('a replaced leader may deliver only for a moment', () => {
+  const found = finder(checkDeliveries);
+  const replaced = stored({ leaderEpoch: 1 });
+  const before = [say('giveBack', 1), { ...say('accept', 20), leaderEpoch: 1 }];
+  expect(found([...before, deliver(100)], replaced)).toBe('');
+  expect(found([...before, deliver(400)], replaced)).toBe('S1 delivered-again');
+  expect(found([...before, deliver(100)], { ...replaced, ...ORDERED })).toBe('S1 delivered-again');
+});
+
 test('stored states', () => {
   const found = finder(checkStates);
   expect(found([say('accept', 10)], stored({}))).toBe('');
   expect(found([say('accept', 10)], stored({ replicatedMs: 16 }))).toBe('S4 not-stored');
   expect(found([say('accept', 10)], stored({ leaderEpoch: 1 }))).toBe('S4 not-stored');
   expect(found([], stored({ leaderEpoch: 1 }, {}))).toBe('S4 stale-state');
+  expect(found([say('renew', 10)], ORDERED)).toBe('S4 not-stored');
   expect(found([], stored({ stateEpoch: 2 }, {}))).toBe('S4 stale-state');
   expect(found([], stored({ startOffset: 1 }, {}))).toBe('S3 start-offset');
   expect(found([deliver(20)], stored({ startOffset: 1 }))).toBe('S3 below-start');

@@ -167,15 +167,20 @@ export class RunningShare {
     { member, acknowledgements }: AcknowledgeRequest,
     done: (refusal: Refusal | undefined) => void,
   ): void {
-    const onlyRenews = acknowledgements.every(({ type }) => type === 'renew');
-    if (onlyRenews && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
+    // With order per key a replaced leader must not renew a lock: its successor is about to hand out that key.
+    const needsWrite =
+      this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
+    if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
     const refusal = this.#store.isFull
       ? STORE_FULL
       : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));
-    if (refusal === undefined && !onlyRenews) this.#store.whenStored(done);
+    if (refusal === undefined && needsWrite) {
+      this.#core.jobs.changed();
+      this.#store.whenStored(done);
+    }
     this.advance();
     if (refusal !== undefined) done({ ...refusal, message: `${this.#name}: ${refusal.message}` });
-    else if (onlyRenews) done(undefined);
+    else if (!needsWrite) done(undefined);
   }
 
   releaseAll(member: string): void {

@@ -57,7 +57,9 @@ function* checkAttempt(
   if (attempt > rules.attempts) yield `S3 above-limit: ${describe(delivery)} is attempt ${attempt}`;
   const last = before.findLast((event) => event.action === 'deliver');
   if (last === undefined) return;
-  const since = before.slice(before.indexOf(last));
+  const since = before
+    .slice(before.indexOf(last))
+    .filter((event) => event.leaderEpoch === last.leaderEpoch);
   const changes = Math.abs(leaderEpoch - last.leaderEpoch);
   const expected = last.attempt + (since.some(({ action }) => action === 'giveBack') ? 0 : 1);
   const isStored =

@@ -7,6 +7,8 @@ const DRIFT_MS = 1;
 
 interface Lock extends Delivery {
   untilMs: number;
+  /** The same without renewals that were not confirmed. */
+  confirmedUntilMs: number;
 }
 
 export function* checkLocks(evidence: Evidence): Generator<string> {
@@ -25,12 +27,14 @@ export function* checkLocks(evidence: Evidence): Generator<string> {
           partitionOf(job) === partitionOf(event.job) && atMs < untilMs - DRIFT_MS,
       );
       yield* conflicts(event, held, evidence);
-      locks.push({ ...event, untilMs: atMs + lockMs });
+      locks.push({ ...event, untilMs: atMs + lockMs, confirmedUntilMs: atMs + lockMs });
     } else if (event.outcome !== 'refused') {
       const lock = locks.findLast((each) => each.job === event.job && isOwn(each));
       if (lock === undefined) yield `S2 without-lock: ${describe(event)} was not refused`;
-      else if (event.action === 'renew') lock.untilMs = atMs + lockMs;
-      else locks = locks.filter((each) => each !== lock);
+      else if (event.action === 'renew') {
+        lock.untilMs = atMs + lockMs;
+        if (event.outcome === 'confirmed') lock.confirmedUntilMs = lock.untilMs;
+      } else locks = locks.filter((each) => each !== lock);
     }
   }
 }
@@ -46,7 +50,9 @@ function* conflicts(
   if (same !== undefined) yield `S2 two-holders: ${describe(delivery)} during ${describe(same)}`;
   if (here.length >= rules.locksMax)
     yield `too-many-locks: ${describe(delivery)} while ${here.length} jobs are held`;
-  const ofKey = held.find(({ job }) => jobs.get(job)?.key === jobs.get(delivery.job)?.key);
+  const ofKey = held
+    .filter(({ confirmedUntilMs }) => delivery.atMs < confirmedUntilMs - DRIFT_MS)
+    .find(({ job }) => jobs.get(job)?.key === jobs.get(delivery.job)?.key);
   if (rules.isOrdered && ofKey !== undefined)
     yield `key-overlap: ${describe(delivery)} during ${describe(ofKey)}`;
 }

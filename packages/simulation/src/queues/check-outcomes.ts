@@ -5,7 +5,7 @@ import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-hi
 /** The doors and the SDK must pass on only what a leader has said. */
 export function* checkAnswers(evidence: Evidence): Generator<string> {
   const effects = effectsOf(evidence);
-  const deliveries = effects.filter((event) => event.action === 'deliver');
+  const deliveries = evidence.atLeaders.filter((event) => event.action === 'deliver');
   for (const { job, value, attempt } of evidence.received) {
     const index = deliveries.findIndex((each) => each.job === job && each.attempt === attempt);
     if (index < 0)

@@ -25,16 +25,21 @@ export function* checkStates(evidence: Evidence): Generator<string> {
     yield* checkEvent(
       event,
       evidence.states.filter(({ partition }) => partition === name),
+      evidence.rules.isOrdered,
     );
   }
 }
 
-function* checkEvent(event: JobEvent, states: readonly StoredState[]): Generator<string> {
+function* checkEvent(
+  event: JobEvent,
+  states: readonly StoredState[],
+  isOrdered: boolean,
+): Generator<string> {
   if (event.action === 'deliver') {
     const start = states.findLast(({ writtenMs }) => writtenMs < event.atMs)?.startOffset ?? 0;
     if (offsetOf(event.job) < start)
       yield `S3 below-start: ${describe(event)}, though the queue starts at ${start}`;
-  } else if (event.outcome === 'confirmed' && event.action !== 'renew') {
+  } else if (event.outcome === 'confirmed' && (isOrdered || event.action !== 'renew')) {
     const isStored = states.some(
       ({ leaderEpoch, writtenMs, replicatedMs }) =>
         leaderEpoch === event.leaderEpoch &&
