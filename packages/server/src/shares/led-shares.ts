@@ -79,7 +79,7 @@ export class LedShares {
     const share = this.find(group, at);
     if (share?.jobs !== undefined) return share.acknowledge(request, done);
     const led = this.#deps.partitions.led(at);
-    if (led === undefined) return done(notLed(this.#deps.image(), at, undefined));
+    if (led === undefined) return done(this.#notLed(at));
     const message = `${led.held.name}: the member holds no records here. Locks end when the leader changes or the group is reset; unfinished jobs are delivered again`;
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
@@ -106,7 +106,7 @@ export class LedShares {
     const { partitions, image } = this.#deps;
     if (this.#isStopped) return STOPPING;
     const led = partitions.led(at);
-    if (led === undefined) return notLed(image(), at, undefined);
+    if (led === undefined) return this.#notLed(at);
     if (!partitions.hasLease()) return NO_LEASE;
     const groups = this.#shares.get(led.held) ?? new Map<string, RunningShare>();
     const known = groups.get(group) ?? groupRefusal(group);
@@ -133,6 +133,12 @@ export class LedShares {
     this.#timer?.cancel();
     for (const share of this.#all) share.close(STOPPING);
     for (const acquisition of [...this.#acquisitions]) acquisition.cancel();
+  }
+
+  /** Without a lease the metadata may be old, so this broker must not say that a topic does not exist. */
+  #notLed(at: PartitionAddress): Refusal {
+    const { partitions, image } = this.#deps;
+    return partitions.hasLease() ? notLed(image(), at, undefined) : NO_LEASE;
   }
 
   #sourcesOf({ group, partitions }: AcquireRequest): Sources {

@@ -113,3 +113,25 @@ test('a leader without a lease hands out nothing and confirms nothing', () =>
     expect(await it.acknowledge(held)).not.toBe('ok');
     expect(await it.take('b', 2, { maxWaitMs: 5_000 })).toHaveLength(2);
   }));
+
+test('a starting broker does not tell a worker that its topic is unknown', () =>
+  ShareWorld.run({ brokers: 3 }, async (it) => {
+    await it.produce(numbered(1));
+    const jobs = await it.take('a');
+    const id = (it.leaderId() + 1) % 3;
+    await it.cluster.process(id).kill({ unsynced: 'keep' });
+    it.cluster.cut(id, { out: true, into: true }, []);
+    it.cluster.boot(id);
+    await it.world.sleep(500);
+    const from = it.broker(id).shares;
+    expect(await it.acknowledge(jobs.map((job) => ({ ...job, from })))).toMatch(/^NOT_LEADER/);
+  }));
+
+test('with order per key, a leader that is cut off confirms no renewal', () =>
+  ShareWorld.run({ brokers: 3, group: ORDERED }, async (it) => {
+    await it.produce(numbered(1));
+    const jobs = await it.take('a');
+    expect(await it.acknowledge(jobs, { type: 'renew' })).toBe('ok');
+    it.cluster.cut(it.leaderId(), { out: true, into: true }, []);
+    expect(await it.acknowledge(jobs, { type: 'renew' })).toMatch(/^REQUEST_TIMED_OUT/);
+  }));

@@ -111,6 +111,10 @@ export class ShareWorld {
     return this.#brokers.get(this.leaderId(topic)) ?? this.any;
   }
 
+  broker(id: number): BrokerParts {
+    return defined(this.#brokers.get(id), 'the broker has started');
+  }
+
   async untilAllServe(): Promise<void> {
     const { cluster, world } = this;
     const serves = (id: number): boolean =>

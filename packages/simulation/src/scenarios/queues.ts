@@ -181,7 +181,7 @@ class QueuesRun {
       const running = Object.entries(WORKERS)
         .filter(() => prng.chance(0.25))
         .map(([name, main]) => this.faults.hurtClient(name, () => this.#boot(name, main)));
-      const fault = prng.chance(0.2)
+      const fault = prng.chance(0.1)
         ? this.faults.hideElection(leader, () => this.#healthyLeader())
         : this.faults.hurtBroker(prng.pick([writer, leader]));
       await Promise.all([...running, fault]);
