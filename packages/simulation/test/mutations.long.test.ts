@@ -258,7 +258,7 @@ const CAUGHT: readonly Caught[] = [
   { mutation: 'share-anybody-acknowledges', scenario: 'queues', seed: 1, says: /S2 without-lock/ },
   { mutation: 'share-confirmed-before-stored', scenario: 'queues', seed: 1, says: /S4 not-stored/ },
   { mutation: 'share-dead-letter-sequence-reused', scenario: 'queues', seed: 1, says: /lost-job/ },
-  { mutation: 'share-delayed-jobs-not-stored', scenario: 'queues', seed: 1, says: /lost-job/ },
+  { mutation: 'share-delayed-jobs-not-stored', scenario: 'queues', seed: 2, says: /lost-job/ },
   { mutation: 'share-delays-end-together', scenario: 'queues', seed: 1, says: /early:/ },
   {
     mutation: 'share-lock-timer-forgotten',
@@ -266,8 +266,8 @@ const CAUGHT: readonly Caught[] = [
     seed: 1,
     says: /liveness: .* is not finished/,
   },
-  { mutation: 'share-renewal-ignored', scenario: 'queues', seed: 1, says: /S2 two-holders/ },
-  { mutation: 'share-retry-overtaken', scenario: 'queues', seed: 1, says: /key-order/ },
+  { mutation: 'share-renewal-ignored', scenario: 'queues', seed: 2, says: /S2 two-holders/ },
+  { mutation: 'share-retry-overtaken', scenario: 'queues', seed: 2, says: /key-order/ },
   {
     mutation: 'short-log-leads',
     scenario: 'lost-sectors',
