@@ -97,7 +97,10 @@ async function measure(cluster: TestCluster, relevo: Relevo): Promise<boolean> {
 }
 
 const cluster = await TestCluster.start({ brokers: Number(values.brokers) });
-const isMet = await measure(cluster, await Relevo.connect({ brokers: cluster.bootstrap })).finally(
-  () => cluster.destroy(),
-);
-process.exit(isMet ? 0 : 1);
+try {
+  const isMet = await measure(cluster, await Relevo.connect({ brokers: cluster.bootstrap }));
+  process.exitCode = isMet ? 0 : 1;
+} finally {
+  await cluster.destroy();
+}
+process.exit();

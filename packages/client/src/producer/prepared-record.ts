@@ -204,7 +204,7 @@ function withDeliverAt(
   deliverAt: Date | number,
   timestamp: number,
 ): readonly HeaderInput[] {
-  const ms = deliverAt instanceof Date ? deliverAt.getTime() : deliverAt;
+  const ms = typeof deliverAt === 'object' ? Number(deliverAt) : deliverAt;
   if (!Number.isFinite(ms) || ms < 0 || ms > timestamp + DELAY_MAX_MS) {
     throw invalid(
       'deliverAt',

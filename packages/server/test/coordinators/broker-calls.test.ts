@@ -22,10 +22,9 @@ async function withTwoBrokers(
   const known = { brokers: new Map([[OTHER, other]]) };
   const boot = (id: number): Promise<BrokerCalls> =>
     new Promise((resolve) => {
-      world.process(`broker-${id}`).boot(async (ports) => {
+      world.process(`broker-${id}`).boot((ports) => {
         const calls = new BrokerCalls(brokerId(id), { ...ports, image: () => known });
-        await ports.transport.listen(`broker-${id}:1`, calls.routes());
-        resolve(calls);
+        void ports.transport.listen(`broker-${id}:1`, calls.routes()).then(() => resolve(calls));
       });
     });
   await world.run(async () => {

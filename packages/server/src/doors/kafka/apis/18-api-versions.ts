@@ -1,7 +1,12 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { METADATA_VERSION, SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import {
+  METADATA_VERSION,
+  SHARE_GROUPS_LEVEL,
+  TRANSACTIONS_LEVEL,
+  levelOf,
+} from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { responseFrame } from '@relevo/kafka/frames';
 import { ApiVersionsRequestCodec } from '@relevo/kafka/gen/api-versions-request';
