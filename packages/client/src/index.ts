@@ -22,7 +22,6 @@ export type {
   RecordHeaders,
 } from './producer/producer-options.ts';
 export type { Transaction, TransactionOptions } from './transactions/transaction-options.ts';
-export { TRANSACTION_STATES } from './transactions/transaction-admin.ts';
 export type {
   DescribedProducer,
   DescribedTransaction,

@@ -1,5 +1,6 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.lang.management.ManagementFactory;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -136,6 +137,8 @@ class DeliveryLoad {
     try (var consumer = new KafkaConsumer<>(settings, BYTES, BYTES)) {
       var all = consumer.partitionsFor("stored").stream().map(at -> new TopicPartition("stored", at.partition())).toList();
       consumer.assign(all);
+      var cpu = ManagementFactory.getThreadMXBean();
+      long startCpuNs = cpu.getCurrentThreadCpuTime();
       long startNs = System.nanoTime();
       for (int pass = 0; pass < passes; pass++) {
         for (var partition : all) consumer.seek(partition, 0);
@@ -143,7 +146,10 @@ class DeliveryLoad {
         while (count < expected && inTime(startNs)) count += consumer.poll(Duration.ofMillis(100)).count();
         if (count != expected) throw new IllegalStateException(count + " records instead of " + expected);
       }
-      return "{" + rate(passes * expected, startNs, System.nanoTime()) + "}";
+      long endNs = System.nanoTime();
+      // Near 100 %, the consumer is the limit and not the brokers.
+      double busy = 100.0 * (cpu.getCurrentThreadCpuTime() - startCpuNs) / (endNs - startNs);
+      return "{" + rate(passes * expected, startNs, endNs) + ",\"consumerBusyPercent\":" + busy + "}";
     }
   }
 

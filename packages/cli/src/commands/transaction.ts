@@ -1,6 +1,6 @@
 /** `relevo transaction`: shows transactions and producers, and aborts transactions that block readers (KIP-664). */
 import { Command, Option } from 'commander';
-import { TRANSACTION_STATES } from '@relevo/client';
+import { TRANSACTION_STATES } from '@relevo/client/transactions/transaction-admin';
 import type { DescribedTransaction, TransactionState } from '@relevo/client';
 import {
   action,

@@ -25,7 +25,7 @@ export type TransactionState = (typeof TRANSACTION_STATES)[number];
 /** A transactional id, with its open or last transaction. */
 export interface ListedTransaction {
   readonly transactionalId: string;
-  /** One of `TRANSACTION_STATES`. */
+  /** A `TransactionState`. */
   readonly state: string;
   readonly producerId: number;
   readonly producerEpoch: number;

@@ -1,5 +1,5 @@
 /**
- * One partition as one share group sees it, on the partition's leader (KIP-932).
+ * One partition as one share group sees it, on the partition's leader (KIP-932). A job has these transitions (S1):
  *
  *     from        event                                   to
  *     (log)       scan                                    available; delayed if it has `relevo-deliver-at`

@@ -1,4 +1,4 @@
-/** Compares a share partition and its coordinator with a model that has one object per job (S1 to S4). */
+/** Compares a share partition and its coordinator with a model that has one object per job (S1, S2, S3, S4). */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import fc from 'fast-check';
