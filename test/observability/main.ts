@@ -21,6 +21,7 @@ import { RATE_INTERVAL, fasterConfig, fasterRules } from './faster.ts';
 import { KafkaClients } from './kafka-clients.ts';
 import { findProgram, Prometheus, promtool } from './prometheus.ts';
 import { BusyGroups, SOON, STALLED } from './busy-groups.ts';
+import { keepQueueBusy } from './busy-queue.ts';
 import { dashboards, filledIn, FOLDER, metricsIn, queriesOf, read } from './sources.ts';
 import { stallTransaction } from './stalled-transaction.ts';
 
@@ -85,6 +86,7 @@ async function watched(program: string): Promise<string[]> {
     await untilHandedBack(relevo, 20_000);
     const workload = new Workload(relevo, { topic: TOPIC, partitions: 6, ratePerSecond: 200 });
     workload.start();
+    const stopQueue = await keepQueueBusy(relevo, TOPIC);
     prometheus = await startPrometheus(program, directory, cluster);
     const groups = new BusyGroups(relevo, 'single');
     await groups.stall();
@@ -93,6 +95,7 @@ async function watched(program: string): Promise<string[]> {
     const kafkaClients = await KafkaClients.start(cluster);
     const problems = await withoutData(prometheus);
     await kafkaClients.stop();
+    await stopQueue();
     await commit();
     await groups.stop();
     await untilNothingIsStalled(prometheus);
