@@ -73,9 +73,12 @@ export type Mutation =
   | 'share-dead-letter-sequence-reused'
   | 'share-delayed-jobs-not-stored'
   | 'share-delays-end-together'
+  | 'share-failover-costs-attempt'
   | 'share-lock-timer-forgotten'
   | 'share-renewal-ignored'
   | 'share-retry-overtaken'
+  | 'share-stale-writer-accepted'
+  | 'share-takeover-without-wait'
   | 'short-log-leads'
   | 'starting-broker-denies-topics'
   | 'stored-batches-unchecked'
@@ -203,9 +206,14 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'new dead letters get the sequence number of the last batch, so they are dropped as duplicates',
   'share-delayed-jobs-not-stored': 'delayed jobs are only in the memory of their leader',
   'share-delays-end-together': 'the first delayed job that is due takes the later ones with it',
+  'share-failover-costs-attempt':
+    'a new leader counts an attempt that was stored, but perhaps never sent',
   'share-lock-timer-forgotten': 'a new lock sets no timer, so its job can be held for ever',
   'share-renewal-ignored': 'a renewal is confirmed, but the lock ends at its old time',
   'share-retry-overtaken': 'with order per key, later jobs pass one that waits for its retry',
+  'share-stale-writer-accepted': 'the share coordinator does not check the epochs of a write',
+  'share-takeover-without-wait':
+    'a new leader opens a queue while the old one can still hand out jobs',
   'short-log-leads':
     'a leader whose log has lost its end keeps leading, though an in-sync follower has more records',
   'starting-broker-denies-topics':

@@ -15,7 +15,14 @@ import type {
 import { expect, test } from 'vitest';
 
 const [A, B] = ['jobs-0@0', 'jobs-0@1'];
-const RULES = { attempts: 3, lockMs: 1_000, locksMax: 10, backoffMs: 0, isOrdered: false };
+const RULES = {
+  attempts: 3,
+  lockMs: 1_000,
+  locksMax: 10,
+  backoffMs: 0,
+  isOrdered: false,
+  clockJumpMs: 0,
+};
 const JOB: LoggedJob = { key: 'k', value: 'v', committedMs: 0, deliverAtMs: undefined };
 const FACTS = { job: A, holder: 'anna', leaderEpoch: 0 };
 const ORDERED = {
@@ -100,6 +107,7 @@ test('deliveries', () => {
   expect(found([say('accept', 10), afterFailover])).toBe('S1 delivered-again');
   expect(found([say('reject', 10, UNKNOWN), deliver(20, 2)])).toBe('S1 delivered-again');
   expect(found([deliver(10, 2), deliver(20, 3), deliver(30, 4)])).toBe('S3 above-limit');
+  expect(found([deliver(10, 3, { leaderEpoch: 1 })])).toBe('S3 miscounted');
   expect(found([deliver(10, 3)])).toBe('S3 miscounted');
   expect(found([say('release', 10), afterFailover])).toBe('S3 miscounted');
   expect(found([say('release', 10, { delayMs: 500 }), deliver(300, 2)])).toBe('early');
@@ -109,13 +117,11 @@ test('deliveries', () => {
   expect(found([deliver(10, 1, { job: B }), deliver(20, 2)], ORDERED)).toBe('key-order');
 });
 
-test('a replaced leader may deliver only for a moment', () => {
+test('a replaced leader must not deliver what its successor has finished', () => {
   const found = finder(checkDeliveries);
   const replaced = stored({ leaderEpoch: 1 });
   const before = [say('giveBack', 1), { ...say('accept', 20), leaderEpoch: 1 }];
-  expect(found([...before, deliver(100)], replaced)).toBe('');
-  expect(found([...before, deliver(400)], replaced)).toBe('S1 delivered-again');
-  expect(found([...before, deliver(100)], { ...replaced, ...ORDERED })).toBe('S1 delivered-again');
+  expect(found([...before, deliver(30)], replaced)).toBe('S1 delivered-again');
 });
 
 test('stored states', () => {

@@ -197,8 +197,9 @@ export class QueuesAdmin {
   }
 
   /**
-   * Writes the queue's dead letters back to their topics, as new jobs. The next call continues after them. No job is lost;
-   * if a call is interrupted, or two run at once, some can be written twice.
+   * Writes the queue's dead letters back to their topics, as new jobs. The next call continues after them. It uses
+   * transactions, so a read_committed queue gets each job once, even if a call is interrupted. Rejects with PRODUCER_FENCED
+   * if another redrive of the queue starts meanwhile.
    */
   async redrive(group: string, wanted: QueueRedrive = {}): Promise<RedrivenJobs> {
     const {
@@ -216,7 +217,7 @@ export class QueuesAdmin {
       const message = `queue "${group}" has no dead-letter topic; if it had one before, name that topic`;
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
-    return redrive({ group, topic, limit, dryRun, options }, this, this.#deps);
+    return redrive({ group, topic, limit, dryRun, options }, this.#deps);
   }
 }
 

@@ -1,27 +1,20 @@
 /**
  * Writes dead letters back to the partitions that they came from.
  *
- * The position in the dead-letter topic is stored as the start offsets of the queue `GROUP.redrive`, after the new jobs
- * are acknowledged. A redrive stops at the end that the topic had when it began, so jobs that fail again wait for the next one.
+ * A redrive stops at the end that the topic had when it began, so jobs that fail again wait for the next one.
  */
-import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { DEAD_LETTER_HEADERS, DEAD_LETTER_HEADER_PREFIX } from '@relevo/base/queue-headers';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { RelevoError } from '../errors.ts';
-import { Figures } from '../figures.ts';
-import type { OffsetReset } from '../groups-admin-options.ts';
 import { stringHeaders } from '../headers.ts';
-import { Producer } from '../producer/producer.ts';
-import type { ProducerRecord } from '../producer/producer-options.ts';
-import { TIMEOUT_MS, readRange } from './job-records.ts';
+import { readRange } from './job-records.ts';
 import type { RawRecord, RecordsDeps } from './job-records.ts';
-import type { DescribedQueue, RedrivenJobs } from './queues-admin-types.ts';
+import type { RedrivenJobs } from './queues-admin-types.ts';
+import { RedriveWriter } from './redrive-writer.ts';
+import type { NewJob } from './redrive-writer.ts';
 
-/** The position is stored after this many jobs or bytes. */
+/** A transaction ends after this many jobs or bytes. */
 const STEP_JOBS = 500;
 const STEP_BYTES = 4 * 1024 * 1024;
-
-type NewJob = ProducerRecord<Uint8Array | null, Uint8Array | null>;
 
 export interface RedriveTask {
   readonly group: string;
@@ -32,11 +25,6 @@ export interface RedriveTask {
   readonly options: AdminCallOptions;
 }
 
-export interface Positions {
-  describe(group: string, options: AdminCallOptions): Promise<DescribedQueue>;
-  reset(options: OffsetReset): Promise<unknown>;
-}
-
 interface Step {
   readonly jobs: readonly NewJob[];
   readonly skipped: number;
@@ -44,55 +32,35 @@ interface Step {
   readonly offset: number;
 }
 
-export async function redrive(
-  task: RedriveTask,
-  positions: Positions,
-  deps: RecordsDeps,
-): Promise<RedrivenJobs> {
+export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<RedrivenJobs> {
   const { topic, limit, dryRun, options } = task;
-  const group = `${task.group}.redrive`;
   const reading = { ...options, isolation: 'read_committed' } as const;
   const ends = await deps.listOffsets({ ...reading, topic });
-  const stored = await positions.describe(group, options).catch((error: unknown) => {
-    if (error instanceof RelevoError && error.code === 'GROUP_ID_NOT_FOUND') return undefined;
-    throw error;
-  });
-  const producer: Producer = new Producer(
-    { deliveryTimeoutMs: options.timeoutMs ?? TIMEOUT_MS, maxRecordBytes: BATCH_BYTES_MAX },
-    { ...deps, clientId: 'redrive', figures: new Figures(), onClosed: () => undefined },
-  );
-  const store = async (partition: number, offset: number): Promise<void> => {
-    if (dryRun) return;
-    // Not aborted by the signal: the jobs are already written.
-    const { timeoutMs = TIMEOUT_MS } = options;
-    await positions.reset({
-      group,
-      to: { offsets: [{ topic, partition, offset }] },
-      execute: true,
-      timeoutMs,
-    });
-  };
+  const topicId = deps.metadata.view.topic(topic)?.topicId ?? '';
+  const writer = new RedriveWriter(task.group, options, deps);
   const total = { deadLetterTopic: topic, redriven: 0, skipped: 0 };
   try {
+    if (!dryRun) await writer.fenceOthers();
+    const positions = await writer.positions(!dryRun);
     for (const { partition, offset: until } of ends) {
-      const at = stored?.partitions.find(
-        (one) => one.topic === topic && one.partition === partition,
+      // A position that an operator has set has no topic id.
+      const at = positions.find(
+        (one) =>
+          one.topic === topic && [topicId, ''].includes(one.topicId) && one.partition === partition,
       );
-      const offset = at?.startOffset ?? 0;
+      const offset = at?.offset ?? 0;
       if (offset >= until || total.redriven === limit) continue;
-      // If the position cannot be stored, this fails before a job is written.
-      await store(partition, offset);
       const letters = readRange(deps, { topic, partition, offset, until }, reading);
       for await (const step of stepsOf(letters, task.group, limit - total.redriven)) {
-        if (!dryRun) await producer.send(step.jobs);
-        await store(partition, step.offset);
+        if (!dryRun)
+          await writer.write(step.jobs, { topic, topicId, partition, offset: step.offset });
         total.redriven += step.jobs.length;
         total.skipped += step.skipped;
       }
     }
     return total;
   } finally {
-    await producer.close({ timeoutMs: 0 });
+    await writer.close();
   }
 }
 

@@ -11,8 +11,17 @@ import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import { isFenced, isGone } from '../group/offsets.ts';
 import { callCoordinator } from './coordinator-call.ts';
 
+/** What a transaction commits: an `OffsetSnapshot`, or offsets of a group without members. */
+export interface TransactionOffsets
+  extends
+    Pick<OffsetSnapshot, 'group' | 'isEmpty' | 'requests'>,
+    Partial<Pick<OffsetSnapshot, 'check' | 'committed' | 'failed'>> {
+  /** They do not expire. Default: false. */
+  readonly isPermanent?: boolean;
+}
+
 interface SendOptions {
-  readonly producer: Omit<CommitInTransactionRequest, 'commit'>;
+  readonly producer: Omit<CommitInTransactionRequest, 'commit' | 'isPermanent'>;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
@@ -20,7 +29,7 @@ interface SendOptions {
 /** Rejects with FENCED_MEMBER_EPOCH if the member does not have all the partitions any more. */
 export async function sendOffsets(
   deps: LinkDeps,
-  offsets: OffsetSnapshot,
+  offsets: TransactionOffsets,
   { producer, ...within }: SendOptions,
 ): Promise<void> {
   const what = `committing offsets of group "${offsets.group}"`;
@@ -42,7 +51,12 @@ export async function sendOffsets(
     await Promise.all(
       offsets
         .requests()
-        .map((commit) => callCoordinator(deps, { ...call, request: { ...producer, commit } })),
+        .map((commit) =>
+          callCoordinator(deps, {
+            ...call,
+            request: { ...producer, commit, isPermanent: offsets.isPermanent },
+          }),
+        ),
     );
   } catch (error) {
     throw asFenced(callError(what, error));

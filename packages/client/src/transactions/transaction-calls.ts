@@ -104,7 +104,7 @@ export class TransactionCalls<Key, Value> {
   }
 }
 
-function transactionOf<Key, Value>(
+export function transactionOf<Key, Value>(
   open: OpenTransaction,
   preparer: RecordPreparer<Key, Value>,
 ): Transaction<Key, Value> {

@@ -5,20 +5,20 @@
  */
 import { RelevoError, abortedError, closedError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
-import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import type { ProducerIdentity } from '@relevo/producer/partition-producer';
 import { deferred, isDoneWithin, onAbort } from '../waiting.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import { sendOffsets } from './send-offsets.ts';
+import type { TransactionOffsets } from './send-offsets.ts';
 import { TransactionSession, abortedTransaction } from './transaction-session.ts';
 import type { TransactionSettings } from './transaction-session.ts';
 
 export interface TransactionRequest<Result> {
   readonly work: (open: OpenTransaction) => Result | PromiseLike<Result>;
   /** They are told how the transaction has ended. */
-  readonly offsets?: OffsetSnapshot | undefined;
+  readonly offsets?: TransactionOffsets | undefined;
   /** Default: 1. */
   readonly attempts?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -75,7 +75,7 @@ export class Transactor {
   /** See `Producer.transaction`. */
   run<Result>(request: TransactionRequest<Result>): Promise<Result> {
     if (this.#waiting >= WAITING_MAX) {
-      request.offsets?.failed();
+      request.offsets?.failed?.();
       const message = `${WAITING_MAX} transactions wait for their turn; await them, or use more producers`;
       return Promise.reject(new RelevoError('BUFFER_FULL', message));
     }
@@ -102,12 +102,12 @@ export class Transactor {
     for (let attempt = 1; ; attempt++) {
       try {
         const result = await this.#runOnce(request, attempt);
-        offsets?.committed();
+        offsets?.committed?.();
         return result;
       } catch (error) {
         const wasAborted = error instanceof RelevoError && error.code === 'TRANSACTION_ABORTED';
         if (wasAborted && attempt < attempts) continue;
-        offsets?.failed();
+        offsets?.failed?.();
         throw error;
       }
     }
@@ -136,7 +136,7 @@ export class Transactor {
   #checkWanted({ signal, offsets }: TransactionRequest<unknown>): void {
     if (this.#isClosed) throw closedError('the producer');
     if (signal?.aborted === true) throw abortedError('the transaction', { cause: signal.reason });
-    offsets?.check();
+    offsets?.check?.();
   }
 
   /** Resolves when the transaction can be committed. */
@@ -170,7 +170,7 @@ export class Transactor {
       if (open.failure !== undefined) throw open.failure;
       // Whoever gets the partitions from now on waits for the pending offsets. Before, this very member may have lost them,
       // joined again, and read the old offsets.
-      offsets?.check();
+      offsets?.check?.();
       return result;
     } finally {
       this.#interrupt = undefined;

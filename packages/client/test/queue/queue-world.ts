@@ -117,6 +117,8 @@ export const queueScenario =
     await world.run(async () => {
       const settings = {
         'offsets.topic.num.partitions': '1',
+        'offsets.retention.minutes': '1',
+        'offsets.retention.check.interval.ms': '5000',
         'share.coordinator.state.topic.num.partitions': '1',
         'default.replication.factor': String(brokers),
         'min.insync.replicas': brokers === 1 ? '1' : '2',

@@ -30,6 +30,7 @@ interface Facts {
   isInOneBatch: boolean;
   /** The last attempt ended without an acknowledgement. */
   wasAbandoned: boolean;
+  /** The coordinator may have a progress of it. */
   hasProgress: boolean;
 }
 
@@ -63,7 +64,7 @@ export class JobWindow {
       key: facts.key ?? UNKNOWN_KEY,
       isInOneBatch: facts.isInOneBatch ?? false,
       wasAbandoned: false,
-      hasProgress: false,
+      hasProgress: facts.hasProgress ?? false,
     };
     this.#ranges.splice(this.#indexOf(firstOffset), 0, range);
     this.#count(range, 1);

@@ -121,7 +121,9 @@ export type ShareCalls = {
     OfGroup & { readonly topicIds?: readonly string[] | undefined },
     readonly PartitionStart[],
   ];
-  /** The start offsets in these topics, and in other partitions until all jobs that were delayed are finished. */
+  /** The share partitions with failed jobs whose dead letters are not written yet. */
+  readonly withDeadLetters: [null, readonly SharePartitionId[]];
+  /** The start offsets in these topics, and in other partitions where the group has ever had a delayed job. */
   readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
 };
 

@@ -8,6 +8,7 @@
  *     acquired    accept, gap                             finished
  *     acquired    release                                 available or delayed
  *     acquired    give back, lock ends, member is gone    available
+ *     acquired    the leader changes                      available; the attempt does not count
  *     acquired    reject, or its last attempt fails       archiving; finished without a dead-letter topic
  *     archiving   its dead letter is written              finished
  *
@@ -48,7 +49,7 @@ const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as con
 export interface Grant {
   readonly id: number;
   readonly ranges: readonly OffsetRange[];
-  /** The state must be stored before they are sent, so that a failover keeps their order and their attempts. */
+  /** The state must be stored before they are sent, so that a failover keeps their order and their failed attempts. */
   readonly needsWrite: boolean;
 }
 
@@ -85,8 +86,9 @@ export class SharePartition {
     const waitMs = isOrderedByKey ? Math.min(TAKEOVER_MS, lockDurationMs) : 0;
     this.#nextExpiryMs = now.monotonicMs + waitMs;
     for (const range of window.ranges) {
-      const lockedUntilMs = range.state === 'acquired' ? this.#nextExpiryMs : Infinity;
-      jobs.window.add(range, { ...range, lockedUntilMs });
+      const wasHeld = range.state === 'acquired';
+      const lockedUntilMs = wasHeld ? this.#nextExpiryMs : Infinity;
+      jobs.window.add(range, { ...range, lockedUntilMs, hasProgress: wasHeld });
     }
     jobs.endOffset = window.endOffset;
     jobs.deadLetters = deadLetters;
@@ -263,11 +265,14 @@ export class SharePartition {
         this.#nextExpiryMs = Math.min(this.#nextExpiryMs, range.lockedUntilMs);
         continue;
       }
-      const cause = range.member === undefined ? 'the leader changed' : 'the lock ran out';
-      this.#fail(range, {
-        type: 'abandoned',
-        error: `${cause} before the worker acknowledged the job`,
-      });
+      // An earlier leader stored this attempt, but may never have sent the job.
+      if (range.member === undefined && !isMutated('share-failover-costs-attempt'))
+        this.#giveBack(range);
+      else
+        this.#fail(range, {
+          type: 'abandoned',
+          error: 'the lock ran out before the worker acknowledged the job',
+        });
     }
   }
 

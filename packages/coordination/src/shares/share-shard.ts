@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { shareWriterRecord } from '@relevo/kafka/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka/gen/share-snapshot-value';
 import type { LowestOffset } from '../groups/group-calls.ts';
@@ -19,7 +20,6 @@ import type {
   ResponseOf,
   Shard,
 } from '../shard.ts';
-import { pageOf } from './delay-page.ts';
 import { JobNotes } from './job-notes.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
@@ -33,6 +33,7 @@ import type {
 } from './share-calls.ts';
 import {
   ShareStates,
+  hasDeadLetters,
   pageRecord,
   snapshotRecord,
   startOffsetOf,
@@ -154,6 +155,8 @@ export class ShareShard implements Shard<
         this.#sweepMs = 0;
         return { response: states.map(startOf), records: states.flatMap(tombstonesOf) };
       }
+      case 'withDeadLetters':
+        return { response: this.#states.all().filter(hasDeadLetters).map(idOf) };
       case 'lowestOffsets':
         return { response: this.#startsIn(new Set(request.topics)) };
     }
@@ -251,6 +254,7 @@ export class ShareShard implements Shard<
   /** Throws unless the caller is the current writer. */
   #stateOf(caller: StateWriter): ShareState {
     const state = this.#states.find(caller);
+    if (state !== undefined && isMutated('share-stale-writer-accepted')) return state;
     if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
     if (
       state?.snapshot.stateEpoch === caller.stateEpoch &&
@@ -278,7 +282,8 @@ export class ShareShard implements Shard<
       const { groupId: group, topicId, partition } = state.key;
       const topic = this.#deps.topics.byId(topicId)?.name ?? '';
       const offset = startOffsetOf(state);
-      const hasDelayed = pageOf(offset) <= state.writer.lastDelayPage;
+      // More delayed jobs may lie in the part of the log that the leader has not read.
+      const hasDelayed = state.writer.lastDelayPage >= 0;
       return topics.has(topic) || hasDelayed ? [{ group, topic, partition, offset }] : [];
     });
   }
@@ -306,6 +311,10 @@ const emptyWindow = (startOffset: number): StoredWindow => ({
   endOffset: startOffset,
   ranges: [],
 });
+
+function idOf({ key: { groupId, topicId, partition } }: ShareState): SharePartitionId {
+  return { group: groupId, topicId, partition };
+}
 
 function startOf(state: ShareState): PartitionStart {
   const { topicId, partition } = state.key;

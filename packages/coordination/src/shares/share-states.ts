@@ -23,7 +23,7 @@ import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import { PageTable } from './page-table.ts';
 import type { SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
-import { batchesOf, changedBatches, windowOf } from './state-batches.ts';
+import { batchesOf, changedBatches, isArchiving, windowOf } from './state-batches.ts';
 
 const EPOCH_COUNT = 2 ** 31;
 
@@ -115,6 +115,15 @@ export const startOffsetOf = ({ snapshot, update }: ShareState): number =>
 
 export const storedWindow = (state: ShareState): StoredWindow =>
   windowOf(startOffsetOf(state), state.snapshot.stateBatches, state.update?.stateBatches ?? []);
+
+export function hasDeadLetters(state: ShareState): boolean {
+  if (state.update?.stateBatches.some(isArchiving) === true) return true;
+  // The update may have finished those of the snapshot.
+  return (
+    state.snapshot.stateBatches.some(isArchiving) &&
+    storedWindow(state).ranges.some((range) => range.state === 'archiving')
+  );
+}
 
 export const valueIn = <Key, Value>(
   kind: RecordKind<Key, Value>,

@@ -73,6 +73,9 @@ export function windowOf(
   return { startOffset, endOffset: next, ranges };
 }
 
+export const isArchiving = ({ deliveryState }: StateBatch): boolean =>
+  deliveryState === NUMBERS.archiving;
+
 const indexAt = (batches: readonly StateBatch[], offset: number): number =>
   firstIndexWhere(batches, ({ lastOffset }) => lastOffset >= offset);
 

@@ -173,6 +173,7 @@ class Model {
 const copyOf = (jobs: readonly ModelJob[]): ModelJob[] => jobs.map((job) => ({ ...job }));
 
 function endAttempt(job: ModelJob): void {
+  if (job.holder === 'unknown') job.attempts--;
   job.holder = undefined;
   job.isDone ||= job.attempts >= LIMIT;
 }

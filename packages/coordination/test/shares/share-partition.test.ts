@@ -95,3 +95,14 @@ test('results are limited and expire, and nothing is left of a deleted topic', (
   rig.sweep();
   expect(rig.compacted.size).toBe(0);
 });
+
+test('a job with one attempt is delivered although its leaders fail before they send it', () => {
+  const rig = new ShareRig([{ key: 1 }], { deliveryCountLimit: 1, isOrderedByKey: true });
+  for (let round = 0; round < 3; round++) {
+    rig.core.acquire({ member: 'a', maxRecords: 1, isStrict: true, highWatermark: 1 }, rig.now);
+    rig.store();
+    rig.failOver();
+    rig.nowMs += 1_000;
+  }
+  expect(rig.take('a')).toEqual([0]);
+});

@@ -365,6 +365,7 @@ export class SessionStreams {
         sessionTimeoutMs: this.#options.sessionTimeoutMs,
         answers: connection.lastSequence,
         counted: connection.lastCounted,
+        metadataIndex: this.#deps.image().index,
       }),
     );
   }

@@ -23,7 +23,7 @@
 import { ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerEpoch } from '@relevo/base/ids';
-import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
+import type { BrokerEpoch } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type {
   Channel,
@@ -35,9 +35,7 @@ import type {
   Timers,
 } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import {
   ControllerService as methods,
   brokerHeartbeat,
@@ -52,6 +50,7 @@ import { SILENT_PART } from '../controller/session-streams.ts';
 import { TryAnotherController } from './controller-client.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { DiskProof } from './disk-proof.ts';
+import type { BrokerLifecycleOptions } from './lifecycle-options.ts';
 
 /** The interval between warnings that no controller can be found. */
 const WAITING_LINE_MS = 5000;
@@ -66,7 +65,7 @@ const PREDECESSOR_SESSIONS = 3;
  * Fraction of a session. Within it after a counted heartbeat, no controller can have fenced this
  * broker.
  */
-const CERTAIN_PART = 1 / SILENT_PART;
+export const CERTAIN_PART: number = 1 / SILENT_PART;
 /** Clocks run at different rates. */
 const CLOCK_MARGIN = 0.95;
 /** Errors that a retry cannot fix. */
@@ -89,32 +88,6 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
   readonly diskProof: DiskProof;
   /** The cluster refuses this broker for good: stop the node and tell the operator. Called once. */
   readonly onFatal: (error: ApiError) => void;
-}
-
-export interface BrokerLifecycleOptions {
-  readonly clusterId: string;
-  readonly brokerId: BrokerId;
-  /** The latest starts of the data directory, oldest first, ending with this one. */
-  readonly incarnations: readonly string[];
-  readonly directoryId: string;
-  /** host:port of the first listener. */
-  readonly clientAddress: string;
-  /** host:port. */
-  readonly peerAddress: string;
-  /** Empty: none. */
-  readonly rack: string;
-  readonly listeners: readonly ListenerAddress[];
-  /**
-   * The last run was shut down cleanly. If not, data that was not fsynced (flush.mode=os) may be
-   * lost.
-   */
-  readonly wasCleanShutdown: boolean;
-  /** The feature levels that this node supports. */
-  readonly supported: SupportedFeatures;
-  /** Default: 250 ms. */
-  readonly heartbeatIntervalMs: number;
-  /** Default: 1,500 ms. */
-  readonly sessionTimeoutMs: number;
 }
 
 /** Fraction of a session: a heartbeat that is later than this is logged. */
@@ -153,6 +126,8 @@ export class BrokerLifecycle {
   #leaseEndMs = Number.NEGATIVE_INFINITY;
   /** The last heartbeat that counted. */
   #counted: Sending | undefined;
+  /** The highest index of the metadata that a controller has reported. */
+  #controllerIndex = 0;
   #certainWaiters: (() => void)[] = [];
   #wasFenced = true;
   #attempts = 0;
@@ -207,6 +182,11 @@ export class BrokerLifecycle {
     const { atMs, wallMs } = this.#counted;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
+  }
+
+  /** Like `certain`, and this broker has applied all elections from before that heartbeat, even planned ones. */
+  get knowsElections(): boolean {
+    return this.certain && this.#deps.publisher.image().index >= this.#controllerIndex;
   }
 
   /**
@@ -505,6 +485,7 @@ export class BrokerLifecycle {
       const endMs = sending.atMs + stretched(this.#deps, this.#options.sessionTimeoutMs);
       if (endMs > this.#leaseEndMs) this.#leaseEndMs = endMs;
     }
+    this.#controllerIndex = Math.max(this.#controllerIndex, reply.metadataIndex);
     this.#fencedByController = reply.fenced;
     this.#tellFenced();
     if (this.#certainWaiters.length > 0 && this.certain) this.#tellCertain();

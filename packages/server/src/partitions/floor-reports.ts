@@ -56,7 +56,7 @@ export class FloorReports {
     return lowerFloor(this.#lowestOf(role, GROUPS_TOPIC), this.#lowestOf(role, SHARE_STATE_TOPIC));
   }
 
-  /** The same for share groups only. Without `group.protects.retention`, only those with delayed jobs count. */
+  /** The same for share groups only. Without `group.protects.retention`, only those that have had delayed jobs count. */
   lowestOfShareGroups(role: LeaderRole): LowestFloor {
     return this.#lowestOf(role, SHARE_STATE_TOPIC);
   }

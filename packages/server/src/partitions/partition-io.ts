@@ -295,9 +295,6 @@ export interface PartitionIo {
   /** False: another broker may lead any of the partitions already, so nothing may be answered (see `Lease`). */
   hasLease(): boolean;
 
-  /** Stronger than `hasLease`: no controller can have fenced this broker yet. */
-  isLeaseCertain(): boolean;
-
   /** Undefined: this broker does not lead the partition. */
   led(at: PartitionAddress): LedPartition | undefined;
 

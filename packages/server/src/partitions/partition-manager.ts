@@ -265,10 +265,6 @@ export class PartitionManager implements PartitionIo {
     }
   }
 
-  isLeaseCertain(): boolean {
-    return this.#deps.lease.isCertain();
-  }
-
   hasLease(): boolean {
     return this.#deps.lease.isValid();
   }

@@ -6,7 +6,7 @@
  *
  *     coordinators ──floors──> leader ──log start──> followers
  *
- * In all other topics, retention by time waits in the same way for the delayed jobs of share groups.
+ * In all other topics, retention by time waits in the same way for share groups that have had delayed jobs.
  * When the disk is almost full, retention waits for no group.
  */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';

@@ -15,7 +15,10 @@ import type { CreateGroupsDeps } from '../coordinators/create-groups.ts';
 import { FloorSender, offsetsOfCoordinators } from '../coordinators/floor-sender.ts';
 import { ImageCatalog } from '../coordinators/image-catalog.ts';
 import { BatchCache } from './batch-cache.ts';
+import { DeadLetterReminders } from './dead-letter-reminders.ts';
 import { DeadLetterTopics } from './dead-letter-topics.ts';
+import { DeliveryLease } from './delivery-lease.ts';
+import type { DeliveryLeaseDeps } from './delivery-lease.ts';
 import { LedShares } from './led-shares.ts';
 import { ShareAdmin } from './share-admin.ts';
 import type { ShareDeps } from './share-deps.ts';
@@ -27,7 +30,9 @@ const ITEM_BYTES = 64;
 /** Each result leaves a tombstone. With those of a whole day, a coordinator would need minutes to load. */
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
-type CreateSharesDeps = CreateGroupsDeps & Pick<ShareDeps, 'standing' | 'producerIds'>;
+type CreateSharesDeps = CreateGroupsDeps &
+  DeliveryLeaseDeps &
+  Pick<ShareDeps, 'standing' | 'producerIds'>;
 
 export function createShares(
   config: NodeConfig,
@@ -39,6 +44,7 @@ export function createShares(
     ...nodeDeps,
     coordinators,
     settingsOf: (group) => shareSettingsOf(nodeDeps.image(), group, defaults),
+    deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
     cache: new BatchCache(),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
     shareMetrics: new ShareMetrics(nodeDeps.metrics, () =>
@@ -47,6 +53,7 @@ export function createShares(
   };
   const led = new LedShares(deps);
   const admin = new ShareAdmin(led, nodeDeps.brokerCalls, deps);
+  const reminders = new DeadLetterReminders(led, nodeDeps.brokerCalls, deps);
   const shares: ShareIo = {
     acquire: (request, done) => led.acquire(request, done),
     acknowledge: (request, done) => led.acknowledge(request, done),
@@ -62,9 +69,11 @@ export function createShares(
     start: () => floors.start(),
     imageChanged: (delta) => {
       coordinators.imageChanged(delta);
+      reminders.schedule();
       for (const share of led.all) share.settingsChanged();
     },
     stop: () => {
+      reminders.stop();
       led.stop();
       floors.close();
       coordinators.stop();

@@ -47,7 +47,10 @@ export class LedShares {
       }
     };
     this.#unwatch = deps.partitions.watch({
-      led: unload,
+      led: (held) => {
+        deps.deliveryLease.elected(held);
+        unload(held);
+      },
       lost: unload,
       committed: (held) => this.#shares.get(held)?.forEach((share) => share.advance()),
     });

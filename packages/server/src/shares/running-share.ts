@@ -10,7 +10,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { Demand } from '@relevo/coordination/shares/job-choice';
-import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type { OpenedState, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { Grant } from '@relevo/coordination/shares/share-partition';
 import type { AcquiredRange } from '@relevo/coordination/shares/share-types';
@@ -66,6 +66,7 @@ export class RunningShare {
   readonly #deadLetters: DeadLetters;
   #settings: ShareSettings;
   #state: 'loading' | 'serving' | 'closed' = 'loading';
+  #whyClosed: Refusal | undefined;
   /** `failed`: the next review tries again. */
   #reading: 'idle' | 'busy' | 'failed' = 'idle';
   /** A member has asked for records. Questions of operators create no state. */
@@ -74,12 +75,8 @@ export class RunningShare {
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
 
-  constructor(
-    group: string,
-    { held, leaderEpoch }: LedPartition,
-    deps: ShareDeps,
-    onClosed: () => void,
-  ) {
+  constructor(group: string, led: LedPartition, deps: ShareDeps, onClosed: () => void) {
+    const { held, leaderEpoch } = led;
     const id = { group, topicId: held.topicId, partition: held.number, leaderEpoch };
     this.#id = id;
     this.#name = held.name;
@@ -100,7 +97,7 @@ export class RunningShare {
       { id, topic: held.topic, core, store: this.#store, reader: this.#reader },
       deps,
     );
-    this.loaded = this.#load().catch(this.#failed);
+    this.loaded = this.#load(deps.deliveryLease.takeoverInMs(led)).catch(this.#failed);
   }
 
   /** Undefined: it does not serve. */
@@ -136,7 +133,7 @@ export class RunningShare {
       nowOf(this.#deps),
     );
     // If another broker may lead already, the coordinator must confirm that these jobs are still unfinished.
-    const isInDoubt = grant !== undefined && !this.#deps.partitions.isLeaseCertain();
+    const isInDoubt = grant !== undefined && !this.#deps.deliveryLease.isHeld(this.#id);
     if (isInDoubt) this.#core.jobs.changed();
     this.#startWork();
     return isInDoubt ? { ...grant, needsWrite: true } : grant;
@@ -156,8 +153,9 @@ export class RunningShare {
   deliver(grant: Grant, endOffset: number): AcquiredRange[] {
     if (this.#state !== 'serving') return [];
     // P7: the process may have been frozen since the records were locked.
-    const end = this.#deps.partitions.hasLease() ? endOffset : 0;
-    const ranges = this.#core.deliver(grant, end, nowOf(this.#deps));
+    const { partitions, deliveryLease } = this.#deps;
+    const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
+    const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, nowOf(this.#deps));
     this.advance();
     return ranges;
   }
@@ -223,6 +221,7 @@ export class RunningShare {
   close(refusal?: Refusal): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
+    this.#whyClosed = refusal;
     this.#timer?.cancel();
     this.#onClosed();
     this.#reader.close();
@@ -232,24 +231,32 @@ export class RunningShare {
 
   // ------------------------------------------------------------------------------------------ work
 
-  async #load(): Promise<undefined> {
+  async #load(takeoverInMs: number): Promise<Refusal | undefined> {
     const deps = this.#deps;
-    const untilMs = deps.clock.monotonicMs() + LOAD_TIMEOUT_MS;
+    const untilMs = deps.clock.monotonicMs() + takeoverInMs + LOAD_TIMEOUT_MS;
     const goesOn = (): boolean => this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
     // The caller adds its waiter first.
     await Promise.resolve();
-    let state = this.#hasMembers ? undefined : await this.#store.open(undefined, goesOn);
+    const takeover =
+      takeoverInMs > 0
+        ? new Promise<void>((resume) => deps.timers.after(takeoverInMs, resume))
+        : undefined;
+    const open = async (startOffset?: number): Promise<OpenedState | undefined> => {
+      await takeover;
+      return this.#state === 'loading' ? this.#store.open(startOffset, goesOn) : undefined;
+    };
+    let state = this.#hasMembers ? undefined : await open();
     if (state === undefined && this.#hasMembers) {
       // Asked first, so that `latest` includes what is produced while the coordinator starts.
       const offset = await retrying(deps, goesOn, () =>
         firstOffsetOf(this.#id.group, this.#id, deps),
       );
-      if (this.#state === 'loading') state = await this.#store.open(offset, goesOn);
+      state = await open(offset);
     }
     const led = deps.partitions.led(this.#id);
     if (this.#state !== 'loading' || state === undefined || led === undefined) {
       this.close();
-      return undefined;
+      return this.#whyClosed;
     }
     this.#core.restore(state, led.logEndOffset, nowOf(deps));
     this.#state = 'serving';

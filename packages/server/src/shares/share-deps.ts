@@ -11,6 +11,7 @@ import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { ProducerIds } from '../services/producer-ids.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
+import type { DeliveryLease } from './delivery-lease.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
 export interface ShareDeps extends Pick<
@@ -22,8 +23,9 @@ export interface ShareDeps extends Pick<
   readonly partitions: PartitionIo;
   readonly standing: Pick<Standing, 'untilCurrent'>;
   readonly producerIds: Pick<ProducerIds, 'take'>;
-  readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'topic'>;
+  readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;
+  readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;

@@ -1,3 +1,4 @@
+import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import { expect, test } from 'vitest';
@@ -93,6 +94,38 @@ test('a dead letter is written once, although the broker dies before it has arch
     expect(await it.any.shares.describe(GROUP)).toMatchObject([{ lag: 0 }]);
     expect(await deadOffsets(it)).toEqual([0, 1]);
   }));
+
+test.each([1, 3])(
+  'pending dead letters are written after a crash, although nobody uses the queue (%i brokers)',
+  (brokers) =>
+    ShareWorld.run({ brokers, group: DEAD }, async (it) => {
+      await it.produce(numbered(2));
+      await it.acknowledge(await it.take('a', 2, { maxWaitMs: 5_000 }), { type: 'reject' });
+      await it.restart(it.leaderId());
+      await it.createTopic('dead');
+      await it.world.sleep(12_000);
+      expect(await deadOffsets(it)).toEqual([0, 1]);
+    }),
+);
+
+test.each([1, 3])(
+  'a first delivery waits for no write, also after a crash (%i brokers)',
+  (brokers) =>
+    ShareWorld.run({ brokers }, async (it) => {
+      await it.produce(numbered(20));
+      await it.restart(it.leaderId());
+      await it.world.sleep(30_000);
+      await it.take('a', 1, { maxWaitMs: 5_000 });
+      const stateEnd = (): number | undefined =>
+        it.leader(SHARE_STATE_TOPIC).partitions.led(it.at(SHARE_STATE_TOPIC))?.logEndOffset;
+      const before = stateEnd();
+      for (let round = 0; round < 10; round++) {
+        await it.world.sleep(330);
+        expect(await it.take('a', 1)).toHaveLength(1);
+      }
+      expect(stateEnd()).toBe(before);
+    }),
+);
 
 test('a leader without a lease hands out nothing and confirms nothing', () =>
   ShareWorld.run({ brokers: 3 }, async (it) => {

@@ -24,8 +24,8 @@ test('members share a batch, and a restart brings back only unfinished jobs', ()
     await it.restart();
     const again = await it.take('c');
     expect(again.map(({ offset, attempt }) => `${offset}#${attempt}`)).toEqual([
-      '0#2',
-      '1#2',
+      '0#1',
+      '1#1',
       '4#1',
       '5#1',
     ]);
@@ -251,4 +251,39 @@ test.each(['true', 'false'])(
       },
     );
   },
+);
+
+test('retention keeps a delayed job behind a backlog, if the queue has had a delayed job before', () =>
+  ShareWorld.run(
+    { topic: { 'retention.ms': '10000' }, broker: { 'log.retention.check.interval.ms': '1000' } },
+    async (it) => {
+      await it.produce([dueAt(it.wallMs + 100), ...numbered(99)]);
+      await it.world.sleep(200);
+      for (let jobs = await it.take('a'); jobs.length > 0; jobs = await it.take('a'))
+        await it.acknowledge(jobs);
+      await it.produce(numbered(2_000));
+      await it.world.sleep(200);
+      await it.produce([dueAt(it.wallMs + 60_000)]);
+      await it.world.sleep(30_000);
+      expect(await it.any.shares.describe(GROUP)).toMatchObject([{ lag: 2_001, delayed: 0 }]);
+    },
+  ));
+
+test.each([
+  ['PT1H', [0, 1, 2]],
+  ['PT15S', [1, 2]],
+  ['PT5S', [2]],
+])('by_duration:%s starts with the jobs that are younger', (duration, expected) =>
+  ShareWorld.run(
+    { group: { 'share.auto.offset.reset': `by_duration:${duration}` } },
+    async (it) => {
+      for (const job of numbered(2)) {
+        await it.produce([job]);
+        await it.world.sleep(10_000);
+      }
+      const old = await it.take('a');
+      await it.produce(numbered(1));
+      expect(offsets([...old, ...(await it.take('a'))])).toEqual(expected);
+    },
+  ),
 );

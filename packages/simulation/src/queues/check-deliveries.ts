@@ -12,18 +12,22 @@ export function* checkDeliveries(evidence: Evidence): Generator<string> {
     const before = earlier.get(event.job) ?? [];
     earlier.set(event.job, [...before, event]);
     if (event.action !== 'deliver') continue;
-    yield* checkRecord(event, jobs.get(event.job));
+    yield* checkRecord(event, jobs.get(event.job), rules);
     yield* checkDecisions(event, before, rules);
     yield* checkAttempt(event, before, rules);
   }
   if (rules.isOrdered) yield* checkOrder(evidence);
 }
 
-function* checkRecord(delivery: Delivery, job: LoggedJob | undefined): Generator<string> {
+function* checkRecord(
+  delivery: Delivery,
+  job: LoggedJob | undefined,
+  rules: QueueRules,
+): Generator<string> {
   const { committedMs = Infinity, deliverAtMs = 0 } = job ?? {};
   if (committedMs === Infinity) yield `aborted-read: ${describe(delivery)}`;
   else if (delivery.atMs < committedMs) yield `precommitted-read: ${describe(delivery)}`;
-  if (delivery.atMs < deliverAtMs - SKEW_MS)
+  if (delivery.atMs < deliverAtMs - SKEW_MS - rules.clockJumpMs)
     yield `early: ${describe(delivery)}, due at ${deliverAtMs} ms`;
 }
 
@@ -38,15 +42,15 @@ function* checkDecisions(
     if (event.outcome !== 'confirmed' && event.leaderEpoch !== delivery.leaderEpoch) continue;
     if (isFinal(event)) yield `S1 delivered-again: ${describe(delivery)} after ${describe(event)}`;
     const delayMs = event.action === 'release' ? (event.delayMs ?? rules.backoffMs) : 0;
-    if (delivery.atMs < event.atMs + delayMs - 2 * SKEW_MS) {
+    if (delivery.atMs < event.atMs + delayMs - 2 * (SKEW_MS + rules.clockJumpMs)) {
       yield `early: ${describe(delivery)} within ${delayMs} ms of ${describe(event)}`;
     }
   }
 }
 
 /**
- * Each delivery counts one attempt, unless it is given back. A change of leader can add one that was stored but never
- * sent. Without order per key, it can also forget a first delivery.
+ * Each delivery counts one attempt, unless it is given back. A change of leader never adds one. It can forget the
+ * last attempt, unless its release was confirmed.
  */
 function* checkAttempt(
   delivery: Delivery,
@@ -56,18 +60,20 @@ function* checkAttempt(
   const { attempt, leaderEpoch } = delivery;
   if (attempt > rules.attempts) yield `S3 above-limit: ${describe(delivery)} is attempt ${attempt}`;
   const last = before.findLast((event) => event.action === 'deliver');
-  if (last === undefined) return;
+  if (last === undefined) {
+    if (attempt > 1)
+      yield `S3 miscounted: ${describe(delivery)} is the first, but attempt ${attempt}`;
+    return;
+  }
   const since = before
     .slice(before.indexOf(last))
     .filter((event) => event.leaderEpoch === last.leaderEpoch);
-  const changes = Math.abs(leaderEpoch - last.leaderEpoch);
   const expected = last.attempt + (since.some(({ action }) => action === 'giveBack') ? 0 : 1);
-  const isStored =
-    rules.isOrdered ||
-    last.attempt > 1 ||
-    since.some((event) => event.action === 'release' && event.outcome === 'confirmed');
-  const least = changes === 0 || isStored ? expected : 1;
-  if (attempt < least || attempt > expected + changes) {
+  const isStored = since.some(
+    (event) => event.action === 'release' && event.outcome === 'confirmed',
+  );
+  const least = leaderEpoch === last.leaderEpoch || isStored ? expected : last.attempt;
+  if (attempt < least || attempt > expected) {
     yield `S3 miscounted: ${describe(delivery)} is attempt ${attempt}; ${describe(last)} was attempt ${last.attempt}`;
   }
 }

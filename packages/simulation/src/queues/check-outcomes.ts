@@ -1,5 +1,5 @@
 /** What workers were told, and how each job has ended: accepted once, or in the dead-letter topic once. */
-import { describe, effectsOf, isFinal, partitionOf } from './queue-history.ts';
+import { describe, effectsOf, isFinal } from './queue-history.ts';
 import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-history.ts';
 
 /** The doors and the SDK must pass on only what a leader has said. */
@@ -84,19 +84,13 @@ function* checkAccepted(ending: Ending, { results }: Evidence): Generator<string
 function* checkFailed(
   ending: Ending,
   { reason, attempts }: DeadLetter,
-  { rules, states }: Evidence,
+  { rules }: Evidence,
 ): Generator<string> {
   const { job, decisions, atLeaders } = ending;
   const accept = decisions.find((each) => each.action === 'accept' && isConfirmed(each));
   if (accept !== undefined) yield `S1 finished-twice: ${describe(accept)} and a dead letter`;
-  // Each replaced leader may have stored an attempt that it could not send any more.
   const last = atLeaders.findLast((event) => event.action === 'deliver');
-  const epochs = states
-    .filter(({ partition }) => partition === partitionOf(job))
-    .map(({ leaderEpoch }) => leaderEpoch);
-  const unsent = new Set(epochs.filter((epoch) => epoch > (last?.leaderEpoch ?? epochs[0] ?? 0)))
-    .size;
-  const isExhausted = attempts === rules.attempts && (last?.attempt ?? 0) + unsent >= attempts;
+  const isExhausted = attempts === rules.attempts && last?.attempt === attempts;
   if (reason === 'rejected' ? !mayHaveEndedBy('reject', ending) : !isExhausted) {
     yield `unfounded-dead-letter: ${job} is "${reason}" after ${last?.attempt ?? 0} of ${rules.attempts} attempts`;
   }

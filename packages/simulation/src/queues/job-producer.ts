@@ -1,7 +1,6 @@
 /** Sends jobs until the faults are over: plain ones, delayed ones, and some in transactions that commit or abort. */
 import { RelevoError } from '@relevo/client/errors';
 import { connectSdk, pause } from '../stage/stage.ts';
-import { JOBS } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
 import { POISON } from './work.ts';
 
@@ -22,7 +21,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
   const client = await connectSdk(actor);
   let number = 0;
   const newJob = (): NewJob => ({
-    topic: JOBS,
+    topic: prng.pick(stage.topics),
     key: `key ${prng.integer(1, KEYS)}`,
     value: `${prng.chance(0.06) ? POISON : 'job'} ${++number}`,
     ...(prng.chance(0.2) && { deliverAt: ports.clock.wallMs() + prng.integer(-100, 1_200) }),

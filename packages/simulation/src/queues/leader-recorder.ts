@@ -5,14 +5,15 @@
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type { PartitionAddress } from '@relevo/server/partitions/partition-io';
+import { topicAt } from '@relevo/server/shares/partition-leaders';
 import type { AcknowledgeRequest } from '@relevo/server/shares/share-io';
 import type { Acknowledgement, Decision, LeaderEvent } from './queue-history.ts';
-import { JOBS, jobName, offsetsIn } from './queue-stage.ts';
+import { jobName, offsetsIn } from './queue-stage.ts';
 import type { QueueStage } from './queue-stage.ts';
 import { outcomeOf } from './work.ts';
 
 export function recordLeader(
-  { world, history }: QueueStage,
+  { world, history, topics }: QueueStage,
   { shares, partitions, image }: BrokerParts,
 ): void {
   const acquire = shares.acquire.bind(shares);
@@ -23,6 +24,7 @@ export function recordLeader(
     atMs: world.nowMs,
     leaderEpoch: partitions.led(at)?.leaderEpoch ?? -1,
   });
+  const topicOf = (at: PartitionAddress): string => topicAt(image(), at)?.name ?? at.topicId;
   const record = (event: LeaderEvent): void => {
     history.atLeaders.push(event);
     const what = event.action === 'leave' ? event.partition : event.job;
@@ -35,7 +37,11 @@ export function recordLeader(
         for (const range of ranges) {
           const facts = { ...factsOf(request.member, at), attempt: range.deliveryCount };
           for (const offset of offsetsIn(range))
-            record({ ...facts, action: 'deliver', job: jobName(at.partition, offset) });
+            record({
+              ...facts,
+              action: 'deliver',
+              job: jobName(at.partition, offset, topicOf(at)),
+            });
         }
       }
       done(outcome);
@@ -52,7 +58,7 @@ export function recordLeader(
         ...factsOf(member, at),
         ...decisionOf(range),
         ...open,
-        job: jobName(at.partition, offset),
+        job: jobName(at.partition, offset, topicOf(at)),
       })),
     );
     events.forEach(record);
@@ -66,13 +72,16 @@ export function recordLeader(
   };
 
   shares.releaseAll = (member, some) => {
-    const topic = image().topicsByName.get(JOBS);
-    const all = topic?.partitions.map((_, partition) => ({ topicId: topic.id, partition })) ?? [];
+    const all = topics
+      .flatMap((name) => image().topicsByName.get(name) ?? [])
+      .flatMap((topic) =>
+        topic.partitions.map((_, partition) => ({ topicId: topic.id, partition })),
+      );
     for (const at of some ?? all)
       record({
         ...factsOf(member.member, at),
         action: 'leave',
-        partition: partitionName(JOBS, at.partition),
+        partition: partitionName(topicOf(at), at.partition),
       });
     releaseAll(member, some);
   };

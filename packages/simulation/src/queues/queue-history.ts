@@ -10,6 +10,8 @@ export interface QueueRules {
   readonly locksMax: number;
   readonly backoffMs: number;
   readonly isOrdered: boolean;
+  /** How far the wall clock of one broker jumps during a fault, in either direction. */
+  readonly clockJumpMs: number;
 }
 
 export type Action = 'accept' | 'release' | 'reject' | 'renew' | 'giveBack';
@@ -110,29 +112,11 @@ export interface Evidence extends QueueHistory, QueueLogs {
 export const partitionOf = (job: string): string => job.slice(0, job.indexOf('@'));
 export const offsetOf = (job: string): number => Number(job.slice(job.indexOf('@') + 1));
 
-/** A leader that hears nothing trusts its lease for a third of its session. */
-const UNAWARE_MS = 334;
-
-/** Without order per key, a leader that has missed a planned election can still make a first delivery. It has no effect. */
-function isVoid(
-  { job, attempt, leaderEpoch, atMs }: Delivery,
-  { rules, states }: Evidence,
-): boolean {
-  if (rules.isOrdered || attempt > 1) return false;
-  const successor = states.find(
-    (state) => state.leaderEpoch > leaderEpoch && state.partition === partitionOf(job),
-  );
-  const sinceMs = atMs - (successor?.writtenMs ?? Infinity);
-  return sinceMs >= 0 && sinceMs < UNAWARE_MS;
-}
-
-/** The deliveries that count, and the acknowledgements that a leader has not refused. */
+/** The deliveries, and the acknowledgements that a leader has not refused. */
 export const effectsOf = (evidence: Evidence): JobEvent[] =>
   evidence.atLeaders
     .filter((event) => event.action !== 'leave')
-    .filter((event) =>
-      event.action === 'deliver' ? !isVoid(event, evidence) : event.outcome !== 'refused',
-    );
+    .filter((event) => event.action === 'deliver' || event.outcome !== 'refused');
 
 export const isFinal = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
   action === 'accept' || action === 'reject';

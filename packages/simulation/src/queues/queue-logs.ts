@@ -13,7 +13,11 @@ import type { Appended } from '../stage/log-recorder.ts';
 import type { DeadLetter, LoggedJob, QueueLogs, StoredState } from './queue-history.ts';
 import { DEAD_LETTERS, JOBS } from './queue-stage.ts';
 
-export function readQueueLogs(logs: ReadonlyMap<string, readonly Appended[]>): QueueLogs {
+/** `topics`: names by id. */
+export function readQueueLogs(
+  logs: ReadonlyMap<string, readonly Appended[]>,
+  topics: ReadonlyMap<string, string>,
+): QueueLogs {
   const ofTopic = (topic: string) =>
     [...logs].filter(([name]) => name.startsWith(topic)).map(([, log]) => log);
   return {
@@ -21,7 +25,9 @@ export function readQueueLogs(logs: ReadonlyMap<string, readonly Appended[]>): Q
     deadLetters: ofTopic(DEAD_LETTERS)
       .flat()
       .flatMap(({ bytes }) => decodeRecords(bytes).map(deadLetterOf)),
-    states: ofTopic(SHARE_STATE_TOPIC).flat().flatMap(statesIn),
+    states: ofTopic(SHARE_STATE_TOPIC)
+      .flat()
+      .flatMap((batch) => statesIn(batch, topics)),
   };
 }
 
@@ -59,7 +65,10 @@ function deadLetterOf(record: RecordView): DeadLetter {
   };
 }
 
-function statesIn({ bytes, writtenMs, replicatedMs }: Appended): StoredState[] {
+function statesIn(
+  { bytes, writtenMs, replicatedMs }: Appended,
+  topics: ReadonlyMap<string, string>,
+): StoredState[] {
   return decodeRecords(bytes).flatMap(({ key, value }) => {
     if (key === null || value === null) return [];
     const isUpdate = recordType(key) === shareUpdateRecord.type;
@@ -67,7 +76,8 @@ function statesIn({ bytes, writtenMs, replicatedMs }: Appended): StoredState[] {
     const { startOffset, leaderEpoch, stateEpoch } = isUpdate
       ? { ...decodeRecordValue(shareUpdateRecord, value), stateEpoch: undefined }
       : decodeRecordValue(shareSnapshotRecord, value);
-    const partition = partitionName(JOBS, decodeRecordKey(shareSnapshotRecord, key).partition);
+    const at = decodeRecordKey(shareSnapshotRecord, key);
+    const partition = partitionName(topics.get(at.topicId) ?? at.topicId, at.partition);
     return [{ partition, startOffset, leaderEpoch, stateEpoch, writtenMs, replicatedMs }];
   });
 }

@@ -4,7 +4,7 @@ import type { Job } from '@relevo/client/queue/job';
 import type { Queue } from '@relevo/client/queue/queue';
 import { connectSdk, pause } from '../stage/stage.ts';
 import type { Decision, Outcome, Received } from './queue-history.ts';
-import { JOBS, QUEUE, jobName } from './queue-stage.ts';
+import { QUEUE, jobName } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
 import { decide, noteSent, outcomeOf, workOn } from './work.ts';
 
@@ -51,7 +51,8 @@ async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
   for (;;) {
     const queue = client.queue({
       group: QUEUE,
-      topics: [JOBS],
+      topics: stage.topics,
+      prioritized: stage.topics.length > 1,
       concurrency: prng.integer(1, 4),
       prefetch: prng.pick([0, 500]),
     });
@@ -65,8 +66,8 @@ async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
   }
 }
 
-const receivedOf = ({ partition, offset, value, attempt }: Job): Received => ({
-  job: jobName(partition, offset),
+const receivedOf = ({ topic, partition, offset, value, attempt }: Job): Received => ({
+  job: jobName(partition, offset, topic),
   value: String(value),
   attempt,
 });

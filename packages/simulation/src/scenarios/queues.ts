@@ -14,12 +14,12 @@ import { checkStates, unfinishedJobs } from '../queues/check-states.ts';
 import { produceJobs } from '../queues/job-producer.ts';
 import { workWithKafka } from '../queues/kafka-worker.ts';
 import { recordLeader } from '../queues/leader-recorder.ts';
-import { offsetOf, partitionOf } from '../queues/queue-history.ts';
 import type { Evidence, Outcome } from '../queues/queue-history.ts';
 import { readQueueLogs } from '../queues/queue-logs.ts';
-import { DEAD_LETTERS, JOBS, QUEUE } from '../queues/queue-stage.ts';
+import { DEAD_LETTERS, JOBS, QUEUE, URGENT_JOBS, receiptOf } from '../queues/queue-stage.ts';
 import type { QueueActor, QueueStage } from '../queues/queue-stage.ts';
 import { workOnRelay } from '../queues/relay-worker.ts';
+import { replay } from '../queues/replay.ts';
 import { workInLoop, workWithHandler } from '../queues/sdk-workers.ts';
 import { Faults } from '../stage/faults.ts';
 import type { Triggers } from '../stage/faults.ts';
@@ -49,6 +49,12 @@ const SETTINGS = {
   'group.share.session.timeout.ms': String(SESSION_TIMEOUT_MS),
   // A repeated dead letter is recognised by its producer id.
   'producer.id.expiration.ms': '86400000',
+  'log.retention.check.interval.ms': '1000',
+};
+const SHORT_RETENTION = {
+  'segment.ms': 1_000,
+  'retention.ms': 1_000,
+  'group.protects.retention': true,
 };
 const WITHIN_MS = 40_000;
 const LOOK_MS = 400;
@@ -63,11 +69,15 @@ class QueuesRun {
   readonly #prng: Prng;
   readonly #observed: ObservedCluster;
   readonly #stage: QueueStage;
+  /** Names by id. */
+  readonly #topics = new Map<string, string>();
+  readonly #hasRetention: boolean;
   readonly #coverage: Record<string, number> = {};
 
   constructor(world: World) {
     const prng = world.prng.split('queues');
     const hasProxies = prng.chance(0.2);
+    this.#hasRetention = prng.chance(0.3);
     this.#world = world;
     this.#prng = prng;
     this.#observed = new ObservedCluster(world, {
@@ -77,12 +87,14 @@ class QueuesRun {
     this.#stage = {
       world,
       brokers: this.#observed.cluster.addresses,
+      topics: prng.chance(0.25) ? [URGENT_JOBS, JOBS] : [JOBS],
       rules: {
         attempts: prng.pick([1, 2, 3, 3, 5]),
         lockMs: prng.pick([400, 400, 1_000]),
         locksMax: prng.pick([3, 10, 2_000]),
         backoffMs: prng.pick([0, 200]),
         isOrdered: prng.chance(0.5),
+        clockJumpMs: prng.chance(0.25) ? prng.pick([300, 5_000]) : 0,
       },
       history: { sent: [], received: [], acknowledgements: [], atLeaders: [], results: new Map() },
       phase: 'calm',
@@ -115,6 +127,7 @@ class QueuesRun {
     const evidence = this.#evidence();
     report([...checkSafety(evidence), ...checkEndings(evidence)]);
     this.#countCoverage(evidence);
+    if (!this.#hasRetention && this.#prng.chance(0.25)) await this.#replay(evidence);
   }
 
   figures(): WorkloadFigures {
@@ -137,10 +150,18 @@ class QueuesRun {
   async #createQueue({ admin }: Relevo): Promise<void> {
     const { attempts, lockMs, locksMax, backoffMs, isOrdered } = this.#stage.rules;
     const config = { 'segment.ms': 5_000 };
-    await admin.createTopic({ topic: JOBS, partitions: this.#prng.integer(1, 2), config });
+    const { topics } = this.#stage;
+    for (const topic of topics) {
+      const { topicId } = await admin.createTopic({
+        topic,
+        partitions: this.#prng.integer(1, 2),
+        config: this.#hasRetention ? SHORT_RETENTION : config,
+      });
+      this.#topics.set(topicId, topic);
+    }
     await admin.createTopic({ topic: DEAD_LETTERS, partitions: 1, config });
     const set = {
-      'share.auto.offset.reset': 'earliest',
+      'share.auto.offset.reset': this.#prng.pick(['earliest', 'by_duration:PT1H']),
       'share.isolation.level': 'read_committed',
       'share.delivery.count.limit': attempts,
       'share.record.lock.duration.ms': lockMs,
@@ -151,20 +172,36 @@ class QueuesRun {
       'errors.deadletterqueue.topic.name': DEAD_LETTERS,
     };
     await admin.queues.alter({ group: QUEUE, set });
+    // Retention waits only for a queue that has start offsets.
+    if (this.#hasRetention)
+      await admin.queues.reset({
+        group: QUEUE,
+        topics: topics.map((topic) => ({ topic })),
+        to: 'earliest',
+        execute: true,
+      });
   }
 
   async #readResults({ admin }: Relevo): Promise<void> {
     const { acknowledgements, results } = this.#stage.history;
     const read = async ({ job }: { readonly job: string }): Promise<void> => {
-      const partition = Number(partitionOf(job).slice(JOBS.length + 1));
-      const { result } = await admin.queues.job(QUEUE, {
-        topic: JOBS,
-        partition,
-        offset: offsetOf(job),
-      });
+      const { result } = await admin.queues.job(QUEUE, receiptOf(job));
       results.set(job, result?.toString());
     };
     await Promise.all(acknowledgements.filter(({ result }) => result !== undefined).map(read));
+  }
+
+  async #replay(evidence: Evidence): Promise<void> {
+    for (const name of Object.keys(WORKERS))
+      await this.#world.process(name).kill({ unsynced: 'keep' });
+    const fault = async (): Promise<void> => {
+      await this.faults.hurtBroker(this.#prng.pick(this.#observed.cluster.ids));
+      await this.#until(() => this.#observed.unhealthy());
+    };
+    const found = new Promise<string[]>((resolve) =>
+      this.#boot('replayer', (actor) => replay(actor, evidence, fault).then(resolve)),
+    );
+    report(await this.#world.within('the jobs have come again after a reset', WITHIN_MS, found));
   }
 
   #boot(name: string, main: (actor: QueueActor) => Promise<void>): void {
@@ -181,7 +218,10 @@ class QueuesRun {
       const running = Object.entries(WORKERS)
         .filter(() => prng.chance(0.25))
         .map(([name, main]) => this.faults.hurtClient(name, () => this.#boot(name, main)));
-      const fault = prng.chance(0.1)
+      const { clockJumpMs } = this.#stage.rules;
+      if (clockJumpMs > 0)
+        running.push(this.faults.jumpClock(prng.pick(this.#observed.cluster.ids), clockJumpMs));
+      const fault = prng.chance(0.15)
         ? this.faults.hideElection(leader, () => this.#healthyLeader())
         : this.faults.hurtBroker(prng.pick([writer, leader]));
       await Promise.all([...running, fault]);
@@ -207,7 +247,7 @@ class QueuesRun {
 
   #evidence(): Evidence {
     const { history, rules } = this.#stage;
-    return { ...history, ...readQueueLogs(this.#observed.logs()), rules };
+    return { ...history, ...readQueueLogs(this.#observed.logs(), this.#topics), rules };
   }
 
   #countCoverage({ deadLetters, states }: Evidence): void {
@@ -217,6 +257,9 @@ class QueuesRun {
     const [replica] = cluster.replicas();
     if (replica && storedLog(replica, name).length < recorder.logOf(replica, name).length)
       count('the state was compacted');
+    if (this.#stage.topics.length > 1) count('priorities');
+    if ((this.#observed.leaderOf(`${JOBS}-0`)?.logStartOffset ?? 0) > 0)
+      count('retention has deleted jobs');
     if (rules.isOrdered) count('order per key');
     if (states.some(({ stateEpoch = 0 }) => stateEpoch > 1)) count('the state was loaded again');
     for (const { stateEpoch } of states)

@@ -101,6 +101,16 @@ export class Faults {
     undo();
   }
 
+  /** Moves the wall clock of a broker forward or back, and corrects it later. */
+  async jumpClock(id: number, byMs: number): Promise<void> {
+    const { clock } = this.#cluster.process(id);
+    const before = clock.wallOffsetMs;
+    this.#stage.count('fault of a broker: clock jump');
+    clock.wallOffsetMs += this.#prng.pick([-byMs, byMs]);
+    await this.#stage.world.sleep(this.#prng.between(300, 2_000));
+    clock.wallOffsetMs = before;
+  }
+
   /** Resolves when the fault is over. */
   hurtClient(name: string, boot: () => void): Promise<void> {
     const fault = this.#prng.pick(PROCESS_FAULTS);

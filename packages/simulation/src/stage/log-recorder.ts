@@ -99,6 +99,17 @@ export class LogRecorder {
     );
   }
 
+  /** The log below a committed offset, even if retention has deleted it: what was replicated, and not overwritten later. */
+  committedBelow(partition: string, end: number): Appended[] {
+    const all = this.appended(partition).filter(
+      ({ offset, replicatedMs }) => offset < end && replicatedMs < Infinity,
+    );
+    return all.filter(
+      (batch) =>
+        !all.some((later) => later.leaderEpoch > batch.leaderEpoch && later.offset <= batch.offset),
+    );
+  }
+
   #written(broker: number, partition: string, bytes: Uint8Array): void {
     const { nowMs } = this.#world;
     const batches = this.#batches.get(partition) ?? new Map<string, Appended>();

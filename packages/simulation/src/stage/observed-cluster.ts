@@ -93,7 +93,11 @@ export class ObservedCluster {
   logs(): ReadonlyMap<string, readonly Appended[]> {
     const replica = defined(this.cluster.replicas()[0], 'the cluster has a broker');
     return new Map(
-      this.recorder.partitions.map((name) => [name, this.recorder.logOf(replica, name)]),
+      this.recorder.partitions.map((name) => {
+        const start = this.leaderOf(name)?.logStartOffset ?? 0;
+        const kept = this.recorder.logOf(replica, name).filter(({ offset }) => offset >= start);
+        return [name, [...this.recorder.committedBelow(name, start), ...kept]];
+      }),
     );
   }
 

@@ -867,6 +867,10 @@ export interface CommitInTransactionRequest {
    * The member epoch may be any in which the member already had the partitions, if it has had them ever since.
    */
   readonly commit: CommitOffsetsRequest | undefined;
+  /**
+   * Keep the offsets until the group or the topic is deleted, instead of for `offsets.retention.minutes`.
+   */
+  readonly isPermanent: boolean | undefined;
 }
 
 /** Creates a CommitInTransactionRequest. Missing fields get proto3's default. */
@@ -877,6 +881,7 @@ export const commitInTransactionRequest = (
   producerId: init.producerId ?? 0,
   producerEpoch: init.producerEpoch ?? 0,
   commit: init.commit,
+  isPermanent: init.isPermanent,
 });
 
 export const CommitInTransactionRequestCodec: MessageCodec<CommitInTransactionRequest> =
@@ -896,6 +901,7 @@ function sizeCommitInTransactionRequest(
   if (message.producerEpoch !== 0) size += 1 + int32Size(message.producerEpoch);
   if (message.commit !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeCommitOffsetsRequest(message.commit, encoder));
+  if (message.isPermanent !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -920,6 +926,10 @@ function writeCommitInTransactionRequest(
     encoder.nested();
     writeCommitOffsetsRequest(message.commit, encoder);
   }
+  if (message.isPermanent !== undefined) {
+    encoder.byte(40);
+    encoder.bool(message.isPermanent);
+  }
 }
 
 function readCommitInTransactionRequest(decoder: Decoder, end: number): CommitInTransactionRequest {
@@ -927,6 +937,7 @@ function readCommitInTransactionRequest(decoder: Decoder, end: number): CommitIn
   let producerId: number = 0;
   let producerEpoch: number = 0;
   let commit: CommitOffsetsRequest | undefined = undefined;
+  let isPermanent: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -942,12 +953,15 @@ function readCommitInTransactionRequest(decoder: Decoder, end: number): CommitIn
       case 34:
         commit = readCommitOffsetsRequest(decoder, decoder.end());
         break;
+      case 40:
+        isPermanent = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { transactionalId, producerId, producerEpoch, commit };
+  return { transactionalId, producerId, producerEpoch, commit, isPermanent };
 }
 
 export interface CommittedOffset {

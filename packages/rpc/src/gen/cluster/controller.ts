@@ -385,6 +385,10 @@ export interface HeartbeatReply {
    * The last heartbeat that counted. The session and the broker's lease run from the time it was sent. 0: none.
    */
   readonly counted: number;
+  /**
+   * The controller's metadata has this index. It includes all elections from before the counted heartbeat was sent.
+   */
+  readonly metadataIndex: number;
 }
 
 /** Creates a HeartbeatReply. Missing fields get proto3's default. */
@@ -395,6 +399,7 @@ export const heartbeatReply = (init: Partial<HeartbeatReply> = {}): HeartbeatRep
   sessionTimeoutMs: init.sessionTimeoutMs ?? 0,
   answers: init.answers ?? 0,
   counted: init.counted ?? 0,
+  metadataIndex: init.metadataIndex ?? 0,
 });
 
 export const HeartbeatReplyCodec: MessageCodec<HeartbeatReply> = messageCodec(
@@ -411,6 +416,7 @@ function sizeHeartbeatReply(message: HeartbeatReply, _encoder: Encoder): number 
   if (message.sessionTimeoutMs !== 0) size += 1 + uint32Size(message.sessionTimeoutMs);
   if (message.answers !== 0) size += 1 + int64Size(message.answers);
   if (message.counted !== 0) size += 1 + int64Size(message.counted);
+  if (message.metadataIndex !== 0) size += 1 + int64Size(message.metadataIndex);
   return size;
 }
 
@@ -439,6 +445,10 @@ function writeHeartbeatReply(message: HeartbeatReply, encoder: Encoder): void {
     encoder.byte(48);
     encoder.int64(message.counted);
   }
+  if (message.metadataIndex !== 0) {
+    encoder.byte(56);
+    encoder.int64(message.metadataIndex);
+  }
 }
 
 function readHeartbeatReply(decoder: Decoder, end: number): HeartbeatReply {
@@ -448,6 +458,7 @@ function readHeartbeatReply(decoder: Decoder, end: number): HeartbeatReply {
   let sessionTimeoutMs: number = 0;
   let answers: number = 0;
   let counted: number = 0;
+  let metadataIndex: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -469,12 +480,15 @@ function readHeartbeatReply(decoder: Decoder, end: number): HeartbeatReply {
       case 48:
         counted = decoder.int64();
         break;
+      case 56:
+        metadataIndex = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { error, fenced, mayShutDown, sessionTimeoutMs, answers, counted };
+  return { error, fenced, mayShutDown, sessionTimeoutMs, answers, counted, metadataIndex };
 }
 
 export interface AlterPartitionsRequest {

@@ -61,14 +61,18 @@ class GroupDoor {
       route(methods.commitOffsets, async (request) =>
         commitAnswer(await groups.callHere('commitOffsets', commitOf(request))),
       ),
-      route(methods.commitInTransaction, async ({ transactionalId, commit, ...producer }) => {
-        if (commit === undefined)
-          throw new ApiError('INVALID_REQUEST', 'the request has no commit');
-        const request = { ...commitOf(commit), producer, isAnonymous: false };
-        return commitAnswer(
-          await transactionalOffsets.commit(request, { transactionalId, adds: true }),
-        );
-      }),
+      route(
+        methods.commitInTransaction,
+        async ({ transactionalId, commit, isPermanent, ...producer }) => {
+          if (commit === undefined)
+            throw new ApiError('INVALID_REQUEST', 'the request has no commit');
+          const retentionMs = isPermanent === true ? Number.MAX_SAFE_INTEGER : undefined;
+          const request = { ...commitOf(commit), retentionMs, producer, isAnonymous: false };
+          return commitAnswer(
+            await transactionalOffsets.commit(request, { transactionalId, adds: true }),
+          );
+        },
+      ),
       route(methods.fetchOffsets, async (request) =>
         fetchAnswer(await groups.callHere('fetchOffsets', fetchOf(request))),
       ),

@@ -1,0 +1,117 @@
+/**
+ * Writes the jobs of a redrive and its position in one transaction. `QUEUE.redrive` is both the consumer group that has
+ * the position and the transactional id, so a redrive fences the one before it.
+ */
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
+import type { AdminCallOptions } from '../admin-options.ts';
+import { RelevoError, abortedError } from '../errors.ts';
+import { Figures } from '../figures.ts';
+import type { LinkDeps } from '../group/coordinator-link.ts';
+import { CoarseClock } from '../producer/coarse-clock.ts';
+import { RecordPreparer } from '../producer/prepared-record.ts';
+import { producerSettings } from '../producer/producer-options.ts';
+import type { ProducerRecord } from '../producer/producer-options.ts';
+import { callCoordinator } from '../transactions/coordinator-call.ts';
+import { transactionOf } from '../transactions/transaction-calls.ts';
+import { Transactor } from '../transactions/transactor.ts';
+import type { TransactionRequest } from '../transactions/transactor.ts';
+import { TIMEOUT_MS } from './job-records.ts';
+import type { JobReceipt } from './queues-admin-types.ts';
+
+/** A redrive that is killed holds back read_committed readers for this long, unless another one starts. */
+const TRANSACTION_TIMEOUT_MS = 30_000;
+const NO_MEMBER = { memberId: '', memberEpoch: -1 };
+
+type Bytes = Uint8Array | null;
+export type NewJob = ProducerRecord<Bytes, Bytes>;
+
+/** The next offset to read in a dead-letter topic. */
+interface Position extends JobReceipt {
+  /** Stored as the metadata of the offset: Kafka's record for offsets with their own expiry has no topic id. */
+  readonly topicId: string;
+}
+
+export class RedriveWriter {
+  readonly #queue: string;
+  readonly #group: string;
+  readonly #timeoutMs: number;
+  readonly #signal: AbortSignal;
+  readonly #deps: LinkDeps;
+  readonly #preparer: RecordPreparer<Bytes, Bytes>;
+  readonly #transactor: Transactor;
+
+  constructor(queue: string, { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions, deps: LinkDeps) {
+    this.#queue = queue;
+    this.#group = `${queue}.redrive`;
+    this.#timeoutMs = timeoutMs;
+    this.#signal = signal ?? new AbortController().signal;
+    this.#deps = deps;
+    this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), {});
+    const producer = producerSettings({
+      deliveryTimeoutMs: timeoutMs,
+      maxRecordBytes: BATCH_BYTES_MAX,
+    });
+    this.#transactor = new Transactor(
+      {
+        transactionalId: this.#group,
+        isRandomId: false,
+        timeoutMs: TRANSACTION_TIMEOUT_MS,
+        producer,
+      },
+      { ...deps, figures: new Figures() },
+    );
+  }
+
+  /** After this, no earlier redrive can move the positions. */
+  fenceOthers(): Promise<void> {
+    return this.#transact({ work: () => undefined });
+  }
+
+  /** `requireStable`: waits for the end of an open transaction. */
+  async positions(requireStable: boolean): Promise<readonly Position[]> {
+    const group = this.#group;
+    const signal = this.#signal;
+    const what = `reading the position of the last redrive of queue "${this.#queue}"`;
+    const { offsets } = await callCoordinator(this.#deps, {
+      what,
+      topic: GROUPS_TOPIC,
+      key: group,
+      method: GroupsService.fetchOffsets,
+      request: { group, ...NO_MEMBER, topics: [], requireStable },
+      timeoutMs: this.#timeoutMs,
+      signal,
+    }).catch((error: unknown) => {
+      throw signal.aborted ? abortedError(what, { cause: signal.reason }) : error;
+    });
+    return offsets.map((each) => ({ ...each, topicId: each.metadata }));
+  }
+
+  write(jobs: readonly NewJob[], position: Position): Promise<void> {
+    const group = this.#group;
+    const commit = {
+      group,
+      ...NO_MEMBER,
+      offsets: [committedOffset({ ...position, metadata: position.topicId })],
+    };
+    return this.#transact({
+      work: (open) => transactionOf(open, this.#preparer).send(jobs),
+      offsets: { group, isEmpty: false, isPermanent: true, requests: () => [commit] },
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#transactor.close(0);
+  }
+
+  async #transact(request: TransactionRequest<unknown>): Promise<void> {
+    try {
+      await this.#transactor.run({ ...request, signal: this.#signal });
+    } catch (cause) {
+      if (!(cause instanceof RelevoError) || cause.code !== 'PRODUCER_FENCED') throw cause;
+      const message = `another redrive of queue "${this.#queue}" has started and continues with the remaining jobs; wait for that one`;
+      throw new RelevoError(cause.code, message, { cause, outcomeUnknown: cause.outcomeUnknown });
+    }
+  }
+}
