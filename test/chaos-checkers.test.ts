@@ -88,6 +88,7 @@ describe('a queue with two attempts', () => {
     ['a third attempt', [did('accept', 'confirmed', 3, 10)], [], 'WrongAttempts'],
     ['a forgotten attempt', [released, did('accept', 'confirmed', 1, 20)], [], 'WrongAttempts'],
     ['an early dead letter', [released], [{ ...exhausted, attempts: 1 }], 'WrongAttempts'],
+    ['a dead letter that no worker has seen', [], [exhausted], 'WrongAttempts'],
     ['a rejection by nobody', [released], [rejected], 'WrongAttempts'],
   ])('finds %s', (_, workers, deadLetters, anomaly) => {
     expect(failing('queue', verdictOf(workers, deadLetters).anomalies)).toContain(anomaly);

@@ -117,7 +117,7 @@ function hasRightAttempts({ deliveries, deadLetters }: JobHistory, attemptsMax: 
     deliveries.every(({ attempt }) => attempt <= attemptsMax) &&
     held.every(({ attempt }, at) => attempt > (held[at - 1]?.attempt ?? 0)) &&
     deadLetters.every(({ reason, attempts }) =>
-      reason === 'rejected' ? wasRejected : attempts === attemptsMax,
+      reason === 'rejected' ? wasRejected : attempts === attemptsMax && deliveries.length > 0,
     )
   );
 }

@@ -3,8 +3,11 @@
 /** Share groups deliver the record at this time, in ms since 1970. Any producer can set it. */
 export const DELIVER_AT_HEADER = 'relevo-deliver-at';
 
-/** The longest delay of a job: 30 days. A later `relevo-deliver-at` counts as this long after the leader has read it. */
+/** The longest delay of a job: 30 days. */
 export const DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
+
+/** Brokers accept an hour more in `relevo-deliver-at`, because the producer's clock may be ahead. */
+export const DELIVER_AT_AHEAD_MAX_MS: number = DELAY_MAX_MS + 60 * 60 * 1000;
 
 /** The largest result or progress of a job. */
 export const JOB_RESULT_BYTES_MAX: number = 16 * 1024;

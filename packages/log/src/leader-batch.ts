@@ -15,21 +15,35 @@ import { TIMESTAMP_AFTER_MAX_MS } from './log-config.ts';
 import type { LogConfig } from './log-config.ts';
 import { LogError } from './log-error.ts';
 
+interface Place {
+  readonly baseOffset: Offset;
+  readonly leaderEpoch: LeaderEpoch;
+  /** Of the log. */
+  readonly latestEpoch: number;
+  /** Default: `maxMessageBytes`. */
+  readonly maxBytes: number | undefined;
+}
+
 /**
  * Prepares a producer's batch for the log: sets base offset, leader epoch and, if the topic uses
- * it, the log append time in place. Throws a LogError: `tooLarge`, `badBatch`, `badTimestamp`.
+ * it, the log append time in place. Throws a LogError: `oldLeaderEpoch`, `tooLarge`,
+ * `badBatch`, `badTimestamp`.
  */
 export function prepareBatch(
   batch: Uint8Array,
-  place: { readonly baseOffset: Offset; readonly leaderEpoch: LeaderEpoch },
+  place: Place,
   nowMs: number,
   config: LogConfig,
   crc32c: Crc32c,
 ): BatchHeader {
-  const { maxMessageBytes, timestampType } = config;
+  const { leaderEpoch, latestEpoch, maxBytes = config.maxMessageBytes } = place;
+  if (leaderEpoch < latestEpoch) {
+    const message = `leader epoch ${leaderEpoch} is older than the latest, ${latestEpoch}`;
+    throw new LogError('oldLeaderEpoch', message);
+  }
   // No setting may keep a transaction from ending.
-  if (batch.length > maxMessageBytes && (int16At(batch, ATTRIBUTES_AT) & CONTROL_BIT) === 0) {
-    const message = `the batch has ${batch.length} bytes, max.message.bytes is ${maxMessageBytes}`;
+  if (batch.length > maxBytes && (int16At(batch, ATTRIBUTES_AT) & CONTROL_BIT) === 0) {
+    const message = `the batch has ${batch.length} bytes, max.message.bytes is ${maxBytes}`;
     throw new LogError('tooLarge', message);
   }
   try {
@@ -41,7 +55,7 @@ export function prepareBatch(
       );
     }
     patchBatch(batch, 0, place);
-    if (timestampType === 'LogAppendTime') patchLogAppendTime(batch, 0, nowMs, crc32c);
+    if (config.timestampType === 'LogAppendTime') patchLogAppendTime(batch, 0, nowMs, crc32c);
     return readBatchHeader(batch);
   } catch (error) {
     if (!(error instanceof BatchError)) throw error;

@@ -391,14 +391,17 @@ export class PartitionLog {
    * with `LogAppendTime` its timestamps too. Throws a LogError and leaves the log unchanged:
    * `oldLeaderEpoch`, `tooLarge`, `badBatch`, `badTimestamp`, `diskFull`, `offline`, or an error of
    * the producer's sequence or transaction. Check a marker with `producers.checkMarker` first.
+   * `maxBytes` replaces `maxMessageBytes` for this batch.
    */
-  appendAsLeader(batch: Uint8Array, epoch: LeaderEpoch, nowMs: number): AppendResult {
+  appendAsLeader(
+    batch: Uint8Array,
+    epoch: LeaderEpoch,
+    nowMs: number,
+    maxBytes?: number,
+  ): AppendResult {
     this.#health.assertOnline();
-    if (epoch < this.latestEpoch) {
-      const why = `leader epoch ${epoch} is older than the latest, ${this.latestEpoch}`;
-      throw new LogError('oldLeaderEpoch', `${this.directory}: ${why}`);
-    }
-    const place = { baseOffset: this.#endOffset, leaderEpoch: epoch };
+    const { latestEpoch } = this;
+    const place = { baseOffset: this.#endOffset, leaderEpoch: epoch, latestEpoch, maxBytes };
     const header = prepareBatch(batch, place, nowMs, this.#config, this.#deps.crc32c);
     const repeat = this.#producers.check(header);
     if (repeat !== undefined) return duplicateOf(repeat);

@@ -2,6 +2,7 @@
  * Checks batches from producers, leaders and disks. A batch that passes can be appended, replicated
  * and served unchanged.
  */
+import { bytesEqual } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { BatchError } from './batch-error.ts';
@@ -23,6 +24,7 @@ import {
   tooSmall,
 } from './batch-header.ts';
 import type { BatchHeader } from './batch-header.ts';
+import { DELIVER_AT_NAME, whyBadDeliverAt } from './deliver-at.ts';
 import { int8At, uint32At } from './ints.ts';
 
 export interface BatchLimits {
@@ -35,6 +37,8 @@ export interface BatchLimits {
   readonly records: 'whole' | 'thinned';
   /** Records without a key are refused. Default: false. */
   readonly needsKeys?: boolean;
+  /** The time now, to check `relevo-deliver-at` headers. Default: they are not checked. */
+  readonly wallMs?: number;
 }
 
 /** No size limit except the range of the length field. */
@@ -240,7 +244,7 @@ function walk(
     }
     skipField(bytes, recordEnd, index);
     skipField(bytes, recordEnd, index);
-    skipHeaders(bytes, recordEnd, index);
+    checkHeaders(bytes, recordEnd, index, limits);
     if (place !== recordEnd) {
       refuse('BAD_LENGTH', index, `${recordEnd - place} unexpected bytes at its end`);
     }
@@ -291,14 +295,20 @@ function refuse(code: BatchErrorCode, index: number, what: string): never {
   throw new BatchError(code, `record ${index}: ${what}`, { records: [index] });
 }
 
-/** A key or a value: a length, -1 for null, and the bytes. */
-function skipField(bytes: Uint8Array, end: number, index: number): void {
+/** A key or a value: a length, -1 for null, and the bytes. Returns the length. */
+function skipField(bytes: Uint8Array, end: number, index: number): number {
   const length = readVarint(bytes, end, index);
   if (length < -1 || length > end - place) refuse('BAD_LENGTH', index, `field of ${length} bytes`);
   if (length > 0) place += length;
+  return length;
 }
 
-function skipHeaders(bytes: Uint8Array, end: number, index: number): void {
+function checkHeaders(
+  bytes: Uint8Array,
+  end: number,
+  index: number,
+  { wallMs }: BatchLimits,
+): void {
   const count = readVarint(bytes, end, index);
   // A header takes at least two bytes, so an impossible count is found before the loop.
   if (count < 0 || count * 2 > end - place) refuse('BAD_COUNT', index, `${count} headers`);
@@ -307,8 +317,13 @@ function skipHeaders(bytes: Uint8Array, end: number, index: number): void {
     if (keyLength < 0 || keyLength > end - place) {
       refuse('BAD_LENGTH', index, `header name of ${keyLength} bytes`);
     }
+    const nameAt = place;
     place += keyLength;
-    skipField(bytes, end, index);
+    const length = skipField(bytes, end, index);
+    if (wallMs === undefined || keyLength !== DELIVER_AT_NAME.length || length <= 0) continue;
+    if (!bytesEqual(bytes.subarray(nameAt, nameAt + keyLength), DELIVER_AT_NAME)) continue;
+    const why = whyBadDeliverAt(bytes.subarray(place - length, place), wallMs);
+    if (why !== undefined) refuse('BAD_RECORD', index, why);
   }
 }
 

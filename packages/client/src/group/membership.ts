@@ -203,7 +203,11 @@ export class Membership {
     // The coordinator may have ignored what was in the heartbeat.
     this.#mustTellAll = true;
     const { group } = this.#state.facts;
-    this.#onRefused(code, brokerError(`group "${group}"`, answer.error, answer.message));
+    const error = brokerError(`group "${group}"`, answer.error, answer.message);
+    const wasJoining = round === this.#round && !this.#state.isMember;
+    // Joining creates a missing group, so the name belongs to another type of group.
+    if (wasJoining && code === 'GROUP_ID_NOT_FOUND') this.#fail(error);
+    else this.#onRefused(code, error);
   }
 
   #onAccepted(answer: GroupHeartbeatResponse, sentMs: number): void {

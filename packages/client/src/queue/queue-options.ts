@@ -52,7 +52,7 @@ export interface QueueOptions<Key, Value>
   readonly concurrency?: number;
   /**
    * The limit of jobs that are fetched ahead, 0 to 10,000. The worker only fetches what it expects to start within 80 ms. If
-   * it is killed, these jobs lose an attempt too. Default: 500.
+   * it is killed, these jobs lose an attempt too, so nothing is fetched ahead if the queue allows only one. Default: 500.
    */
   readonly prefetch?: number;
   /** Aborting it closes the worker. Its loop or `run` then fails with ABORTED. */

@@ -167,6 +167,10 @@ export class QueuesAdmin {
     wholeWithin('limit', limit, 1, 1000);
     if (only !== undefined) text('topic', only);
     const { partitions, settings } = await this.describe(group, options);
+    if (only !== undefined && partitions.every(({ topic }) => topic !== only)) {
+      const message = `queue "${group}" has never read the topic "${only}"; describe the queue to see its topics`;
+      throw new RelevoError('INVALID_ARGUMENT', message);
+    }
     const isCommitted = settings.some(
       ({ name, value }) => name === 'share.isolation.level' && value === 'read_committed',
     );

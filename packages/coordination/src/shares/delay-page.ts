@@ -1,15 +1,13 @@
 /**
- * The delayed jobs among 64 consecutive offsets. A page has the same bytes in memory and on disk, about 7 per job. For
- * each job, in order of offset:
+ * Up to 64 delayed jobs. The number of a page is an offset: it has the jobs from there to before the next page. A page has
+ * the same bytes in memory and on disk, about 7 per job. For each job, in order of offset:
  *
- *     int8     offset within the page
+ *     varlong  its offset, minus that of the job before or the number of the page
  *     varlong  its time, minus that of the job before
  *     varint   delivery count
  *     varint   hash of the key, `NO_KEY` or `UNKNOWN_KEY`
  */
 import { ByteReader, ByteWriter } from '@relevo/base/bytes';
-
-const PAGE_OFFSETS = 64;
 
 export interface DelayedJob {
   readonly offset: number;
@@ -19,17 +17,17 @@ export interface DelayedJob {
   readonly key: number;
 }
 
-export const pageOf = (offset: number): number => Math.floor(offset / PAGE_OFFSETS);
-
 const writer = new ByteWriter();
 
 /** Returns a view that is valid until the next call. */
-export function encodePage(jobs: readonly DelayedJob[]): Uint8Array {
+export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Array {
   writer.reset();
+  let beforeOffset = page;
   let beforeMs = 0;
   for (const { offset, dueMs, deliveryCount, key } of jobs) {
-    writer.int8(offset % PAGE_OFFSETS).varlong(dueMs - beforeMs);
+    writer.varlong(offset - beforeOffset).varlong(dueMs - beforeMs);
     writer.varint(deliveryCount).varint(key);
+    beforeOffset = offset;
     beforeMs = dueMs;
   }
   return writer.written();
@@ -38,9 +36,10 @@ export function encodePage(jobs: readonly DelayedJob[]): Uint8Array {
 export function decodePage(page: number, bytes: Uint8Array): DelayedJob[] {
   const reader = new ByteReader(bytes);
   const jobs: DelayedJob[] = [];
+  let offset = page;
   let dueMs = 0;
   while (reader.remaining > 0) {
-    const offset = page * PAGE_OFFSETS + reader.int8();
+    offset += reader.varlong();
     dueMs += reader.varlong();
     jobs.push({ offset, dueMs, deliveryCount: reader.varint(), key: reader.varint() });
   }

@@ -1,11 +1,15 @@
 /** The delayed jobs of one share partition: encoded pages, and a heap of the pages by their earliest job. */
 import { assert } from '@relevo/base/assert';
 import { DeadlineQueue } from '../deadline-queue.ts';
-import { decodePage, encodePage, pageOf } from './delay-page.ts';
+import { decodePage, encodePage } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 import { firstIndexWhere } from './offset-ranges.ts';
 import { PageTable } from './page-table.ts';
 import type { StoredPage } from './share-calls.ts';
+
+/** Pages are split and merged, so their number does not depend on how far apart the jobs are in the log. */
+const PAGE_JOBS_MAX = 64;
+const PAGE_JOBS_MIN = 16;
 
 export class DelayedJobs {
   readonly #pages = new PageTable();
@@ -54,13 +58,13 @@ export class DelayedJobs {
   add(jobs: readonly DelayedJob[]): void {
     const pages = new Map<number, DelayedJob[]>();
     for (const job of jobs) {
-      const page = pageOf(job.offset);
+      const page = this.#pageOf(job.offset);
       const all = pages.get(page) ?? this.#jobsOf(page);
       pages.set(page, all);
       all.push(job);
       this.#added(job);
     }
-    for (const [page, all] of pages) this.#store(page, all.sort(byOffset));
+    for (const [page, all] of pages) this.#storeGrown(page, all.sort(byOffset));
   }
 
   /** Removes the earliest job if it is due. Of jobs with the same time, the lowest offset is first. */
@@ -73,7 +77,7 @@ export class DelayedJobs {
     assert(job !== undefined, 'a page of delayed jobs is empty');
     jobs.splice(jobs.indexOf(job), 1);
     this.#removed(job);
-    this.#store(page, jobs);
+    this.#storeShrunk(page, jobs);
     return job;
   }
 
@@ -82,20 +86,21 @@ export class DelayedJobs {
     const [first] = this.between(from, to);
     if (first === undefined) return 0;
     const before = this.#count;
+    const page = this.#pageOf(first.offset);
     const left: DelayedJob[] = [];
-    for (const job of this.#jobsOf(pageOf(first.offset))) {
+    for (const job of this.#jobsOf(page)) {
       if (job.offset >= from && job.offset < to) this.#removed(job);
       else left.push(job);
     }
-    this.#store(pageOf(first.offset), left);
+    this.#storeShrunk(page, left);
     return before - this.#count;
   }
 
   /** The jobs from `from` to before `to` that are due by `untilMs`, in order of offset. */
   *between(from: number, to: number, untilMs: number = Infinity): Generator<DelayedJob> {
-    for (let index = this.#indexOf(pageOf(from)); ; index++) {
+    for (let index = this.#indexOf(this.#pageOf(from)); ; index++) {
       const page = this.#numbers[index];
-      if (page === undefined || page > pageOf(to)) return;
+      if (page === undefined || page >= to) return;
       if ((this.#times.get(page) ?? 0) > untilMs) continue;
       for (const job of this.#jobsOf(page)) {
         if (job.offset >= from && job.offset < to && job.dueMs <= untilMs) yield job;
@@ -118,10 +123,35 @@ export class DelayedJobs {
     return firstIndexWhere(this.#numbers, (number) => number >= page);
   }
 
+  /** Offsets before all pages belong to page 0. */
+  #pageOf(offset: number): number {
+    return this.#numbers[this.#indexOf(offset + 1) - 1] ?? 0;
+  }
+
+  /** Splits evenly, except at the end: new jobs arrive there, so the pages before it can be full. */
+  #storeGrown(page: number, jobs: readonly DelayedJob[]): void {
+    const isLast = page >= (this.#numbers.at(-1) ?? 0);
+    const size = isLast
+      ? PAGE_JOBS_MAX
+      : Math.ceil(jobs.length / Math.ceil(jobs.length / PAGE_JOBS_MAX));
+    for (const [at, { offset }] of jobs.entries()) {
+      if (at % size === 0) this.#store(at === 0 ? page : offset, jobs.slice(at, at + size));
+    }
+  }
+
+  /** A small page between two others joins the one before it. */
+  #storeShrunk(page: number, jobs: readonly DelayedJob[]): void {
+    const mustMerge = jobs.length < PAGE_JOBS_MIN && page !== this.#numbers.at(-1);
+    const before = mustMerge ? this.#numbers[this.#indexOf(page) - 1] : undefined;
+    if (before === undefined) return this.#store(page, jobs);
+    this.#store(page, []);
+    this.#storeGrown(before, [...this.#jobsOf(before), ...jobs]);
+  }
+
   #store(page: number, jobs: readonly DelayedJob[], bytes?: Uint8Array): void {
     this.#changed.add(page);
     if (!this.#pages.has(page)) this.#numbers.splice(this.#indexOf(page), 0, page);
-    this.#pages.set(page, bytes ?? encodePage(jobs));
+    this.#pages.set(page, bytes ?? encodePage(page, jobs));
     if (jobs.length > 0) this.#times.set(page, earliestMs(jobs));
     else {
       this.#numbers.splice(this.#indexOf(page), 1);

@@ -1,5 +1,5 @@
 /** How jobs enter the window: from the log, and when their delay ends. */
-import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
+import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/base/queue-headers';
 import type { DelayedJob } from './delay-page.ts';
 import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
@@ -12,7 +12,7 @@ import type { UnfinishedJobs } from './unfinished-jobs.ts';
 const READ_AHEAD_JOBS = 1_000;
 /** Jobs that wait in the window: for a member, for their key, or for the dead-letter topic. */
 const WAITING_JOBS_MAX = 10_000;
-/** With this many pages of delayed jobs, the leader reads no further. */
+/** With this many pages of delayed jobs (1.6 to 6.4 million jobs), the leader reads no further. */
 const DELAY_PAGES_MAX = 100_000;
 /** Delayed jobs that one call of `scan` takes. */
 const DELAYS_PER_SCAN_MAX = 16_384;
@@ -55,7 +55,7 @@ export function scan(
   let index = firstIndexWhere(offsets, (offset) => offset >= from);
   for (; index < offsets.length && added < room && delayed.length < DELAYS_PER_SCAN_MAX; index++) {
     const offset = offsets[index] ?? 0;
-    const dueMs = Math.min(batch.dueMsAt(index), wallMs + DELAY_MAX_MS);
+    const dueMs = Math.min(batch.dueMsAt(index), wallMs + DELIVER_AT_AHEAD_MAX_MS);
     const key = rules.isOrderedByKey ? batch.keyAt(index) : UNKNOWN_KEY;
     if (dueMs > 0) {
       delayed.push({ offset, dueMs, deliveryCount: 0, key });
@@ -103,7 +103,8 @@ export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number
     if (job === undefined) return;
     const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
     if (retryMs === undefined || job.deliveryCount > 0) jobs.window.add(only(job.offset), job);
-    else jobs.delayed.add([{ ...job, dueMs: retryMs + 1 }]);
+    // It returns together with the retry, so that no later job passes it. If it came first in that tie, it must go behind.
+    else jobs.delayed.add([{ ...job, dueMs: Math.max(retryMs, job.dueMs + 1) }]);
     jobs.changed();
   }
 }
@@ -119,7 +120,7 @@ export function postponeBlocked(jobs: UnfinishedJobs): void {
     if (deliveryCount > 0) window.change(range, { dueMs: 0 });
     else {
       window.remove(range);
-      delayed.add([{ offset, deliveryCount, key, dueMs: retryMs + 1 }]);
+      delayed.add([{ offset, deliveryCount, key, dueMs: retryMs }]);
       jobs.changed();
     }
   }

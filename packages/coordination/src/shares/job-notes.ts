@@ -34,11 +34,17 @@ interface Note extends ShareJobNoteValue {
 /** The notes of one job, by kind. */
 type NotesOfJob = (ShareJobNoteValue | undefined)[];
 
+interface Shelf {
+  /** Oldest first. */
+  readonly notes: Map<string, Note>;
+  bytes: number;
+}
+
 export class JobNotes {
   readonly #bytesMax: number;
-  /** Oldest first. */
-  readonly #notes = new Map<string, Note>();
-  #bytes = 0;
+  /** Only the larger of the two loses notes. So many results do not displace the errors that dead letters need. */
+  readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
+  readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -88,9 +94,11 @@ export class JobNotes {
 
   /** Tombstones for notes that have expired or belong to another store. */
   *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
-    for (const { key, expiresMs } of this.#notes.values()) {
-      if (expiresMs <= wallMs || !usedStores.has(key.storeId))
-        yield recordOf(shareJobNoteRecord, key);
+    for (const { notes } of [this.#ofUnfinished, this.#ofFinished]) {
+      for (const { key, expiresMs } of notes.values()) {
+        if (expiresMs <= wallMs || !usedStores.has(key.storeId))
+          yield recordOf(shareJobNoteRecord, key);
+      }
     }
   }
 
@@ -99,21 +107,30 @@ export class JobNotes {
     const key = decodeRecordKey(shareJobNoteRecord, record.key);
     const value = valueIn(shareJobNoteRecord, record);
     const name = nameOf(key);
-    this.#bytes += bytesOf(value) - bytesOf(this.#notes.get(name));
-    this.#notes.delete(name);
+    const shelf = this.#shelfOf(key.kind);
+    shelf.bytes += bytesOf(value) - bytesOf(shelf.notes.get(name));
+    shelf.notes.delete(name);
     if (value !== undefined)
-      this.#notes.set(name, { ...value, key, data: new Uint8Array(value.data) });
+      shelf.notes.set(name, { ...value, key, data: new Uint8Array(value.data) });
+  }
+
+  #shelfOf(kind: number): Shelf {
+    return kind === KIND.accepted || kind === KIND.failed ? this.#ofFinished : this.#ofUnfinished;
   }
 
   #ofJob(storeId: string, offset: number): NotesOfJob {
-    return Object.values(KIND).map((kind) => this.#notes.get(nameOf({ storeId, offset, kind })));
+    return Object.values(KIND).map((kind) =>
+      this.#shelfOf(kind).notes.get(nameOf({ storeId, offset, kind })),
+    );
   }
 
   #evictions(): CoordinatorRecord[] {
     const records: CoordinatorRecord[] = [];
-    let excess = this.#bytes - this.#bytesMax;
+    const [unfinished, finished] = [this.#ofUnfinished, this.#ofFinished];
+    let excess = unfinished.bytes + finished.bytes - this.#bytesMax;
     if (excess <= 0) return records;
-    for (const note of this.#notes.values()) {
+    const larger = unfinished.bytes > finished.bytes ? unfinished : finished;
+    for (const note of larger.notes.values()) {
       records.push(recordOf(shareJobNoteRecord, note.key));
       excess -= bytesOf(note);
       if (excess <= 0 || records.length === EVICTIONS_PER_WRITE_MAX) break;

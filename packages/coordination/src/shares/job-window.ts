@@ -101,8 +101,9 @@ export class JobWindow {
 
   stored(): StoredRange[] {
     const stored: StoredRange[] = [];
-    for (const { firstOffset, lastOffset, state, deliveryCount } of this.#ranges) {
-      appendRange(stored, { firstOffset, lastOffset, state, deliveryCount }, areAlike);
+    for (const { firstOffset, lastOffset, state, deliveryCount, dueMs } of this.#ranges) {
+      const isDue = dueMs > 0 && state !== 'archiving' ? true : undefined;
+      appendRange(stored, { firstOffset, lastOffset, state, deliveryCount, isDue }, areAlike);
     }
     return stored;
   }
@@ -128,4 +129,4 @@ export class JobWindow {
 }
 
 const areAlike = (a: StoredRange, b: StoredRange): boolean =>
-  a.state === b.state && a.deliveryCount === b.deliveryCount;
+  a.state === b.state && a.deliveryCount === b.deliveryCount && a.isDue === b.isDue;

@@ -14,6 +14,8 @@ export type RangeState = 'available' | 'acquired' | 'archiving';
 export interface StoredRange extends OffsetRange {
   readonly state: RangeState;
   readonly deliveryCount: number;
+  /** Its delay has ended, so it comes before the jobs that are still in pages. Never set while it is `archiving`. */
+  readonly isDue?: true | undefined;
 }
 
 /** An offset below `endOffset` is finished, unless it is in `ranges` or in a page of delayed jobs. */

@@ -43,6 +43,8 @@ import { UnfinishedJobs } from './unfinished-jobs.ts';
 const TAKEOVER_MS = 3_000;
 /** Long ranges fail in parts of this size, so that no write gets too large. */
 const FAILED_PART_RECORDS = 64;
+/** The times of due jobs are not stored. They were earlier than those of the jobs that are still delayed. */
+const LONG_AGO_MS = 1;
 const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as const;
 
 /** Records that are locked for a member, but not sent yet. It must be ended with `deliver`. */
@@ -88,7 +90,8 @@ export class SharePartition {
     for (const range of window.ranges) {
       const wasHeld = range.state === 'acquired';
       const lockedUntilMs = wasHeld ? this.#nextExpiryMs : Infinity;
-      jobs.window.add(range, { ...range, lockedUntilMs, hasProgress: wasHeld });
+      const dueMs = range.isDue ? LONG_AGO_MS : 0;
+      jobs.window.add(range, { ...range, dueMs, lockedUntilMs, hasProgress: wasHeld });
     }
     jobs.endOffset = window.endOffset;
     jobs.deadLetters = deadLetters;

@@ -14,6 +14,8 @@ const STATES: readonly (RangeState | undefined)[] = [
   'archiving',
 ];
 const ACKNOWLEDGED = 2;
+/** Added to the state of due jobs. Kafka has no delays, and does not use this bit. */
+const DUE_BIT = 0x40;
 
 export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): StateBatch[] {
   const batches: StateBatch[] = [];
@@ -27,9 +29,10 @@ export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): Sta
       deliveryCount: 0,
     });
   };
-  for (const { firstOffset, lastOffset, state, deliveryCount } of ranges) {
+  for (const { firstOffset, lastOffset, state, deliveryCount, isDue } of ranges) {
     finishedUpTo(firstOffset);
-    batches.push({ firstOffset, lastOffset, deliveryState: NUMBERS[state], deliveryCount });
+    const deliveryState = NUMBERS[state] | (isDue ? DUE_BIT : 0);
+    batches.push({ firstOffset, lastOffset, deliveryState, deliveryCount });
     next = lastOffset + 1;
   }
   finishedUpTo(endOffset);
@@ -67,8 +70,9 @@ export function windowOf(
     next = lastOffset + 1;
   }
   const ranges = batches.flatMap(({ deliveryState, ...range }): StoredRange[] => {
-    const state = STATES[deliveryState];
-    return state === undefined ? [] : [{ ...range, state }];
+    const state = STATES[deliveryState & ~DUE_BIT];
+    const isDue = (deliveryState & DUE_BIT) === 0 ? undefined : true;
+    return state === undefined ? [] : [{ ...range, state, isDue }];
   });
   return { startOffset, endOffset: next, ranges };
 }

@@ -8,7 +8,7 @@ import type { AcquiredRange, JobStatus } from './share-types.ts';
 
 /** Above this size, further changes go into the next write. */
 const CHANGE_BYTES_MAX = 512 * 1024;
-/** What the coordinator writes at most for a page, and for an event besides its data. */
+/** What the coordinator writes for a large page, and for an event besides its data. */
 const PAGE_BYTES = 1_024;
 const EVENT_BYTES = 256;
 /** The record of a failed job includes its last error. */

@@ -56,7 +56,7 @@ export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
 export interface LinkEvents {
   onJob(job: HeldJob): void;
   /** The leader has sent a message; its jobs were reported before. */
-  onHeard(): void;
+  onHeard(attemptsMax: number): void;
   /** The owner must call `flush` soon. */
   onChanged(): void;
   /** The link has stopped being active because of a failure. */
@@ -228,7 +228,7 @@ export class LeaderLink implements JobOrigin {
       const fields = { group: this.#open.group, why: response.warning };
       this.#deps.logger.warn('a partition of the queue delivers no jobs, still trying', fields);
     }
-    this.#events.onHeard();
+    this.#events.onHeard(response.attemptsMax);
   }
 
   #onJobs(jobs: LockedJobs, sentMs: number): void {

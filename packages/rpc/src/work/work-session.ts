@@ -58,6 +58,8 @@ export class WorkSession {
   #sources: readonly Source[] = [];
   /** By priority, then by arrival. */
   #buffer: HeldJob[] = [];
+  /** Not if jobs have one attempt: after a kill, they would fail without ever having started. */
+  #mayPrefetch = false;
   #linksOpened = 0;
   #isFlushDue = false;
   #isStopped = false;
@@ -136,7 +138,8 @@ export class WorkSession {
     const nowMs = this.#deps.clock.monotonicMs();
     let unconfirmed = 0;
     for (const link of this.#active.values()) unconfirmed += link.unconfirmed;
-    const demand = unconfirmed > WORKER_JOBS_MAX ? NO_DEMAND : this.#owner.demand();
+    const wanted = unconfirmed > WORKER_JOBS_MAX ? NO_DEMAND : this.#owner.demand();
+    const demand = this.#mayPrefetch ? wanted : { ...wanted, prefetch: 0 };
     // The prefetch varies, so a small surplus is kept.
     const keptMax = demand.free + 2 * demand.prefetch;
     this.#keepOnly((job, index) => index < keptMax && canStart(job, nowMs));
@@ -171,7 +174,8 @@ export class WorkSession {
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);
         this.#buffer.splice(before + 1, 0, job);
       },
-      onHeard: () => {
+      onHeard: (attemptsMax) => {
+        this.#mayPrefetch = attemptsMax !== 1;
         if (this.#active.get(address) === link) this.#failures.delete(address);
         this.#owner.onHeard();
         this.demandChanged();

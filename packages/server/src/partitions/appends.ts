@@ -117,9 +117,10 @@ export class Appends {
       const partition = this.#led(at, options);
       if (options.origin === 'client') this.#checkNotInternal(partition);
       const limits: BatchLimits = {
-        maxBytes: partition.log.config.maxMessageBytes,
+        maxBytes: options.maxBytes ?? partition.log.config.maxMessageBytes,
         records: 'whole',
         needsKeys: partition.log.config.isCompacted,
+        wallMs: this.#deps.clock.wallMs(),
       };
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkKind(header, options, this.#deps.image());
@@ -287,7 +288,7 @@ export class Appends {
     partition: Partition,
     batch: Uint8Array,
     header: BatchHeader,
-    { acks, origin, guard, baseOffset: wanted }: AppendOptions,
+    { acks, origin, guard, maxBytes, baseOffset: wanted }: AppendOptions,
     deadlineMs: number,
     done: Done,
   ): void {
@@ -299,7 +300,7 @@ export class Appends {
     const role = roleOf(partition);
     if (header.isTransactional && origin === 'client') checkGuard(partition, role, header, guard);
     const wallMs = this.#deps.clock.wallMs();
-    const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs);
+    const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs, maxBytes);
     if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
     this.#replicate(partition, batch, result, { acks, wallMs, deadlineMs, done });
   }

@@ -81,6 +81,8 @@ export interface AppendOptions {
    * must repeat refused batches in their order. Default: false.
    */
   readonly goesOn?: boolean;
+  /** The size limit of the batch, up to `BATCH_BYTES_MAX`. Default: `max.message.bytes` of the topic. */
+  readonly maxBytes?: number | undefined;
   /**
    * From `verify`. A client's batch that begins a transaction in this partition needs it. Without a
    * valid one it is refused with INVALID_TXN_STATE. Services need none.

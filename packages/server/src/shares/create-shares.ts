@@ -55,6 +55,7 @@ export function createShares(
   const admin = new ShareAdmin(led, nodeDeps.brokerCalls, deps);
   const reminders = new DeadLetterReminders(led, nodeDeps.brokerCalls, deps);
   const shares: ShareIo = {
+    start: (group, at) => led.start(group, at),
     acquire: (request, done) => led.acquire(request, done),
     acknowledge: (request, done) => led.acknowledge(request, done),
     releaseAll: (member, partitions) => led.releaseAll(member, partitions),

@@ -1,7 +1,5 @@
 /** A record batch with the position of each record, so that a few records can be sent without parsing it again. */
-import { utf8Encode } from '@relevo/base/bytes';
 import type { Crc32c } from '@relevo/base/ports';
-import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
 import { NO_KEY } from '@relevo/coordination/shares/job-window';
 import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
@@ -17,12 +15,11 @@ import {
   writeCrc,
 } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
+import { DELIVER_AT_NAME, readDeliverAt } from '@relevo/record/deliver-at';
 import { setInt16, setInt32 } from '@relevo/record/ints';
 import { murmur2 } from '@relevo/record/murmur2';
 import { RecordCursor } from '@relevo/record/records';
 
-const DELIVER_AT = utf8Encode(DELIVER_AT_HEADER);
-const DIGIT_ZERO = 0x30;
 /** About the memory of the objects, and of the index per record. */
 const BATCH_BYTES = 768;
 const INDEX_BYTES = 16;
@@ -152,10 +149,6 @@ export const countOf = (spans: readonly Span[]): number =>
 
 /** 0 if the header is missing, is not a decimal number, or was in the past when the record was made. */
 function dueMsOf(record: RecordCursor, wallMs: number): number {
-  let dueMs = 0;
-  for (const byte of record.lastHeader(DELIVER_AT) ?? []) {
-    if (byte < DIGIT_ZERO || byte > DIGIT_ZERO + 9) return 0;
-    dueMs = dueMs * 10 + byte - DIGIT_ZERO;
-  }
+  const dueMs = readDeliverAt(record.lastHeader(DELIVER_AT_NAME));
   return dueMs > Math.min(record.timestamp, wallMs) ? dueMs : 0;
 }

@@ -60,6 +60,15 @@ export class LedShares {
     return this.#all;
   }
 
+  /** See `ShareIo.start`. */
+  async start(group: string, at: PartitionAddress): Promise<boolean> {
+    const share = this.open(group, at);
+    if (!(share instanceof RunningShare)) return false;
+    share.usedByMember();
+    await share.loaded;
+    return share.jobs !== undefined;
+  }
+
   /** See `ShareIo.acquire`. */
   acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
     const acquisition = new Acquisition(

@@ -69,7 +69,7 @@ export class RunningShare {
   #whyClosed: Refusal | undefined;
   /** `failed`: the next review tries again. */
   #reading: 'idle' | 'busy' | 'failed' = 'idle';
-  /** A member has asked for records. Questions of operators create no state. */
+  /** A member has used it. Questions of operators create no state. */
   #hasMembers = false;
   #usedMs: number;
   #timer: TimerHandle | undefined;
@@ -118,9 +118,13 @@ export class RunningShare {
 
   // --------------------------------------------------------------------------------------- members
 
-  addWaiter(waiter: Waiter): void {
+  usedByMember(): void {
     this.#hasMembers = true;
     this.#usedMs = this.#deps.clock.monotonicMs();
+  }
+
+  addWaiter(waiter: Waiter): void {
+    this.usedByMember();
     this.waiters.add(waiter);
   }
 
@@ -235,7 +239,7 @@ export class RunningShare {
     const deps = this.#deps;
     const untilMs = deps.clock.monotonicMs() + takeoverInMs + LOAD_TIMEOUT_MS;
     const goesOn = (): boolean => this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
-    // The caller adds its waiter first.
+    // The caller first says whether it is a member.
     await Promise.resolve();
     const takeover =
       takeoverInMs > 0

@@ -82,6 +82,12 @@ export interface ShareStart extends PartitionAddress {
 
 export interface ShareIo {
   /**
+   * Gives the group its start offset in a partition that this broker leads, as the first `acquire` would. Resolves with
+   * false if that is not possible now.
+   */
+  start(group: string, at: PartitionAddress): Promise<boolean>;
+
+  /**
    * Locks records for the member. `done` is called exactly once, possibly within this call. The returned function ends
    * the wait: `done` is then called at once, or soon if records are already locked. The caller must deliver those or
    * give them back. A member may have several requests at a time.

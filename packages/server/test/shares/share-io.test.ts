@@ -7,7 +7,7 @@ import type { Content, Job } from './share-world.ts';
 
 const DEAD = { 'errors.deadletterqueue.topic.name': 'dead' };
 const offsets = (jobs: readonly Job[]): number[] => jobs.map(({ offset }) => offset);
-const dueAt = (ms: number | string): Content => ({
+const dueAt = (ms: number): Content => ({
   value: 'later',
   headers: { [DELIVER_AT_HEADER]: String(ms) },
 });
@@ -87,7 +87,7 @@ test('a higher priority comes first, even if it must be loaded; equal ones take 
 test('delayed jobs come on time after a restart, and do not block others', () =>
   ShareWorld.run({ group: { 'share.partition.max.record.locks': '2' } }, async (it) => {
     const times = numbered(200).map((_, index) => it.wallMs + 25_000 + ((index * 77) % 200) * 150);
-    await it.produce([...times.map(dueAt), dueAt('tomorrow')], { isCompressed: true });
+    await it.produce([...times.map(dueAt), { value: 'now' }], { isCompressed: true });
     const first = await it.take('a');
     expect(offsets(first)).toEqual([200]);
     await it.acknowledge(first);
@@ -110,15 +110,15 @@ test('dead letters wait for their topic, and tell what happened', () =>
   ShareWorld.run({ group: { ...DEAD, 'share.delivery.count.limit': '2' } }, async (it) => {
     await it.produce([
       { key: 'k', value: 'v', headers: { trace: '7' } },
-      { value: 'x'.repeat(5_000) },
-      { value: 'bad' },
+      { value: 'no key' },
+      { key: 'l', value: 'bad' },
     ]);
     for (const error of ['timeout', 'no route'])
       await it.acknowledge(await it.take('a', 1), { type: 'release', error });
     await it.acknowledge(await it.take('a'), { type: 'reject', reason: 'not JSON' });
     await it.restart();
     expect(await it.take('a')).toEqual([]);
-    await it.createTopic('dead', { 'max.message.bytes': '2048' });
+    await it.createTopic('dead', { 'cleanup.policy': 'compact' });
     await it.world.sleep(3_000);
     const [exhausted, ...others] = await it.read('dead');
     expect(exhausted).toMatchObject({ key: 'k', value: 'v' });
@@ -136,7 +136,7 @@ test('dead letters wait for their topic, and tell what happened', () =>
     expect(others).toMatchObject([
       { value: 'bad', headers: { 'relevo-dead-letter-reason': 'rejected' } },
     ]);
-    // This one is too large for the topic.
+    // A compacted topic refuses this one.
     expect(await it.any.shares.peek(GROUP, it.at(), 10)).toMatchObject([
       { offset: 1, state: 'failed', error: 'not JSON' },
     ]);

@@ -1377,6 +1377,8 @@ export interface LeaderWorkResponse {
   readonly stopped: boolean;
   /** Why a partition has not been served for a while, for the worker's log. */
   readonly warning: string;
+  /** How often the group delivers a job at most. */
+  readonly attemptsMax: number;
 }
 
 /** Creates a LeaderWorkResponse. Missing fields get proto3's default. */
@@ -1389,6 +1391,7 @@ export const leaderWorkResponse = (init: Partial<LeaderWorkResponse> = {}): Lead
   outcomes: init.outcomes ?? [],
   stopped: init.stopped ?? false,
   warning: init.warning ?? '',
+  attemptsMax: init.attemptsMax ?? 0,
 });
 
 export const LeaderWorkResponseCodec: MessageCodec<LeaderWorkResponse> = messageCodec(
@@ -1414,6 +1417,7 @@ function sizeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder): 
     size += 1 + encoder.close(encoder.open(), sizeJobOutcome(item, encoder));
   if (message.stopped) size += 1 + 1;
   if (message.warning !== '') size += 1 + encoder.stringSize(message.warning);
+  if (message.attemptsMax !== 0) size += 1 + uint32Size(message.attemptsMax);
   return size;
 }
 
@@ -1453,6 +1457,10 @@ function writeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder):
     encoder.byte(66);
     encoder.string(message.warning);
   }
+  if (message.attemptsMax !== 0) {
+    encoder.byte(72);
+    encoder.uint32(message.attemptsMax);
+  }
 }
 
 function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkResponse {
@@ -1464,6 +1472,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
   const outcomes: JobOutcome[] = [];
   let stopped: boolean = false;
   let warning: string = '';
+  let attemptsMax: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1494,12 +1503,15 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
       case 66:
         warning = decoder.string();
         break;
+      case 72:
+        attemptsMax = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { clockMs, lockMs, graceMs, jobs, drained, outcomes, stopped, warning };
+  return { clockMs, lockMs, graceMs, jobs, drained, outcomes, stopped, warning, attemptsMax };
 }
 
 /** Jobs of one partition. */

@@ -1,8 +1,10 @@
 /** Splits the records of a call for one partition into batches that the topic accepts. */
 import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
+import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
+import { whyBadDeliverAt } from '@relevo/record/deliver-at';
 import type { BatchNumbers } from '@relevo/producer/partition-producer';
 import type { PlainRecord, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 
@@ -66,6 +68,13 @@ export function jobRecord(
   if (!(timestampMs >= 0 && timestampMs <= TIMESTAMP_MAX_MS)) {
     const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from 0 to ${TIMESTAMP_MAX_MS}`;
     throw new ApiError('INVALID_TIMESTAMP', message);
+  }
+  // The leader would refuse the whole batch, with the records of other calls.
+  for (const header of record.headers) {
+    if (header.key !== DELIVER_AT_HEADER) continue;
+    const why = whyBadDeliverAt(header.value ?? null, wallMs);
+    if (why !== undefined)
+      throw new ApiError('INVALID_RECORD', `record ${index} of the call: ${why}`);
   }
   const key = record.key ?? null;
   const value = record.value ?? null;

@@ -79,7 +79,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       }
       feed.changeCredit(change);
     }
-    if (wasSilent) this.#reviewFeeds();
+    if (wasSilent || open !== undefined) this.#reviewFeeds();
     if (stop || credits.length + acknowledgements.length === 0) this.#next();
     this.#reviewPause();
   }
@@ -198,9 +198,11 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     const outbox = this.#outbox;
     this.#outbox = undefined;
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
+    const settings = this.#deps.queues.settings.of(this.#holder.group);
     const hasRoom = this.#call.stream.send({
       clockMs: this.#workerClockMs(),
-      lockMs: this.#deps.queues.settings.of(this.#holder.group).recordLockDurationMs,
+      lockMs: settings.recordLockDurationMs,
+      attemptsMax: settings.deliveryCountLimit,
       graceMs: this.#holders.graceMs,
       jobs: outbox.jobs,
       drained: [...outbox.drained],

@@ -42,6 +42,9 @@ export class TopicFeed {
   readonly #refused = new Set<number>();
   #topic: TopicImage | undefined;
   #led: readonly PartitionAddress[] = [];
+  /** The partitions in which the queue may have no start offset yet. */
+  #unstarted: readonly PartitionAddress[] = [];
+  #isStarting = false;
   #credit = 0;
   /** The worker has been told that the topic is drained. */
   #isDrained = false;
@@ -80,10 +83,31 @@ export class TopicFeed {
         topic?.partitions.flatMap(({ leader }, partition) =>
           leader === nodeId && !topic.internal ? [{ topicId: topic.id, partition }] : [],
         ) ?? [];
+      this.#unstarted = this.#led;
       this.#endWait?.();
     }
+    if (this.#unstarted.length > 0 && !this.#isStarting)
+      this.#start().catch((error: unknown) => this.#owner.onFailed(error));
     if (!this.#owner.wantsJobs()) this.#endWait?.();
     else if (!this.#isRunning) this.#run().catch((error: unknown) => this.#owner.onFailed(error));
+  }
+
+  /** A busy worker may give no credit for hours. Until the queue has start offsets, `latest` and retention would skip jobs. */
+  async #start(): Promise<void> {
+    const { shares, timers } = this.#deps;
+    this.#isStarting = true;
+    while (this.#unstarted.length > 0 && this.#owner.wantsJobs()) {
+      const partitions = this.#unstarted;
+      const started = await Promise.all(
+        partitions.map((at) => shares.start(this.#owner.holder.group, at)),
+      );
+      // The metadata has changed meanwhile.
+      if (partitions !== this.#unstarted) continue;
+      this.#unstarted = partitions.filter((_, index) => started[index] !== true);
+      if (this.#unstarted.length > 0)
+        await new Promise<void>((resume) => void timers.after(REFUSED_MS, resume));
+    }
+    this.#isStarting = false;
   }
 
   async #run(): Promise<void> {

@@ -1,0 +1,24 @@
+/** Reads and checks the header `relevo-deliver-at`. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { DELIVER_AT_AHEAD_MAX_MS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+
+export const DELIVER_AT_NAME: Uint8Array = utf8Encode(DELIVER_AT_HEADER);
+const DIGIT_ZERO = 0x30;
+
+/** Ms since 1970; 0 for an empty value; NaN if it is not a whole decimal number. */
+export function readDeliverAt(value: Uint8Array | null): number {
+  let ms = 0;
+  for (const byte of value ?? []) {
+    if (byte < DIGIT_ZERO || byte > DIGIT_ZERO + 9) return NaN;
+    ms = ms * 10 + byte - DIGIT_ZERO;
+  }
+  return ms;
+}
+
+/** Undefined: a producer may send this value at the time `wallMs`. */
+export function whyBadDeliverAt(value: Uint8Array | null, wallMs: number): string | undefined {
+  const ms = readDeliverAt(value);
+  if (ms <= wallMs + DELIVER_AT_AHEAD_MAX_MS) return undefined;
+  const flaw = Number.isNaN(ms) ? 'is not a whole decimal number' : `is too late (${ms})`;
+  return `the header ${DELIVER_AT_HEADER} ${flaw}: use ms since 1970 as text, at most 30 days ahead`;
+}
