@@ -19,6 +19,7 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['packages/*/test/**/*.test.ts', 'test/*.test.ts'],
+          setupFiles: ['test/lib/property-seed.ts'],
           exclude: [LONG],
           testTimeout: 120_000,
           hookTimeout: 120_000,

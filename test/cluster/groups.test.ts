@@ -2,9 +2,10 @@
 import { createPorts } from '@relevo/runtime/ports';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { TestCluster } from '../lib/cluster.ts';
+import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections, GroupMember } from '../lib/group-members.ts';
-import { until } from '../lib/wait.ts';
+import { DEADLINE_MS, until } from '../lib/wait.ts';
+import { untilHandedBack } from '../lib/workload.ts';
 
 const GROUP = 'billing';
 const ALL = Array.from({ length: 6 }, (_, partition) => `orders-${partition}`);
@@ -31,7 +32,7 @@ const shared = (...of: readonly GroupMember[]): Promise<unknown> =>
   );
 
 beforeAll(async () => {
-  cluster = await TestCluster.start();
+  cluster = await TestCluster.start({ settings: PATIENT });
   relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   connections = new GroupConnections(createPorts().transport, cluster.bootstrap);
   await relevo.admin.createTopic({ topic: 'orders', partitions: ALL.length });
@@ -63,6 +64,10 @@ test('members share the partitions, and go on when their coordinator is killed',
   console.log(`longest gap between heartbeats: ${Math.round(a.longestGapMs)} ms`);
   broker?.start();
   await cluster.ready();
+  // A coordinator that has not seen the stream of a member end waits for its whole session.
+  await untilHandedBack(relevo, DEADLINE_MS);
+  const answered = b.heartbeats;
+  await until('heartbeats at the returned coordinator', () => b.heartbeats > answered + 2);
 
   b.vanish();
   await shared(a);

@@ -19,7 +19,7 @@ import { HEARTBEAT } from '@relevo/server/doors/kafka/apis/12-heartbeat';
 import { SYNC_GROUP } from '@relevo/server/doors/kafka/apis/14-sync-group';
 import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/server/doors/kafka/apis/68-consumer-group-heartbeat';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { TestCluster } from '../lib/cluster.ts';
+import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -43,7 +43,7 @@ const connect = async (address: string): Promise<KafkaConnection> => {
 };
 
 beforeAll(async () => {
-  cluster = await TestCluster.start();
+  cluster = await TestCluster.start({ settings: PATIENT });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: 'orders', partitions: PARTITIONS });
 });

@@ -10,6 +10,8 @@ import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 
 const FOLDER = join(import.meta.dirname, '../upgrade');
 const recorded = readdirSync(FOLDER).filter((name) => name.endsWith('.json.gz'));
+/** The recorded records and offsets are older than the default retention. */
+const KEEP_FOREVER = { 'log.retention.ms': -1, 'offsets.retention.minutes': 2 ** 31 - 1 };
 
 const text = (bytes: Uint8Array | null): string | null =>
   bytes === null ? null : Buffer.from(bytes).toString();
@@ -37,7 +39,7 @@ test('there are recorded clusters', () => {
 
 test.each(recorded)('%s', async (name) => {
   const earlier = readRecorded(join(FOLDER, name));
-  const cluster = await TestCluster.create();
+  const cluster = await TestCluster.create({ settings: KEEP_FOREVER });
   try {
     unpackRecorded(earlier, cluster.directory);
     for (const broker of cluster.brokers) broker.start();

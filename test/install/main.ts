@@ -18,13 +18,12 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { transformSync } from 'esbuild';
 import { atExit } from '../lib/at-exit.ts';
-import { freePorts } from '../lib/ports.ts';
+import { freeStartPort } from '../lib/ports.ts';
 import { until } from '../lib/wait.ts';
 
 const ROOT = resolve(import.meta.dirname, '..', '..');
@@ -130,7 +129,7 @@ function install(project: string, ...what: string[]): void {
 async function startCluster(
   project: string,
 ): Promise<{ broker: string; stop: () => Promise<void> }> {
-  const port = await freeBasePort();
+  const port = await freeStartPort(3);
   const log = join(project, 'start.log');
   const output = openSync(log, 'w');
   const child = spawn('npx', ['relevo', 'start', '--port', String(port)], {
@@ -155,22 +154,6 @@ async function startCluster(
   };
   return { broker: `localhost:${port}`, stop };
 }
-
-/** `relevo start` uses this port and the others in the list, see its option --port. */
-async function freeBasePort(): Promise<number> {
-  for (;;) {
-    const [base = 0] = await freePorts(1);
-    const others = await Promise.all([1, 10, 11, 20, 21].map((more) => isFree(base + more)));
-    if (others.every(Boolean)) return base;
-  }
-}
-
-const isFree = (port: number): Promise<boolean> =>
-  new Promise((done) => {
-    const server = createServer();
-    server.once('error', () => done(false));
-    server.listen(port, '127.0.0.1', () => server.close(() => done(true)));
-  });
 
 /** Each run uses a topic of its own. */
 function runProgram(project: string, name: string, broker: string): void {

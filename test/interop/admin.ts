@@ -1,5 +1,6 @@
 /** Cases about topics, settings and groups that a client manages. */
 import { expect } from 'vitest';
+import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
 import { until } from '../lib/wait.ts';
 import { Member } from './member.ts';
 import type { Stage } from './stage.ts';
@@ -31,6 +32,7 @@ export async function itManagesTopics(stage: Stage): Promise<void> {
   });
   await program.ask('addPartitions', { topic, partitions: 5 });
   expect((await relevo.admin.describeTopic(topic)).partitions).toHaveLength(5);
+  await untilMetadataIsCurrent(stage.cluster);
 
   const records = Array.from({ length: 10 }, (_, at) => ({
     partition: 1,

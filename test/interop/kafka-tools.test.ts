@@ -6,7 +6,8 @@ import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { KafkaCluster } from '../bench/kafka.ts';
-import { TestCluster } from '../lib/cluster.ts';
+import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
 import { LineProcess } from '../lib/line-process.ts';
 
 const ROOT = resolve(import.meta.dirname, '..', '..');
@@ -29,7 +30,7 @@ beforeAll(async () => {
     return;
   }
   cluster = await TestCluster.start({
-    settings: { 'log.young.bytes.max': 0, 'group.initial.rebalance.delay.ms': 0 },
+    settings: { ...PATIENT, 'log.young.bytes.max': 0, 'group.initial.rebalance.delay.ms': 0 },
   });
 });
 
@@ -312,6 +313,7 @@ test.for([...TOOLS, ...QUEUE_TOOLS])('$tool $args', async (one, context) => {
     context.skip();
     return;
   }
+  await untilMetadataIsCurrent(cluster);
   const { code, printed } = await run(java, one);
   if (process.env['RELEVO_SHOW'] === '1') console.log(`${one.tool} ${one.args}\n${printed}`);
   expect([code, printed]).toEqual([one.code ?? 0, expect.any(String)]);

@@ -1,6 +1,7 @@
 /** What a case works with: a cluster, the SDK, and programs that use another client. */
 import type { ConsumedRecord, Isolation, Relevo } from '@relevo/client';
 import type { TestCluster } from '../lib/cluster.ts';
+import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
 import type { Ability, Client } from './clients.ts';
 import type { PlainRecord, Program, ReadRecord } from './program.ts';
 
@@ -44,6 +45,7 @@ export class Stage {
   async newTopic(partitions = 1): Promise<string> {
     const topic = this.newName();
     await this.relevo.admin.createTopic({ topic, partitions, replicationFactor: this.replicas });
+    await untilMetadataIsCurrent(this.cluster);
     return topic;
   }
 

@@ -1,8 +1,9 @@
 /** Every client must pass the same cases, each with a cluster of its own. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, describe, test } from 'vitest';
-import { TestCluster } from '../lib/cluster.ts';
-import { until } from '../lib/wait.ts';
+import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { DEADLINE_MS, until } from '../lib/wait.ts';
+import { untilHandedBack } from '../lib/workload.ts';
 import { itFindsTopics, itManagesGroups, itManagesTopics } from './admin.ts';
 import type { Ability, Client } from './clients.ts';
 import { outlivesBrokers } from './failover.ts';
@@ -27,6 +28,7 @@ interface Case {
 
 /** Groups start sooner than by default, and members that were killed are removed sooner. */
 const SETTINGS = {
+  ...PATIENT,
   'group.initial.rebalance.delay.ms': 300,
   'group.consumer.session.timeout.ms': 6000,
 };
@@ -94,6 +96,8 @@ export function passes(client: Client): void {
 
     describe('without one of three brokers', () => {
       beforeAll(async () => {
+        // Brokers were restarted. Their partitions must not move back during the next cases.
+        await untilHandedBack(stage.relevo, DEADLINE_MS);
         const { admin } = stage.relevo;
         const { controllerId } = await admin.describeCluster();
         await stage.cluster.broker(controllerId).kill();

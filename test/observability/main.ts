@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { nowMs, TestCluster } from '../lib/cluster.ts';
+import { nowMs, PATIENT, TestCluster } from '../lib/cluster.ts';
 import { freePorts } from '../lib/ports.ts';
 import { until } from '../lib/wait.ts';
 import { untilHandedBack, Workload } from '../lib/workload.ts';
@@ -31,6 +31,7 @@ const RAISED = ['RelevoBrokerDown', 'RelevoUnderReplicated', 'RelevoOfflineParti
 /** These depend on the machine, which may be busy with other work. */
 const OF_THE_MACHINE = /Disk|Fsync|Produce|EventLoop|Memory/;
 const TOPIC = 'observed';
+const DATA_DEADLINE_MS = 30_000;
 const FIRE_DEADLINE_MS = 30_000;
 const CLEAR_DEADLINE_MS = 40_000;
 
@@ -74,7 +75,7 @@ async function main(): Promise<number> {
 /** Starts everything, and always stops it. Returns the problems found. */
 async function watched(program: string): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), 'relevo-observability-'));
-  const cluster = await TestCluster.create({ settings: SOON });
+  const cluster = await TestCluster.create({ settings: { ...PATIENT, ...SOON } });
   let prometheus: Prometheus | undefined;
   let relevo: Relevo | undefined;
   try {
@@ -171,12 +172,15 @@ async function withoutData(prometheus: Prometheus): Promise<string[]> {
   );
   const one = (brokers[0] ?? '').replaceAll('.', String.raw`\\.`);
   const problems: string[] = [];
+  // A few missed scrapes leave a rate without data for a moment. All queries share the deadline.
+  const endMs = nowMs() + DATA_DEADLINE_MS;
   const needsData = async (where: string, expr: string): Promise<void> => {
     try {
-      const samples = await prometheus.query(expr);
-      if (samples.every(({ value }) => Number.isNaN(value))) {
-        problems.push(`${where}: ${samples.length === 0 ? 'no data' : 'only NaN'}: ${expr}`);
-      }
+      await until(
+        `data from ${expr}`,
+        async () => (await prometheus.query(expr)).some(({ value }) => !Number.isNaN(value)),
+        { deadlineMs: Math.max(0, Math.round(endMs - nowMs())), everyMs: 200 },
+      );
     } catch (error) {
       problems.push(`${where}: ${error instanceof Error ? error.message : String(error)}`);
     }

@@ -86,7 +86,7 @@ function typed(block: string): string {
 /** Installs grpcurl if possible. */
 function hasGrpcurl(): boolean {
   if (spawnSync('grpcurl', ['-version'], { env }).status === 0) return true;
-  const tool = 'github.com/fullstorydev/grpcurl/cmd/grpcurl@latest';
+  const tool = 'github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.4';
   const installed = spawnSync('go', ['install', tool], { env: { ...env, GOBIN: GO_TOOLS } });
   return installed.status === 0;
 }

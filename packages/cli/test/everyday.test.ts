@@ -33,6 +33,9 @@ const json = async (argv: readonly string[]): Promise<unknown> =>
 const lines = (from: number, to: number): string =>
   Array.from({ length: to - from }, (_, index) => `${from + index}\n`).join('');
 
+/** For records with timestamps of 1970, which retention would delete during the test. */
+const KEEP_FOREVER = ['-c', 'retention.ms=-1'];
+
 /** JSON lines for `produce`: a record per timestamp, with its partition. */
 const timed = (records: readonly (readonly [partition: number, timestamp: number])[]): string =>
   records
@@ -193,7 +196,7 @@ describe('group', () => {
 
 describe('consume', () => {
   test('--last gives the newest records of all partitions, oldest first', async () => {
-    await ok(['topic', 'create', 'newest', '-p', '3']);
+    await ok(['topic', 'create', 'newest', '-p', '3', ...KEEP_FOREVER]);
     const records = timed([
       ...[[0, 1000] as const, [0, 4000] as const, [0, 5000] as const],
       ...[[1, 2000] as const, [1, 3000] as const],
@@ -210,7 +213,7 @@ describe('consume', () => {
   });
 
   test('--last keeps the order of a partition whose timestamps go back', async () => {
-    await ok(['topic', 'create', 'backwards', '-p', '2']);
+    await ok(['topic', 'create', 'backwards', '-p', '2', ...KEEP_FOREVER]);
     const records = timed([
       [0, 9000],
       [0, 1000],
@@ -250,8 +253,8 @@ describe('consume', () => {
 
 describe('produce --format json', () => {
   test('writes what consume --json has printed: every byte, key, header, tombstone and time', async () => {
-    await ok(['topic', 'create', 'original', '-p', '3']);
-    await ok(['topic', 'create', 'copy', '-p', '3']);
+    await ok(['topic', 'create', 'original', '-p', '3', ...KEEP_FOREVER]);
+    await ok(['topic', 'create', 'copy', '-p', '3', ...KEEP_FOREVER]);
     const binary = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
     const base64 = binary.toString('base64');
     const input = [

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { partitionDirectory } from '@relevo/log/partition-directory';
 import recorded from './data-of-layout-1.json' with { type: 'json' };
 import { relevo } from './host.ts';
@@ -25,7 +25,9 @@ function restore(data: string, port: number): void {
 
 let cluster: StartedCluster;
 beforeAll(async () => {
-  cluster = await StartedCluster.start(1, restore);
+  // The records are older than the default retention.
+  vi.stubEnv('RELEVO_LOG_RETENTION_MS', '-1');
+  cluster = await StartedCluster.start(1, restore).finally(() => vi.unstubAllEnvs());
 }, 60_000);
 afterAll(() => cluster.destroy());
 

@@ -9,6 +9,8 @@ import { fileURLToPath } from 'node:url';
 /** The program as users run it, created by `npm run build`. */
 export const PROGRAM: string = fileURLToPath(new URL('../bin/launch.cjs', import.meta.url));
 const READY_MS = 55_000;
+/** A busy machine must not cause a failover. */
+const PATIENT = { RELEVO_BROKER_SESSION_TIMEOUT_MS: '10000' };
 
 export class StartedCluster {
   readonly directory: string;
@@ -72,7 +74,7 @@ export class StartedCluster {
         'start',
         ...['--brokers', String(this.brokers), '--port', String(this.port), '--data', this.data],
       ],
-      { stdio: ['ignore', 'pipe', 'pipe'] },
+      { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...PATIENT } },
     );
     this.#child = child;
     await new Promise<void>((resolve, reject) => {
@@ -116,7 +118,8 @@ export class StartedCluster {
 /** Finds a port for the first broker so that all further ports of `relevo start` are free too. */
 async function freePorts(brokers: number): Promise<number> {
   for (let attempt = 0; attempt < 50; attempt++) {
-    const first = 20_000 + Math.floor(Math.random() * 20_000);
+    // From 32768 on, an outgoing connection could take the port of a broker that is down.
+    const first = 20_000 + Math.floor(Math.random() * 12_000);
     const wanted = Array.from({ length: brokers }, (_, index) =>
       [-1, 0, 1].map((next) => first + index * 10 + next),
     ).flat();

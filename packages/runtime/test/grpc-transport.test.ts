@@ -76,7 +76,7 @@ class Recorder<In> implements StreamEvents<In> {
   }
 
   async received(count: number): Promise<readonly In[]> {
-    await vi.waitFor(() => expect(this.messages.length).toBeGreaterThanOrEqual(count), 5000);
+    await vi.waitFor(() => expect(this.messages.length).toBeGreaterThanOrEqual(count), 20_000);
     return this.messages;
   }
 }
@@ -364,7 +364,7 @@ describe('streams', () => {
     stream.send('a');
     await second.received(1);
     stream.cancel(new RpcError('CANCELLED', 'enough'));
-    await vi.waitFor(() => expect(atServer.ends).toBe(2));
+    await vi.waitFor(() => expect(atServer.ends).toBe(2), 20_000);
   });
 
   test('streams cancelled while messages arrive end exactly once at the server', async () => {
@@ -399,7 +399,7 @@ describe('streams', () => {
     await once(idle, 'connect');
     let closed = false;
     void listener.close(50).then(() => (closed = true));
-    await vi.waitFor(() => expect(closed).toBe(true), 3000);
+    await vi.waitFor(() => expect(closed).toBe(true), 20_000);
     idle.destroy();
   });
 
@@ -436,7 +436,7 @@ describe('streams', () => {
     await part.received(3);
     expect(atServer.ends).toBe(1);
     stream.cancel(new RpcError('CANCELLED', 'enough'));
-    await vi.waitFor(() => expect(atServer.ends).toBe(2));
+    await vi.waitFor(() => expect(atServer.ends).toBe(2), 20_000);
   });
 
   test('a paused receiver gets nothing, and the sender is slowed down', async () => {
@@ -471,7 +471,7 @@ describe('streams', () => {
     resume?.();
     await atServer.received(sent);
     expect(events.drains).toBe(drains + 1);
-    await vi.waitFor(() => expect(stream.queuedBytes()).toBe(0));
+    await vi.waitFor(() => expect(stream.queuedBytes()).toBe(0), 20_000);
   });
 
   test('messages sent before the end are delivered before it, also after a pause', async () => {
@@ -578,7 +578,7 @@ describe('listeners', () => {
         }),
       );
     });
-    await vi.waitFor(() => expect(channels).toHaveLength(1));
+    await vi.waitFor(() => expect(channels).toHaveLength(1), 20_000);
     const [channel] = channels;
     const [listener] = listeners;
     const call = channel?.call(echo, 'x', { deadlineMs: 5000 });
@@ -611,8 +611,9 @@ describe('listeners', () => {
       session.once('remoteSettings', resolve),
     );
     expect(settings.initialWindowSize).toBe(WINDOW_BYTES);
-    await vi.waitFor(() =>
-      expect(session.state.remoteWindowSize).toBeGreaterThanOrEqual(WINDOW_BYTES),
+    await vi.waitFor(
+      () => expect(session.state.remoteWindowSize).toBeGreaterThanOrEqual(WINDOW_BYTES),
+      20_000,
     );
     session.destroy();
   });

@@ -95,7 +95,11 @@ class JavaShares {
   private static List<String> commit(Member member, List<AcknowledgeType> types) {
     for (int i = 0; i < types.size(); i++) member.consumer.acknowledge(member.held.get(i), types.get(i));
     var errors = new ArrayList<String>();
-    for (var error : member.consumer.commitSync().values()) error.ifPresent(one -> errors.add(one.toString()));
+    var results = member.consumer.commitSync();
+    for (var error : results.values()) error.ifPresent(one -> errors.add(one.toString()));
+    // Only a result confirms an acknowledgement. A partition whose leader is gone may have none.
+    var answered = results.keySet().stream().map(one -> one.partition()).toList();
+    for (var job : member.held) if (!answered.contains(job.partition())) errors.add("no result for " + job.value());
     return errors;
   }
 }
