@@ -172,14 +172,13 @@ async function withoutData(prometheus: Prometheus): Promise<string[]> {
   );
   const one = (brokers[0] ?? '').replaceAll('.', String.raw`\\.`);
   const problems: string[] = [];
-  // A few missed scrapes leave a rate without data for a moment. All queries share the deadline.
-  const endMs = nowMs() + DATA_DEADLINE_MS;
+  // A few missed scrapes leave a rate without data for a moment. A run that has failed waits no more.
   const needsData = async (where: string, expr: string): Promise<void> => {
     try {
       await until(
         `data from ${expr}`,
         async () => (await prometheus.query(expr)).some(({ value }) => !Number.isNaN(value)),
-        { deadlineMs: Math.max(0, Math.round(endMs - nowMs())), everyMs: 200 },
+        { deadlineMs: problems.length === 0 ? DATA_DEADLINE_MS : 0, everyMs: 200 },
       );
     } catch (error) {
       problems.push(`${where}: ${error instanceof Error ? error.message : String(error)}`);

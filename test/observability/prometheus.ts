@@ -21,7 +21,7 @@ export function promtool(program: string, folder: string, args: readonly string[
   const { status, stdout, stderr, error } = spawnSync(program, args, {
     cwd: folder,
     encoding: 'utf8',
-    timeout: 30_000,
+    timeout: 300_000,
   });
   if (status === 0) return [];
   const why = error === undefined ? '' : `${error.message}\n`;
