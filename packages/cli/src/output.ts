@@ -138,6 +138,9 @@ export class Output {
   }
 }
 
+/** For text that clients have chosen: its control characters must not reach the terminal. */
+export const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
+
 /** A text table. Columns of numbers are right-aligned, except the first column, which names the row. */
 export function table(
   head: readonly string[],

@@ -55,6 +55,11 @@ test('an operator finds the transaction that blocks readers, and aborts it', asy
   expect(await ok('consume orders --from 5 --until 7')).toBe('');
 });
 
+test('control characters of an id do not reach the terminal', async () => {
+  await client.producer({ transactionalId: 'a\u001B[2Jb' }).transaction(() => undefined);
+  expect(await ok('transaction list')).toContain('a [2Jb');
+});
+
 test.each([
   ['transaction describe nobody', 1, 'nobody'],
   ['transaction abort', 2, 'either a transactional id'],

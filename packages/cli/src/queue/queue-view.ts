@@ -1,6 +1,6 @@
 /** Queues and jobs as text and as JSON. */
 import type { DescribedQueue, DescribedQueueSetting, JobStatus, PeekedJob } from '@relevo/client';
-import { table } from '../output.ts';
+import { printable, table } from '../output.ts';
 import { bytesJson } from '../record-json.ts';
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
@@ -146,9 +146,6 @@ const stateText = ({ state, deliverAtMs }: JobStatus): string =>
   state === 'delayed' && deliverAtMs !== undefined
     ? `delayed until ${new Date(deliverAtMs).toISOString()}`
     : state;
-
-/** Control characters of a job must not reach the terminal. */
-const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 
 function cell(data: Buffer | string | null | undefined): string | undefined {
   if (data === null || data === undefined) return undefined;
