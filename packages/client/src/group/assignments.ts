@@ -63,6 +63,8 @@ export class Assignments<Key, Value> {
   #dropped: string | undefined;
   /** For partitions that come later. */
   isPaused = false;
+  /** Resolves when all transactions that have taken offsets so far have ended. */
+  transactionsEnded: Promise<void> = Promise.resolve();
 
   constructor(
     listeners: Listeners,

@@ -5,6 +5,7 @@
 import { committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
 import { RelevoError } from '../errors.ts';
+import { deferred } from '../waiting.ts';
 import type { Assignments } from './assignments.ts';
 import type { Claim } from './claim.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
@@ -16,12 +17,18 @@ interface Entry {
   readonly rewinds: number;
 }
 
-type Source = Pick<Assignments<never, never>, 'claims' | 'membership' | 'rewind'>;
+type Source = Pick<
+  Assignments<never, never>,
+  'claims' | 'membership' | 'rewind' | 'transactionsEnded'
+>;
 
 export class OffsetSnapshot {
   readonly group: string;
   /** The partitions with something to commit. */
   readonly entries: readonly Entry[];
+  /** The offsets also cover the records of earlier snapshots. So wait for their transactions, and then call `check`. */
+  readonly earlierEnded: Promise<void>;
+  readonly #ended = deferred<void>();
   readonly #source: Source;
   readonly #dropped: string | undefined;
 
@@ -30,6 +37,7 @@ export class OffsetSnapshot {
     this.group = group;
     this.#source = source;
     this.#dropped = dropped;
+    this.earlierEnded = source.transactionsEnded;
     this.entries = source.claims.flatMap((claim) => {
       const reached = claim.isLost ? undefined : claim.reached();
       if (reached === undefined) return [];
@@ -42,6 +50,7 @@ export class OffsetSnapshot {
       claim.hasNewRecords = claim.openCount > 0;
       claim.enter();
     }
+    if (!this.isEmpty) source.transactionsEnded = this.earlierEnded.then(() => this.#ended.promise);
   }
 
   get isEmpty(): boolean {
@@ -85,12 +94,14 @@ export class OffsetSnapshot {
       claim.committed = reached;
       claim.leave();
     }
+    this.#ended.resolve();
   }
 
   /** The transaction was aborted, or its outcome is unknown. The group's coordinator knows where to continue. */
   failed(): void {
     this.#source.rewind(this.entries.filter(isValid).map(({ claim }) => claim));
     for (const { claim } of this.entries) claim.leave();
+    this.#ended.resolve();
   }
 }
 

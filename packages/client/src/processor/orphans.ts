@@ -7,6 +7,9 @@ import type { Admin } from '../admin.ts';
 
 const WITHIN = { timeoutMs: 2_000 };
 
+/** Leaves room for the longest member id in a transactional id. */
+export const PROCESSOR_GROUP_LENGTH_MAX = 800;
+
 /** The ids of members contain no `@`. */
 export const processorId = (group: string, memberId: string): string =>
   `processor:${memberId}@${group}`;

@@ -10,6 +10,7 @@ import { checkFunction, checkNames, invalid, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
 import { checkedTransactionTimeout } from '../transactions/transaction-options.ts';
+import { PROCESSOR_GROUP_LENGTH_MAX } from './orphans.ts';
 
 export interface ProcessorContext<Key, Value> extends HandlerContext {
   /**
@@ -154,6 +155,8 @@ export function processorSettings<Key, Value, OutKey, OutValue>(
   const given = Object.entries(options).filter(([name]) => name in INPUT_NAMES);
   const input = { ...Object.fromEntries(given), group, topics, from };
   const { reads } = groupSettings(input);
+  if (group.length > PROCESSOR_GROUP_LENGTH_MAX)
+    throw invalid('group', `at most ${PROCESSOR_GROUP_LENGTH_MAX} characters`, group);
   if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
   const run = { concurrency, by, retry };
   return {

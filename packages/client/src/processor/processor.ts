@@ -24,7 +24,8 @@ import { roughSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
-import { Transactor } from '../transactions/transactor.ts';
+import { Transactor, isTransient } from '../transactions/transactor.ts';
+import { Turns } from '../turns.ts';
 import { deferred, isDoneWithin, sleep } from '../waiting.ts';
 import { abortOrphans, processorId } from './orphans.ts';
 import { Outbox } from './outbox.ts';
@@ -55,7 +56,12 @@ export class Processor {
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
   readonly #outboxes = new WeakMap<Claim, Outbox>();
+  /** The open transaction needs the event loop, or it times out. */
+  readonly #turns: Turns;
+  #nextTurn = deferred<void>();
   #round = new Round();
+  /** `commitRecords`, or less while brokers refuse outputs. */
+  #roundRecordsMax: number;
   #running: Promise<void> | undefined;
   #failure: RelevoError | undefined;
   #failedInARow = 0;
@@ -68,6 +74,11 @@ export class Processor {
     this.#settings = settings;
     this.#transform = transform;
     this.#deps = deps;
+    this.#roundRecordsMax = settings.commitRecords;
+    this.#turns = new Turns(deps.ports.timers, () => {
+      this.#nextTurn.resolve();
+      this.#nextTurn = deferred();
+    });
     this.#consumer = new GroupConsumer(
       {
         ...input,
@@ -158,7 +169,7 @@ export class Processor {
     const claim = GroupConsumer.assignmentsOf(this.#consumer).find(record);
     assert(claim !== undefined, 'a handler starts only for an assigned partition');
     const { rewinds } = claim;
-    while (this.#isFull()) await this.#round.taken.promise;
+    for (let wait = this.#admit(); wait !== undefined; wait = this.#admit()) await wait;
     // In both cases the consumer does not count the record as processed.
     if (context.signal.aborted || claim.rewinds !== rewinds) return;
     const outbox = this.#outboxOf(claim);
@@ -175,9 +186,25 @@ export class Processor {
     if (this.#isFull()) this.#deps.ports.timers.soon(() => round.due.resolve());
   }
 
+  /** Undefined: a handler may start now. Otherwise ask again when the promise is resolved. */
+  #admit(): Promise<void> | undefined {
+    if (this.#isFull()) return this.#round.taken.promise;
+    const nowMs = this.#deps.ports.clock.monotonicMs();
+    if (this.#turns.isOver(nowMs)) return this.#nextTurn.promise;
+    this.#turns.started(nowMs);
+    return undefined;
+  }
+
   #isFull(): boolean {
-    const { commitRecords, commitBytes } = this.#settings;
-    return this.#round.records >= commitRecords || this.#round.bytes >= commitBytes;
+    const { records, bytes } = this.#round;
+    return records >= this.#roundRecordsMax || bytes >= this.#settings.commitBytes;
+  }
+
+  /** An abort finds only one refused output, and all handlers of its round run again. Smaller rounds waste less. */
+  #shrinkRounds(refused: Round): void {
+    const records = Math.min(refused.records, this.#roundRecordsMax);
+    this.#roundRecordsMax = Math.max(1, Math.floor(records / 2));
+    if (this.#isFull()) this.#round.due.resolve();
   }
 
   #outboxOf(claim: Claim): Outbox {
@@ -196,12 +223,12 @@ export class Processor {
       beganMs = clock.monotonicMs();
       this.#round = new Round();
       round.taken.resolve();
-      if (this.#failure === undefined) await this.#commit(transactor);
+      if (this.#failure === undefined) await this.#commit(transactor, round);
       round.ended.resolve();
     }
   }
 
-  async #commit(transactor: Transactor): Promise<void> {
+  async #commit(transactor: Transactor, round: Round): Promise<void> {
     const offsets = new OffsetSnapshot(this.group, GroupConsumer.assignmentsOf(this.#consumer));
     // After a failure, even an empty transaction is useful: it settles the last one, which blocks the committed offsets.
     if (offsets.isEmpty && !transactor.isUnsettled) return;
@@ -218,14 +245,17 @@ export class Processor {
       for (const { claim, reached } of offsets.entries)
         this.#outboxOf(claim).committed(reached.offset);
       this.#failedInARow = 0;
-    } catch (error) {
-      await this.#onFailed(callError('committing', error));
+      this.#roundRecordsMax = Math.min(2 * this.#roundRecordsMax, this.#settings.commitRecords);
+    } catch (thrown) {
+      const error = callError('committing', thrown);
+      if (isRecordRefused(error.code)) this.#shrinkRounds(round);
+      else await this.#onFailed(error);
     }
   }
 
   #add(open: OpenTransaction, claim: Claim, { offset, records, isDeadLetter }: Outputs): void {
     const reject = (cause: RelevoError, isCause: boolean): void => {
-      if (!isCause || !isRecordRefused(cause.code)) return;
+      if (!isCause || !isRecordRefused(cause.code) || isTransient(cause)) return;
       if (!isDeadLetter) {
         this.#outboxOf(claim).refused.set(offset, cause);
         return;
@@ -239,7 +269,7 @@ export class Processor {
   async #onFailed(error: RelevoError): Promise<void> {
     const { logger, random, timers } = this.#deps.ports;
     const { code, message: why, outcomeUnknown } = error;
-    if (this.#isOver || isRecordRefused(code)) return;
+    if (this.#isOver) return;
     if (
       !outcomeUnknown &&
       code !== 'TRANSACTION_ABORTED' &&

@@ -111,7 +111,7 @@ export interface ProducerOptions<Key, Value> {
    */
   readonly partitioner?: Partitioner<Key, Value>;
   /**
-   * Names this producer's transactions, up to 1,024 characters. Its first transaction fences all earlier producers with the
+   * Names this producer's transactions, up to 1,024 characters. Creating the producer fences all earlier producers with the
    * same id, and aborts the transaction that they left open. Default: a random id, which fences nobody.
    */
   readonly transactionalId?: string;

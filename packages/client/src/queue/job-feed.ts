@@ -7,11 +7,9 @@ import type { RelevoError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Metadata } from '../metadata.ts';
+import { Turns } from '../turns.ts';
 import { Prefetch } from './prefetch.ts';
 import type { WorkerSettings } from './queue-options.ts';
-
-/** Handlers that never wait for I/O run this long in a row. Then the event loop sends and receives messages. */
-const TURN_MS = 4;
 
 export interface StartedJob {
   readonly held: HeldJob;
@@ -23,12 +21,12 @@ export class JobFeed {
   readonly #settings: WorkerSettings;
   readonly #deps: LinkDeps;
   readonly #prefetch: Prefetch;
+  readonly #turns: Turns;
   readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
   /** Jobs that were handed out and are still held. */
   readonly #started = new Set<HeldJob>();
   #session: WorkSession | undefined;
   #loops = 1;
-  #turnStartMs: number | undefined;
   #isStopped = false;
   #onSettled: (() => void) | undefined;
   #stopListening: (() => void) | undefined;
@@ -36,6 +34,7 @@ export class JobFeed {
   constructor(settings: WorkerSettings, deps: LinkDeps) {
     this.#settings = settings;
     this.#deps = deps;
+    this.#turns = new Turns(deps.ports.timers, () => this.#handOut());
     this.#prefetch = new Prefetch(settings.prefetch);
   }
 
@@ -107,24 +106,15 @@ export class JobFeed {
   #handOut(): void {
     while (this.#free > 0) {
       const startedMs = this.#deps.ports.clock.monotonicMs();
-      if (startedMs - (this.#turnStartMs ?? startedMs) > TURN_MS) return;
+      if (this.#turns.isOver(startedMs)) return;
       const held = this.#session?.take();
       if (held === undefined) return;
-      this.#beginTurn(startedMs);
+      this.#turns.started(startedMs);
       this.#prefetch.started(startedMs);
       this.#started.add(held);
       const bytes = (held.record.key?.length ?? 0) + (held.record.value?.length ?? 0);
       this.#waiting.shift()?.({ held, startedMs, bytes });
     }
-  }
-
-  #beginTurn(nowMs: number): void {
-    if (this.#turnStartMs !== undefined) return;
-    this.#turnStartMs = nowMs;
-    this.#deps.ports.timers.soon(() => {
-      this.#turnStartMs = undefined;
-      this.#handOut();
-    });
   }
 }
 

@@ -33,7 +33,7 @@ export class TransactionCalls<Key, Value> {
   readonly #preparer: RecordPreparer<Key, Value>;
   readonly #deps: Deps;
   readonly #scope = new TransactionScope();
-  /** Made by the first transaction. */
+  /** With a random id, it is made by the first transaction. */
   #transactor: Transactor | undefined;
 
   /** Throws INVALID_ARGUMENT. */
@@ -48,7 +48,11 @@ export class TransactionCalls<Key, Value> {
     this.#producer = producerSettings({ ...options, lingerMs });
     this.#preparer = preparer;
     this.#deps = deps;
-    if (this.#id !== undefined) this.#checkIdempotent();
+    if (this.#id === undefined) return;
+    this.#checkIdempotent();
+    // The input of the first transaction may be blocked by the one that a predecessor has left open.
+    this.#transactor = this.#newTransactor();
+    this.#transactor.takeOver();
   }
 
   get bufferedBytes(): number {

@@ -24,7 +24,9 @@ export interface TransactionOptions {
   /**
    * Commits this consumer's offsets in the transaction (KIP-447): those of all records that it has returned before this call.
    * It needs `autoCommit: false`. If the transaction fails, the consumer goes back to the committed offsets: drop the records
-   * that you hold, and read on. The error is FENCED_MEMBER_EPOCH if some records may belong to another consumer by now.
+   * of this transaction, and read on. Records that it has returned after this call belong to the next transaction, so keep them.
+   * The error is FENCED_MEMBER_EPOCH if some records may belong to another consumer by now, or will be returned again.
+   * The transactions of one consumer run one after the other, even with several producers.
    */
   readonly consumer?: Pick<GroupConsumer, 'group' | 'member'>;
   /**

@@ -39,6 +39,7 @@ export class TransactionSession {
   readonly #closed = new AbortController();
   #identity: ProducerIdentity | undefined;
   #due: Call | undefined = 'init';
+  #beginning: Promise<ProducerIdentity> | undefined;
   #fenced: RelevoError | undefined;
 
   constructor(settings: TransactionSettings, deps: LinkDeps) {
@@ -62,8 +63,15 @@ export class TransactionSession {
     return this.#due === 'commit' || this.#due === 'abort';
   }
 
-  /** Settles the last transaction if necessary, and returns the id and epoch for the next one. */
-  async begin(): Promise<ProducerIdentity> {
+  /** Settles the last transaction if necessary, and returns the id and epoch for the next one. Concurrent calls share the work. */
+  begin(): Promise<ProducerIdentity> {
+    this.#beginning ??= this.#makeDueCalls().finally(() => {
+      this.#beginning = undefined;
+    });
+    return this.#beginning;
+  }
+
+  async #makeDueCalls(): Promise<ProducerIdentity> {
     while (this.#due !== undefined) {
       if (this.#fenced !== undefined) throw this.#fenced;
       const call = this.#due;
@@ -93,7 +101,7 @@ export class TransactionSession {
     const cause = await this.#make('commit', this.#settings.producer.deliveryTimeoutMs);
     if (cause === undefined) return;
     if (cause.outcomeUnknown && cause.code !== 'TRANSACTION_ABORTABLE') {
-      const message = `${cause.message}; the transaction may be committed, so check before you repeat it`;
+      const message = `${cause.message}; the transaction may be committed, so run an empty transaction to settle it, and check before you repeat it`;
       throw new RelevoError(cause.code, message, { cause, outcomeUnknown: true });
     }
     throw this.#fenced ?? abortedTransaction(cause);

@@ -3,11 +3,13 @@
  *
  *   get the epoch --> run the function --> write records and offsets, at the same time --> commit | abort
  */
+import { messageOf } from '@relevo/base/errors';
+import { isRecordRefused } from '@relevo/producer/partition-producer';
+import type { ProducerIdentity } from '@relevo/producer/partition-producer';
 import { RelevoError, abortedError, closedError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
-import type { ProducerIdentity } from '@relevo/producer/partition-producer';
 import { deferred, isDoneWithin, onAbort } from '../waiting.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import { sendOffsets } from './send-offsets.ts';
@@ -28,7 +30,6 @@ const WAITING_MAX = 10_000;
 /** How long `close` waits for the answer to its abort. */
 const CLOSE_ABORT_MS = 1_000;
 
-/** Failures of a write that say nothing against another attempt with a new epoch. */
 const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
   'TRANSACTION_ABORTABLE',
   'INVALID_TXN_STATE',
@@ -40,6 +41,13 @@ const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
   'DELIVERY_TIMED_OUT',
   'TIMED_OUT',
 ]);
+
+/**
+ * Whether a write that failed like this can succeed in a new transaction. A refused batch is not split if an earlier attempt
+ * got no answer, so all its records may be valid.
+ */
+export const isTransient = ({ code, outcomeUnknown }: RelevoError): boolean =>
+  TRANSIENT.has(code) || (isRecordRefused(code) && outcomeUnknown);
 
 export class Transactor {
   readonly #settings: TransactionSettings;
@@ -70,6 +78,15 @@ export class Transactor {
   /** Whether the next transaction must first settle the last one. */
   get isUnsettled(): boolean {
     return this.#session.isUnsettled;
+  }
+
+  /** Fences earlier producers with this id, in the background. If that fails, the first transaction does it. */
+  takeOver(): void {
+    this.#session.begin().catch((error: unknown) => {
+      this.#deps.ports.logger.debug('could not take over the transactional id', {
+        why: messageOf(error),
+      });
+    });
   }
 
   /** See `Producer.transaction`. */
@@ -115,7 +132,7 @@ export class Transactor {
 
   async #runOnce<Result>(request: TransactionRequest<Result>, attempt: number): Promise<Result> {
     this.#checkWanted(request);
-    const identity = await this.#session.begin();
+    const identity = await this.#begin(request);
     this.#checkWanted(request);
     const open = new OpenTransaction(this.#accumulator, attempt);
     let result: Result;
@@ -131,6 +148,21 @@ export class Transactor {
     this.#accumulator.reset(endedError);
     if (open.hasWrites) await this.#session.commit();
     return result;
+  }
+
+  /** Also waits for the consumer's earlier transactions, which other producers may run. */
+  async #begin({ signal, offsets }: TransactionRequest<unknown>): Promise<ProducerIdentity> {
+    const aborted = deferred<never>();
+    const stopListening = onAbort(signal, () =>
+      aborted.reject(abortedError('the transaction', { cause: signal?.reason })),
+    );
+    try {
+      const ready = Promise.all([this.#session.begin(), offsets?.earlierEnded]);
+      const [identity] = await Promise.race([ready, aborted.promise]);
+      return identity;
+    } finally {
+      stopListening();
+    }
   }
 
   #checkWanted({ signal, offsets }: TransactionRequest<unknown>): void {
@@ -189,7 +221,7 @@ export class Transactor {
 
   /** The outcome of a write may be unknown, but that of the transaction is not. */
   #errorAfterAbort(cause: RelevoError): RelevoError {
-    if (TRANSIENT.has(cause.code)) return this.#session.fenced ?? abortedTransaction(cause);
+    if (isTransient(cause)) return this.#session.fenced ?? abortedTransaction(cause);
     return new RelevoError(cause.code, `${cause.message}; nothing was committed`, { cause });
   }
 }

@@ -28,6 +28,8 @@ export interface Instance {
   readonly process: SimulatedProcess;
   /** Stands still while the process is frozen. */
   readonly sleep: (ms: number) => Promise<void>;
+  /** Blocks the event loop of the process. */
+  readonly compute: (ms: number) => void;
   /** What its callbacks were told: `onAssigned 0,1: reason`. */
   readonly told: string[];
 }
@@ -58,6 +60,11 @@ export class GroupWorld {
     const client = await Relevo.over({ ...ports, codecs: simulatedCodecs }, connection);
     const sleep = (ms: number): Promise<void> =>
       new Promise((resolve) => void ports.timers.after(ms, resolve));
+    const compute = (ms: number): void => {
+      process.cpuNsPerByte = ms * 1e6;
+      ports.crc32c(new Uint8Array(1));
+      process.cpuNsPerByte = 0;
+    };
     const told: string[] = [];
     const tell =
       (what: string) =>
@@ -79,7 +86,7 @@ export class GroupWorld {
       ...{ onAssigned: tell('assigned'), onRevoked: tell('revoked'), onLost: tell('lost') },
       ...options,
     });
-    return { name, client, consumer, process, sleep, told };
+    return { name, client, consumer, process, sleep, compute, told };
   }
 
   /** Reads until the consumer is closed, and works this long on each record. */

@@ -191,3 +191,70 @@ test(
     await expectCopied(scene);
   }),
 );
+
+test(
+  'valid records are no dead letters if their batch is too large and its first answer is lost',
+  scenario(async (scene) => {
+    const { network } = scene.world;
+    const [broker = ''] = scene.cluster.hosts;
+    let calls = 0;
+    await scene.write(0, 1, 1);
+    await start(scene, 'a', {
+      deadLetterTopic: 'failed',
+      handler: ({ value }, { send }) => {
+        send({ topic: 'invoices', partition: 0, key: 'x'.repeat(1000), value: String(value) });
+        if (++calls === 11) network.setBlocked(broker, 'a', true);
+      },
+    });
+    await untilCommitted(scene);
+    await scene.write(1, 11, 1);
+    await scene.world.sleep(300);
+    network.breakConnections('a', broker);
+    network.setBlocked(broker, 'a', false);
+    await expectCopied(scene);
+    expect(await valuesOf(scene, 'failed')).toEqual([]);
+  }),
+);
+
+test(
+  'many refused outputs cost only a few handler calls each',
+  scenario(async (scene) => {
+    let calls = 0;
+    await scene.write(0, 40, 1);
+    await start(scene, 'a', {
+      deadLetterTopic: 'failed',
+      handler: (_, { send }) => {
+        calls++;
+        send({ topic: 'invoices', partition: 0, value: 'x'.repeat(6000) });
+      },
+    });
+    await untilCommitted(scene);
+    expect(await valuesOf(scene, 'failed')).toEqual(upTo(40).map(String));
+    expect(calls).toBeLessThan(40 * 8);
+  }),
+);
+
+test(
+  'handlers that compute do not make the open transaction time out',
+  scenario(async (scene) => {
+    let calls = 0;
+    const a = await start(scene, 'a', {
+      transactionTimeoutMs: 500,
+      handler: ({ partition, value }, { send }): void => {
+        calls++;
+        a.compute(10);
+        send({ topic: 'invoices', partition, value: String(value) });
+      },
+    });
+    await scene.write(0, 600);
+    await expectCopied(scene, 20_000);
+    expect(calls).toBe(600);
+  }),
+);
+
+test(
+  'a group whose name does not fit into a transactional id is refused at once',
+  scenario(async (scene) => {
+    await expect(start(scene, 'a', { group: 'g'.repeat(1000) })).rejects.toThrow('at most 800');
+  }),
+);

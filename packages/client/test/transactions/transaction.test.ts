@@ -135,10 +135,11 @@ describe('a transaction', () => {
     'of a fenced producer fails for good',
     groupScenario(async (scene) => {
       const old = scene.admin.producer({ transactionalId: 'shop' });
-      const successor = scene.admin.producer({ transactionalId: 'shop' });
+      let successor = old;
       const zombie = old.transaction(
         async (tx) => {
           await tx.send(order('old'));
+          successor = scene.admin.producer({ transactionalId: 'shop' });
           await successor.transaction((other) => other.send(order('new')));
           await tx.send(order('old'));
         },
@@ -150,6 +151,36 @@ describe('a transaction', () => {
       );
       await successor.transaction((tx) => tx.send(order('newer')));
       expect(await valuesOf(scene)).toEqual(['new', 'newer']);
+    }),
+  );
+
+  test(
+    'is aborted as soon as its producer has a successor',
+    groupScenario(async (scene) => {
+      const zombie = scene.admin.producer({ transactionalId: 'shop' }).transaction(async (tx) => {
+        await tx.send(order('old'));
+        scene.admin.producer({ transactionalId: 'shop' });
+        await scene.world.sleep(500);
+      });
+      expect(await outcomeOf(zombie)).toBe('PRODUCER_FENCED');
+      expect(await valuesOf(scene)).toEqual([]);
+    }),
+  );
+
+  test(
+    'obeys its signal while it cannot begin',
+    groupScenario(async (scene) => {
+      const instance = await scene.instance('a');
+      const heal = await scene.cut(instance);
+      const producer = instance.client.producer();
+      const stop = new AbortController();
+      const stopped = producer.transaction((tx) => tx.send(order('a')), { signal: stop.signal });
+      await instance.sleep(100);
+      stop.abort();
+      expect(await outcomeOf(stopped)).toBe('ABORTED');
+      heal();
+      await producer.transaction((tx) => tx.send(order('b')));
+      expect(await valuesOf(scene)).toEqual(['b']);
     }),
   );
 
@@ -284,6 +315,51 @@ describe('offsets in a transaction', () => {
       });
       expect(await outcomeOf(during)).toBe('FENCED_MEMBER_EPOCH');
       expect(await valuesOf(scene)).toEqual(['0']);
+    }),
+  );
+
+  test(
+    'do not pass the records of an earlier transaction of another producer',
+    groupScenario(async (scene) => {
+      await scene.write(0, 2, 1);
+      const { client, consumer, sleep } = await scene.instance('a', { autoCommit: false });
+      const records = consumer[Symbol.asyncIterator]();
+      const run = (work: () => unknown): Promise<string> =>
+        outcomeOf(client.producer().transaction(work, { consumer }));
+      await records.next();
+      const slow = run(() => sleep(3000).then(() => Promise.reject(new Error('no'))));
+      await records.next();
+      expect([await run(() => 1), await slow]).toEqual(['FENCED_MEMBER_EPOCH', 'Error: no']);
+      expect(await records.next()).toMatchObject({ value: { offset: 0 } });
+    }),
+  );
+
+  test(
+    'count each record once if a loop reads ahead, and keeps that record after a failure',
+    groupScenario(async (scene) => {
+      await scene.admin.admin.createTopic({ topic: 'invoices', partitions: 4 });
+      await scene.write(0, 12);
+      const { client, consumer } = await scene.instance('a', { autoCommit: false });
+      const producer = client.producer();
+      let calls = 0;
+      const copy = async (): Promise<void> => {
+        let running: Promise<string> | undefined;
+        for await (const { partition, value } of consumer) {
+          await running;
+          running = outcomeOf(
+            producer.transaction(
+              async (tx) => {
+                await tx.send({ topic: 'invoices', partition, value });
+                if (++calls % 3 === 0) throw new Error('no');
+              },
+              { consumer },
+            ),
+          );
+        }
+      };
+      void copy();
+      await untilCommitted(scene);
+      expect(await valuesOf(scene, 'invoices')).toEqual(await valuesOf(scene));
     }),
   );
 
