@@ -78,7 +78,6 @@ export type Mutation =
   | 'share-renewal-ignored'
   | 'share-retry-overtaken'
   | 'share-stale-writer-accepted'
-  | 'share-takeover-without-wait'
   | 'short-log-leads'
   | 'starting-broker-denies-topics'
   | 'stored-batches-unchecked'
@@ -211,9 +210,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'share-lock-timer-forgotten': 'a new lock sets no timer, so its job can be held for ever',
   'share-renewal-ignored': 'a renewal is confirmed, but the lock ends at its old time',
   'share-retry-overtaken': 'with order per key, later jobs pass one that waits for its retry',
-  'share-stale-writer-accepted': 'the share coordinator does not check the epochs of a write',
-  'share-takeover-without-wait':
-    'a new leader opens a queue while the old one can still hand out jobs',
+  'share-stale-writer-accepted':
+    'the share coordinator stores the write of a leader that was replaced',
   'short-log-leads':
     'a leader whose log has lost its end keeps leading, though an in-sync follower has more records',
   'starting-broker-denies-topics':

@@ -200,7 +200,7 @@ export class ShareShard implements Shard<
     const { key, writer } = state;
     const { sequence, events, resultRetentionMs } = request;
     if (sequence <= writer.sequence) return { response: null };
-    if (sequence > writer.sequence + 1) {
+    if (sequence > writer.sequence + 1 && !isMutated('share-stale-writer-accepted')) {
       const message = `the state of share group "${request.group}" lacks earlier writes: load it again`;
       throw new ApiError('FENCED_STATE_EPOCH', message);
     }

@@ -2,7 +2,6 @@
  * When a leader may hand out jobs without asking the coordinator (S1). It must know all elections that are older than a
  * third of a session. Its successor waits that long before it opens the state, so the two never do this at the same time.
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { CERTAIN_PART } from '../lifecycle/broker-lifecycle.ts';
@@ -41,7 +40,7 @@ export class DeliveryLease {
   takeoverInMs({ held, leaderEpoch }: LedPartition): number {
     const { clock, image } = this.#deps;
     const hasPredecessor = leaderEpoch > 0 && image().brokers.size > 1;
-    if (!hasPredecessor || isMutated('share-takeover-without-wait')) return 0;
+    if (!hasPredecessor) return 0;
     const nowMs = clock.monotonicMs();
     return Math.max(0, (this.#electedMs.get(held) ?? nowMs) + this.#durationMs - nowMs);
   }

@@ -127,6 +127,18 @@ test.each([1, 3])(
     }),
 );
 
+test('after a planned election, the new leader waits for the lease of the old one', () =>
+  ShareWorld.run({ brokers: 3, broker: { 'broker.session.timeout.ms': '6000' } }, async (it) => {
+    await it.produce(numbered(1));
+    await it.take('a', 1, { maxWaitMs: 5_000 });
+    const startMs = it.world.nowMs;
+    await it.cluster.stop(it.leaderId());
+    await it.world.sleep(100);
+    expect(it.world.nowMs - startMs).toBeLessThan(1_500);
+    expect(await it.take('b', 1, { maxWaitMs: 5_000 })).toMatchObject([{ attempt: 1 }]);
+    expect(it.world.nowMs - startMs).toBeGreaterThan(2_000);
+  }));
+
 test('a leader without a lease hands out nothing and confirms nothing', () =>
   ShareWorld.run({ brokers: 3 }, async (it) => {
     await it.produce(numbered(2));

@@ -133,6 +133,8 @@ interface Answer {
 class ShareSession {
   readonly #member: Member;
   readonly #node: number;
+  /** The client forgets it when a starting broker answers a request for metadata. */
+  readonly #topicId: string;
   #epoch = 0;
   #partitions: readonly number[] = [];
   #unsent: Unsent[] = [];
@@ -142,6 +144,7 @@ class ShareSession {
   constructor(member: Member, node: number) {
     this.#member = member;
     this.#node = node;
+    this.#topicId = member.client.topicId(JOBS);
   }
 
   /** Ends when the broker leads no assigned partition, and all its jobs are done. */
@@ -186,7 +189,7 @@ class ShareSession {
   }
 
   #request(sent: readonly Unsent[], added: readonly number[]): ShareAcknowledgeRequest {
-    const { client, memberId } = this.#member;
+    const { memberId } = this.#member;
     const named = new Set([...added, ...sent.map(({ partition }) => partition)]);
     const partitions = Array.from(named, (partitionIndex) => ({
       partitionIndex,
@@ -198,7 +201,7 @@ class ShareSession {
           acknowledgeTypes: [TYPES.indexOf(action)],
         })),
     }));
-    const topics = [{ topicId: client.topicId(JOBS), partitions }];
+    const topics = [{ topicId: this.#topicId, partitions }];
     return {
       groupId: QUEUE,
       memberId,
@@ -225,7 +228,7 @@ class ShareSession {
     this.#partitions = led;
     const request = shareFetchRequest({
       ...this.#request(sent, added),
-      forgottenTopicsData: [{ topicId: client.topicId(JOBS), partitions: forgotten }],
+      forgottenTopicsData: [{ topicId: this.#topicId, partitions: forgotten }],
       maxWaitMs: this.#working > 0 ? 0 : FETCH_WAIT_MS,
       maxRecords: client.prng.integer(1, 5),
       maxBytes: client.prng.pick([120, 1_000_000]),

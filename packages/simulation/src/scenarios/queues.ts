@@ -4,6 +4,7 @@
  */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Relevo } from '@relevo/client/relevo';
+import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/floor-sender';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
 import { proxySettings } from '../kafka/kafka-clients.ts';
 import type { Prng } from '../prng.ts';
@@ -112,6 +113,8 @@ class QueuesRun {
     observed.cluster.bootAll();
     await this.#until(() => observed.unhealthy());
     await this.#asOperator('founder', (client) => this.#createQueue(client));
+    // Leaders delete nothing before the first report of the coordinators.
+    if (this.#hasRetention) await this.#world.sleep(REPORT_INTERVAL_MS);
     let isProducing = true;
     this.#boot('producer', (actor) => produceJobs(actor).finally(() => (isProducing = false)));
     for (const [name, main] of Object.entries(WORKERS)) this.#boot(name, main);
@@ -221,12 +224,18 @@ class QueuesRun {
       const { clockJumpMs } = this.#stage.rules;
       if (clockJumpMs > 0)
         running.push(this.faults.jumpClock(prng.pick(this.#observed.cluster.ids), clockJumpMs));
-      const fault = prng.chance(0.15)
-        ? this.faults.hideElection(leader, () => this.#healthyLeader())
-        : this.faults.hurtBroker(prng.pick([writer, leader]));
-      await Promise.all([...running, fault]);
+      await Promise.all([...running, this.#hurtBroker(writer, leader)]);
       await this.#until(() => this.#observed.unhealthy());
     }
+  }
+
+  #hurtBroker(writer: number, leader: number): Promise<void> {
+    const prng = this.#prng;
+    if (prng.chance(0.15)) return this.faults.hideElection(leader, () => this.#healthyLeader());
+    const coordinator = this.#observed.leaderOf(`${SHARE_STATE_TOPIC}-0`)?.broker ?? leader;
+    if (coordinator !== leader && prng.chance(0.3))
+      return this.faults.delayRequests(leader, coordinator);
+    return this.faults.hurtBroker(prng.pick([writer, leader]));
   }
 
   /** The leader of the first partition of jobs, if all replicas are in sync. */

@@ -85,7 +85,7 @@ export class Faults {
   }
 
   /**
-   * Restarts the preferred leader of a partition, and cuts its stand-in off from the other brokers just before the
+   * Restarts the preferred leader of a partition, and cuts its stand-in off from other brokers just before the
    * hand-back. The stand-in then has a lease and clients, but does not know that it was replaced.
    */
   async hideElection(preferred: number, standIn: () => number | undefined): Promise<void> {
@@ -96,9 +96,31 @@ export class Faults {
     await world.until('all replicas are in sync', () => standIn() !== undefined, STOP_WITHIN_MS);
     count('fault of a broker: hidden election');
     await world.sleep(this.#prng.between(0, HAND_BACK_MS));
-    const undo = cluster.cut(standIn() ?? preferred, { out: true, into: true }, []);
+    const id = standIn() ?? preferred;
+    const controller = cluster.node(id)?.quorum()?.controllerId ?? id;
+    // If it loses only the controller, it may still reach the coordinators.
+    const others =
+      controller >= 0 && controller !== id && this.#prng.chance(0.7)
+        ? [hostOf(controller)]
+        : cluster.hosts;
+    const undo = this.#block(hostOf(id), others, 'both');
     await world.sleep(this.#prng.between(400, 1_200));
     undo();
+  }
+
+  /** Cuts a broker off until it is replaced. Its requests then reach `receiver` before it hears from the others. */
+  async delayRequests(id: number, receiver: number): Promise<void> {
+    const { world, count } = this.#stage;
+    count('fault of a broker: late requests');
+    const others = world.processes
+      .map(({ name }) => name)
+      .filter((name) => name !== hostOf(receiver));
+    const undoOthers = this.#block(hostOf(id), others, 'both');
+    const undoReceiver = this.#block(hostOf(id), [hostOf(receiver)], 'both');
+    await world.sleep(this.#prng.between(2_000, 3_500));
+    undoReceiver();
+    await world.sleep(1_000);
+    undoOthers();
   }
 
   /** Moves the wall clock of a broker forward or back, and corrects it later. */
@@ -140,10 +162,15 @@ export class Faults {
 
   /** Clients may still reach a broker that is cut off from the others. */
   #cut(name: string, direction: 'both' | 'out' | 'in'): () => void {
-    const { network, processes } = this.#stage.world;
+    const { processes } = this.#stage.world;
     const others = this.#prng.chance(0.5)
       ? this.#cluster.hosts
       : processes.map((each) => each.name);
+    return this.#block(name, others, direction);
+  }
+
+  #block(name: string, others: readonly string[], direction: 'both' | 'out' | 'in'): () => void {
+    const { network } = this.#stage.world;
     const block = (isBlocked: boolean): void => {
       for (const other of others.filter((each) => each !== name)) {
         if (direction !== 'in') network.setBlocked(name, other, isBlocked);
