@@ -254,7 +254,7 @@ const CAUGHT: readonly Caught[] = [
     seed: 1,
     says: /a repeated call returned .*\(I2\)/,
   },
-  { mutation: 'share-aborted-jobs-delivered', scenario: 'queues', seed: 1, says: /aborted-read/ },
+  { mutation: 'share-aborted-jobs-delivered', scenario: 'queues', seed: 2, says: /aborted-read/ },
   { mutation: 'share-anybody-acknowledges', scenario: 'queues', seed: 1, says: /S2 without-lock/ },
   { mutation: 'share-confirmed-before-stored', scenario: 'queues', seed: 1, says: /S4 not-stored/ },
   { mutation: 'share-dead-letter-sequence-reused', scenario: 'queues', seed: 1, says: /lost-job/ },
@@ -267,11 +267,11 @@ const CAUGHT: readonly Caught[] = [
     says: /liveness: .* is not finished/,
   },
   { mutation: 'share-renewal-ignored', scenario: 'queues', seed: 2, says: /S2 two-holders/ },
-  { mutation: 'share-retry-overtaken', scenario: 'queues', seed: 2, says: /key-order/ },
+  { mutation: 'share-retry-overtaken', scenario: 'queues', seed: 8, says: /key-order/ },
   {
     mutation: 'share-failover-costs-attempt',
     scenario: 'queues',
-    seed: 1,
+    seed: 8,
     says: /S3 miscounted|unfounded-dead-letter/,
   },
   {

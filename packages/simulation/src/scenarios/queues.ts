@@ -113,8 +113,8 @@ class QueuesRun {
     observed.cluster.bootAll();
     await this.#until(() => observed.unhealthy());
     await this.#asOperator('founder', (client) => this.#createQueue(client));
-    // Leaders delete nothing before the first report of the coordinators.
-    if (this.#hasRetention) await this.#world.sleep(REPORT_INTERVAL_MS);
+    // Leaders delete jobs after a report of the coordinator. The next one should come when the faults start.
+    if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
     let isProducing = true;
     this.#boot('producer', (actor) => produceJobs(actor).finally(() => (isProducing = false)));
     for (const [name, main] of Object.entries(WORKERS)) this.#boot(name, main);
