@@ -31,7 +31,9 @@ const measured = Math.min(jobs, 1000 * Number(values.seconds));
 
 async function write(relevo: Relevo, firstMs: number): Promise<void> {
   const numbers = Int32Array.from({ length: jobs }, (_, number) => number);
-  const producer = relevo.producer();
+  const producer = relevo.producer({
+    onDelivery: ({ error }) => error && console.error(error),
+  });
   for (let left = jobs; left > 0; left--) {
     const at = randomInt(left);
     const number = numbers[at] ?? 0;
@@ -96,7 +98,11 @@ async function measure(cluster: TestCluster, relevo: Relevo): Promise<boolean> {
   return isCorrect && (!values.strict || (tooLate === 0 && peakMb <= RESIDENT_MB_MAX));
 }
 
-const cluster = await TestCluster.start({ brokers: Number(values.brokers) });
+const size = Number(values.brokers);
+const cluster = await TestCluster.start({
+  brokers: size,
+  settings: { 'default.replication.factor': Math.min(3, size) },
+});
 try {
   const isMet = await measure(cluster, await Relevo.connect({ brokers: cluster.bootstrap }));
   process.exitCode = isMet ? 0 : 1;

@@ -18,6 +18,8 @@ const SECTION = /^## A tour in ten minutes\n([\s\S]*?)^## /m;
 const BLOCK = /^```sh\n([\s\S]*?)^```/gm;
 /** How long a command runs that only ends with Ctrl-C. */
 const ENDLESS_S = 5;
+/** Runs such a command. `timeout` exits with 124 after its signal. */
+const INTERRUPTED = `interrupted() { timeout -s INT ${ENDLESS_S} "$@" </dev/null || (($? == 124)); }`;
 /** Stands for the id that the reader gets from InitProducerId. */
 const PRODUCER_ID = '2099302421';
 
@@ -72,10 +74,7 @@ async function untilHealthy(): Promise<void> {
 function typed(block: string): string {
   return (
     block
-      .replaceAll(
-        /^npx relevo (?=.*--(?:follow|watch))/gm,
-        `timeout -s INT ${ENDLESS_S} npx relevo `,
-      )
+      .replaceAll(/^npx relevo (?=.*--(?:follow|watch))/gm, 'interrupted npx relevo ')
       .replaceAll(/^(npx relevo broker .*)$/gm, '$1 >/dev/null 2>&1 &')
       // It refuses a log without damage.
       .replaceAll(/^(npx relevo log accept-loss .*?)(?= *#)/gm, '! $1')
@@ -109,7 +108,7 @@ async function main(): Promise<number> {
       continue;
     }
     await (block.includes('relevo log ') ? stop() : start());
-    const script = `set -e -o pipefail\n${typed(block)}`;
+    const script = typed(block);
     // The id is only known after the first of its commands.
     const parts = script.includes(PRODUCER_ID) ? script.split(/^(?=grpcurl)/m) : [script];
     for (const part of parts) {
@@ -118,12 +117,16 @@ async function main(): Promise<number> {
         `"producer_id":${producerId}`,
       );
       const { status, stdout, stderr } = spawnSync('bash', ['-s'], {
-        ...{ cwd: home, env, encoding: 'utf8', input: command },
+        ...{
+          cwd: home,
+          env,
+          encoding: 'utf8',
+          input: `set -e -o pipefail\n${INTERRUPTED}\n${command}`,
+        },
       });
       console.log(`${command.trim()}\n${stdout}${stderr}`);
       producerId = /"producerId": "(\d+)"/.exec(stdout)?.[1] ?? producerId;
-      // 124 and 130: ended by Ctrl-C.
-      if (status === 0 || status === 124 || status === 130) continue;
+      if (status === 0) continue;
       console.log(`FAILED with exit code ${status}`);
       failed++;
     }

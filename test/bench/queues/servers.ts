@@ -28,7 +28,8 @@ function installedLoad(name: string, ...packages: string[]): string[] {
 }
 
 export async function startRelevo(brokers: number): Promise<QueueServers> {
-  const cluster = await TestCluster.start({ brokers, ownSessions: true });
+  const settings = { 'default.replication.factor': brokers };
+  const cluster = await TestCluster.start({ brokers, settings, ownSessions: true });
   return {
     load: [program('relevo'), cluster.bootstrap.join(',')],
     kill: () => Promise.all(cluster.brokers.map((broker) => broker.kill())),
