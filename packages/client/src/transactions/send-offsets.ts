@@ -15,7 +15,7 @@ import { callCoordinator } from './coordinator-call.ts';
 export interface TransactionOffsets
   extends
     Pick<OffsetSnapshot, 'group' | 'isEmpty' | 'requests'>,
-    Partial<Pick<OffsetSnapshot, 'check' | 'committed' | 'failed'>> {
+    Partial<Pick<OffsetSnapshot, 'earlierEnded' | 'check' | 'committed' | 'failed'>> {
   /** They do not expire. Default: false. */
   readonly isPermanent?: boolean;
 }
