@@ -297,7 +297,8 @@ export class RaftDriver {
 
   status(): QuorumStatus {
     const status = this.#core?.status();
-    const leaderId = this.#reported?.leaderId;
+    // The report follows a change of term one turn later.
+    const leaderId = this.#reported?.term === status?.term ? this.#reported?.leaderId : undefined;
     const nowMs = this.#nowMs();
     return {
       nodeId: this.#options.nodeId,
