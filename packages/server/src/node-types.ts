@@ -69,6 +69,8 @@ export interface StartOptions {
   readonly snapshotEntries?: number;
   /** Extra components of brokers, in this process; for tests. */
   readonly components?: (parts: BrokerParts) => readonly Component[];
+  /** Called with each image that the node applies, before its components see it; for tests. */
+  readonly onImage?: (image: ClusterImage) => void;
   /** What another version of Relevo supports; for tests. Default: what this one supports. */
   readonly features?: SupportedFeatures;
   /** Overrides of the built-in defaults; for tests. */

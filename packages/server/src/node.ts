@@ -128,6 +128,7 @@ class RelevoNode implements Node {
     const defaults = { ...clusterDefaultsOf(config), ...this.#options.defaults };
     const topicDefaults = defaults.topic;
     const publisher = new MetadataPublisher(this.#deps);
+    publisher.subscribe((_, changed) => this.#options.onImage?.(changed));
     const image = (): ClusterImage => publisher.image();
     const onFatal = (reason: StartError): void => this.#failed(reason);
     const members = createMembers(config, this.#deps, publisher);

@@ -53,7 +53,8 @@ export function directoryOf(dataDir: string, name: string): string {
   return `${dataDir}/${partitionDirectory(parsed.topic, parsed.partition)}`;
 }
 
-function batchesIn(bytes: Uint8Array, file: string): StoredBatch[] {
+/** The whole batches of one file. */
+export function batchesIn(bytes: Uint8Array, file: string): StoredBatch[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const batches: StoredBatch[] = [];
   for (let at = 0; at + LAST_OFFSET_DELTA_AT + 4 <= bytes.length;) {

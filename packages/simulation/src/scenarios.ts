@@ -26,6 +26,7 @@ import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
 import { transactionsRun } from './scenarios/transactions.ts';
 import { truncationsRun } from './scenarios/truncations.ts';
+import { swarmRun } from './swarm/swarm-run.ts';
 
 export type Scenario = (seed: number | string, options?: RunOptions) => Promise<RunFigures>;
 
@@ -59,6 +60,7 @@ export type ScenarioName =
   | 'quiet-damage'
   | 'slow-groups'
   | 'stale-reads'
+  | 'swarm'
   | 'transactions'
   | 'truncations';
 
@@ -89,6 +91,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   'quiet-damage': quietDamageRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,
+  swarm: swarmRun,
   transactions: transactionsRun,
   truncations: truncationsRun,
 };

@@ -48,6 +48,9 @@ const CANCELLED_SWEEP_MIN = 4_096;
 export class Scheduler {
   readonly prng: Prng;
   readonly trace: Trace;
+  /** For checkers: called after each event of a process, when its microtasks have run. */
+  afterEvent: ((owner: EventOwner) => void) | undefined;
+  #lastOwner: EventOwner | undefined;
   #nowUs = 0;
   #sequence = 0;
   #heap: ScheduledEvent[] = [];
@@ -97,6 +100,7 @@ export class Scheduler {
 
   /** Runs the next event. Returns false if there is none. */
   step(): boolean {
+    if (this.#lastOwner !== undefined) this.afterEvent?.(this.#lastOwner);
     for (;;) {
       const event = this.#takeSoon() ?? this.#pop();
       if (event === undefined) return false;
@@ -117,6 +121,7 @@ export class Scheduler {
       this.#nowUs = event.timeUs;
       event.run = undefined;
       this.trace.event(event.timeUs, event.kind, event.target, event.detail);
+      this.#lastOwner = owner;
       run();
       return true;
     }

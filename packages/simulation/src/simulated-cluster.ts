@@ -31,6 +31,8 @@ export interface ClusterOptions {
    * value.
    */
   readonly firstElectionsPerEntry?: number;
+  /** Further options of a node, read at each start. */
+  readonly startOptions?: (id: number) => StartOptions;
   /** Further components of each broker. */
   readonly components?: (id: number, ports: Ports, parts: BrokerParts) => readonly Component[];
   /** Called where a broker cannot start or go on; default: the run has failed. */
@@ -53,17 +55,18 @@ export class SimulatedCluster {
   readonly #secrets: (id: number) => readonly string[];
   readonly #network: World['network'];
   readonly #onEnded: (id: number, reason: unknown) => void;
-  readonly #startOptions: StartOptions;
+  readonly #startOptions: (id: number) => StartOptions;
   readonly #components: ClusterOptions['components'];
 
   constructor(world: World, options: ClusterOptions = {}) {
     this.#network = world.network;
     this.#secrets = options.secrets ?? (() => []);
     const { snapshotEntries, firstElectionsPerEntry } = options;
-    this.#startOptions = {
+    this.#startOptions = (id) => ({
       ...(snapshotEntries !== undefined && { snapshotEntries }),
       ...(firstElectionsPerEntry !== undefined && { defaults: { firstElectionsPerEntry } }),
-    };
+      ...options.startOptions?.(id),
+    });
     this.#components = options.components;
     this.#onEnded = options.onEnded ?? ((_, reason): void => world.fail(reason));
     const ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
@@ -126,7 +129,7 @@ export class SimulatedCluster {
       const nodePorts = { ...ports, codecs: simulatedCodecs, clusterSecrets };
       const components = this.#components;
       const node = createNode(broker.config, nodePorts, {
-        ...this.#startOptions,
+        ...this.#startOptions(id),
         ...(components && { components: (parts) => components(id, ports, parts) }),
       });
       node.onFatal((reason) => this.#onEnded(id, reason));

@@ -20,7 +20,7 @@ export interface PortedDisk {
   readonly image: DiskImage;
   readonly capacityBytes: number;
   readonly usedBytes: number;
-  readonly onWrite: ((path: string, bytes: Uint8Array) => void) | undefined;
+  readonly writeListeners: ReadonlySet<(path: string, bytes: Uint8Array) => void>;
   lookup(path: string): TreeNode | undefined;
   directory(path: string): DirectoryNode;
   parent(path: string): { readonly directory: DirectoryNode; readonly name: string };
@@ -224,7 +224,7 @@ class SimulatedFile implements DiskFile {
     const size = this.#node.visible.size;
     this.#disk.account(this.#node, this.path, Math.max(size, position + bytes.length));
     this.#disk.image.write(this.#node, bytes, position);
-    this.#disk.onWrite?.(this.path, bytes);
+    for (const listener of this.#disk.writeListeners) listener(this.path, bytes);
     this.#spend(bytes.length);
   }
 

@@ -67,8 +67,12 @@ export class SimulatedDisk implements PortedDisk {
   latency: DiskLatency;
   capacityBytes: number;
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
-  /** For checkers. Gets the path that the file was opened with, and must copy what it keeps. */
-  onWrite: ((path: string, bytes: Uint8Array) => void) | undefined;
+  /** For checkers. They get the path that the file was opened with, and must copy what they keep. */
+  readonly writeListeners: Set<(path: string, bytes: Uint8Array) => void> = new Set();
+  /** Called before each operation, with the error that it is going to fail with. */
+  readonly operationListeners: Set<
+    (operation: DiskOperation, path: string, error: DiskErrorCode | undefined) => void
+  > = new Set();
   #usedBytes = 0;
   readonly #faults: { fault: DiskFault; left: number }[] = [];
   readonly #locks: Map<string, EventOwner | undefined> = new Map();
@@ -248,15 +252,21 @@ export class SimulatedDisk implements PortedDisk {
 
   /** Throws if a fault is due. Every operation calls this first. */
   check(operation: DiskOperation, path: string): void {
+    const error = this.#dueError(operation, path);
+    for (const listener of this.operationListeners) listener(operation, path, error);
+    if (error !== undefined) throw faultAt(error, operation, path);
+  }
+
+  #dueError(operation: DiskOperation, path: string): DiskErrorCode | undefined {
     for (const [at, entry] of this.#faults.entries()) {
       if (entry.fault.operation !== operation) continue;
       if (entry.fault.path !== undefined && !entry.fault.path.test(path)) continue;
       entry.left--;
       if (entry.left <= 0) this.#faults.splice(at, 1);
-      throw faultAt(entry.fault.code ?? 'IO', operation, path);
+      return entry.fault.code ?? 'IO';
     }
     const rate = operation in this.errorRates ? this.#rate(operation) : 0;
-    if (this.#prng.chance(rate)) throw faultAt('IO', operation, path);
+    return this.#prng.chance(rate) ? 'IO' : undefined;
   }
 
   #rate(operation: DiskOperation): number {

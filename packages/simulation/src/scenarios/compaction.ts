@@ -5,30 +5,21 @@
  * byte for byte, and no deleted key may come back.
  */
 import { defined } from '@relevo/base/assert';
-import { utf8Decode } from '@relevo/base/bytes';
-import { partitionName } from '@relevo/base/ids';
 import type { Producer } from '@relevo/client/producer/producer';
 import type { Relevo } from '@relevo/client/relevo';
-import { decompressRecords } from '@relevo/record/records';
+import { COMPACTED_PARTITION, COMPACTED_TOPIC, CompactedKeys } from '../compacted-keys.ts';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
 import { injure } from '../injuries.ts';
 import { MetadataWatcher, show } from '../metadata-watcher.ts';
 import type { PartitionState } from '../metadata-watcher.ts';
 import type { Prng } from '../prng.ts';
-import { directoryOf, storedBatches } from '../replica-checker.ts';
+import { directoryOf } from '../replica-checker.ts';
 import { SimulatedCluster, hostOf } from '../simulated-cluster.ts';
-import { simulatedCodecs } from '../simulated-codecs.ts';
 import { connectClient } from '../workload.ts';
 import { World } from '../world.ts';
 import type { LogLine } from '../world.ts';
 
-const TOPIC = 'prices';
-const NAME = partitionName(TOPIC, 0);
-const WITHIN_MS = 60_000;
 const WHOLE_WITHIN_MS = 180_000;
-/** The smallest `segment.bytes`. */
-const SEGMENT_BYTES = 65_536;
-const VALUE_BYTES_MAX = 8_000;
 /** A broker looks for logs to compact this often. */
 const LOOK_MS = 200;
 /** A broker writes its checkpoints this often. */
@@ -49,28 +40,20 @@ export async function compactionRun(
   return run.figures();
 }
 
-/** What a replica has for a key. */
-interface Latest {
-  readonly offset: number;
-  readonly value: string | null;
-}
-
 class CompactionRun {
   readonly #world: World;
   readonly #errors: readonly LogLine[];
   readonly #cluster: SimulatedCluster;
   readonly #prng: Prng;
-  /** The latest acknowledged record of each key. */
-  readonly #expected = new Map<string, Latest>();
-  #sent = 0;
+  readonly #keys: CompactedKeys;
   #cuts = 0;
-  #compacted = 0;
   #watcher: MetadataWatcher | undefined;
 
   constructor(world: World, errors: readonly LogLine[]) {
     this.#world = world;
     this.#errors = errors;
     this.#prng = world.prng.split('compaction');
+    this.#keys = new CompactedKeys(world, this.#prng);
     const settings = {
       'log.cleaner.backoff.ms': String(LOOK_MS),
       'log.cleaner.dedupe.buffer.size': '65536',
@@ -85,13 +68,7 @@ class CompactionRun {
     this.#cluster.bootAll();
     const client = await connectClient(world, 'client', this.#cluster.addresses);
     this.#watch();
-    const config = {
-      'cleanup.policy': 'compact',
-      'segment.bytes': SEGMENT_BYTES,
-      'min.cleanable.dirty.ratio': prng.pick([0, 0.2, 0.5]),
-      'delete.retention.ms': prng.pick([0, 1000, 86_400_000]),
-    };
-    await this.#createTopic(client, config);
+    await this.#keys.createTopic(client);
     await this.#untilWhole();
     const producer = client.producer({
       lingerMs: prng.pick([0, 2]),
@@ -99,7 +76,7 @@ class CompactionRun {
       compression: prng.chance(0.3) ? 'gzip' : 'none',
     });
     for (let round = prng.integer(2, 4); round > 0; round--) {
-      await this.#write(producer, prng.integer(20, 80));
+      await this.#keys.write(producer, prng.integer(20, 80));
       await this.#disturb(producer);
       await this.#untilWhole();
       await this.#compare(client);
@@ -113,60 +90,13 @@ class CompactionRun {
   figures(): RunFigures {
     const { trace, prng, nowMs } = this.#world;
     return {
-      ...{ acknowledged: this.#sent, unknown: 0, failed: 0 },
+      ...{ acknowledged: this.#keys.sent, unknown: 0, failed: 0 },
       ...{ failoverMs: [], wholeMs: [], elections: this.#cuts },
       events: trace.events,
       virtualMs: nowMs,
-      coverage: { cutsWhileCompacting: this.#cuts, compactedReplicas: this.#compacted },
+      coverage: { cutsWhileCompacting: this.#cuts, compactedReplicas: this.#keys.compacted },
       fingerprint: `${trace.hash}-${prng.recorder.last}`,
     };
-  }
-
-  /** Until all brokers are known to support compaction, it is refused. */
-  async #createTopic(client: Relevo, config: Record<string, string | number>): Promise<void> {
-    const endMs = this.#world.nowMs + WITHIN_MS;
-    for (;;) {
-      try {
-        await client.admin.createTopic({
-          topic: TOPIC,
-          partitions: 1,
-          replicationFactor: 3,
-          config,
-        });
-        return;
-      } catch (error) {
-        if (this.#world.nowMs > endMs) throw error;
-        await this.#world.sleep(200);
-      }
-    }
-  }
-
-  // ------------------------------------------------------------------------------- the records
-
-  async #write(producer: Producer, count: number): Promise<void> {
-    const prng = this.#prng;
-    const sent: Promise<void>[] = [];
-    for (let at = 0; at < count; at++) {
-      const key = `key-${prng.integer(0, 15)}`;
-      const isDeleted = prng.chance(0.15);
-      const value = isDeleted ? null : `v${this.#sent} ${this.#padding()}`;
-      this.#sent++;
-      const done = producer.send({ topic: TOPIC, partition: 0, key, value }).then(({ offset }) => {
-        const known = this.#expected.get(key);
-        if (known === undefined || offset > known.offset)
-          this.#expected.set(key, { offset, value });
-      });
-      sent.push(done);
-      if (prng.chance(0.3)) await this.#world.sleep(prng.integer(0, 50));
-    }
-    const all = Promise.all(sent);
-    await this.#world.within('all records are acknowledged', WHOLE_WITHIN_MS, all);
-  }
-
-  /** Text that gzip shortens to a half. */
-  #padding(): string {
-    const bytes = this.#prng.bytes(this.#prng.integer(0, VALUE_BYTES_MAX / 2));
-    return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
   }
 
   // -------------------------------------------------------------------------------- the faults
@@ -178,7 +108,7 @@ class CompactionRun {
     const kind = prng.pick(['cut', 'cut', 'cut', 'cutAll', 'away', 'away', 'lostCopy'] as const);
     this.#world.note('fault', hostOf(victim), kind);
     if (kind === 'cut' || kind === 'cutAll') {
-      const writing = this.#write(producer, prng.integer(10, 60));
+      const writing = this.#keys.write(producer, prng.integer(10, 60));
       await this.#untilCompacting(victim);
       const victims = kind === 'cut' ? [victim] : this.#cluster.ids;
       await Promise.all(
@@ -192,20 +122,20 @@ class CompactionRun {
       return;
     }
     await process.kill({ unsynced: 'keep' });
-    await this.#write(producer, prng.integer(20, 80));
+    await this.#keys.write(producer, prng.integer(20, 80));
     // The others compact what this one has not seen.
     await this.#world.sleep(prng.integer(0, 5000));
-    await this.#write(producer, prng.integer(0, 40));
+    await this.#keys.write(producer, prng.integer(0, 40));
     await this.#world.sleep(prng.integer(0, 5000));
     const replica = defined(this.#cluster.replicas()[victim], 'the replica of a broker');
-    if (kind === 'lostCopy') injure(replica, NAME, 'lostDirectory', prng);
+    if (kind === 'lostCopy') injure(replica, COMPACTED_PARTITION, 'lostDirectory', prng);
     this.#cluster.boot(victim);
   }
 
   /** Waits until the broker is somewhere in the middle of a compaction, or for some time. */
   async #untilCompacting(id: number): Promise<void> {
     const { disk, dataDir } = defined(this.#cluster.replicas()[id], 'the replica of a broker');
-    const directory = directoryOf(dataDir, NAME);
+    const directory = directoryOf(dataDir, COMPACTED_PARTITION);
     const isCompacting = (): boolean =>
       disk.lookup(directory) !== undefined &&
       disk.list(directory).some(({ name }) => name.includes('.compacted'));
@@ -219,71 +149,10 @@ class CompactionRun {
   // --------------------------------------------------------------------------------- the checks
 
   async #compare(client: Relevo): Promise<void> {
-    const [end] = await client.admin.listOffsets({ topic: TOPIC });
-    const upTo = end?.offset ?? 0;
-    await this.#read(client, upTo);
+    const upTo = await this.#keys.checkConsumer(client);
     // Replicas compact on their own, so they have different records, but the same latest ones.
     await this.#world.sleep(this.#prng.integer(0, 3000));
-    for (const id of this.#cluster.ids) {
-      const what = `${hostOf(id)} has all records`;
-      const isThere = (): boolean => this.#endOn(id) >= upTo;
-      await this.#world.until(what, isThere, WITHIN_MS);
-      this.#check(hostOf(id), await this.#latestOn(id));
-    }
-  }
-
-  /** Reads the topic from the start, as a new consumer does. */
-  async #read(client: Relevo, upTo: number): Promise<void> {
-    const consumer = client.consumer({ topics: [TOPIC], from: 'earliest', maxWaitMs: 50 });
-    const latest = new Map<string, Latest>();
-    const read = async (): Promise<void> => {
-      for await (const { offset, key, value } of consumer) {
-        latest.set(String(key), { offset, value: value === null ? null : String(value) });
-        if (offset + 1 >= upTo) return;
-      }
-    };
-    if (upTo > 0) await this.#world.within('everything is read', WITHIN_MS, read());
-    await consumer.close();
-    this.#check('a consumer', latest);
-  }
-
-  #check(reader: string, found: ReadonlyMap<string, Latest>): void {
-    for (const [key, { offset, value }] of this.#expected) {
-      const has = found.get(key);
-      // A tombstone may be gone.
-      if (value === null && (has === undefined || has.value === null)) continue;
-      if (has?.value === value && has.offset === offset) continue;
-      const shown = ({ offset: at, value: text }: Latest): string =>
-        `${text === null ? 'deleted' : text.slice(0, 9)} at offset ${at}`;
-      throw new Error(
-        `the latest value of ${key} is ${shown({ offset, value })}, but ${reader} has ` +
-          (has === undefined ? 'none' : shown(has)),
-      );
-    }
-  }
-
-  #endOn(id: number): number {
-    const { disk, dataDir } = defined(this.#cluster.replicas()[id], 'the replica of a broker');
-    return (storedBatches(disk, dataDir, NAME).at(-1)?.lastOffset ?? -1) + 1;
-  }
-
-  async #latestOn(id: number): Promise<Map<string, Latest>> {
-    const { disk, dataDir } = defined(this.#cluster.replicas()[id], 'the replica of a broker');
-    const latest = new Map<string, Latest>();
-    let next = 0;
-    let gaps = 0;
-    for (const { bytes, baseOffset, lastOffset } of storedBatches(disk, dataDir, NAME)) {
-      if (baseOffset > next) gaps++;
-      next = lastOffset + 1;
-      for (const record of await decompressRecords(bytes, 0, simulatedCodecs, 2 ** 20)) {
-        const key = textOf(record.key) ?? '';
-        const { offset } = record;
-        if ((latest.get(key)?.offset ?? -1) > offset) continue;
-        latest.set(key, { offset, value: textOf(record.value) });
-      }
-    }
-    if (gaps > 0) this.#compacted++;
-    return latest;
+    for (const replica of this.#cluster.replicas()) await this.#keys.checkReplica(replica, upTo);
   }
 
   /** Nothing here damages a disk, except for a lost copy. */
@@ -305,7 +174,7 @@ class CompactionRun {
   }
 
   #states(): readonly PartitionState[] {
-    return this.#watcher?.partitions(TOPIC) ?? [];
+    return this.#watcher?.partitions(COMPACTED_TOPIC) ?? [];
   }
 
   async #untilWhole(): Promise<void> {
@@ -317,6 +186,3 @@ class CompactionRun {
     await this.#world.until('all replicas are in sync', isWhole, WHOLE_WITHIN_MS, why);
   }
 }
-
-const textOf = (bytes: Uint8Array | null): string | null =>
-  bytes === null ? null : utf8Decode(bytes);

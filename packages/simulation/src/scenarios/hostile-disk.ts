@@ -8,7 +8,8 @@ import type { Prng } from '../prng.ts';
 import type { DiskFault, SimulatedDisk } from '../simulated-disk.ts';
 import type { LiveKind } from './hostile-plan.ts';
 
-export type FileInjury = 'bitFlip' | 'zeroedSector' | 'lostTail' | 'vanishedFile';
+export type FileInjury =
+  'bitFlip' | 'zeroedSector' | 'lostTail' | 'vanishedFile' | 'misdirectedWrite';
 
 /** What the file belongs to. It is counted, and it decides whether the process may fail. */
 export type FileOwner = 'partition' | 'quorum' | 'directory';
@@ -73,6 +74,13 @@ function applyInjury(disk: SimulatedDisk, path: string, injury: FileInjury, prng
       const sector = prng.integer(0, Math.ceil(length / SECTOR_BYTES) - 1) * SECTOR_BYTES;
       disk.overwrite(path, new Uint8Array(Math.min(SECTOR_BYTES, length - sector)), sector);
       return `the sector at ${sector} of ${length}`;
+    }
+    case 'misdirectedWrite': {
+      const sector = (): number =>
+        prng.integer(0, Math.ceil(length / SECTOR_BYTES) - 1) * SECTOR_BYTES;
+      const [from, to] = [sector(), sector()];
+      disk.overwrite(path, disk.contents(path).subarray(from, from + SECTOR_BYTES), to);
+      return `the sector at ${from} over that at ${to} of ${length}`;
     }
     case 'lostTail': {
       const size = prng.integer(0, length - 1);

@@ -74,10 +74,25 @@ export interface HostileFault {
 
 export interface TopicPlan {
   readonly partitions: number;
+  /** Default: 3. */
+  readonly replicationFactor?: number;
   readonly config: Readonly<Record<string, number | string>>;
 }
 
-export interface HostilePlan {
+export interface LoadPlan {
+  readonly producers: number;
+  readonly sendEveryMs: number;
+  readonly lingerMs: number;
+  readonly valueBytesMax: number;
+  readonly deliveryTimeoutMs: number;
+  /** Records may have timestamps this many ms in the past; negative: in the future. */
+  readonly oldestMs: number;
+  readonly follows: boolean;
+  /** Of the memory of the SDK's producers. Default: those of the SDK. */
+  readonly limits?: Readonly<Record<'batchBytes' | 'maxRecordBytes' | 'bufferBytes', number>>;
+}
+
+export interface HostilePlan extends LoadPlan {
   readonly profile: LinkProfile;
   readonly diskLatency: DiskLatency;
   readonly brokers: number;
@@ -88,15 +103,7 @@ export interface HostilePlan {
   readonly topics: readonly TopicPlan[];
   readonly changes: readonly Change[];
   readonly changeEveryMs: number;
-  readonly producers: number;
-  readonly sendEveryMs: number;
-  readonly lingerMs: number;
-  readonly valueBytesMax: number;
-  readonly deliveryTimeoutMs: number;
-  /** Records may have timestamps this many ms in the past. */
-  readonly oldestMs: number;
   readonly outsider: boolean;
-  readonly follows: boolean;
   /** Clients of the Kafka protocol write and read too. */
   readonly speaksKafka: boolean;
   readonly rounds: readonly (readonly HostileFault[])[];

@@ -17,7 +17,7 @@ import { WALL_EPOCH_MS } from '../simulated-process.ts';
 import { idOf, padded } from '../workload.ts';
 import type { World } from '../world.ts';
 import { drawAlteration, drawTopic } from './hostile-plan.ts';
-import type { Change, HostilePlan, TopicPlan } from './hostile-plan.ts';
+import type { Change, HostilePlan, LoadPlan, TopicPlan } from './hostile-plan.ts';
 
 const READ_WITHIN_MS = 60_000;
 const CALL_WITHIN_MS = 60_000;
@@ -46,7 +46,7 @@ export interface Topic {
 export interface TopicsOptions {
   readonly world: World;
   readonly client: Relevo;
-  readonly plan: HostilePlan;
+  readonly plan: LoadPlan & Pick<HostilePlan, 'speaksKafka' | 'changes' | 'changeEveryMs'>;
   readonly prng: Prng;
   readonly count: (what: string) => void;
   /** A broker may have damaged data, so readers may reject what they receive. */
@@ -83,14 +83,14 @@ export class HostileTopics {
 
   // --------------------------------------------------------------------------------- changes
 
-  async create({ partitions, config }: TopicPlan): Promise<void> {
+  async create({ partitions, config, replicationFactor = 3 }: TopicPlan): Promise<void> {
     const { client, world, count, plan } = this.#options;
     const name = `topic-${this.#made++}`;
     try {
       const { topicId } = await world.within(
         'a topic is created',
         CALL_WITHIN_MS,
-        client.admin.createTopic({ topic: name, partitions, replicationFactor: 3, config }),
+        client.admin.createTopic({ topic: name, partitions, replicationFactor, config }),
       );
       const topic: Topic = {
         ...{ name, topicId, partitions, isBeingDeleted: false, follower: undefined },
@@ -190,7 +190,12 @@ export class HostileTopics {
       const own = prng.split(`p${at}`);
       const { lingerMs, deliveryTimeoutMs } = plan;
       const compression = own.chance(0.1) ? 'gzip' : 'none';
-      const producer = client.producer({ lingerMs, deliveryTimeoutMs, compression });
+      const producer = client.producer({
+        lingerMs,
+        deliveryTimeoutMs,
+        compression,
+        ...plan.limits,
+      });
       this.#loops.push(this.#produce(`p${at}`, producer, own));
     }
     if (plan.speaksKafka) {
@@ -238,7 +243,7 @@ export class HostileTopics {
     const id = `${name}-${this.#sent++}`;
     const sent = topic.history.send(name, partition, id);
     const timestamp =
-      plan.oldestMs > 0 && prng.chance(0.7)
+      plan.oldestMs !== 0 && prng.chance(0.7)
         ? Math.floor(WALL_EPOCH_MS + world.nowMs - prng.float() * plan.oldestMs)
         : undefined;
     topic.timestamps.set(id, timestamp ?? WALL_EPOCH_MS + world.nowMs);
@@ -275,13 +280,13 @@ export class HostileTopics {
    * Reads all topics from the beginning and returns where each partition begins and ends.
    * `readPlainly` reads a topic in another way and returns the reader's name in the history.
    */
-  async check(readPlainly: (topic: Topic) => Promise<string>): Promise<Map<Topic, Extent[]>> {
+  async check(readPlainly?: (topic: Topic) => Promise<string>): Promise<Map<Topic, Extent[]>> {
     const extents = new Map<Topic, Extent[]>();
     for (const topic of this.live) extents.set(topic, await this.#check(topic, readPlainly));
     return extents;
   }
 
-  async #check(topic: Topic, readPlainly: (topic: Topic) => Promise<string>): Promise<Extent[]> {
+  async #check(topic: Topic, readPlainly?: (topic: Topic) => Promise<string>): Promise<Extent[]> {
     const { world, client } = this.#options;
     const reader = new Reader('reader', topic, this.#options);
     const kafka = this.#readOverKafka(topic);
@@ -307,14 +312,14 @@ export class HostileTopics {
       await world.until(what, done, READ_WITHIN_MS, why);
       await one.close();
     }
-    const plain = await readPlainly(topic);
+    const plain = await readPlainly?.(topic);
     const starts = await ask('earliest');
     const extents = ends.map(({ partition, offset: end }): Extent => {
       const start = starts.find((each) => each.partition === partition)?.offset ?? 0;
       return { partition, start, end };
     });
     const startOf = (partition: number): number => extents[partition]?.start ?? 0;
-    const complete = ['reader', plain, ...(kafka ? [kafka.name] : [])];
+    const complete = ['reader', plain, kafka?.name].filter((name) => name !== undefined);
     const running = topic.follower ? ['follower'] : [];
     report(topic.name, topic.history.check(complete, running, startOf));
     this.#checkRetention(topic, extents);

@@ -17,7 +17,7 @@ import type { World } from '../world.ts';
 import type { Batch, CoordinatorState, Times } from './logged.ts';
 
 /** The first segment may have been opened in a directory with a temporary suffix. */
-const SEGMENT = /\/(?!__cluster_metadata)(\w+-\d+)[^/]*\/\d+\.log$/;
+const SEGMENT = /\/(?!__cluster_metadata)(\w+(?:-\d+)+)[^/]*\/\d+\.log$/;
 const JOURNAL = /\/young-logs\.\d+$/;
 const STATES = [
   'Empty',
@@ -62,18 +62,16 @@ export class LogRecorder {
   /** By partition, and then by leader epoch and offset. */
   readonly #batches = new Map<string, Map<string, Appended>>();
 
-  constructor(world: World, replicas: readonly ReplicaOnDisk[]) {
+  constructor(
+    world: World,
+    replicas: readonly ReplicaOnDisk[],
+    isRecorded: (partition: string) => boolean = () => true,
+  ) {
     this.#world = world;
     for (const { broker, disk } of replicas) {
-      disk.onWrite = (path, bytes) => {
-        const partition = SEGMENT.exec(path)?.[1];
-        if (partition !== undefined) this.#written(broker, partition, bytes);
-        if (!JOURNAL.test(path)) return;
-        scanEntries(bytes, crc32c, {
-          entry: ({ name }, { records }) => this.#written(broker, name, records),
-          bad: () => world.fail(new Error(`${path}: a write is not a whole entry`)),
-        });
-      };
+      watchAppends(world, disk, (partition, bytes) => {
+        if (isRecorded(partition)) this.#written(broker, partition, bytes);
+      });
     }
   }
 
@@ -134,6 +132,23 @@ export class LogRecorder {
       } else if (known.leader !== broker) known.replicatedMs = Math.min(known.replicatedMs, nowMs);
     }
   }
+}
+
+/** Calls `listener` with the batches that are written to any partition's log on this disk. */
+export function watchAppends(
+  world: World,
+  disk: ReplicaOnDisk['disk'],
+  listener: (partition: string, batches: Uint8Array) => void,
+): void {
+  disk.writeListeners.add((path, bytes) => {
+    const partition = SEGMENT.exec(path)?.[1];
+    if (partition !== undefined) listener(partition, bytes);
+    if (!JOURNAL.test(path)) return;
+    scanEntries(bytes, crc32c, {
+      entry: ({ name }, { records }) => listener(name, records),
+      bad: () => world.fail(new Error(`${path}: a write is not a whole entry`)),
+    });
+  });
 }
 
 /** What a replica has now. Markers that compaction has emptied are left out. */

@@ -1,4 +1,4 @@
-/** Three brokers with short timeouts and tiny segments, and what the checkers can see of them. */
+/** A cluster with short timeouts and tiny segments, and what the checkers can see of them. */
 import { defined } from '@relevo/base/assert';
 import { parsePartitionName } from '@relevo/log/file-names';
 import type { BrokerParts } from '@relevo/server/node-types';
@@ -8,6 +8,7 @@ import type {
   PartitionIo,
 } from '@relevo/server/partitions/partition-io';
 import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
+import type { ReplicaOnDisk } from '../replica-checker.ts';
 import { SimulatedCluster } from '../simulated-cluster.ts';
 import type { ClusterOptions } from '../simulated-cluster.ts';
 import type { World } from '../world.ts';
@@ -17,9 +18,9 @@ import { EXPIRATION_MS, HAND_BACK_MS, SESSION_TIMEOUT_MS } from './stage.ts';
 
 const DAY_MS = 86_400_000;
 
-interface ObservedOptions extends Pick<ClusterOptions, 'settings'> {
-  /** Called at each start of a broker. */
-  readonly onBoot?: (parts: BrokerParts) => void;
+interface ObservedOptions extends Omit<ClusterOptions, 'components'> {
+  /** Whether the recorder keeps the batches of a partition. Default: of all. */
+  readonly isRecorded?: (partition: string) => boolean;
 }
 
 interface Leader extends LedPartition {
@@ -31,6 +32,11 @@ interface Leader extends LedPartition {
 export class ObservedCluster {
   readonly cluster: SimulatedCluster;
   readonly recorder: LogRecorder;
+  /** Nodes that are not expected to run. */
+  readonly absent: Set<number> = new Set();
+  /** Nodes whose files may be damaged. */
+  readonly injured: Set<number> = new Set();
+  readonly #watchers = new Set<(parts: BrokerParts, id: number) => void>();
   readonly #parts = new Map<number, BrokerParts>();
   readonly producerExpirationMs: number;
 
@@ -58,23 +64,50 @@ export class ObservedCluster {
       Object.entries(numbers).map(([name, value]) => [name, String(value)]),
     );
     this.cluster = new SimulatedCluster(world, {
+      ...options,
       settings: (id) => ({ ...KAFKA_SETTINGS, ...settings, ...options.settings?.(id) }),
       components: (id, _, parts) => {
         this.#parts.set(id, parts);
-        options.onBoot?.(parts);
+        for (const watcher of this.#watchers) watcher(parts, id);
         return [];
       },
     });
-    this.recorder = new LogRecorder(world, this.cluster.replicas());
+    this.recorder = new LogRecorder(world, this.cluster.replicas(), options.isRecorded);
+  }
+
+  /** Calls `watcher` for the brokers that have started, and at each later start. */
+  watchBrokers(watcher: (parts: BrokerParts, id: number) => void): void {
+    this.#watchers.add(watcher);
+    for (const [id, parts] of this.#parts) watcher(parts, id);
+  }
+
+  /** The replicas of a partition, without those on injured nodes. */
+  intactReplicas(name: string): ReplicaOnDisk[] {
+    const ids = this.#replicaIds(name);
+    return this.cluster
+      .replicas()
+      .filter(({ broker }) => ids.includes(broker) && !this.injured.has(broker));
+  }
+
+  #replicaIds(name: string): readonly number[] {
+    const { topic, partition } = defined(
+      parsePartitionName(name),
+      'a log has the name of a partition',
+    );
+    for (const { image } of this.#parts.values()) {
+      const state = image().topicsByName.get(topic)?.partitions[partition];
+      if (state !== undefined) return state.replicas;
+    }
+    return this.cluster.ids;
   }
 
   /** Why brokers do not serve, or replicas are not in sync. */
   unhealthy(): string[] {
-    const { ids } = this.cluster;
+    const ids = this.cluster.ids.filter((id) => !this.absent.has(id));
     return [
-      ...ids.filter((id) => !this.#serves(id)).map((id) => `broker ${id} does not serve`),
+      ...ids.filter((id) => !this.serves(id)).map((id) => `broker ${id} does not serve`),
       ...this.recorder.partitions
-        .filter((name) => this.leaderOf(name)?.isr.length !== ids.length)
+        .filter((name) => this.leaderOf(name)?.isr.length !== this.#replicaIds(name).length)
         .map((name) => `${name} is not in sync`),
     ];
   }
@@ -91,9 +124,9 @@ export class ObservedCluster {
 
   /** Complete if nothing is unhealthy or unstable. */
   logs(): ReadonlyMap<string, readonly Appended[]> {
-    const replica = defined(this.cluster.replicas()[0], 'the cluster has a broker');
     return new Map(
       this.recorder.partitions.map((name) => {
+        const replica = defined(this.intactReplicas(name)[0], 'a partition has an intact replica');
         const start = this.leaderOf(name)?.logStartOffset ?? 0;
         const kept = this.recorder.logOf(replica, name).filter(({ offset }) => offset >= start);
         return [name, [...this.recorder.committedBelow(name, start), ...kept]];
@@ -101,7 +134,7 @@ export class ObservedCluster {
     );
   }
 
-  #serves(id: number): boolean {
+  serves(id: number): boolean {
     const { alive, paused } = this.cluster.process(id);
     const node = alive && !paused ? this.cluster.node(id) : undefined;
     return node !== undefined && node.unready() === undefined;
@@ -113,7 +146,7 @@ export class ObservedCluster {
       'a log has the name of a partition',
     );
     for (const [id, { partitions, image }] of this.#parts) {
-      if (!this.#serves(id)) continue;
+      if (!this.serves(id)) continue;
       const at = { topicId: image().topicsByName.get(topic)?.id ?? '', partition };
       const led = partitions.led(at);
       if (led !== undefined) return { ...led, broker: id, partitions, at };

@@ -34,6 +34,8 @@ export function* checkReplicas(
 ): Generator<string> {
   for (const replica of observed.cluster.replicas()) {
     for (const [partition, log] of logs) {
+      if (!observed.intactReplicas(partition).some(({ broker }) => broker === replica.broker))
+        continue;
       const stored = storedLog(replica, partition);
       const [kept, all] = [stored, log].map(
         (batches) => batches.filter(({ marker }) => marker !== undefined).length,

@@ -1,6 +1,7 @@
 /** Checks the logs of partitions and coordinators. Each anomaly is a line that begins with the name of its rule. */
 import { committedRecords, latestByKey, spansOf } from '../stage/logged.ts';
 import type { Batch, CoordinatorState, LoggedBatch, Logs, Times } from '../stage/logged.ts';
+import { Sequences } from '../stage/sequences.ts';
 
 type LoggedState = CoordinatorState & Times;
 
@@ -35,21 +36,14 @@ export function* checkLogs(logs: Logs, deadlineOf: (beganMs: number) => number):
 }
 
 function* checkSequences(partition: string, log: readonly LoggedBatch[]): Generator<string> {
-  const producers = new Map<number, { epoch: number; sequence: number }>();
+  const sequences = new Sequences();
   let end = 0;
-  for (const { offset, nextOffset, producerId, producerEpoch: epoch, sequence } of log) {
+  for (const batch of log) {
+    const { offset, nextOffset } = batch;
     const at = `${partition}@${offset}`;
     if (offset !== end) yield `L1: ${at} follows a batch that ends at ${end}`;
     end = nextOffset;
-    if (sequence < 0) continue;
-    const known = producers.get(producerId);
-    const expected = known?.epoch === epoch ? known.sequence : 0;
-    if (epoch < (known?.epoch ?? 0))
-      yield `I3: ${at} has producer epoch ${epoch} after ${known?.epoch}`;
-    else if (sequence > expected)
-      yield `I1: ${at} has sequence ${sequence}, but ${expected} was next`;
-    else if (sequence < expected) yield `I2: ${at} repeats sequence ${sequence}`;
-    producers.set(producerId, { epoch, sequence: sequence + nextOffset - offset });
+    yield* sequences.next(at, batch);
   }
 }
 

@@ -1,0 +1,22 @@
+/** Checks the sequence numbers and producer epochs along one log (I1, I2, I3). */
+import type { Batch } from './logged.ts';
+
+type Numbered = Pick<Batch, 'offset' | 'nextOffset' | 'producerId' | 'producerEpoch' | 'sequence'>;
+
+export class Sequences {
+  readonly #producers = new Map<number, { epoch: number; sequence: number }>();
+
+  /** `at` names the batch in anomalies. */
+  *next(at: string, batch: Numbered): Generator<string> {
+    const { offset, nextOffset, producerId, producerEpoch: epoch, sequence } = batch;
+    if (sequence < 0) return;
+    const known = this.#producers.get(producerId);
+    const expected = known?.epoch === epoch ? known.sequence : 0;
+    if (epoch < (known?.epoch ?? 0))
+      yield `I3: ${at} has producer epoch ${epoch} after ${known?.epoch}`;
+    else if (sequence > expected)
+      yield `I1: ${at} has sequence ${sequence}, but ${expected} was next`;
+    else if (sequence < expected) yield `I2: ${at} repeats sequence ${sequence}`;
+    this.#producers.set(producerId, { epoch, sequence: sequence + nextOffset - offset });
+  }
+}

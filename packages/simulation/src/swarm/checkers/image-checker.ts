@@ -1,0 +1,48 @@
+/** Checks each cluster image that any node applies (K4, K6, K8). */
+import { partitionName } from '@relevo/base/ids';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import { imageHash } from '@relevo/controller/image-hash';
+import { regressionsOf, violationsOf } from '@relevo/controller/invariants';
+
+export class ImageChecker {
+  /** The image with the highest index so far. */
+  newest: ClusterImage = EMPTY_IMAGE;
+  readonly #hashes = new Map<number, string>();
+  /** By node: the index of its image. */
+  readonly #indexes = new Map<number, number>();
+
+  isCurrent(node: number): boolean {
+    return this.#indexes.get(node) === this.newest.index;
+  }
+
+  booted(node: number): void {
+    this.#indexes.delete(node);
+  }
+
+  *applied(node: number, image: ClusterImage): Generator<string> {
+    const { index } = image;
+    const hash = imageHash(image);
+    if (hash !== (this.#hashes.get(index) ?? hash))
+      yield `K4: at index ${index}, node ${node} has another image than an earlier node`;
+    if (index < (this.#indexes.get(node) ?? 0))
+      yield `K4: node ${node} went back to index ${index}`;
+    this.#hashes.set(index, hash);
+    this.#indexes.set(node, index);
+    const before = this.newest;
+    if (index <= before.index) return;
+    this.newest = image;
+    for (const text of [...violationsOf(image), ...regressionsOf(before, image)])
+      yield `K6: ${text}`;
+    for (const { id, epoch, incarnationId } of image.brokers.values()) {
+      const was = before.brokers.get(id);
+      if (was?.epoch === epoch && was.incarnationId !== incarnationId)
+        yield `K8: broker ${id} has registered again with the same epoch`;
+    }
+    for (const { name, partitions } of image.topicsById.values()) {
+      const number = partitions.findIndex(({ uncleanEpoch }) => uncleanEpoch >= 0);
+      if (number >= 0)
+        yield `K6: ${partitionName(name, number)} had an unclean election, although an intact copy exists`;
+    }
+  }
+}

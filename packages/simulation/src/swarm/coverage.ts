@@ -1,0 +1,11 @@
+/** What many seeds of the profile `mixed` must reach. */
+import { PROFILES } from './profiles.ts';
+import { LAYOUTS, TRIGGERS, WORKLOADS, categoryOf, describeLayout } from './swarm-plan.ts';
+
+export const EXPECTED_COVERAGE: readonly string[] = [
+  ...PROFILES.mixed.kinds.map((kind) => `${categoryOf(kind)}: ${kind}`),
+  ...TRIGGERS.map((trigger) => `trigger: ${trigger}`),
+  ...WORKLOADS.map((workload) => `workload: ${workload}`),
+  ...LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),
+  ...[1, 2, 3, 4, 5].map((replicas) => `replication factor: ${replicas}`),
+];

@@ -1,0 +1,156 @@
+/** Draws the plan of a seed. Each seed enables only a few kinds of steps, so that these meet each other often. */
+import { Prng } from '../prng.ts';
+import { drawTopic } from '../scenarios/hostile-plan.ts';
+import type { LoadPlan, TopicPlan } from '../scenarios/hostile-plan.ts';
+import { PROFILES } from './profiles.ts';
+import type { ProfileName } from './profiles.ts';
+import { LAYOUTS, WORKLOADS, categoryOf, isDamage } from './swarm-plan.ts';
+import type { Step, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-plan.ts';
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+const KIB = 1024;
+/** Only records below a checkpoint are compacted, and the first checkpoint comes after 5 s. */
+const COMPACTION_MS = 6_000;
+/** Faults that take effect at once, and so can hit a short moment. */
+const SUDDEN: readonly StepKind[] = [
+  'kill',
+  'powerCut',
+  'powerCutAll',
+  'pause',
+  'isolate',
+  'hungDisk',
+];
+const COMMON_TRIGGERS: readonly Trigger[] = [
+  'truncation',
+  'snapshot',
+  'snapshotInstall',
+  'segmentRoll',
+  'handBack',
+  'registration',
+  'election',
+  'controllerElection',
+  'isrGrown',
+];
+
+export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
+  const prng = new Prng(seed).split(`swarm/${name}`);
+  const profile = PROFILES[name];
+  const drawn = WORKLOADS.filter((each) => prng.chance(profile.workloads[each] ?? 0));
+  const workloads = drawn.filter((each) => each !== 'queues' || !drawn.includes('transactions'));
+  // Their checkers measure locks and timeouts to a few milliseconds.
+  const isTimed = workloads.includes('transactions') || workloads.includes('queues');
+  const kinds = profile.kinds.filter((kind) => {
+    if (kind === 'slowCpu' || kind === 'rollingUpgrade') return !isTimed;
+    return kind !== 'clientFault' || isTimed || workloads.includes('groups');
+  });
+  const durationMs =
+    profile.durationMs ??
+    (workloads.includes('compaction') ? COMPACTION_MS : prng.pick([1_000, 2_000, 3_000]));
+  const steps =
+    kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
+  const layout = prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
+  const isWild = prng.chance(0.3);
+  return {
+    ...layout,
+    durationMs,
+    network: {
+      minMs: 0.05,
+      meanMs: prng.pick([0.2, 1, 3]),
+      tailChance: isWild ? 0.005 : 0,
+      tailMs: prng.pick([5, 100]),
+      breakChance: isWild && !isTimed ? prng.pick([0, 0.0005]) : 0,
+      bytesPerMs: prng.pick([20_000, 1_000_000]),
+    },
+    diskLatency: {
+      sync: { meanMs: prng.pick([0.2, 1, 4]), tailChance: 0.002, tailMs: prng.pick([5, 100]) },
+      read: { meanMs: 0.05, tailChance: 0.001, tailMs: 20 },
+    },
+    clockDrift: isTimed ? 1e-4 : prng.pick([0, 1e-4, 5e-3]),
+    clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
+    snapshotEntries: prng.pick([3, 3, 15, 10_000]),
+    settings: drawSettings(prng.split('settings')),
+    load: drawLoad(prng.split('load')),
+    topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
+      drawReplicatedTopic(prng, { ...layout, steps }),
+    ),
+    workloads,
+    steps,
+  };
+}
+
+/** If the plan destroys data, each acknowledged record must have two copies. */
+export function drawReplicatedTopic(
+  prng: Prng,
+  { brokers, steps }: Pick<SwarmPlan, 'brokers' | 'steps'>,
+): TopicPlan {
+  const copiesMin = steps.some(({ kind }) => isDamage(kind)) ? 2 : 1;
+  const replicationFactor = Math.min(brokers, prng.integer(copiesMin, 5));
+  const minInSync = Math.min(replicationFactor, prng.pick([copiesMin, 2, 2, 3]));
+  const { partitions, config } = drawTopic(prng);
+  return { partitions, replicationFactor, config: { ...config, 'min.insync.replicas': minInSync } };
+}
+
+function drawSteps(
+  prng: Prng,
+  kinds: readonly StepKind[],
+  workloads: readonly WorkloadName[],
+  durationMs: number,
+): Step[] {
+  const sudden = SUDDEN.filter((kind) => kinds.includes(kind));
+  const enabled = [
+    prng.pick(sudden),
+    ...Array.from({ length: prng.integer(1, 5) }, () => prng.pick(kinds)),
+  ];
+  if (kinds.includes('clientFault')) enabled.push('clientFault');
+  const draw = (kind: StepKind): Step => ({
+    kind,
+    atMs: prng.integer(0, durationMs),
+    lastsMs: Math.round(prng.pick([50, 400, 1_500]) * prng.between(0.5, 1.5)),
+    node: prng.pick<Step['node']>(['leader', 'controller', prng.integer(0, 6)]),
+    seed: prng.uint32(),
+  });
+  const timed = Array.from({ length: prng.integer(2, 7) }, () => draw(prng.pick(enabled)));
+  const triggers = COMMON_TRIGGERS.filter(() => prng.chance(0.2));
+  if (workloads.includes('compaction')) triggers.push('swap');
+  if (kinds.includes('clientFault')) triggers.push('coordinatorWrite');
+  if (timed.some(({ kind }) => kind === 'wipedDisk')) triggers.push('voterChange');
+  const faults = enabled.filter(
+    (kind) => categoryOf(kind) === 'fault' && kind !== 'permanentOneWay',
+  );
+  const aimed = triggers.map((trigger) => ({
+    ...draw(prng.pick(prng.chance(0.7) ? sudden : faults)),
+    // Most of these moments are caused by another step.
+    atMs: prng.pick(timed).atMs,
+    trigger,
+  }));
+  return [...timed, ...aimed].sort((one, other) => one.atMs - other.atMs);
+}
+
+function drawSettings(prng: Prng): Record<string, string> {
+  const choices = {
+    'log.retention.check.interval.ms': [200, 1_000],
+    'log.index.interval.bytes': [0, 500],
+    'log.segment.bytes': [64 * KIB],
+    'log.young.bytes.max': [0, 0, 8 * KIB],
+    'log.scrub.interval.ms': [1_000, 3_000],
+    'log.cleaner.io.max.bytes.per.second': [64 * KIB],
+    'replica.lag.time.max.ms': [400, 800],
+    'leader.handback.delay.ms': [0, 500],
+  };
+  const chosen = Object.entries(choices).filter(() => prng.chance(0.5));
+  return Object.fromEntries(chosen.map(([name, values]) => [name, String(prng.pick(values))]));
+}
+
+const drawLoad = (prng: Prng): LoadPlan => ({
+  producers: prng.integer(1, 2),
+  sendEveryMs: prng.pick([20, 40, 80]),
+  lingerMs: prng.pick([0, 5]),
+  valueBytesMax: prng.pick([20, 500, 8_000]),
+  deliveryTimeoutMs: prng.pick([120_000, 2_000]),
+  oldestMs: prng.pick([0, 0, 0, HOUR_MS, 400 * DAY_MS, -HOUR_MS / 2, -2 * HOUR_MS]),
+  follows: prng.chance(0.5),
+  ...(prng.chance(0.2) && {
+    limits: { batchBytes: KIB, maxRecordBytes: 9 * KIB, bufferBytes: 32 * KIB },
+  }),
+});

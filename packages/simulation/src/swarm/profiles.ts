@@ -1,0 +1,92 @@
+/** A profile says what the plans of its seeds are drawn from. */
+import { DAMAGE, DISK_FAULTS, NETWORK_FAULTS, OPERATIONS, PROCESS_FAULTS } from './swarm-plan.ts';
+import type { StepKind, WorkloadName } from './swarm-plan.ts';
+
+export type ProfileName =
+  | 'mixed'
+  | 'replication'
+  | 'quorum'
+  | 'disks'
+  | 'power-cuts'
+  | 'admin'
+  | 'compaction'
+  | 'groups'
+  | 'transactions'
+  | 'queues'
+  | 'idle';
+
+export interface Profile {
+  readonly description: string;
+  /** Each seed enables a few of them. */
+  readonly kinds: readonly StepKind[];
+  /** The chance that a run has each workload. */
+  readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
+  /** Default: a few seconds. */
+  readonly durationMs?: number;
+}
+
+const OUTAGES = [...PROCESS_FAULTS, ...NETWORK_FAULTS];
+const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE, ...OPERATIONS];
+const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
+
+export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
+  mixed: {
+    description: 'all faults, admin operations and workloads',
+    kinds: ALL,
+    workloads: {
+      ...RECORDS,
+      outsider: 0.05,
+      compaction: 0.1,
+      groups: 0.12,
+      transactions: 0.1,
+      queues: 0.1,
+    },
+  },
+  replication: {
+    description: 'records, while processes and the network fail',
+    kinds: [...OUTAGES, 'slowDisk', 'hungDisk'],
+    workloads: RECORDS,
+  },
+  quorum: {
+    description: 'changes of the metadata, while voters fail and are replaced',
+    kinds: [...OUTAGES, 'wipedDisk', 'olderDisk', 'slowDisk', 'create', 'recreate', 'alter'],
+    workloads: { sdk: 0.3, outsider: 0.2 },
+  },
+  disks: {
+    description: 'records on slow, full, failing and damaged disks',
+    kinds: [...DISK_FAULTS, ...DAMAGE, 'powerCut', 'powerCutAll'],
+    workloads: RECORDS,
+  },
+  'power-cuts': {
+    description: 'records, while the whole cluster loses power',
+    kinds: ['powerCutAll'],
+    workloads: RECORDS,
+  },
+  admin: {
+    description: 'admin operations, while nodes fail',
+    kinds: [...OPERATIONS, 'powerCut', 'pause', 'isolate'],
+    workloads: RECORDS,
+  },
+  compaction: {
+    description: 'a compacted topic under all faults',
+    kinds: ALL,
+    workloads: { compaction: 1 },
+  },
+  groups: {
+    description: 'a consumer group under all faults',
+    kinds: ALL,
+    workloads: { groups: 1 },
+  },
+  transactions: {
+    description: 'transactions under all faults',
+    kinds: ALL,
+    workloads: { transactions: 1 },
+  },
+  queues: { description: 'a queue under all faults', kinds: ALL, workloads: { queues: 1 } },
+  idle: {
+    description: 'five minutes without load or faults',
+    kinds: [],
+    workloads: {},
+    durationMs: 300_000,
+  },
+};

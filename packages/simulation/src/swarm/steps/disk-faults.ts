@@ -1,0 +1,124 @@
+/** Slow, hung and full disks, and the faults that destroy data. */
+import { drawSync, injureFile, loseDirectory } from '../../scenarios/hostile-disk.ts';
+import type { FileInjury } from '../../scenarios/hostile-disk.ts';
+import { hostOf } from '../../simulated-cluster.ts';
+import type { SimulatedDisk } from '../../simulated-disk.ts';
+import type { DiskFault } from '../swarm-plan.ts';
+import { crash } from './process-faults.ts';
+import { exclusive } from './step-context.ts';
+import type { Action, StepContext } from './step-context.ts';
+
+const REGISTRATION_MS = 1_500;
+
+export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
+  slowDisk: exclusive('latency', 'node', async ({ nodes, plan, id, prng, wait }) => {
+    const { disk } = nodes.replica(id);
+    const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
+    disk.latency = { sync: slow, read: slow };
+    await wait();
+    disk.latency = plan.diskLatency;
+  }),
+  hungDisk: exclusive('latency', 'node', async ({ nodes, id, wait }) => {
+    const { disk } = nodes.replica(id);
+    disk.hang();
+    await wait();
+    disk.unhang();
+  }),
+  fullDisk: exclusive('disk', 'node', async (context) => {
+    const { disk } = context.nodes.replica(context.id);
+    const { capacityBytes } = disk;
+    disk.capacityBytes = disk.usedBytes + context.prng.pick([0, 100, 20_000]);
+    await whileFailing(context);
+    disk.capacityBytes = capacityBytes;
+  }),
+  bitFlip: injury('bitFlip'),
+  zeroedSector: injury('zeroedSector'),
+  lostTail: injury('lostTail'),
+  vanishedFile: injury('vanishedFile'),
+  misdirectedWrite: injury('misdirectedWrite'),
+  vanishedDirectory: damage((context) =>
+    atRest(context, () => {
+      const { disk, dataDir } = context.nodes.replica(context.id);
+      injured(context, `lost the directory ${loseDirectory(disk, dataDir, context.prng)}`);
+    }),
+  ),
+  // The quorum removes a wiped voter, and adds it again with its new identity.
+  wipedDisk: damage((context) => atRest(context, () => context.nodes.wipe(context.id))),
+  olderDisk: damage(restoreOlderDisk),
+  failingSync: errors((disk, { prng }) => disk.fail({ operation: 'datasync', ...drawSync(prng) })),
+  failingReads: errors((disk, { prng }) => (disk.errorRates.read = prng.pick([0.02, 0.5]))),
+  failingWrites: errors((disk, { prng }) => (disk.errorRates.write = prng.pick([0.02, 0.5]))),
+};
+
+function damage(action: Action): Action {
+  return exclusive('disk', 'node', async (context) => {
+    const { monitor, lines } = context.nodes;
+    if (monitor.damage.isOlderCopy) return 'skipped';
+    monitor.damage.node = context.id;
+    lines.damaged(hostOf(context.id));
+    return action(context);
+  });
+}
+
+function injured({ world, nodes, id }: StepContext, what: string): void {
+  nodes.monitor.damage.injured(id);
+  world.note('injury', hostOf(id), what);
+}
+
+/** Changes the disk while the node is down. */
+function atRest(context: StepContext, change: () => void): Promise<void> {
+  const wait = (): Promise<void> => context.wait().then(change);
+  return crash({ ...context, wait }, { unsynced: context.prng.pick(['keep', 'lose']) });
+}
+
+/** Damages one file of a node, which may be running. */
+function injury(kind: FileInjury): Action {
+  return damage(async (context) => {
+    const { nodes, id, prng } = context;
+    const { disk, dataDir } = nodes.replica(id);
+    const change = (): void => {
+      const file = injureFile(disk, dataDir, kind, prng);
+      if (file !== undefined) injured(context, `${kind}: ${file.what} of ${file.path}`);
+    };
+    if (prng.chance(0.5)) await atRest(context, change);
+    else change();
+  });
+}
+
+/** An operator restarts the node when its disk works again. */
+function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): Action {
+  return damage(async (context) => {
+    const { disk } = context.nodes.replica(context.id);
+    injured(context, 'the disk returns errors');
+    begin(disk, context);
+    await whileFailing(context);
+    disk.clearFaults();
+    await crash(
+      { ...context, wait: () => Promise.resolve() },
+      { unsynced: context.prng.pick(['keep', 'lose']) },
+    );
+  });
+}
+
+async function whileFailing({ nodes, id, wait }: StepContext): Promise<void> {
+  nodes.failing.add(id);
+  await wait();
+  nodes.failing.delete(id);
+}
+
+/** An older copy can only be recognised if the broker has registered again since. */
+async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
+  const { world, nodes, plan, id } = context;
+  const { disk } = nodes.replica(id);
+  if (id >= plan.brokers || !nodes.observed.serves(id) || nodes.observed.injured.has(id))
+    return 'skipped';
+  const older = disk.snapshot();
+  await crash(context, { unsynced: 'keep' });
+  await world.sleep(REGISTRATION_MS);
+  if (!nodes.observed.serves(id)) return 'skipped';
+  return atRest(context, () => {
+    disk.restore(older);
+    injured(context, 'the disk was replaced by an older copy');
+    nodes.monitor.damage.isOlderCopy = true;
+  });
+}

@@ -1,0 +1,66 @@
+/** Recognises the moments that faults wait for, by log lines and by disk operations. */
+import type { ReplicaOnDisk } from '../../replica-checker.ts';
+import type { DiskOperation } from '../../simulated-disk-port.ts';
+import { watchAppends } from '../../stage/log-recorder.ts';
+import type { LogLine, World } from '../../world.ts';
+import type { Trigger } from '../swarm-plan.ts';
+
+/** By log event: the moment, and the field that names the node concerned. */
+const LINES = new Map<string, readonly [Trigger, string]>([
+  ['snapshot of the metadata log installed', ['snapshotInstall', 'node']],
+  ['leadership returned to the preferred replica', ['handBack', 'to']],
+  ['broker registered', ['registration', 'broker']],
+  ['leader elected', ['election', 'to']],
+  ['became the active controller', ['controllerElection', 'node']],
+  ['in-sync set grown', ['isrGrown', 'node']],
+  ['members of the quorum changed', ['voterChange', 'node']],
+  ['truncated to follow the leader', ['truncation', 'node']],
+]);
+const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
+  ['truncation', 'truncate', /\.log$/],
+  // A snapshot of its own, or one from the leader.
+  ['snapshot', 'write', /\/quorum\/.*\.checkpoint/],
+  ['swap', 'rename', /\.compacted/],
+  ['segmentRoll', 'open', /-\d+\/0*[1-9]\d*\.log$/],
+];
+
+export class Moments {
+  readonly #waiting = new Map<Trigger, ((node: number | undefined) => void)[]>();
+
+  constructor(world: World, replicas: readonly ReplicaOnDisk[]) {
+    for (const { broker, disk } of replicas) {
+      disk.operationListeners.add((operation, path) => {
+        for (const [trigger, wanted, paths] of OPERATIONS) {
+          if (operation === wanted && this.#waiting.has(trigger) && paths.test(path))
+            this.#reached(trigger, broker);
+        }
+      });
+      watchAppends(world, disk, (partition) => {
+        if (partition.startsWith('__')) this.#reached('coordinatorWrite', broker);
+      });
+    }
+  }
+
+  /** Resolves with the node concerned; undefined: the moment did not come before `close`. */
+  next(trigger: Trigger): Promise<number | undefined> {
+    return new Promise((resolve) =>
+      this.#waiting.set(trigger, [...(this.#waiting.get(trigger) ?? []), resolve]),
+    );
+  }
+
+  logged({ event, fields }: LogLine): void {
+    const [trigger, field = ''] = LINES.get(event) ?? [];
+    const node = fields[field];
+    if (trigger !== undefined && typeof node === 'number' && node >= 0)
+      this.#reached(trigger, node);
+  }
+
+  close(): void {
+    for (const trigger of this.#waiting.keys()) this.#reached(trigger, undefined);
+  }
+
+  #reached(trigger: Trigger, node: number | undefined): void {
+    for (const resolve of this.#waiting.get(trigger) ?? []) resolve(node);
+    this.#waiting.delete(trigger);
+  }
+}

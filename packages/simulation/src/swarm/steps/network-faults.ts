@@ -1,0 +1,78 @@
+/** Cuts, delays and broken connections. */
+import { hostOf } from '../../simulated-cluster.ts';
+import type { LinkProfile } from '../../simulated-connection.ts';
+import type { NetworkFault } from '../swarm-plan.ts';
+import { exclusive } from './step-context.ts';
+import type { Action, StepContext } from './step-context.ts';
+
+/** TCP sends a lost packet again within this time. */
+const RETRANSMISSION_MS = 200;
+
+export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
+  isolate: (context) => separate(context, [hostOf(context.id)], othersOf(context)),
+  partition: (context) => {
+    const { nodes, id, prng } = context;
+    const side = nodes.members.filter((each) => each === id || prng.chance(0.3)).map(hostOf);
+    // A node that is on neither side reaches both.
+    return separate(
+      context,
+      side,
+      othersOf(context).filter((host) => !side.includes(host) && prng.chance(0.8)),
+    );
+  },
+  oneWay: async (context) => {
+    const end = cutOneWay(context, othersOf(context));
+    await context.wait();
+    end();
+  },
+  permanentOneWay: async (context) => {
+    const { cuts, nodes, id, prng, wait } = context;
+    if (cuts.endPermanent !== undefined) return 'skipped';
+    const others = nodes.members.filter((each) => each !== id).map(hostOf);
+    cuts.endPermanent = cutOneWay(context, prng.chance(0.5) ? others : [prng.pick(others)]);
+    return wait();
+  },
+  clog: degrade(({ prng }) => ({
+    meanMs: prng.between(10, 100),
+    bytesPerMs: prng.pick([100, 5_000]),
+  })),
+  packetLoss: degrade(({ prng }) => ({
+    tailChance: prng.between(0, 0.3),
+    tailMs: RETRANSMISSION_MS,
+    breakChance: prng.pick([0, 0.02]),
+  })),
+  brokenConnections: (context) => {
+    for (const host of othersOf(context))
+      context.world.network.breakConnections(hostOf(context.id), host);
+    return Promise.resolve();
+  },
+};
+
+/** The other nodes, with or without the clients. */
+function othersOf({ world, nodes, id, prng }: StepContext): string[] {
+  const hosts = prng.chance(0.5) ? nodes.cluster.hosts : world.processes.map(({ name }) => name);
+  return hosts.filter((host) => host !== hostOf(id));
+}
+
+async function separate(
+  { cuts, wait }: StepContext,
+  one: string[],
+  other: string[],
+): Promise<void> {
+  const ends = [cuts.block(one, other), cuts.block(other, one)];
+  await wait();
+  for (const end of ends) end();
+}
+
+function cutOneWay({ cuts, id, prng }: StepContext, others: string[]): () => void {
+  return prng.chance(0.5) ? cuts.block([hostOf(id)], others) : cuts.block(others, [hostOf(id)]);
+}
+
+function degrade(draw: (context: StepContext) => Partial<LinkProfile>): Action {
+  return exclusive('links', 'cluster', async (context) => {
+    const { world, plan, wait } = context;
+    world.network.setProfile({ ...plan.network, ...draw(context) });
+    await wait();
+    world.network.setProfile(plan.network);
+  });
+}

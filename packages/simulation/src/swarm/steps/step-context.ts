@@ -1,0 +1,44 @@
+/** What faults, admin operations and workloads can use. */
+import type { Relevo } from '@relevo/client/relevo';
+import type { Prng } from '../../prng.ts';
+import type { HostileTopics } from '../../scenarios/hostile-topics.ts';
+import type { World } from '../../world.ts';
+import type { SwarmCluster } from '../swarm-cluster.ts';
+import type { SwarmPlan } from '../swarm-plan.ts';
+import type { Cuts } from './cuts.ts';
+
+export interface Swarm {
+  readonly world: World;
+  readonly plan: SwarmPlan;
+  readonly nodes: SwarmCluster;
+  readonly client: Relevo;
+  readonly topics: HostileTopics;
+  readonly cuts: Cuts;
+  /** Each hurts a client of one workload, and resolves when that is over. */
+  readonly clientFaults: ((prng: Prng) => Promise<void>)[];
+  /** What running steps have claimed; see `exclusive`. */
+  readonly claimed: Set<string>;
+  /** Adds to the coverage table. */
+  readonly count: (what: string) => void;
+}
+
+export interface StepContext extends Swarm {
+  /** The node to hit. */
+  readonly id: number;
+  readonly prng: Prng;
+  /** Resolves after the duration of the step. */
+  readonly wait: () => Promise<void>;
+}
+
+/** Resolves when the step is over. `skipped`: it was not possible at this moment. */
+export type Action = (context: StepContext) => Promise<'skipped' | void>;
+
+/** Skips the action while another step changes the same thing, of the same node or of the cluster. */
+export const exclusive =
+  (what: string, scope: 'node' | 'cluster', action: Action): Action =>
+  async (context) => {
+    const key = scope === 'node' ? `${what} ${context.id}` : what;
+    if (context.claimed.has(key)) return 'skipped';
+    context.claimed.add(key);
+    return action(context).finally(() => context.claimed.delete(key));
+  };

@@ -1,0 +1,161 @@
+/**
+ * What a run of the swarm does, as plain data. Any entry of `topics`, `workloads`, `steps` and `settings` can be
+ * removed: the rest is still a valid plan.
+ */
+import type { LoadPlan, TopicPlan } from '../scenarios/hostile-plan.ts';
+import type { LinkProfile } from '../simulated-connection.ts';
+import type { DiskLatency } from '../simulated-disk.ts';
+
+export const PROCESS_FAULTS = [
+  'kill',
+  'powerCut',
+  'silentPowerCut',
+  'powerCutAll',
+  'pause',
+  'slowCpu',
+  'clockJump',
+  'clientFault',
+] as const;
+export const NETWORK_FAULTS = [
+  'isolate',
+  'oneWay',
+  'partition',
+  'permanentOneWay',
+  'clog',
+  'packetLoss',
+  'brokenConnections',
+] as const;
+export const DISK_FAULTS = ['slowDisk', 'hungDisk', 'fullDisk'] as const;
+/** These destroy data. In one run they all hit the same node, so an intact copy always remains. */
+export const DAMAGE = [
+  'bitFlip',
+  'zeroedSector',
+  'lostTail',
+  'vanishedFile',
+  'misdirectedWrite',
+  'vanishedDirectory',
+  'wipedDisk',
+  'olderDisk',
+  'failingSync',
+  'failingReads',
+  'failingWrites',
+] as const;
+export const OPERATIONS = [
+  'create',
+  'delete',
+  'recreate',
+  'grow',
+  'alter',
+  'deleteRecords',
+  'electLeaders',
+  'addBroker',
+  'removeBroker',
+  'rollingRestart',
+  'rollingUpgrade',
+] as const;
+/** The moments that a fault can wait for. */
+export const TRIGGERS = [
+  'truncation',
+  'snapshot',
+  'snapshotInstall',
+  'swap',
+  'segmentRoll',
+  'handBack',
+  'registration',
+  'election',
+  'controllerElection',
+  'isrGrown',
+  'voterChange',
+  'coordinatorWrite',
+] as const;
+export const WORKLOADS = [
+  'sdk',
+  'kafka',
+  'plain',
+  'probes',
+  'outsider',
+  'compaction',
+  'groups',
+  'transactions',
+  'queues',
+] as const;
+
+export type ProcessFault = (typeof PROCESS_FAULTS)[number];
+export type NetworkFault = (typeof NETWORK_FAULTS)[number];
+export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number];
+export type Operation = (typeof OPERATIONS)[number];
+export type StepKind = ProcessFault | NetworkFault | DiskFault | Operation;
+export type Trigger = (typeof TRIGGERS)[number];
+export type WorkloadName = (typeof WORKLOADS)[number];
+
+/** A fault or an admin operation. Steps may overlap. */
+export interface Step {
+  readonly kind: StepKind;
+  /** From the start of the workloads. */
+  readonly atMs: number;
+  readonly lastsMs: number;
+  /** A number is taken modulo the number of nodes. `leader`: of some partition. */
+  readonly node: number | 'leader' | 'controller';
+  /** From `atMs` on the step waits for this moment, and hits the node that it concerns. */
+  readonly trigger?: Trigger;
+  /** Seeds the step's own choices. */
+  readonly seed: number;
+}
+
+/** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers. */
+export interface Layout {
+  readonly nodes: number;
+  readonly brokers: number;
+  readonly voters: number;
+}
+
+export interface SwarmPlan extends Layout {
+  /** The workloads run at least this long, and until all steps have ended. */
+  readonly durationMs: number;
+  readonly network: LinkProfile;
+  readonly diskLatency: DiskLatency;
+  readonly clockDrift: number;
+  /** The size of clock jumps. */
+  readonly clockJumpMs: number;
+  readonly snapshotEntries: number;
+  /** Of all nodes. */
+  readonly settings: Readonly<Record<string, string>>;
+  /** What the workloads `sdk` and `kafka` write to `topics`. */
+  readonly load: LoadPlan;
+  readonly topics: readonly TopicPlan[];
+  /** At most one of `transactions` and `queues`: the checkers of each expect only their own transactions. */
+  readonly workloads: readonly WorkloadName[];
+  readonly steps: readonly Step[];
+}
+
+/** Smallest first. */
+export const LAYOUTS: readonly Layout[] = [
+  { nodes: 3, brokers: 3, voters: 3 },
+  { nodes: 5, brokers: 3, voters: 3 },
+  { nodes: 5, brokers: 5, voters: 3 },
+  { nodes: 5, brokers: 5, voters: 5 },
+  { nodes: 7, brokers: 4, voters: 3 },
+  { nodes: 7, brokers: 5, voters: 5 },
+  { nodes: 7, brokers: 7, voters: 7 },
+];
+
+export const isDamage = (kind: StepKind): boolean => DAMAGE.some((each) => each === kind);
+
+export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
+  OPERATIONS.some((each) => each === kind) ? 'admin' : 'fault';
+
+/** The same plan on fewer nodes, smallest first. */
+export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>
+  LAYOUTS.filter(({ nodes }) => nodes < plan.nodes).map((layout) => ({ ...plan, ...layout }));
+
+export const describeLayout = ({ nodes, brokers, voters }: Layout): string =>
+  `${nodes} nodes (${brokers} brokers, ${voters} voters)`;
+
+export const describePlan = (plan: SwarmPlan): string[] => [
+  `${describeLayout(plan)}, ${plan.durationMs} ms, workloads: ${plan.workloads.join(', ') || 'none'}`,
+  ...plan.topics.map((topic) => `topic ${JSON.stringify(topic)}`),
+  ...plan.steps.map(({ kind, atMs, lastsMs, node, trigger }) => {
+    const where = trigger === undefined ? `node: ${node}` : `at the next ${trigger}`;
+    return `at ${atMs} ms: ${kind}${categoryOf(kind) === 'admin' ? '' : ` for ${lastsMs} ms, ${where}`}`;
+  }),
+];

@@ -1,0 +1,124 @@
+/** Fits the workloads of the other scenarios into the swarm. Each brings its own checkers. */
+import { CompactedKeys, COMPACTED_PARTITION } from '../compacted-keys.ts';
+import { GroupWorkload } from '../group-workload.ts';
+import { QueueWorkload } from '../queues/queue-workload.ts';
+import { startOutsider } from '../scenarios/forging-outsider.ts';
+import type { WorkloadFigures } from '../stage/staged-run.ts';
+import { TransactionWorkload } from '../transactions/transaction-workload.ts';
+import type { Swarm } from './steps/step-context.ts';
+import { WITHIN_MS } from './swarm-cluster.ts';
+import type { WorkloadName } from './swarm-plan.ts';
+
+const PROBE_MS = 50;
+
+/** Called when the faults are over. Stops the workload, and rejects if it finds an anomaly. */
+export type Finish = () => Promise<WorkloadFigures | void>;
+
+/** The workloads that are not listed use the topics of the plan: see `records.ts`. */
+export const STARTERS: Readonly<
+  Partial<Record<WorkloadName, (swarm: Swarm) => Finish | Promise<Finish>>>
+> = {
+  probes: ({ world, nodes }) =>
+    repeat(async () => {
+      await world.sleep(PROBE_MS);
+      for (const id of nodes.members) {
+        const { alive, paused } = nodes.cluster.process(id);
+        if (alive && !paused) nodes.monitor.partitions.probe(id);
+      }
+    }),
+
+  outsider: async ({ world, nodes: { cluster }, client }) => {
+    const outsider = await startOutsider(
+      { world, cluster, client },
+      { isOpen: false, pauseMs: 150 },
+    );
+    return () => outsider.stop();
+  },
+
+  compaction: async ({ world, nodes, client }) => {
+    const keys = new CompactedKeys(world, world.prng.split('compaction'));
+    // A clock jump must not make the leader refuse a record.
+    await keys.createTopic(client, { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER });
+    const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS });
+    const stop = repeat(() => keys.write(producer, 4).then(() => world.sleep(200)));
+    return async () => {
+      await stop();
+      const end = await keys.checkConsumer(client);
+      for (const replica of nodes.observed.intactReplicas(COMPACTED_PARTITION))
+        await keys.checkReplica(replica, end);
+      return { acknowledged: keys.sent, unknown: 0, failed: 0 };
+    };
+  },
+
+  groups: async ({ world, nodes, client, clientFaults }) => {
+    const prng = world.prng.split('groups');
+    const group = new GroupWorkload(world, prng, {
+      topic: 'events',
+      group: 'readers',
+      brokers: nodes.addresses,
+      partitions: prng.integer(1, 4),
+      keys: 3,
+      workMs: prng.pick([1, 20]),
+      isGentle: false,
+      speaksKafka: prng.chance(0.5),
+    });
+    await group.start(client);
+    group.members[1]?.boot();
+    clientFaults.push(async (own) => {
+      const member = own.pick(group.members.slice(0, 3));
+      const { process } = member;
+      if (!process.alive) member.boot();
+      else if (own.chance(0.5)) await process.kill({ unsynced: 'keep' });
+      else {
+        process.pause();
+        await world.sleep(own.between(100, 3_000));
+        process.resume();
+      }
+    });
+    const stop = repeat(() => world.sleep(500).then(() => group.checkCommitted(client)));
+    return async () => {
+      await Promise.all([stop(), group.stopSending()]);
+      await group.finish(client);
+      return { acknowledged: group.sent, unknown: 0, failed: 0 };
+    };
+  },
+
+  transactions: async ({ world, nodes, client, clientFaults }) => {
+    const workload = new TransactionWorkload(world, nodes.observed, nodes.addresses);
+    await workload.createTopics(client);
+    const endOutage = workload.beginOutage();
+    workload.start();
+    clientFaults.push((prng) => workload.faults.hurtClient(...prng.pick([...workload.clients])));
+    return async () => {
+      endOutage();
+      await workload.finish();
+      return workload.figures();
+    };
+  },
+
+  queues: async ({ world, plan, nodes, clientFaults }) => {
+    const workload = new QueueWorkload(world, nodes.observed, {
+      prng: world.prng.split('queues'),
+      brokers: nodes.addresses,
+      hasRetention: false,
+      clockJumpMs: plan.steps.some(({ kind }) => kind === 'clockJump') ? plan.clockJumpMs : 0,
+    });
+    await workload.start();
+    workload.stage.phase = 'faults';
+    clientFaults.push((prng) => workload.faults.hurtClient(...prng.pick([...workload.clients])));
+    return () => workload.finish().then(() => workload.figures());
+  },
+};
+
+/** Repeats `work` until the returned function is called. */
+function repeat(work: () => Promise<void>): () => Promise<void> {
+  let isStopped = false;
+  const loop = async (): Promise<void> => {
+    while (!isStopped) await work();
+  };
+  const done = loop();
+  return () => {
+    isStopped = true;
+    return done;
+  };
+}
