@@ -20,3 +20,6 @@ export const TEXT_BYTES_MAX = 32_767;
 
 /** The largest batch of a coordinator: room for the largest group, and for what is decided with it. */
 export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
+
+/** Tokens in one `Admin.VerifyReceipts` request. */
+export const RECEIPTS_PER_REQUEST_MAX = 1_000;

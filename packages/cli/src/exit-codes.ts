@@ -8,6 +8,8 @@ export const EXIT = {
   failed: 1,
   /** Invalid command line: unknown option, missing argument, value out of range. */
   usage: 2,
+  /** `verify receipt`: a record is lost, removed or aborted. Trying again does not help. */
+  recordGone: 3,
   /** Invalid configuration file or environment. */
   configuration: 78,
 } as const;

@@ -52,6 +52,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show queues and their jobs, pause them, retry dead letters',
     load: async () => (await import('./commands/queue.ts')).queueCommand,
   },
+  verify: {
+    summary: 'check receipts against the logs of all replicas',
+    load: async () => (await import('./commands/verify.ts')).verifyCommand,
+  },
   cluster: {
     summary: 'show the cluster, move leadership',
     load: async () => (await import('./commands/cluster.ts')).clusterCommand,

@@ -23,7 +23,7 @@ const relevo = (line: string): Promise<Outcome> =>
 
 async function ok(line: string): Promise<string> {
   const { exitCode, stdout, stderr } = await relevo(line);
-  expect({ exitCode, stderr }).toMatchObject({ exitCode: 0 });
+  if (exitCode !== 0) throw new Error(`"${line}" ended with ${exitCode}: ${stderr}`);
   return stdout;
 }
 
@@ -36,6 +36,13 @@ test('an operator finds the transaction that blocks readers, and aborts it', asy
     await client.producer().send({ topic: 'orders', value: 'plain' });
     expect(await ok('consume orders')).toBe('a\nb\nc\n');
     expect(await ok('consume orders --isolation read_uncommitted')).toBe('a\nb\nc\nopen\nplain\n');
+    for (const more of ['', ' --last 1', ' --from 7']) {
+      const { stderr } = await relevo(`consume orders${more}`);
+      expect(stderr).toContain('open transaction in orders-0 at offset 6');
+    }
+    for (const more of ['--max 1', '--until 6', '--isolation read_uncommitted']) {
+      expect((await relevo(`consume orders ${more}`)).stderr).toBe('');
+    }
     expect(await ok('transaction producers orders')).toContain('from offset 6');
     expect(await ok('transaction list --state Ongoing')).toMatch(/shop +Ongoing/);
     expect(await ok('transaction list --older-than 1h')).toBe('no transactions found\n');

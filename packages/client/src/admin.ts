@@ -13,7 +13,7 @@ import {
   createPartitionsRequest,
   deleteTopicRequest,
 } from '@relevo/rpc/gen/client/admin';
-import type { DescribeClusterResponse, TopicDescription } from '@relevo/rpc/gen/client/admin';
+import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import {
   checkBroker,
@@ -37,6 +37,15 @@ import type {
   OffsetsQuery,
   RecordsDeletion,
 } from './admin-options.ts';
+import type {
+  CreatedTopic,
+  DeletedRecords,
+  DescribedCluster,
+  DescribedTopic,
+  ElectionOutcome,
+  ListedOffset,
+  ListedTopic,
+} from './admin-results.ts';
 import type { AnyBrokerAnswer } from './any-broker.ts';
 import { CallFailure } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
@@ -70,82 +79,13 @@ import {
   whyNotRead,
 } from './offset-lookup.ts';
 import type { AskLeader, FoundOffset, OffsetQuery } from './offset-lookup.ts';
+import { list } from './options.ts';
 import { QueuesAdmin } from './queue/queues-admin.ts';
+import type { ReceiptCheck } from './receipts/verdict.ts';
+import { verifyReceipts } from './receipts/verify-receipts.ts';
+import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
-
-export interface CreatedTopic {
-  readonly topic: string;
-  /** Empty with `validateOnly`. */
-  readonly topicId: string;
-  readonly partitions: number;
-  readonly replicationFactor: number;
-  /** False: with `ifNotExists`, the topic was already there. */
-  readonly created: boolean;
-}
-
-export interface ListedTopic {
-  readonly topic: string;
-  readonly topicId: string;
-  readonly partitions: number;
-  readonly replicationFactor: number;
-}
-
-export interface DescribedPartition {
-  readonly partition: number;
-  /** Undefined: there is no leader. */
-  readonly leader: number | undefined;
-  readonly leaderEpoch: number;
-  /** The first is the preferred leader. */
-  readonly replicas: readonly number[];
-  readonly isr: readonly number[];
-  /** Eligible leader replicas: not in sync, but with every acknowledged record. */
-  readonly elr: readonly number[];
-  /** Replicas whose log is damaged or on a failing disk. The log of each broker says why. */
-  readonly offline: readonly number[];
-}
-
-export interface DescribedTopic {
-  readonly topic: string;
-  readonly topicId: string;
-  readonly partitions: readonly DescribedPartition[];
-  readonly config: readonly {
-    readonly name: string;
-    readonly value: string;
-    /** False: set on the topic. */
-    readonly isDefault: boolean;
-    /** `topic`, `broker` (the configuration of the broker that answered) or `default`; empty: not known. */
-    readonly source: string;
-    /** Why the setting has no effect; empty: it has one. */
-    readonly note: string;
-  }[];
-}
-
-export type DescribedCluster = DescribeClusterResponse;
-
-export interface ListedOffset {
-  readonly partition: number;
-  /** -1: no record is that recent. For `latest`, the offset that the next record will get. */
-  readonly offset: number;
-  /** Timestamp of that record; -1 for `earliest` and `latest`. */
-  readonly timestamp: number;
-  readonly leaderEpoch: number;
-}
-
-export interface DeletedRecords {
-  readonly partition: number;
-  /** The offset of the first record that is left, or of the next one. */
-  readonly earliest: number;
-}
-
-export interface ElectionOutcome {
-  readonly topic: string;
-  readonly partition: number;
-  /** The current leader; undefined: none. */
-  readonly leader: number | undefined;
-  /** Why leadership could not be moved. */
-  readonly error: RelevoError | undefined;
-}
 
 export interface AdminDeps {
   readonly ports: ClientPorts;
@@ -159,6 +99,7 @@ interface Within {
 }
 
 const TIMEOUT_MS = 30_000;
+const RECEIPTS_TIMEOUT_MS = 10_000;
 /** In `DeleteRecordsPartition.before`. */
 const ALL_RECORDS = -1;
 /** Time limit until a change appears in this client's metadata. */
@@ -348,6 +289,20 @@ export class Admin {
     const { topics, ...call } = options;
     const { brokers } = await this.describeCluster(call);
     return describeLogDirs(this.#deps.connections, brokers, topics ?? []);
+  }
+
+  /**
+   * Checks receipts, or their tokens, against the log files of every replica. The producer needs the option `receiptTokens`.
+   * Resolves to one result for each receipt, in the same order: look at its `verdict`. `timeoutMs` (default: 10,000) limits the
+   * wait for each answer of a broker; a silent replica is `unavailable`. Rejects with TIMED_OUT if no broker answers.
+   */
+  async verifyReceipts(
+    receipts: readonly VerifiableReceipt[],
+    options: AdminCallOptions = {},
+  ): Promise<readonly ReceiptCheck[]> {
+    checkCall('call of verifyReceipts', options);
+    const within = { timeoutMs: options.timeoutMs ?? RECEIPTS_TIMEOUT_MS, signal: options.signal };
+    return verifyReceipts({ ...this.#deps, ...within }, list('receipts', receipts));
   }
 
   /**

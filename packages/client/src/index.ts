@@ -64,8 +64,8 @@ export type {
   RunOptions,
 } from './group/run-options.ts';
 export type { TopicPartition, Truncation } from './topic-partition.ts';
+export type { Admin } from './admin.ts';
 export type {
-  Admin,
   CreatedTopic,
   DeletedRecords,
   DescribedCluster,
@@ -74,7 +74,7 @@ export type {
   ElectionOutcome,
   ListedOffset,
   ListedTopic,
-} from './admin.ts';
+} from './admin-results.ts';
 export type {
   DescribedGroup,
   DescribedGroupPartition,
@@ -119,6 +119,8 @@ export type {
   RedrivenJobs,
 } from './queue/queues-admin-types.ts';
 export type { LogDir, LogSize } from './log-dirs.ts';
+export type { ReceiptCheck, ReceiptVerdict, ReplicaCopy } from './receipts/verdict.ts';
+export type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 export type {
   AdminCallOptions,
   ConfigChange,

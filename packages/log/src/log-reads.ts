@@ -5,10 +5,11 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { Crc32c, Logger } from '@relevo/base/ports';
+import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
-import { LogError } from './log-error.ts';
+import { LOG_SUFFIX } from './file-names.ts';
+import { LogError, isDiskError } from './log-error.ts';
 import { ReadFault, ReadPlan } from './read-plan.ts';
 import type { ReadRequest } from './read-plan.ts';
 import type { RecentWrites } from './recent-writes.ts';
@@ -26,6 +27,7 @@ export interface ReadHost {
   readonly segments: SegmentList;
   readonly recent: RecentWrites;
   readonly deps: {
+    readonly disk: Disk;
     readonly crc32c: Crc32c;
     readonly logger: Logger;
     readonly codecs?: Decompressor;
@@ -34,6 +36,8 @@ export interface ReadHost {
   epochAt(offset: number): number;
   /** Throws when the log is not online. */
   range(): { readonly start: Offset; readonly end: Offset };
+  /** False while the log has no files of its own. */
+  hasFiles(): boolean;
   /** Changes with every truncation. */
   generation(): number;
   /** Handles damage or a failed read, and returns the error to throw. */
@@ -64,7 +68,14 @@ export class LogReads {
     if (from >= upTo) return NOTHING;
     const segment = segments.of(from);
     const request = { ...options, ...this.#check, upTo, segment };
-    return recent.covers(from) ? this.#readNow(request) : this.#readLater(request);
+    const isRecent = options.byName !== true && recent.covers(from);
+    return isRecent ? this.#readNow(request) : this.#readLater(request);
+  }
+
+  /** See `PartitionLog.readStored`. */
+  async readStored(from: Offset): Promise<Uint8Array> {
+    const upTo = this.#host.range().end;
+    return this.read({ from, upTo, maxBytes: 1, atLeastOne: true, byName: true });
   }
 
   /**
@@ -109,11 +120,13 @@ export class LogReads {
     const generation = this.#host.generation();
     const isStale = (): boolean => this.#host.generation() !== generation || segment.isRemoved;
     for (let attempt = 0; ; attempt++) {
+      let opened: DiskFile | undefined;
       try {
+        if (request.byName === true) opened = this.#openByName(segment);
         const plan = new ReadPlan(request);
         for (;;) {
           const into = request.allocate?.(plan.length);
-          const bytes = await segment.file().read(plan.position, plan.length, into);
+          const bytes = await (opened ?? segment.file()).read(plan.position, plan.length, into);
           if (isStale()) return await this.read(request);
           const found = plan.take(bytes);
           if (found !== undefined) return found;
@@ -122,7 +135,26 @@ export class LogReads {
         if (error instanceof LogError) throw error;
         if (isStale()) return this.read(request);
         this.#repairOrThrow(segment, error, attempt);
+      } finally {
+        opened?.close();
       }
+    }
+  }
+
+  #openByName(segment: Segment): DiskFile {
+    const { deps, directory } = this.#host;
+    if (!this.#host.hasFiles()) {
+      throw new LogError('offline', `the files in ${directory} are not created yet: try again`);
+    }
+    try {
+      return deps.disk.open(segment.path(LOG_SUFFIX), 'readOnly');
+    } catch (error) {
+      if (isDiskError(error, 'NOT_FOUND')) {
+        throw new ReadFault(`the file of segment ${segment.baseOffset} is missing`, false);
+      }
+      if (!(error instanceof DiskError)) throw error;
+      // Too many files may be open. That is not damage, so the log stays online.
+      throw new LogError('offline', `${error.message}: try again`, { cause: error });
     }
   }
 

@@ -529,6 +529,14 @@ export class PartitionLog {
   }
 
   /**
+   * Reads the batch with `offset`, or the one after its gap. It opens the file by name, so it notices
+   * a removed or replaced one. A young log must `settle` first. Rejects like `read`.
+   */
+  readStored(offset: Offset): Promise<Uint8Array> {
+    return this.#reads.readStored(offset);
+  }
+
+  /**
    * Reads and checks `maxBytes` from the batch that contains `offset`, asynchronously. Damage takes
    * the log offline.
    */

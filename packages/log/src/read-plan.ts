@@ -33,6 +33,8 @@ export interface ReadRequest extends BatchCheck {
   readonly upTo: Offset;
   readonly maxBytes: number;
   readonly atLeastOne: boolean;
+  /** Opens the file again, instead of using the segment's handle. Default: false. */
+  readonly byName?: boolean;
   /** Returns the memory to read into. Default: new memory. */
   readonly allocate?: Allocate | undefined;
 }

@@ -4,7 +4,7 @@ import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
 import { narrowToLast } from '../consume/last-records.ts';
 import { printJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
-import { rangesOf, type Range, type Wanted } from '../consume/ranges.ts';
+import { blockedText, rangesOf, type Range, type Wanted } from '../consume/ranges.ts';
 import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
 import {
   action,
@@ -115,6 +115,7 @@ async function consume(
   const relevo = await context.connect(context.signal);
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
+  let blocked: string | undefined;
   if (options.share !== undefined) {
     await printJobs(context, relevo, { group: options.share, topic }, writer);
   } else if (options.group !== undefined)
@@ -124,9 +125,15 @@ async function consume(
     await writeNewest(context, read, ranges, writer, options.last);
     const rest: Wanted = { ...wanted, from: 'latest' };
     if (options.follow === true) await follow(context, relevo, rest, writer, ranges);
+    else blocked = blockedText(ranges);
   } else if (options.follow === true) await follow(context, relevo, wanted, writer);
-  else await writeAll(read(await rangesOf(relevo.admin, wanted)), writer);
+  else {
+    const ranges = await rangesOf(relevo.admin, wanted);
+    await writeAll(read(ranges), writer);
+    if (!writer.done) blocked = blockedText(ranges);
+  }
   await writer.flush();
+  if (blocked !== undefined && !context.signal.aborted) context.out.note(blocked);
   if (context.out.progressTerminal) context.out.note(plural(writer.records, 'record'));
 }
 
@@ -167,7 +174,12 @@ async function* readRanges(
 ): Batches {
   const partitions = ranges
     .filter(({ start, end }) => start < end)
-    .map(({ start, end, ...place }) => ({ ...place, from: { offset: start }, until: end }));
+    .map(({ topic, partition: one, start, end }) => ({
+      topic,
+      partition: one,
+      from: { offset: start },
+      until: end,
+    }));
   if (partitions.length === 0 || context.signal.aborted) return;
   const consumer = relevo.consumer({
     partitions,

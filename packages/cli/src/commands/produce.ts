@@ -17,6 +17,7 @@ import { LineSplitter, indexOfBytes } from '../lines.ts';
 import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { Progress } from '../progress.ts';
+import { ReceiptPrinter } from '../receipt-printer.ts';
 import { bytesText, count, durationText, plural } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;
@@ -40,6 +41,7 @@ interface ProduceOptions {
   readonly acks: Acks;
   readonly linger: number;
   readonly deliverAt?: string;
+  readonly receipts?: boolean;
 }
 
 export function produceCommand(host: Host): Command {
@@ -83,6 +85,7 @@ export function produceCommand(host: Host): Command {
         integerBetween(0, 60_000),
         5,
       )
+      .option('--receipts', 'print a token for each acknowledged record, for "verify receipt"')
       .action(action(host, produce)),
   );
 }
@@ -124,6 +127,9 @@ async function produce(
   options: ProduceOptions,
 ): Promise<ExitCode> {
   const recordOf = delayed(recordParser(topic, options), options.deliverAt);
+  const receipts = options.receipts === true ? new ReceiptPrinter(context.out) : undefined;
+  if (receipts && options.acks === 'none')
+    throw usageError('--receipts needs --acks all or leader');
   const input = await openInput(context, options.file);
   let halted = false;
   // Stops reading when the user stops the command or a record fails, even if stdin is idle.
@@ -133,6 +139,7 @@ async function produce(
   };
   context.signal.addEventListener('abort', halt, { once: true });
   if (context.signal.aborted) halt();
+  if (receipts) context.out.gone.addEventListener('abort', halt, { once: true });
   const relevo = await context.connect(context.signal);
   // A producer waits for a missing topic to be created. If the name is a typo, fail now.
   await relevo.admin.describeTopic(topic);
@@ -141,12 +148,17 @@ async function produce(
     acks: options.acks,
     compression: options.compression,
     lingerMs: options.linger,
-    onDelivery: (delivery) => tally.settle(delivery),
+    receiptTokens: receipts !== undefined,
+    onDelivery: (delivery) => {
+      tally.settle(delivery);
+      receipts?.print(delivery);
+    },
   });
-  // The progress line would overwrite what a person types.
+  // The progress line would overwrite what a person types, or the receipts.
   const isTyped = input === context.host.stdin && context.host.stdin.isTTY === true;
+  const showsProgress = !isTyped && !(receipts && context.host.stdout.isTTY === true);
   const progress = new Progress(PROGRESS_EVERY_MS, (ms) => {
-    if (!isTyped) context.out.progress(tally.progressText(ms));
+    if (showsProgress) context.out.progress(tally.progressText(ms));
   }).start();
   const splitter = new LineSplitter();
   let unread: Error | null = null;
@@ -164,7 +176,7 @@ async function produce(
   if (context.signal.aborted) closeSoon();
   try {
     const drained = (): Promise<void> => producer.drained();
-    await sendLines(input, splitter, { send, drained, isHalted: () => halted }).catch(
+    await sendLines(input, splitter, { send, drained, receipts, isHalted: () => halted }).catch(
       (thrown: unknown) => {
         // A stream destroys itself on a read error. That is not the same as being stopped by `halt`.
         if (thrown === input.errored) unread = input.errored;
@@ -174,13 +186,14 @@ async function produce(
     await producer.flush();
   } finally {
     progress.stop();
-    if (!isTyped) context.out.progressDone();
+    if (showsProgress) context.out.progressDone();
     await producer.close();
     clearTimeout(closing);
     context.signal.removeEventListener('abort', closeSoon);
   }
   if (unread !== null) tally.error ??= readFailure(options.file, unread, splitter, tally);
-  return report(context, topic, tally, progress.elapsedMs);
+  tally.error ??= await receipts?.failure();
+  return report(context, { ...options, topic }, tally, progress.elapsedMs);
 }
 
 type InputRecord = Parameters<Producer['enqueue']>[0];
@@ -235,6 +248,7 @@ interface Sink {
   /** False: wait for `drained` before sending more. */
   readonly send: (line: Uint8Array) => boolean;
   readonly drained: () => Promise<void>;
+  readonly receipts: ReceiptPrinter | undefined;
   /** True: stop reading. */
   readonly isHalted: () => boolean;
 }
@@ -246,6 +260,7 @@ async function sendLines(input: Readable, splitter: LineSplitter, sink: Sink): P
       if (!sink.send(line)) await sink.drained();
       if (sink.isHalted()) return;
     }
+    await sink.receipts?.ready;
   }
   for (const line of splitter.end()) sink.send(line);
 }
@@ -303,7 +318,12 @@ function readFailure(
   );
 }
 
-function report(context: CommandContext, topic: string, tally: Tally, elapsedMs: number): ExitCode {
+function report(
+  context: CommandContext,
+  { topic, receipts }: ProduceOptions & { readonly topic: string },
+  tally: Tally,
+  elapsedMs: number,
+): ExitCode {
   const { records, failures, error } = tally;
   const rate = records / (elapsedMs / 1000);
   const result = {
@@ -314,12 +334,12 @@ function report(context: CommandContext, topic: string, tally: Tally, elapsedMs:
     recordsPerS: rate,
     partitions: tally.partitions(),
   };
-  context.out.result(
-    result,
-    () =>
-      `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
-      `${count(rate)} records/s`,
-  );
+  const summary =
+    `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
+    `${count(rate)} records/s`;
+  // With --receipts, stdout has nothing else.
+  if (receipts === true) context.out.note(context.out.json ? JSON.stringify(result) : summary);
+  else context.out.result(result, () => summary);
   if (context.signal.aborted && error !== undefined && 'code' in error && error.code === 'CLOSED') {
     const message = `stopped; ${plural(failures, 'record')} ${failures === 1 ? 'was' : 'were'} not acknowledged and may or may not have been written`;
     throw new CommandError(message, EXIT.failed, { cause: error });

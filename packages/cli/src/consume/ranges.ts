@@ -23,6 +23,8 @@ export interface Range {
   readonly partition: number;
   readonly start: number;
   readonly end: number;
+  /** Where an open transaction begins that keeps wanted records from being read. */
+  readonly blockedAt?: number;
 }
 
 interface Query {
@@ -53,10 +55,25 @@ export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly R
   return logEnds.map(({ partition, offset: logEnd }) => {
     // -1: no record is that recent, so the position is the end of the log.
     const at = (offset: number): number => (offset < 0 ? logEnd : Math.min(offset, logEnd));
-    const end = Math.min(at(ends?.(partition) ?? logEnd), readableEnds(partition));
+    const wantedEnd = at(ends?.(partition) ?? logEnd);
+    const end = Math.min(wantedEnd, readableEnds(partition));
     const start = at(starts(partition));
-    return { topic, partition, end, start };
+    const isBlocked = Math.max(start, end) < wantedEnd;
+    return { topic, partition, end, start, ...(isBlocked && { blockedAt: end }) };
   });
+}
+
+/** Says which ranges end early at an open transaction; undefined: none does. */
+export function blockedText(ranges: readonly Range[]): string | undefined {
+  const places = ranges.flatMap(({ topic, partition, blockedAt }) =>
+    blockedAt === undefined ? [] : [`${topic}-${partition} at offset ${blockedAt}`],
+  );
+  if (places.length === 0) return undefined;
+  const more = places.length > BOUNDS_SHOWN ? ` and ${places.length - BOUNDS_SHOWN} more` : '';
+  return (
+    `stopped at an open transaction in ${places.slice(0, BOUNDS_SHOWN).join(', ')}${more}; later records were ` +
+    'not read; wait with --follow, use --isolation read_uncommitted, or see "relevo transaction list"'
+  );
 }
 
 /** The same error that a broker gives with --follow. */

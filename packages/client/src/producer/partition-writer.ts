@@ -306,7 +306,8 @@ export class PartitionWriter implements ChannelUser {
     const deadlineMs = createdMs + settings.deliveryTimeoutMs;
     const { topic, partition } = this;
     const builder = new BatchBuilder(this.#capacity, (size) => pool.take(size));
-    return new ProducerBatch({ topic, partition, createdMs, deadlineMs }, builder);
+    const needsTokens = settings.receiptTokens;
+    return new ProducerBatch({ topic, partition, createdMs, deadlineMs, needsTokens }, builder);
   }
 
   #isReady(open: ProducerBatch): boolean {
@@ -440,10 +441,11 @@ export class PartitionWriter implements ChannelUser {
     this.#writtenMs = ports.clock.monotonicMs();
     this.#context.onWritten(this);
     figures.acknowledged(batch.recordCount, batch.sizeInBytes, this.#writtenMs - batch.createdMs);
+    const tokens = batch.tokens(this.topicId, answer, ports.crc32c);
     // Answered after a single attempt, so the transport no longer uses the buffer.
     const isOurs = attempts === 1 && settings.acks !== 0;
     if (batch.bytes !== undefined && isOurs) pool.give(batch.bytes);
-    batch.succeed(answer, deliver);
+    batch.succeed(answer, deliver, tokens);
     this.#context.onSettled(this, batch.sizeInBytes);
   }
 

@@ -8,6 +8,7 @@ import { BatchBuilder } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { patchProducer, readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionType } from '@relevo/record/compression';
+import { tokensOf } from '@relevo/record/receipt-token';
 import { decodeRecords } from '@relevo/record/records';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchNumbers } from '@relevo/producer/partition-producer';
@@ -31,6 +32,7 @@ export class ProducerBatch {
   /** On the monotonic clock, ms. */
   readonly createdMs: number;
   readonly deadlineMs: number;
+  readonly needsTokens: boolean;
   /** The linger time is over: send it as soon as possible. */
   due = false;
   /** The encoded batch. */
@@ -38,6 +40,8 @@ export class ProducerBatch {
   #numbers: BatchNumbers | undefined;
   #builder: BatchBuilder | undefined;
   #compressed: { type: CompressionType; records: Uint8Array } | undefined;
+  /** The records of a compressed batch, kept only for tokens. */
+  #uncompressed: Uint8Array | undefined;
   #packing = false;
   /** By position in the batch; undefined for an enqueued record. Shorter if all further records are enqueued. */
   readonly #handles: (SendHandle | undefined)[] = [];
@@ -51,6 +55,7 @@ export class ProducerBatch {
     this.partition = place.partition;
     this.createdMs = place.createdMs;
     this.deadlineMs = place.deadlineMs;
+    this.needsTokens = place.needsTokens;
     this.#builder = builder;
     this.#sizeInBytes = builder.sizeInBytes;
   }
@@ -127,6 +132,7 @@ export class ProducerBatch {
     const builder = this.#builder;
     assert(builder !== undefined && !this.#packing, 'a batch must be encoded after compression');
     const compressed = this.#compressed;
+    if (compressed && this.needsTokens) this.#uncompressed = new Uint8Array(builder.records());
     this.#builder = undefined;
     this.#compressed = undefined;
     return builder.build(
@@ -168,21 +174,32 @@ export class ProducerBatch {
     else this.#settledListeners.push(listener);
   }
 
-  succeed(answer: ProduceResponse, deliver: DeliveryHandler): void {
+  /** The tokens for the receipts. Undefined if they are not needed, or the offsets are not known. */
+  tokens(topicId: string, answer: ProduceResponse, crc32c: Crc32c): string[] | undefined {
+    if (!this.needsTokens || answer.baseOffset < 0) return undefined;
+    const { topic, partition, bytes } = this;
+    assert(bytes !== undefined, 'an acknowledged batch is encoded');
+    const sent = { topic, topicId, partition, bytes, uncompressed: this.#uncompressed };
+    return tokensOf(sent, answer, crc32c);
+  }
+
+  succeed(answer: ProduceResponse, deliver: DeliveryHandler, tokens?: readonly string[]): void {
     this.#settle();
     const { topic, partition } = this;
     const { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn } = answer;
     for (let index = 0; index < this.#handles.length; index++) {
       const handle = this.#handles[index];
       if (handle === undefined) continue;
-      handle.resolve({
+      const receipt = {
         topic,
         partition,
         offset: baseOffset < 0 ? -1 : baseOffset + index,
         leaderEpoch,
         timestamp: logAppendTimeMs >= 0 ? logAppendTimeMs : handle.timestamp,
         syncedOn,
-      });
+      };
+      const token = tokens?.[index];
+      handle.resolve(token === undefined ? receipt : Object.assign(receipt, { token }));
     }
     if (this.#enqueuedCount() > 0) {
       const recordCount = this.#recordCount;
@@ -193,6 +210,7 @@ export class ProducerBatch {
         baseOffset,
         leaderEpoch,
         syncedOn,
+        ...(tokens !== undefined && { tokens }),
         error: undefined,
       });
     }
@@ -218,6 +236,7 @@ export class ProducerBatch {
     });
     this.#settled = true;
     this.bytes = undefined;
+    this.#uncompressed = undefined;
   }
 
   #tellSettled(): void {
@@ -237,4 +256,6 @@ export interface BatchPlace {
   /** On the monotonic clock, ms. */
   readonly createdMs: number;
   readonly deadlineMs: number;
+  /** The producer has the option `receiptTokens`. */
+  readonly needsTokens: boolean;
 }

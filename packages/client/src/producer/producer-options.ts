@@ -42,6 +42,11 @@ export interface Receipt {
   readonly timestamp: number;
   /** Brokers that had the record on disk (fsynced) when it was acknowledged. */
   readonly syncedOn: readonly number[];
+  /**
+   * Identifies the record for `admin.verifyReceipts` and `relevo verify receipt`. Only with the option `receiptTokens`, and if
+   * the offset is known.
+   */
+  readonly token?: string;
 }
 
 /** The outcome of a batch of enqueued records. */
@@ -54,6 +59,8 @@ export type Delivery =
       readonly baseOffset: number;
       readonly leaderEpoch: number;
       readonly syncedOn: readonly number[];
+      /** One for each record; see `Receipt.token`. */
+      readonly tokens?: readonly string[];
       readonly error: undefined;
     }
   | {
@@ -96,6 +103,8 @@ export interface ProducerOptions<Key, Value> {
   readonly requestTimeoutMs?: number;
   /** In-flight batches per partition, 1 to 5. Default: 5. */
   readonly maxInFlight?: number;
+  /** Adds a `token` to each receipt, to verify the record later. Not with acks "none". Default: false. */
+  readonly receiptTokens?: boolean;
   /** How to write keys and values. Default: strings and bytes are sent as they are. */
   readonly serializers?: {
     readonly key?: Serializer<Key, unknown>;
@@ -136,6 +145,7 @@ export interface ProducerSettings {
   readonly deliveryTimeoutMs: number;
   readonly requestTimeoutMs: number;
   readonly maxInFlight: number;
+  readonly receiptTokens: boolean;
 }
 
 const KIB = 1024;
@@ -156,6 +166,7 @@ const NAMES: NamesOf<ProducerOptions<never, never>> = {
   deliveryTimeoutMs: true,
   requestTimeoutMs: true,
   maxInFlight: true,
+  receiptTokens: true,
   serializers: true,
   key: true,
   value: true,
@@ -175,6 +186,13 @@ export function producerSettings<Key, Value>(
   if (idempotent && acks !== 'all') {
     throw new RelevoError('INVALID_ARGUMENT', `idempotent needs acks "all", not "${acks}"`);
   }
+  const receiptTokens = flag('receiptTokens', options.receiptTokens ?? false);
+  if (receiptTokens && acks === 'none') {
+    throw new RelevoError(
+      'INVALID_ARGUMENT',
+      'receiptTokens needs acks "all" or "leader", not "none"',
+    );
+  }
   checkFunction('partitioner', options.partitioner);
   checkFunction('onDelivery', options.onDelivery);
   const { batchBytes = 64 * KIB, bufferBytes = 32 * MIB } = options;
@@ -184,6 +202,7 @@ export function producerSettings<Key, Value>(
   return {
     acks: ACKS[acks],
     idempotent,
+    receiptTokens,
     lingerMs: within('lingerMs', options.lingerMs ?? 5, 0, 60_000),
     batchBytes,
     maxRecordBytes: wholeWithin('maxRecordBytes', maxRecordBytes, batchBytes, BATCH_BYTES_MAX),

@@ -265,7 +265,7 @@ function notCurrent(known: Transaction, request: AddPartitions | EndTransaction)
       ? new ApiError('INVALID_PRODUCER_EPOCH', `${what}: initialize the producer again`)
       : new ApiError(
           'TRANSACTION_ABORTABLE',
-          `${what}: abort it in the producer too, and run it again`,
+          `${what}: start a new one (clients other than the Relevo SDK must abort this one first)`,
         );
   }
   const ids = [known.producerId, known.previousProducerId, known.nextProducerId];

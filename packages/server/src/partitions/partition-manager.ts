@@ -61,6 +61,7 @@ import { PartitionMetrics } from './partition-metrics.ts';
 import { PartitionTable } from './partition-table.ts';
 import { Reads } from './reads.ts';
 import { RecordDeletions } from './record-deletions.ts';
+import { ReceiptChecks } from './receipt-checks.ts';
 import { Reconciler } from './reconciler.ts';
 import type { RecoveryProgress } from './recoveries.ts';
 import { partitionImage } from '../metadata/partition-image.ts';
@@ -136,6 +137,7 @@ export interface PartitionsStatus {
 }
 
 export class PartitionManager implements PartitionIo {
+  readonly receipts: ReceiptChecks;
   readonly #deps: PartitionManagerDeps;
   readonly #options: PartitionManagerOptions;
   readonly #table = new PartitionTable();
@@ -214,6 +216,7 @@ export class PartitionManager implements PartitionIo {
       retentionCheckMs: options.retentionCheckMs,
     });
     const isRecovering = (): boolean => this.#reconciler.recovering !== undefined;
+    this.receipts = new ReceiptChecks(shared);
     this.#scrubber = new Scrubber({ ...shared, isRecovering }, options.scrub);
     const cleanerMetrics = new CleanerMetrics(deps.metrics);
     this.#cleaner = new Cleaner(

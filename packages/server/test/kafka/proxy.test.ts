@@ -68,7 +68,13 @@ class Cluster {
     const serve = (): never => {
       throw new Error('broker 1 leads nothing');
     };
-    const logs = { nodeId: 1, directory: 'data', freeBytes: () => 0, sizes: serve };
+    const logs = {
+      nodeId: 1,
+      directory: 'data',
+      freeBytes: () => 0,
+      sizes: serve,
+      verifyReceipts: serve,
+    };
     const silent = (): void => undefined;
     const logger = {
       debug: silent,

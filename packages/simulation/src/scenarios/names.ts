@@ -4,7 +4,7 @@
  * remaining topics is read, and each broker has the directories of its replicas and no others (N1).
  */
 import { RelevoError } from '@relevo/client/errors';
-import type { DescribedTopic } from '@relevo/client/admin';
+import type { DescribedTopic } from '@relevo/client/admin-results';
 import type { Relevo } from '@relevo/client/relevo';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Disk } from '@relevo/base/ports';

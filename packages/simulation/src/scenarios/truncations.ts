@@ -5,7 +5,7 @@
  * log.
  */
 import type { Ports, RpcError } from '@relevo/base/ports';
-import type { DescribedPartition } from '@relevo/client/admin';
+import type { DescribedPartition } from '@relevo/client/admin-results';
 import type { Consumer } from '@relevo/client/consumer/consumer';
 import { RelevoError } from '@relevo/client/errors';
 import type { Relevo } from '@relevo/client/relevo';

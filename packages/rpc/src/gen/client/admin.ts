@@ -21,6 +21,28 @@ import {
 import { type TopicMetadata, TopicMetadataCodec } from '../client/metadata.ts';
 import type { Method } from '@relevo/base/ports';
 
+/** What a replica has at the offset of a receipt. */
+export const CopyState = {
+  /** The broker has no such replica, or cannot read it now. */
+  COPY_UNAVAILABLE: 0,
+  /** The record, in the batch that the producer sent. */
+  COPY_IDENTICAL: 1,
+  /**
+   * The same key, value and headers, in a batch that has changed: compaction rewrites batches.
+   */
+  COPY_EQUAL: 2,
+  /** Compaction has removed the record at this offset. */
+  COPY_COMPACTED: 3,
+  /** The log starts after this offset. */
+  COPY_DELETED: 4,
+  /** The durable log ends before this offset. */
+  COPY_MISSING: 5,
+  /** Another record, or one of another leader epoch. */
+  COPY_DIFFERENT: 6,
+  /** The log is damaged. */
+  COPY_DAMAGED: 7,
+} as const;
+
 export interface CreateTopicRequest {
   /**
    * 1 to 249 of A-Z a-z 0-9 . _ - except "." and "..", and except reserved names: __cluster_metadata,
@@ -2136,6 +2158,215 @@ function readUnregisterBrokerResponse(decoder: Decoder, end: number): Unregister
   return {};
 }
 
+export interface VerifyReceiptsRequest {
+  /**
+   * Up to 1,000 tokens of receipts. Sort them by partition and offset, so that each batch is read once.
+   */
+  readonly tokens: readonly string[];
+}
+
+/** Creates a VerifyReceiptsRequest. Missing fields get proto3's default. */
+export const verifyReceiptsRequest = (
+  init: Partial<VerifyReceiptsRequest> = {},
+): VerifyReceiptsRequest => ({
+  tokens: init.tokens ?? [],
+});
+
+export const VerifyReceiptsRequestCodec: MessageCodec<VerifyReceiptsRequest> = messageCodec(
+  sizeVerifyReceiptsRequest,
+  writeVerifyReceiptsRequest,
+  readVerifyReceiptsRequest,
+);
+
+function sizeVerifyReceiptsRequest(message: VerifyReceiptsRequest, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.tokens) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeVerifyReceiptsRequest(message: VerifyReceiptsRequest, encoder: Encoder): void {
+  for (const item of message.tokens) {
+    encoder.byte(10);
+    encoder.string(item);
+  }
+}
+
+function readVerifyReceiptsRequest(decoder: Decoder, end: number): VerifyReceiptsRequest {
+  const tokens: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        tokens.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { tokens };
+}
+
+export interface VerifyReceiptsResponse {
+  /** The broker that answers. */
+  readonly nodeId: number;
+  /**
+   * In the order of the tokens. After about 500 ms the broker answers with what it has, at least one: send the other
+   * tokens again.
+   */
+  readonly findings: readonly ReceiptFinding[];
+}
+
+/** Creates a VerifyReceiptsResponse. Missing fields get proto3's default. */
+export const verifyReceiptsResponse = (
+  init: Partial<VerifyReceiptsResponse> = {},
+): VerifyReceiptsResponse => ({
+  nodeId: init.nodeId ?? 0,
+  findings: init.findings ?? [],
+});
+
+export const VerifyReceiptsResponseCodec: MessageCodec<VerifyReceiptsResponse> = messageCodec(
+  sizeVerifyReceiptsResponse,
+  writeVerifyReceiptsResponse,
+  readVerifyReceiptsResponse,
+);
+
+function sizeVerifyReceiptsResponse(message: VerifyReceiptsResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  for (const item of message.findings)
+    size += 1 + encoder.close(encoder.open(), sizeReceiptFinding(item, encoder));
+  return size;
+}
+
+function writeVerifyReceiptsResponse(message: VerifyReceiptsResponse, encoder: Encoder): void {
+  if (message.nodeId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.nodeId);
+  }
+  for (const item of message.findings) {
+    encoder.byte(18);
+    encoder.nested();
+    writeReceiptFinding(item, encoder);
+  }
+}
+
+function readVerifyReceiptsResponse(decoder: Decoder, end: number): VerifyReceiptsResponse {
+  let nodeId: number = 0;
+  const findings: ReceiptFinding[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        nodeId = decoder.int32();
+        break;
+      case 18:
+        findings.push(readReceiptFinding(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { nodeId, findings };
+}
+
+export interface ReceiptFinding {
+  readonly state: number;
+  /** Details for people; may be empty. */
+  readonly message: string;
+  /**
+   * The replica has the record below its high watermark, and not in an open or aborted transaction.
+   */
+  readonly committed: boolean;
+  /** The replica has the record in an aborted transaction. */
+  readonly aborted: boolean;
+  /**
+   * With COPY_MISSING and COPY_DIFFERENT: this replica leads the partition, so it will not get the record later.
+   */
+  readonly lost: boolean;
+}
+
+/** Creates a ReceiptFinding. Missing fields get proto3's default. */
+export const receiptFinding = (init: Partial<ReceiptFinding> = {}): ReceiptFinding => ({
+  state: init.state ?? 0,
+  message: init.message ?? '',
+  committed: init.committed ?? false,
+  aborted: init.aborted ?? false,
+  lost: init.lost ?? false,
+});
+
+export const ReceiptFindingCodec: MessageCodec<ReceiptFinding> = messageCodec(
+  sizeReceiptFinding,
+  writeReceiptFinding,
+  readReceiptFinding,
+);
+
+function sizeReceiptFinding(message: ReceiptFinding, encoder: Encoder): number {
+  let size = 0;
+  if (message.state !== 0) size += 1 + int32Size(message.state);
+  if (message.message !== '') size += 1 + encoder.stringSize(message.message);
+  if (message.committed) size += 1 + 1;
+  if (message.aborted) size += 1 + 1;
+  if (message.lost) size += 1 + 1;
+  return size;
+}
+
+function writeReceiptFinding(message: ReceiptFinding, encoder: Encoder): void {
+  if (message.state !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.state);
+  }
+  if (message.message !== '') {
+    encoder.byte(18);
+    encoder.string(message.message);
+  }
+  if (message.committed) {
+    encoder.byte(24);
+    encoder.bool(message.committed);
+  }
+  if (message.aborted) {
+    encoder.byte(32);
+    encoder.bool(message.aborted);
+  }
+  if (message.lost) {
+    encoder.byte(40);
+    encoder.bool(message.lost);
+  }
+}
+
+function readReceiptFinding(decoder: Decoder, end: number): ReceiptFinding {
+  let state: number = 0;
+  let message: string = '';
+  let committed: boolean = false;
+  let aborted: boolean = false;
+  let lost: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        state = decoder.int32();
+        break;
+      case 18:
+        message = decoder.string();
+        break;
+      case 24:
+        committed = decoder.bool();
+        break;
+      case 32:
+        aborted = decoder.bool();
+        break;
+      case 40:
+        lost = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { state, message, committed, aborted, lost };
+}
+
 export interface AdminService {
   readonly createTopic: Method<CreateTopicRequest, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
@@ -2148,6 +2379,11 @@ export interface AdminService {
    * The sizes of the logs on the broker that is called. It knows only its own: ask each broker.
    */
   readonly describeLogDirs: Method<DescribeLogDirsRequest, DescribeLogDirsResponse, 'unary'>;
+  /**
+   * Compares receipts with the log files of the broker that is called: ask each replica. See docs/receipts.md. Fails with
+   * INVALID_REQUEST if a token is mistyped, and with THROTTLED if the broker has too many of these calls.
+   */
+  readonly verifyReceipts: Method<VerifyReceiptsRequest, VerifyReceiptsResponse, 'unary'>;
   /** Moves leadership to the preferred (first) replica of the partitions, if it is in sync. */
   readonly electPreferredLeaders: Method<
     ElectPreferredLeadersRequest,
@@ -2208,6 +2444,13 @@ export const AdminService: AdminService = {
     audience: 'client',
     request: fromClients(DescribeLogDirsRequestCodec),
     response: DescribeLogDirsResponseCodec,
+  },
+  verifyReceipts: {
+    path: '/relevo.client.v1.Admin/VerifyReceipts',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(VerifyReceiptsRequestCodec),
+    response: VerifyReceiptsResponseCodec,
   },
   electPreferredLeaders: {
     path: '/relevo.client.v1.Admin/ElectPreferredLeaders',

@@ -540,6 +540,8 @@ export interface SendRequest {
    * FAILED_PRECONDITION (OUT_OF_ORDER_SEQUENCE_NUMBER).
    */
   readonly sequence: number | undefined;
+  /** Adds a token to each receipt. */
+  readonly receiptTokens: boolean;
 }
 
 /** Creates a SendRequest. Missing fields get proto3's default. */
@@ -552,6 +554,7 @@ export const sendRequest = (init: Partial<SendRequest> = {}): SendRequest => ({
   producerEpoch: init.producerEpoch,
   partition: init.partition,
   sequence: init.sequence,
+  receiptTokens: init.receiptTokens ?? false,
 });
 
 export const SendRequestCodec: MessageCodec<SendRequest> = messageCodec(
@@ -571,6 +574,7 @@ function sizeSendRequest(message: SendRequest, encoder: Encoder): number {
   if (message.producerEpoch !== undefined) size += 1 + int32Size(message.producerEpoch);
   if (message.partition !== undefined) size += 1 + int32Size(message.partition);
   if (message.sequence !== undefined) size += 1 + int32Size(message.sequence);
+  if (message.receiptTokens) size += 1 + 1;
   return size;
 }
 
@@ -608,6 +612,10 @@ function writeSendRequest(message: SendRequest, encoder: Encoder): void {
     encoder.byte(64);
     encoder.int32(message.sequence);
   }
+  if (message.receiptTokens) {
+    encoder.byte(72);
+    encoder.bool(message.receiptTokens);
+  }
 }
 
 function readSendRequest(decoder: Decoder, end: number): SendRequest {
@@ -619,6 +627,7 @@ function readSendRequest(decoder: Decoder, end: number): SendRequest {
   let producerEpoch: number | undefined = undefined;
   let partition: number | undefined = undefined;
   let sequence: number | undefined = undefined;
+  let receiptTokens: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -646,12 +655,25 @@ function readSendRequest(decoder: Decoder, end: number): SendRequest {
       case 64:
         sequence = decoder.int32();
         break;
+      case 72:
+        receiptTokens = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, records, acks, timeoutMs, producerId, producerEpoch, partition, sequence };
+  return {
+    topic,
+    records,
+    acks,
+    timeoutMs,
+    producerId,
+    producerEpoch,
+    partition,
+    sequence,
+    receiptTokens,
+  };
 }
 
 export interface Receipt {
@@ -660,6 +682,10 @@ export interface Receipt {
   readonly leaderEpoch: number;
   readonly timestampMs: number;
   readonly syncedOn: readonly number[];
+  /**
+   * Only with receipt_tokens: identifies the record for Admin.VerifyReceipts and `relevo verify receipt`.
+   */
+  readonly token: string | undefined;
 }
 
 /** Creates a Receipt. Missing fields get proto3's default. */
@@ -669,6 +695,7 @@ export const receipt = (init: Partial<Receipt> = {}): Receipt => ({
   leaderEpoch: init.leaderEpoch ?? 0,
   timestampMs: init.timestampMs ?? 0,
   syncedOn: init.syncedOn ?? [],
+  token: init.token,
 });
 
 export const ReceiptCodec: MessageCodec<Receipt> = messageCodec(
@@ -689,6 +716,7 @@ function sizeReceipt(message: Receipt, encoder: Encoder): number {
     for (const item of message.syncedOn) packed += int32Size(item);
     size += 1 + encoder.close(place, packed);
   }
+  if (message.token !== undefined) size += 1 + encoder.stringSize(message.token);
   return size;
 }
 
@@ -714,6 +742,10 @@ function writeReceipt(message: Receipt, encoder: Encoder): void {
     encoder.nested();
     for (const item of message.syncedOn) encoder.int32(item);
   }
+  if (message.token !== undefined) {
+    encoder.byte(50);
+    encoder.string(message.token);
+  }
 }
 
 function readReceipt(decoder: Decoder, end: number): Receipt {
@@ -722,6 +754,7 @@ function readReceipt(decoder: Decoder, end: number): Receipt {
   let leaderEpoch: number = 0;
   let timestampMs: number = 0;
   const syncedOn: number[] = [];
+  let token: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -743,12 +776,15 @@ function readReceipt(decoder: Decoder, end: number): Receipt {
       case 42:
         for (const packed = decoder.end(); decoder.at < packed;) syncedOn.push(decoder.int32());
         break;
+      case 50:
+        token = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { partition, offset, leaderEpoch, timestampMs, syncedOn };
+  return { partition, offset, leaderEpoch, timestampMs, syncedOn, token };
 }
 
 export interface SendResponse {

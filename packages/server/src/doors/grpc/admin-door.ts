@@ -5,6 +5,7 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
+  CopyState,
   AdminService as methods,
   alterTopicConfigResponse,
   createPartitionsResponse,
@@ -12,6 +13,7 @@ import {
   deleteTopicResponse,
   describeClusterResponse,
   describeLogDirsResponse,
+  receiptFinding,
   describeTopicsResponse,
   electPreferredLeadersResponse,
   topicLogs,
@@ -94,6 +96,13 @@ export class AdminDoor {
             topics: sizes(names).map((sizesOfTopic) => topicLogs(sizesOfTopic)),
           }),
         );
+      }),
+      route(methods.verifyReceipts, async ({ tokens }) => {
+        const { nodeId, verifyReceipts } = this.#deps.logs;
+        const findings = (await verifyReceipts(tokens)).map((finding) =>
+          receiptFinding({ ...finding, state: CopyState[`COPY_${finding.state}`] }),
+        );
+        return { nodeId, findings };
       }),
       route(methods.electPreferredLeaders, async ({ topic, partitions }) => {
         const { results } = await admin.electPreferredLeaders(topic, partitions);

@@ -17,6 +17,7 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
 import { PartitionProducer } from '@relevo/producer/partition-producer';
 import type { BatchNumbers, Pending } from '@relevo/producer/partition-producer';
+import { tokensOf } from '@relevo/record/receipt-token';
 import { produceRequest } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { answerWithin } from './leader-calls.ts';
@@ -157,12 +158,31 @@ export class LeaderWriter {
     const [decision] = producer.answered(attempt, answer);
     const { kind, code } = defined(decision, 'the decision about the only batch');
     if (kind === 'written') {
-      settle(pending.batch.parts, answer);
+      const { parts } = pending.batch;
+      settle(parts, answer, this.#tokens(parts, attempt.numbers, answer));
       return undefined;
     }
     const { message } = answer;
     if (kind === 'retry' || kind === 'restart') return { code, message };
     throw new ApiError(code, message);
+  }
+
+  /** The tokens of all records in the batch; empty if no call needs them. */
+  #tokens(
+    parts: readonly Part[],
+    numbers: BatchNumbers | undefined,
+    answer: ProduceResponse,
+  ): string[] {
+    if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
+    const { crc32c } = this.#deps;
+    let records = parts.flatMap((part) => part.records);
+    // A repeated call without timestamps got new ones here. The log has those of the first call.
+    const timestampMs = answer.logAppendTimeMs < 0 ? answer.repeatedTimestampMs : undefined;
+    if (timestampMs !== undefined && new Set(records.map((each) => each.timestampMs)).size === 1) {
+      records = records.map((record) => ({ ...record, timestampMs }));
+    }
+    const bytes = buildBatch([{ records }], numbers, crc32c);
+    return tokensOf({ ...this.#options, bytes }, answer, crc32c);
   }
 
   #ask(
@@ -221,10 +241,11 @@ const batchOf = (parts: readonly Part[]): PlainBatch => ({
   recordCount: parts.reduce((sum, { records }) => sum + records.length, 0),
 });
 
-function settle(parts: readonly Part[], answer: ProduceResponse): void {
-  let { baseOffset } = answer;
-  for (const { records, resolve } of parts) {
-    resolve({ ...answer, baseOffset });
-    baseOffset += records.length;
+function settle(parts: readonly Part[], answer: ProduceResponse, all: readonly string[]): void {
+  let at = 0;
+  for (const { call, records, resolve } of parts) {
+    const tokens = call.receiptTokens === true ? all.slice(at, at + records.length) : undefined;
+    resolve({ ...answer, baseOffset: answer.baseOffset + at, tokens });
+    at += records.length;
   }
 }

@@ -15,9 +15,10 @@ import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { PRODUCER_EPOCH_MAX } from '@relevo/producer/partition-producer';
 import type { BatchNumbers } from '@relevo/producer/partition-producer';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
-import type { ProduceResponse, SendRequest } from '@relevo/rpc/gen/client/produce';
+import type { SendRequest } from '@relevo/rpc/gen/client/produce';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps, Part } from './leader-writer.ts';
+import type { Written } from './plain-jobs.ts';
 
 /** How long this broker may lag behind another one that knows of a new producer id. */
 const ISSUED_LAG_MS = 2_000;
@@ -102,7 +103,7 @@ export class NumberedSends {
     topic: TopicImage,
     numbers: CallNumbers,
     part: Pick<Part, 'call' | 'records'>,
-  ): Promise<ProduceResponse> {
+  ): Promise<Written> {
     const key = `${topic.id}/${numbers.partition}/${numbers.producerId}`;
     const before = this.#turns.get(key);
     let done = (): void => undefined;
@@ -115,7 +116,7 @@ export class NumberedSends {
         const message = 'earlier calls of the same producer were not finished';
         throw writer.timedOut({ code: 'REQUEST_TIMED_OUT', message });
       }
-      return await new Promise<ProduceResponse>((resolve, reject) => {
+      return await new Promise<Written>((resolve, reject) => {
         void writer.write([{ ...part, resolve, reject }]);
       });
     } finally {

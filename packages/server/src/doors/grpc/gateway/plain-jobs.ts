@@ -33,6 +33,14 @@ export interface JobRecord {
 export interface Call {
   readonly acks: number;
   readonly endMs: number;
+  /** Whether the receipts need tokens. Default: false. */
+  readonly receiptTokens?: boolean;
+}
+
+/** The leader's answer, for the records of one job. */
+export interface Written extends ProduceResponse {
+  /** One for each record, if the call asked for them. */
+  readonly tokens: readonly string[] | undefined;
 }
 
 /** Records of one call for one partition that go into one batch. */
@@ -46,7 +54,7 @@ export interface Job {
   /** State in the queue; `withdrawn`: it was answered while it waited. */
   state: 'queued' | 'underWay' | 'withdrawn';
   /** `baseOffset` is the offset of this job's first record. */
-  readonly resolve: (response: ProduceResponse) => void;
+  readonly resolve: (response: Written) => void;
   readonly reject: (error: unknown) => void;
 }
 

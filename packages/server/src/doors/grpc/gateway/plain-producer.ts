@@ -29,7 +29,7 @@ import { LeaderWriter } from './leader-writer.ts';
 import { NumberedSends, numbersOf } from './numbered-sends.ts';
 import type { CallNumbers } from './numbered-sends.ts';
 import { jobRecord, runsOf } from './plain-jobs.ts';
-import type { Call, Job, JobRecord } from './plain-jobs.ts';
+import type { Call, Job, JobRecord, Written } from './plain-jobs.ts';
 import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
 
 export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
@@ -57,7 +57,7 @@ type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & { readonly par
 
 interface Enqueued {
   readonly portion: Portion;
-  readonly response: Promise<ProduceResponse>;
+  readonly response: Promise<Written>;
   /** Rejects the call, unless the batch is already in flight or answered. */
   readonly giveUp: () => void;
 }
@@ -89,7 +89,7 @@ export class PlainProducer {
   }
 
   async send(request: SendRequest): Promise<SendResponse> {
-    const { records } = request;
+    const { records, receiptTokens } = request;
     const acks = request.acks ?? -1;
     if (acks !== -1 && acks !== 1) {
       const message = `acks is ${acks}: use -1 (all in-sync replicas) or 1 (the leader)`;
@@ -104,7 +104,7 @@ export class PlainProducer {
     // Clients that set every field send 0 for "no preference".
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
-    const call: Call = { acks, endMs: clock.monotonicMs() + timeoutMs };
+    const call: Call = { acks, endMs: clock.monotonicMs() + timeoutMs, receiptTokens };
     if (numbers !== undefined) return this.#sendNumbered(topic, call, records, numbers);
     const jobs = this.#enqueue(topic, call, records);
     // Also answers the jobs that are still queued at the timeout.
@@ -210,7 +210,7 @@ export class PlainProducer {
   #push(topic: TopicImage, call: Call, portion: Portion): Enqueued {
     const lane = this.#lane(topic, portion.partition);
     let giveUp = (): void => undefined;
-    const response = new Promise<ProduceResponse>((resolve, reject) => {
+    const response = new Promise<Written>((resolve, reject) => {
       const job: Job = { ...portion, call, state: 'queued', resolve, reject };
       lane.queue.push(job);
       giveUp = () => {
@@ -278,9 +278,10 @@ function partitionOf(topic: TopicImage, record: PlainRecord, unkeyed: number): n
 
 const receiptsOf = (
   { partition, records }: Portion,
-  { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn }: ProduceResponse,
+  { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn, tokens }: Written,
 ): Receipt[] =>
   records.map(({ timestampMs: own }, at): Receipt => {
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : own;
-    return { partition, offset: baseOffset + at, leaderEpoch, timestampMs, syncedOn };
+    const token = tokens?.[at];
+    return { partition, offset: baseOffset + at, leaderEpoch, timestampMs, syncedOn, token };
   });

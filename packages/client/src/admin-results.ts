@@ -1,0 +1,76 @@
+/** The results of admin calls for topics and the cluster. */
+import type { DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
+import type { RelevoError } from './errors.ts';
+
+export interface CreatedTopic {
+  readonly topic: string;
+  /** Empty with `validateOnly`. */
+  readonly topicId: string;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  /** False: with `ifNotExists`, the topic was already there. */
+  readonly created: boolean;
+}
+
+export interface ListedTopic {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+}
+
+export interface DescribedPartition {
+  readonly partition: number;
+  /** Undefined: there is no leader. */
+  readonly leader: number | undefined;
+  readonly leaderEpoch: number;
+  /** The first is the preferred leader. */
+  readonly replicas: readonly number[];
+  readonly isr: readonly number[];
+  /** Eligible leader replicas: not in sync, but with every acknowledged record. */
+  readonly elr: readonly number[];
+  /** Replicas whose log is damaged or on a failing disk. The log of each broker says why. */
+  readonly offline: readonly number[];
+}
+
+export interface DescribedTopic {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partitions: readonly DescribedPartition[];
+  readonly config: readonly {
+    readonly name: string;
+    readonly value: string;
+    /** False: set on the topic. */
+    readonly isDefault: boolean;
+    /** `topic`, `broker` (the configuration of the broker that answered) or `default`; empty: not known. */
+    readonly source: string;
+    /** Why the setting has no effect; empty: it has one. */
+    readonly note: string;
+  }[];
+}
+
+export type DescribedCluster = DescribeClusterResponse;
+
+export interface ListedOffset {
+  readonly partition: number;
+  /** -1: no record is that recent. For `latest`, the offset that the next record will get. */
+  readonly offset: number;
+  /** Timestamp of that record; -1 for `earliest` and `latest`. */
+  readonly timestamp: number;
+  readonly leaderEpoch: number;
+}
+
+export interface DeletedRecords {
+  readonly partition: number;
+  /** The offset of the first record that is left, or of the next one. */
+  readonly earliest: number;
+}
+
+export interface ElectionOutcome {
+  readonly topic: string;
+  readonly partition: number;
+  /** The current leader; undefined: none. */
+  readonly leader: number | undefined;
+  /** Why leadership could not be moved. */
+  readonly error: RelevoError | undefined;
+}

@@ -1,0 +1,80 @@
+/** Asks one broker what its replicas have for some receipts. */
+import { messageOf } from '@relevo/base/errors';
+import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
+import { RpcError } from '@relevo/base/ports';
+import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import { AdminService, CopyState, receiptFinding } from '@relevo/rpc/gen/client/admin';
+import type { ReceiptFinding, VerifyReceiptsResponse } from '@relevo/rpc/gen/client/admin';
+import type { ClientPorts } from '../client-ports.ts';
+import type { Connections } from '../connections.ts';
+import { abortedError } from '../errors.ts';
+import { deferred, onAbort, sleep } from '../waiting.ts';
+
+export interface Asking {
+  readonly ports: ClientPorts;
+  readonly connections: Connections;
+  /** For each answer. */
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** One finding for each token. Once the broker fails, the remaining ones are `unavailable`. */
+export async function askReplica(
+  asking: Asking,
+  { id, address }: { readonly id: number; readonly address: string },
+  tokens: readonly string[],
+): Promise<ReceiptFinding[]> {
+  const found: ReceiptFinding[] = [];
+  const giveUp = (message: string): ReceiptFinding[] => {
+    const unavailable = receiptFinding({ state: CopyState.COPY_UNAVAILABLE, message });
+    return tokens.map((_, index) => found[index] ?? unavailable);
+  };
+  if (address === '') return giveUp('the cluster has no address for this broker');
+  try {
+    while (found.length < tokens.length) {
+      const next = tokens.slice(found.length, found.length + RECEIPTS_PER_REQUEST_MAX);
+      const { nodeId, findings } = await call(asking, address, next);
+      // Otherwise one copy would count several times.
+      if (nodeId !== id)
+        return giveUp(`node ${nodeId} answers at ${address}: check advertised.grpc`);
+      if (findings.length === 0) return giveUp(`the answer from ${address} was empty`);
+      found.push(...findings);
+    }
+    return found;
+  } catch (error) {
+    if (!(error instanceof RpcError)) throw error;
+    return giveUp(
+      error.status === 'UNIMPLEMENTED'
+        ? 'this broker runs an older version that cannot verify receipts: upgrade it'
+        : `asking ${address} failed: ${messageOf(error)}`,
+    );
+  }
+}
+
+/** Retries while the broker is busy with other receipts. */
+async function call(
+  { ports, connections, timeoutMs, signal }: Asking,
+  address: string,
+  tokens: readonly string[],
+): Promise<VerifyReceiptsResponse> {
+  const endMs = ports.clock.monotonicMs() + timeoutMs;
+  const aborted = (): Error => abortedError('verifying receipts', { cause: signal?.reason });
+  for (let attempt = 0; ; attempt++) {
+    if (signal?.aborted === true) throw aborted();
+    const stopped = deferred<never>();
+    const stopListening = onAbort(signal, () => stopped.reject(aborted()));
+    try {
+      const deadlineMs = Math.max(1, Math.ceil(endMs - ports.clock.monotonicMs()));
+      const channel = connections.channel(address);
+      const answer = channel.call(AdminService.verifyReceipts, { tokens }, { deadlineMs });
+      return await Promise.race([answer, stopped.promise]);
+    } catch (error) {
+      if (!(error instanceof RpcError) || error.code !== 'THROTTLED') throw error;
+      const waitMs = backoffMs(DEFAULT_RETRY, attempt, ports.random);
+      if (ports.clock.monotonicMs() + waitMs >= endMs) throw error;
+      await sleep(ports.timers, waitMs, signal);
+    } finally {
+      stopListening();
+    }
+  }
+}

@@ -1,0 +1,168 @@
+/** Finds the replicas of receipts, asks each of them directly, and combines their answers. */
+import { defined } from '@relevo/base/assert';
+import { errorCodeOf } from '@relevo/base/errors';
+import { isTopicName } from '@relevo/base/topic-name';
+import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
+import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import type { ReceiptFinding } from '@relevo/rpc/gen/client/admin';
+import { MetadataService } from '@relevo/rpc/gen/client/metadata';
+import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
+import type { Metadata } from '../metadata.ts';
+import { askReplica } from './ask-replica.ts';
+import type { Asking } from './ask-replica.ts';
+import { copiesOf, judge } from './verdict.ts';
+import type { Judgement, ReceiptCheck } from './verdict.ts';
+
+/** Receipts handled at a time. A metadata request has room for all their topics. */
+const RECEIPTS_PER_ROUND = 10_000;
+/** No topic has this reserved name. Before a broker says so, it brings its metadata up to date. */
+const ABSENT_TOPIC = '__relevo_absent';
+/** Longer than a broker waits for the controller. */
+const ATTEMPT_MS = 3_000;
+const NO_TOKEN = 'the receipt has no token: create the producer with `receiptTokens: true`';
+
+/** A receipt, or only its token. */
+export type VerifiableReceipt = string | { readonly token?: string };
+
+interface VerifyDeps extends Asking {
+  readonly metadata: Metadata;
+}
+
+interface Inquiry {
+  readonly token: string;
+  readonly claim: ReceiptClaim;
+  readonly findings: Map<number, ReceiptFinding>;
+}
+
+export async function verifyReceipts(
+  deps: VerifyDeps,
+  receipts: readonly VerifiableReceipt[],
+): Promise<ReceiptCheck[]> {
+  const tokens = Array.from(receipts, tokenOf);
+  const checks: ReceiptCheck[] = [];
+  while (checks.length < tokens.length) {
+    const next = tokens.slice(checks.length, checks.length + RECEIPTS_PER_ROUND);
+    checks.push(...(await verifyRound(deps, next)));
+  }
+  return checks;
+}
+
+function tokenOf(receipt: VerifiableReceipt | undefined): string {
+  const token = typeof receipt === 'string' ? receipt : receipt?.token;
+  return typeof token === 'string' ? token : '';
+}
+
+async function verifyRound(deps: VerifyDeps, tokens: readonly string[]): Promise<ReceiptCheck[]> {
+  const inquiries: Inquiry[] = [];
+  for (const token of new Set(tokens)) {
+    const claim = parseToken(token);
+    if (claim && isTopicName(claim.topic)) inquiries.push({ token, claim, findings: new Map() });
+  }
+  inquiries.sort((a, b) => inLogOrder(a.claim, b.claim));
+  const checks = inquiries.length === 0 ? [] : await inquire(deps, inquiries);
+  const byToken = new Map(checks.map((check) => [check.token, check]));
+  return tokens.map((token) => byToken.get(token) ?? invalid(token));
+}
+
+async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise<ReceiptCheck[]> {
+  const topics = [...new Set(inquiries.map(({ claim }) => claim.topic))];
+  let places = await placesOf(deps, topics);
+  if (inquiries.some(({ claim }) => places.of(claim) === undefined)) {
+    places = await placesOf(deps, [...topics, ABSENT_TOPIC]);
+  }
+  const byBroker = new Map<number, Inquiry[]>();
+  for (const inquiry of inquiries) {
+    for (const id of places.of(inquiry.claim)?.replicas ?? []) {
+      const own = byBroker.get(id) ?? [];
+      byBroker.set(id, own);
+      own.push(inquiry);
+    }
+  }
+  await Promise.all(
+    [...byBroker].map(async ([id, own]) => {
+      const tokens = own.map(({ token }) => token);
+      const found = await askReplica(deps, { id, address: places.addressOf(id) }, tokens);
+      own.forEach(({ findings }, index) => findings.set(id, defined(found[index], 'a finding')));
+    }),
+  );
+  return inquiries.map(({ token, claim, findings }) => {
+    const { topic, partition, offset } = claim;
+    const place = places.of(claim);
+    const judgement = place ? judge(findings, place.leader) : places.whyAbsent(claim);
+    return {
+      token,
+      record: { topic, partition, offset },
+      ...judgement,
+      replicas: copiesOf(findings),
+    };
+  });
+}
+
+async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<Places> {
+  const { metadata, timeoutMs, signal } = deps;
+  const call = {
+    what: 'finding the replicas of receipts',
+    timeoutMs,
+    attemptMs: ATTEMPT_MS,
+    signal,
+  };
+  return new Places(await metadata.anyBroker.call(MetadataService.getMetadata, { topics }, call));
+}
+
+/** Where the partitions of receipts are. */
+class Places {
+  readonly #metadata: ClusterMetadata;
+  readonly #partitions = new Map<string, PartitionMetadata>();
+  readonly #topicIds = new Map<string, string>();
+  readonly #isCurrent: boolean;
+
+  constructor(metadata: ClusterMetadata) {
+    this.#metadata = metadata;
+    const { topics } = metadata;
+    this.#isCurrent = topics.some(
+      ({ error }) => errorCodeOf(error) === 'UNKNOWN_TOPIC_OR_PARTITION',
+    );
+    for (const { name, topicId, partitions, error } of topics) {
+      if (error === 0) this.#topicIds.set(name, topicId);
+      for (const each of partitions)
+        this.#partitions.set(`${name}:${topicId}:${each.partition}`, each);
+    }
+  }
+
+  of({ topic, topicId, partition }: ReceiptClaim): PartitionMetadata | undefined {
+    return this.#partitions.get(`${topic}:${topicId}:${partition}`);
+  }
+
+  /** Empty if it is not known. */
+  addressOf(broker: number): string {
+    return this.#metadata.brokers.find(({ id }) => id === broker)?.address ?? '';
+  }
+
+  whyAbsent({ topic, topicId, partition }: ReceiptClaim): Judgement {
+    if (!this.#isCurrent) {
+      const message =
+        'the broker does not know the partition, and cannot reach the controller: try again later';
+      return { verdict: 'unknown', message };
+    }
+    const currentId = this.#topicIds.get(topic);
+    const fate = currentId === undefined ? 'deleted' : 'deleted and created again';
+    const message =
+      currentId === topicId
+        ? `topic "${topic}" has no partition ${partition}`
+        : `topic "${topic}" was ${fate}, or the receipt is from another cluster`;
+    return { verdict: 'no-topic', message };
+  }
+}
+
+function inLogOrder(a: ReceiptClaim, b: ReceiptClaim): number {
+  if (a.topicId !== b.topicId) return a.topicId < b.topicId ? -1 : 1;
+  return a.partition - b.partition || a.offset - b.offset;
+}
+
+const invalid = (token: string): ReceiptCheck => ({
+  token,
+  record: undefined,
+  verdict: 'invalid',
+  message: token === '' ? NO_TOKEN : INVALID_TOKEN,
+  replicas: [],
+});

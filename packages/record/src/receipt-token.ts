@@ -1,0 +1,99 @@
+/**
+ * The token of a receipt: one line of text that identifies a written record (docs/receipts.md).
+ *
+ *     r1:TOPIC:TOPIC-ID:PARTITION:OFFSET:LEADER-EPOCH:BATCH-CRC:RECORD-CRC:CHECK
+ *
+ * CHECK is the CRC-32C of the text before its colon, so that a mistyped token is not reported as a
+ * lost record. Users store tokens: this format must stay readable.
+ */
+import { utf8Encode, varintSize } from '@relevo/base/bytes';
+import type { Crc32c } from '@relevo/base/ports';
+import { patchLogAppendTime, readBatchHeader } from './batch-header.ts';
+import { crc32c as shortCrc } from './crc32c.ts';
+import { RecordCursor } from './records.ts';
+
+const TOKEN =
+  /^r1:([\w.-]{1,249}):([\w-]{22}):(\d{1,9}):(\d{1,16}):(-1|\d{1,10}):([\da-f]{8}):([\da-f]{8}):[\da-f]{8}$/;
+
+export const INVALID_TOKEN =
+  'this is not a receipt token, or it was changed: copy the whole token, which starts with "r1:"';
+
+/** What a token says about its record. */
+export interface ReceiptClaim {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+  /** -1: the leader no longer knew it when it answered a retry. */
+  readonly leaderEpoch: number;
+  /** The CRC in the header of the stored batch. */
+  readonly batchCrc: number;
+  /** See `recordCrcOf`. */
+  readonly recordCrc: number;
+}
+
+/** A batch as the producer sent it. */
+export interface SentBatch extends Pick<ReceiptClaim, 'topic' | 'topicId' | 'partition'> {
+  readonly bytes: Uint8Array;
+  /** The records before compression, if the batch is compressed. */
+  readonly uncompressed?: Uint8Array | undefined;
+}
+
+interface Acknowledgement {
+  readonly baseOffset: number;
+  readonly leaderEpoch: number;
+  /** -1: the leader has not changed the timestamps. */
+  readonly logAppendTimeMs: number;
+}
+
+/** One token for each record. The checksums come from the sender's bytes, not from the broker. */
+export function tokensOf(sent: SentBatch, answer: Acknowledgement, crc32c: Crc32c): string[] {
+  const { topic, topicId, partition } = sent;
+  const { baseOffset, leaderEpoch, logAppendTimeMs } = answer;
+  let { bytes } = sent;
+  if (logAppendTimeMs >= 0) {
+    bytes = new Uint8Array(bytes);
+    patchLogAppendTime(bytes, 0, logAppendTimeMs, crc32c);
+  }
+  const header = readBatchHeader(bytes);
+  const batchCrc = header.crc;
+  const cursor = new RecordCursor(bytes, 0, header, sent.uncompressed);
+  const tokens: string[] = [];
+  for (let offset = baseOffset; cursor.next(); offset++) {
+    const recordCrc = recordCrcOf(cursor, crc32c);
+    tokens.push(
+      formatToken({ topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc }),
+    );
+  }
+  return tokens;
+}
+
+/** The CRC of the encoded key, value and headers. Compaction does not change these bytes. */
+export const recordCrcOf = (record: RecordCursor, crc32c: Crc32c): number =>
+  crc32c(record.bytes.subarray(record.keyAt - varintSize(record.keyLength), record.end));
+
+export function formatToken(claim: ReceiptClaim): string {
+  const { topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc } = claim;
+  const text = `r1:${topic}:${topicId}:${partition}:${offset}:${leaderEpoch}:${hex(batchCrc)}:${hex(recordCrc)}`;
+  return `${text}:${hex(shortCrc(utf8Encode(text)))}`;
+}
+
+/** Undefined if the text is not a valid token. */
+export function parseToken(token: string): ReceiptClaim | undefined {
+  const [, topic, topicId, partition, offset, epoch, batchCrc, recordCrc] = TOKEN.exec(token) ?? [];
+  if (topic === undefined || topicId === undefined) return undefined;
+  const claim = {
+    topic,
+    topicId,
+    partition: Number(partition),
+    offset: Number(offset),
+    leaderEpoch: Number(epoch),
+    batchCrc: Number(`0x${batchCrc}`),
+    recordCrc: Number(`0x${recordCrc}`),
+  };
+  return formatToken(claim) === token ? claim : undefined;
+}
+
+/** In halves, because V8 converts small integers much faster. */
+const hex = (crc: number): string =>
+  (crc >>> 16).toString(16).padStart(4, '0') + (crc & 0xffff).toString(16).padStart(4, '0');

@@ -1,0 +1,60 @@
+/**
+ * Limits the work for receipts, which any client can cause: one request at a time, for a limited
+ * time, at a limited rate.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Clock, Timers } from '@relevo/base/ports';
+import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import { ReceiptReader } from './receipt-reader.ts';
+import type { Finding, ReceiptReaderDeps } from './receipt-reader.ts';
+
+/** Requests that run or wait. */
+const REQUESTS_MAX = 8;
+/** After this time a request is answered with the findings so far. */
+const REQUEST_MS = 500;
+/** About 64 MiB/s. */
+const BYTES_PER_MS = 64 * 1024;
+
+interface ReceiptChecksDeps extends Omit<ReceiptReaderDeps, 'pause'> {
+  readonly clock: Clock;
+  readonly timers: Timers;
+}
+
+export class ReceiptChecks {
+  readonly #deps: ReceiptChecksDeps;
+  #requests = 0;
+  #previous: Promise<unknown> = Promise.resolve();
+
+  constructor(deps: ReceiptChecksDeps) {
+    this.#deps = deps;
+  }
+
+  /** The findings for the first claims, at least one. Rejects with THROTTLED. */
+  async check(claims: readonly ReceiptClaim[]): Promise<readonly Finding[]> {
+    if (this.#requests >= REQUESTS_MAX) {
+      const message = `this broker already has ${REQUESTS_MAX} requests to verify receipts: try again shortly`;
+      throw new ApiError('THROTTLED', message);
+    }
+    this.#requests++;
+    const findings = this.#previous.then(() => this.#run(claims)).finally(() => this.#requests--);
+    this.#previous = Promise.allSettled([findings]);
+    return findings;
+  }
+
+  async #run(claims: readonly ReceiptClaim[]): Promise<Finding[]> {
+    const { clock, timers } = this.#deps;
+    const sleep = (ms: number): Promise<void> => new Promise((wake) => void timers.after(ms, wake));
+    const reader = new ReceiptReader({ ...this.#deps, pause: () => sleep(0) });
+    const endMs = clock.monotonicMs() + REQUEST_MS;
+    const findings: Finding[] = [];
+    let sleptMs = 0;
+    for (const claim of claims) {
+      findings.push(await reader.find(claim));
+      const dueMs = Math.floor(reader.bytes / BYTES_PER_MS) - sleptMs;
+      if (dueMs > 0) await sleep(dueMs);
+      sleptMs += dueMs;
+      if (clock.monotonicMs() >= endMs) break;
+    }
+    return findings;
+  }
+}

@@ -1,0 +1,171 @@
+/** Compares receipts with the files of this broker's replicas, leaders and followers alike. */
+import type { Offset } from '@relevo/base/ids';
+import type { Crc32c } from '@relevo/base/ports';
+import { LogError } from '@relevo/log/log-error';
+import { BatchError } from '@relevo/record/batch-error';
+import { BatchFilter } from '@relevo/record/batch-filter';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { recordCrcOf } from '@relevo/record/receipt-token';
+import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import { openRecords } from '@relevo/record/records';
+import type { RecordCursor } from '@relevo/record/records';
+import type { PartitionTable } from './partition-table.ts';
+import type { Partition } from './partition.ts';
+
+/** Records skipped between two pauses. */
+const RECORDS_PER_TURN = 10_000;
+
+/** See `ReceiptFinding` in admin.proto. */
+export interface Finding {
+  readonly state:
+    | 'UNAVAILABLE'
+    | 'IDENTICAL'
+    | 'EQUAL'
+    | 'COMPACTED'
+    | 'DELETED'
+    | 'MISSING'
+    | 'DIFFERENT'
+    | 'DAMAGED';
+  readonly message?: string;
+  readonly committed?: boolean;
+  readonly aborted?: boolean;
+  readonly lost?: boolean;
+}
+
+export interface ReceiptReaderDeps {
+  readonly table: PartitionTable;
+  readonly crc32c: Crc32c;
+  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+  /** Lets other work run. */
+  readonly pause: () => Promise<void>;
+}
+
+/** A batch, and what the replica knew about it when it was read. */
+interface OpenBatch extends Pick<Finding, 'committed' | 'aborted'> {
+  readonly partition: Partition;
+  readonly header: BatchHeader;
+  readonly leadsEpoch: number | undefined;
+  readonly cursor: RecordCursor;
+  /** False: the cursor has passed the last record. */
+  hasRecord: boolean;
+  /** The last offset that was looked for. The cursor cannot go back. */
+  sought: number;
+}
+
+/** Serves one request. Receipts with rising offsets in one batch share a read. */
+export class ReceiptReader {
+  /** Bytes read and compared so far, after decompression. */
+  bytes = 0;
+  readonly #deps: ReceiptReaderDeps;
+  #last: OpenBatch | undefined;
+
+  constructor(deps: ReceiptReaderDeps) {
+    this.#deps = deps;
+  }
+
+  async find(claim: ReceiptClaim): Promise<Finding> {
+    const partition = this.#deps.table.find(claim.topicId, claim.partition);
+    if (partition?.topic !== claim.topic) {
+      return { state: 'UNAVAILABLE', message: 'the broker has no replica of this partition' };
+    }
+    try {
+      const batch = withoutReading(partition, claim) ?? (await this.#batchOf(partition, claim));
+      return 'state' in batch ? batch : await this.#compare(batch, claim);
+    } catch (error) {
+      this.#last = undefined;
+      if (!(error instanceof LogError || error instanceof BatchError)) throw error;
+      const isDamage = error instanceof BatchError || error.kind === 'corrupt';
+      const { message } = error;
+      if (isDamage) return { state: 'DAMAGED', message };
+      return withoutReading(partition, claim) ?? { state: 'UNAVAILABLE', message };
+    }
+  }
+
+  async #batchOf(partition: Partition, claim: ReceiptClaim): Promise<OpenBatch | Finding> {
+    const { offset } = claim;
+    const last = this.#last;
+    if (last?.partition === partition && offset >= last.sought && offset < last.header.nextOffset) {
+      return last;
+    }
+    const { log } = partition;
+    // A young log is read from memory until it has its own files.
+    await log.settle();
+    const bytes = await log.readStored(offset as Offset);
+    const meanwhile = withoutReading(partition, claim);
+    if (meanwhile !== undefined) return meanwhile;
+    if (bytes.length === 0 || partition.log !== log) {
+      return { state: 'UNAVAILABLE', message: 'the log changed during the read: try again' };
+    }
+    const header = readBatchHeader(bytes);
+    const known = { ...outcomeOf(partition, header), leadsEpoch: epochLedBy(partition) };
+    const cursor = await openRecords(bytes, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+    this.bytes += cursor.bytes.length;
+    this.#last = { ...known, partition, header, cursor, hasRecord: cursor.next(), sought: offset };
+    return this.#last;
+  }
+
+  async #compare(batch: OpenBatch, claim: ReceiptClaim): Promise<Finding> {
+    const { header, cursor, committed = false, aborted = false } = batch;
+    const lost = isFinal(batch.leadsEpoch, claim);
+    // A gap has the epoch of the batch after it, so this also covers removed records.
+    const epoch = header.partitionLeaderEpoch;
+    if (claim.leaderEpoch >= 0 && epoch !== claim.leaderEpoch) {
+      const message = `the offset was written in leader epoch ${epoch}, not ${claim.leaderEpoch}`;
+      return { state: 'DIFFERENT', message, lost };
+    }
+    batch.sought = claim.offset;
+    for (let count = 1; batch.hasRecord && cursor.offset < claim.offset; count++) {
+      if (count % RECORDS_PER_TURN === 0) await this.#deps.pause();
+      batch.hasRecord = cursor.next();
+    }
+    if (!batch.hasRecord || cursor.offset > claim.offset) return { state: 'COMPACTED' };
+    // Counted, because a request may name one large record many times.
+    this.bytes += cursor.end - cursor.start;
+    if (header.isControl || recordCrcOf(cursor, this.#deps.crc32c) !== claim.recordCrc) {
+      return { state: 'DIFFERENT', message: 'the offset has another record', lost };
+    }
+    return { state: header.crc === claim.batchCrc ? 'IDENTICAL' : 'EQUAL', committed, aborted };
+  }
+}
+
+/** Undefined: the offset is in the durable part of a usable log. */
+function withoutReading(partition: Partition, claim: ReceiptClaim): Finding | undefined {
+  const { failure, isDamaged, isOpen } = partition;
+  if (failure !== undefined)
+    return { state: isDamaged ? 'DAMAGED' : 'UNAVAILABLE', message: failure };
+  if (!isOpen) return { state: 'UNAVAILABLE', message: 'the log is not open: try again' };
+  const { logStartOffset, syncedEndOffset, logEndOffset } = partition.log;
+  if (claim.offset < logStartOffset) {
+    return { state: 'DELETED', message: `the log starts at offset ${logStartOffset}` };
+  }
+  if (claim.offset < syncedEndOffset) return undefined;
+  return {
+    state: 'MISSING',
+    message: `the durable log ends before offset ${syncedEndOffset}`,
+    lost: claim.offset >= logEndOffset && isFinal(epochLedBy(partition), claim),
+  };
+}
+
+/** Undefined: the replica does not lead, or may still hand over to one with a longer log. */
+const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
+  knowsLatest ? leader?.replica.leaderEpoch : undefined;
+
+/** A replaced leader may not know that its successor has written the record. */
+const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
+  leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
+
+function outcomeOf(
+  { log: { transactions }, highWatermark }: Partition,
+  header: BatchHeader,
+): Pick<Finding, 'committed' | 'aborted'> {
+  const { baseOffset, nextOffset, producerId, isTransactional } = header;
+  const isReplicated = nextOffset <= highWatermark;
+  if (!isTransactional) return { committed: isReplicated };
+  const isOpen = (transactions.open.get(producerId)?.firstOffset ?? Infinity) <= baseOffset;
+  const filter = new BatchFilter(transactions.aborted.between(baseOffset, nextOffset));
+  const aborted = filter.isAborted(header);
+  return { committed: isReplicated && !isOpen && !aborted, aborted };
+}
