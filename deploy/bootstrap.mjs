@@ -4,6 +4,7 @@
  *   node deploy/bootstrap.mjs start [options of `relevo start`]
  *   node deploy/bootstrap.mjs test  [options of `vitest run`]
  *   node deploy/bootstrap.mjs run FILE [arguments]
+ *   node deploy/bootstrap.mjs simulate [options of the simulator]
  *   node deploy/bootstrap.mjs build
  *
  * Installs the dependencies from the lock file and builds, but only if something is missing or out
@@ -255,6 +256,13 @@ async function main([command, ...args]) {
       prepare();
       replaceProcess([join(ROOT, 'node_modules', 'vitest', 'vitest.mjs'), 'run', ...args]);
       return;
+    case 'simulate': {
+      checkNode();
+      install();
+      const { bundleSimulator } = await import('./bundle-simulator.mjs');
+      replaceProcess([await bundleSimulator(), ...args]);
+      return;
+    }
     case 'run': {
       const [file, ...rest] = args;
       if (file === undefined) fail('usage: node deploy/bootstrap.mjs run FILE [arguments]');
@@ -264,7 +272,7 @@ async function main([command, ...args]) {
       return;
     }
     default:
-      fail('usage: node deploy/bootstrap.mjs start|test|build|run FILE [arguments]');
+      fail('usage: node deploy/bootstrap.mjs start|test|build|simulate|run FILE [arguments]');
   }
 }
 

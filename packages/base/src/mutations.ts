@@ -1,7 +1,7 @@
 /**
  * Known bugs that the simulator can switch on, to prove that it would catch them. Each has a name
  * here, an `isMutated(name)` where the bug would be, and a row in
- * `packages/simulation/test/mutations.long.test.ts`: a seed that fails with the bug and passes
+ * `packages/simulation/MUTATIONS.md`: a seed that fails with the bug and passes
  * without it.
  *
  * The released bundle (deploy/bundle.mjs) leaves this module out: there `isMutated` is always
@@ -14,28 +14,41 @@ export type Mutation =
   | 'answers-overtake'
   | 'any-proof-is-taken'
   | 'callers-prove-nothing'
+  | 'clean-mark-stays'
   | 'compacted-ends-dropped'
   | 'compacted-file-unsynced'
   | 'cut-log-leads'
+  | 'damage-is-torn-tail'
   | 'damage-reads-as-end'
   | 'damage-unreported'
   | 'damage-untold'
   | 'damaged-replica-leaves'
   | 'damaged-replica-stays'
+  | 'deaf-broker-leads'
   | 'deleted-directories-stay'
+  | 'directory-unsynced'
   | 'expiry-ignores-markers'
   | 'failed-write-forgotten'
   | 'failover-ends-sessions'
   | 'fenced-before-all-are-heard'
+  | 'fenced-replica-elected'
+  | 'fetch-epoch-ignored'
+  | 'fetch-waits-for-ever'
   | 'fetched-memory-used-again'
   | 'first-elections-forgotten'
   | 'follower-reports-unsynced'
   | 'followers-delete-alone'
+  | 'gap-untold'
+  | 'hand-back-at-once'
   | 'heartbeats-unconfirmed'
+  | 'hung-disk-looks-healthy'
   | 'impossible-messages-are-taken'
+  | 'internal-topic-too-small'
   | 'keys-cut-short'
   | 'late-end-ends-next'
   | 'late-marker-ends-next'
+  | 'leads-before-first-commit'
+  | 'learner-refuses-vote'
   | 'lease-has-no-end'
   | 'loaded-transactions-forgotten'
   | 'log-end-behind-marker'
@@ -43,30 +56,42 @@ export type Mutation =
   | 'longer-logs-out-of-sync'
   | 'lost-learner-stays'
   | 'markers-before-decision'
+  | 'member-epoch-ignored'
   | 'missing-segment-passes'
   | 'needed-markers-compacted'
+  | 'no-check-quorum'
   | 'no-eligible-leaders'
+  | 'no-pre-vote'
   | 'nonces-come-again'
   | 'older-disk-registers'
   | 'older-quorum-passes'
   | 'older-voter-is-heard'
+  | 'one-epoch-lookup'
   | 'only-segment-not-read'
   | 'partition-passes-early'
   | 'pending-offsets-ignored'
+  | 'pending-shrink-counts'
+  | 'pre-vote-is-contact'
   | 'producer-id-given-twice'
   | 'producer-id-to-come-taken'
   | 'producer-ids-guessable'
   | 'producers-expire-by-record-time'
   | 'quorum-among-partitions'
+  | 'quorum-counts-unsynced'
   | 'quorum-founded-without-all'
+  | 'quorum-reads-by-lease'
   | 'reads-without-lease'
   | 'recovery-in-one-piece'
   | 'recovery-start-not-durable'
   | 'refusals-unconfirmed'
   | 'registration-leaves-isr'
+  | 'repeat-gets-new-epoch'
+  | 'reserve-used-up'
   | 'scrub-finds-nothing'
   | 'segments-go-before-known'
   | 'send-numbers-ignored'
+  | 'sequences-reset-in-flight'
+  | 'session-forgets-epoch'
   | 'share-aborted-jobs-delivered'
   | 'share-anybody-acknowledges'
   | 'share-confirmed-before-stored'
@@ -79,21 +104,25 @@ export type Mutation =
   | 'share-retry-overtaken'
   | 'share-stale-writer-accepted'
   | 'short-log-leads'
+  | 'snapshot-index-behind'
   | 'starting-broker-denies-topics'
   | 'stored-batches-unchecked'
   | 'stored-epochs-trusted'
   | 'successor-does-not-fence'
   | 'terms-grow-at-will'
   | 'tombstones-wait-for-nobody'
+  | 'truncated-to-watermark'
   | 'truncation-untold'
   | 'unfenced-unaware'
   | 'unfinished-records-committed'
+  | 'unknown-fields-dropped'
   | 'unknown-groups-are-none'
   | 'unreplicated-marker-counts'
   | 'verified-only-before-append'
   | 'voter-keeps-identity-without-log'
   | 'voter-trusts-shortened-log'
   | 'waiting-init-bumps-epoch'
+  | 'watermark-before-truncation'
   | 'watermark-below-min-isr'
   | 'watermark-read-twice'
   | 'young-log-unsynced';
@@ -110,19 +139,23 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a connection of the Kafka protocol sends responses as they come, not in the order of the requests',
   'any-proof-is-taken': 'a proof of cluster membership is not checked against the secret',
   'callers-prove-nothing': 'cluster services answer callers that have not authenticated',
+  'clean-mark-stays': 'the clean-shutdown file is still there when the logs are open',
   'compacted-ends-dropped':
     'compaction removes the last batch of a segment if its records are gone',
   'compacted-file-unsynced': 'compaction replaces a segment before the new file is synced',
   'cut-log-leads':
     'a replica whose log was truncated by recovery leads, though another in-sync replica may have more',
+  'damage-is-torn-tail': 'recovery truncates a log at any invalid batch',
   'damage-reads-as-end': 'reading a damaged batch returns nothing, as at the end of the log',
   'damage-unreported': 'a broker does not report a damaged log to the controller',
   'damage-untold': 'a follower does not tell the leader that data arrived damaged',
   'damaged-replica-leaves':
     'a damaged replica goes offline, though no other replica is sure to have all of its intact records',
   'damaged-replica-stays': 'a damaged replica keeps leading though an intact one could take over',
+  'deaf-broker-leads': 'heartbeats count though their broker hears no replies',
   'deleted-directories-stay':
     'directories of topics that were deleted while the broker was down are kept forever',
+  'directory-unsynced': 'the directory of a log is not synced after a new segment',
   'expiry-ignores-markers':
     'a partition forgets a producer though its last marker is recent (mistake 30)',
   'failed-write-forgotten':
@@ -131,6 +164,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'after a failover, the members of a group have only the grace period to find the new coordinator',
   'fenced-before-all-are-heard':
     'a new controller fences missing brokers before it knows which other brokers are alive',
+  'fenced-replica-elected':
+    'the election among eligible leader replicas does not check that they are alive',
+  'fetch-epoch-ignored': 'a leader serves fetches of another leader epoch',
+  'fetch-waits-for-ever': 'a consumer keeps waiting for the answer of a leader that is gone',
   'fetched-memory-used-again':
     'records for a client of the Kafka protocol are overwritten while they wait to be sent',
   'first-elections-forgotten':
@@ -138,13 +175,20 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'follower-reports-unsynced': 'a follower reports records that are not yet synced to its disk',
   'followers-delete-alone':
     'a follower deletes old records by itself, though a group has not read them and the leader keeps them',
+  'gap-untold': 'a consumer skips deleted offsets without telling the application',
+  'hand-back-at-once': 'a preferred replica leads as soon as it joins the in-sync set',
   'heartbeats-unconfirmed':
     'a controller extends leases without confirming with a majority that it still leads',
+  'hung-disk-looks-healthy': 'heartbeats do not report an fsync that hangs',
   'impossible-messages-are-taken': 'messages to the quorum are not validated',
+  'internal-topic-too-small': 'an internal topic is created without waiting for enough brokers',
   'keys-cut-short': 'compaction compares only the beginning of the keys',
   'late-end-ends-next': 'a late request to end a transaction ends the next one (mistake 28)',
   'late-marker-ends-next':
     'a marker of an earlier epoch clears the open transaction of its producer (mistake 29)',
+  'leads-before-first-commit':
+    'a leader of the quorum answers before it has committed an entry of its term',
+  'learner-refuses-vote': 'a new voter does not vote until it has heard of its promotion',
   'lease-has-no-end':
     'a member of a group reads on though the coordinator has been silent for too long',
   'loaded-transactions-forgotten':
@@ -156,23 +200,31 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a leader whose log has lost its end only gives way to in-sync followers, not to eligible leaders',
   'lost-learner-stays': 'a new voter that loses its disk before it can vote is not replaced',
   'markers-before-decision': 'markers are written before the decision is replicated',
+  'member-epoch-ignored':
+    'a late proposal adds a broker to the in-sync set that has registered again since',
   'missing-segment-passes':
     'a log whose first segment is missing is taken for one that starts at a later offset',
   'needed-markers-compacted':
     'compaction removes a marker though records of its transaction stay (mistake 30)',
+  'no-check-quorum': 'a leader of the quorum keeps leading without a majority',
   'no-eligible-leaders':
     'only the last member of an in-sync set is remembered as having all acknowledged records',
+  'no-pre-vote': 'a voter starts a new term without a pre-vote',
   'nonces-come-again': 'a listener does not use a new nonce for each stream',
   'older-disk-registers': 'a broker registers with an old copy of its data directory',
   'older-quorum-passes':
     'a voter accepts an old copy of its quorum directory though the rest of the disk is newer',
   'older-voter-is-heard': 'a voter counts a peer whose disk is an old copy',
+  'one-epoch-lookup': 'a leader compares only the offsets if it lacks the last epoch of a follower',
   'only-segment-not-read':
     'a segment that ends at the recovery point is not read after a crash, though no file has its epochs',
   'partition-passes-early':
     'a group gives a partition to a member before the last owner has given it up',
   'pending-offsets-ignored':
     'a member gets the committed offset though an open transaction may change it',
+  'pending-shrink-counts':
+    'the high watermark leaves a follower behind before the controller has agreed',
+  'pre-vote-is-contact': 'a pre-vote counts as contact with the leader',
   'producer-id-given-twice': 'a broker gives the same producer id to two producers',
   'producer-id-to-come-taken':
     'a leader accepts batches with producer ids that were not assigned yet',
@@ -182,8 +234,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a producer expires when its records are older than those of other producers',
   'quorum-among-partitions':
     'the metadata log is stored at a path that a user’s topic could also use',
+  'quorum-counts-unsynced': 'a leader of the quorum counts its own entries before they are synced',
   'quorum-founded-without-all':
     'a majority without a log creates a new cluster, though the other voters may have one',
+  'quorum-reads-by-lease': 'a leader of the quorum answers reads alone until it steps down',
   'reads-without-lease': 'a leader serves reads without checking that its lease is valid',
   'recovery-in-one-piece': 'log recovery does not yield to heartbeats',
   'recovery-start-not-durable':
@@ -192,10 +246,15 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a controller rejects requests without confirming with a majority that it still leads',
   'registration-leaves-isr':
     'a broker that registers again leaves its in-sync sets before it has checked its logs',
+  'repeat-gets-new-epoch':
+    'the receipt of a repeated batch has the epoch of the leader that answers',
+  'reserve-used-up': 'appends may fill the disk to its last byte',
   'scrub-finds-nothing': 'the scrubber ignores damage',
   'segments-go-before-known':
     'retention removes segments before the new log start offset is durable',
   'send-numbers-ignored': 'calls numbered by the client are appended again when they are repeated',
+  'sequences-reset-in-flight': 'a producer numbers its batches anew though they may be in the log',
+  'session-forgets-epoch': 'a fetch session forgets the leader epoch after its first response',
   'share-aborted-jobs-delivered':
     'a read_committed queue delivers the jobs of aborted transactions',
   'share-anybody-acknowledges': 'a member can acknowledge a job that it does not hold',
@@ -214,6 +273,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'the share coordinator stores the write of a leader that was replaced',
   'short-log-leads':
     'a leader whose log has lost its end keeps leading, though an in-sync follower has more records',
+  'snapshot-index-behind': 'a metadata snapshot is stored with the index before its last entry',
   'starting-broker-denies-topics':
     'a starting broker answers from old metadata that a topic does not exist',
   'stored-batches-unchecked': 'a leader sends batches from its log without checking them',
@@ -225,9 +285,12 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a single message to the quorum can raise the term by half a year of elections',
   'tombstones-wait-for-nobody':
     'compaction removes tombstones while a replica is missing that has not seen them',
+  'truncated-to-watermark':
+    'a follower truncates its log to its high watermark before it subscribes',
   'truncation-untold': 'a consumer is not told that records it has read are no longer in the log',
   'unfenced-unaware': 'a broker is unfenced before it knows that it was fenced',
   'unfinished-records-committed': 'a consumer commits records that are still being processed',
+  'unknown-fields-dropped': 'a producer drops unknown fields of a record and sends the rest',
   'unknown-groups-are-none':
     'a new leader deletes old records before the coordinators have said which of them their groups need',
   'unreplicated-marker-counts':
@@ -240,6 +303,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a voter continues with a log that is shorter than what was durable',
   'waiting-init-bumps-epoch':
     'an attempt to initialize a producer uses up an epoch though it has to wait (mistake 30)',
+  'watermark-before-truncation':
+    'a follower raises its high watermark over records that it must truncate',
   'watermark-read-twice':
     'a read_committed fetch checks the last stable offset, but then reads up to the high watermark (mistake 29)',
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',

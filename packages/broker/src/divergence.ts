@@ -12,6 +12,7 @@
 import { assert } from '@relevo/base/assert';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 
 export interface EpochEnd {
   readonly epoch: LeaderEpoch;
@@ -54,6 +55,7 @@ export function judgePosition(leader: EpochHistory, follower: StatedPosition): P
   }
   const own = leader.endOffsetForEpoch(follower.lastEpoch);
   if (own.epoch === follower.lastEpoch && own.endOffset >= follower.endOffset) return PREFIX;
+  if (isMutated('one-epoch-lookup') && own.endOffset >= follower.endOffset) return PREFIX;
   return { kind: 'diverging', from: own };
 }
 

@@ -26,6 +26,7 @@
 import { assert } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { truncationPoint } from './divergence.ts';
 import type { EpochEnd, EpochHistory, StatedPosition } from './divergence.ts';
 
@@ -155,6 +156,8 @@ export class FollowerReplica {
   prepared(position: StatedPosition, nowMs: number): FollowerEffect {
     assert(this.#phase === 'preparing', 'prepared needs phase "preparing"', { phase: this.#phase });
     this.#syncedEnd = position.endOffset;
+    if (isMutated('truncated-to-watermark') && this.#syncedEnd > this.#highWatermark)
+      return this.#truncateTo(this.#highWatermark);
     this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
     return { kind: 'subscribe', position };
   }
@@ -229,6 +232,7 @@ export class FollowerReplica {
   }
 
   #diverged(from: EpochEnd, log: EpochHistory & StatedPosition): FollowerEffect {
+    if (isMutated('watermark-before-truncation')) this.#highWatermark = this.#syncedEnd;
     const to = truncationPoint(log, from);
     assert(to < log.endOffset, 'each truncation makes the log shorter', {
       to,
@@ -242,6 +246,10 @@ export class FollowerReplica {
       this.stop();
       return { kind: 'ownDamage', at: to, highWatermark: this.#highWatermark };
     }
+    return this.#truncateTo(to);
+  }
+
+  #truncateTo(to: Offset): FollowerEffect {
     this.#fallTo(to);
     this.#enter('truncating');
     return { kind: 'truncate', to };

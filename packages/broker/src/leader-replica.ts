@@ -455,6 +455,8 @@ export class LeaderReplica {
     if (!this.hasEnoughInSync && !isMutated('watermark-below-min-isr')) return false;
     let lowest: number = this.#syncedEnd;
     for (const follower of this.#followers) {
+      if (isMutated('pending-shrink-counts') && this.#pending?.leaving.includes(follower.brokerId))
+        continue;
       if (follower.holdsBack && follower.syncedEnd < lowest) lowest = follower.syncedEnd;
     }
     if (lowest <= this.#highWatermark) return false;

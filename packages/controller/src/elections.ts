@@ -82,7 +82,8 @@ export function electLeader(candidacy: Candidacy): Elected {
   const may = (id: BrokerId): boolean => isr.includes(id) && isFit(id);
   const [preferred] = replicas;
   assert(preferred !== undefined, 'a partition has replicas');
-  if (candidacy.wantPreferred === true && may(preferred)) return clean(preferred);
+  if ((candidacy.wantPreferred === true || isMutated('hand-back-at-once')) && may(preferred))
+    return clean(preferred);
   if (leader !== NO_BROKER && may(leader)) return clean(leader);
   const first = replicas.find(may);
   if (first !== undefined) return clean(first);
@@ -91,7 +92,9 @@ export function electLeader(candidacy: Candidacy): Elected {
   if (leader !== NO_BROKER && lingers(leader)) return clean(leader);
   const lingering = replicas.find(lingers);
   if (lingering !== undefined) return clean(lingering);
-  const whole = replicas.find((id) => elr.includes(id) && isFit(id));
+  const whole = replicas.find(
+    (id) => elr.includes(id) && (isFit(id) || isMutated('fenced-replica-elected')),
+  );
   if (whole !== undefined) return { leader: whole, alone: true, unclean: false };
   const anyone = candidacy.uncleanAllowed ? replicas.find(isFit) : undefined;
   if (anyone === undefined) return clean(NO_BROKER);

@@ -25,6 +25,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionEpoch } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type {
   AlterPartitions,
   AlterPartitionsAnswer,
@@ -112,6 +113,7 @@ function mayBeInSync(
   member: PartitionProposal['isr'][number],
 ): boolean {
   const broker = image.brokers.get(member.brokerId);
+  if (isMutated('member-epoch-ignored') && broker?.fenced === false) return true;
   if (broker?.epoch !== member.brokerEpoch) return false;
   // Current members may stay, also after they registered again. Other decisions remove them.
   if (known.isr.includes(broker.id)) return true;

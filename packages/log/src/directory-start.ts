@@ -3,6 +3,7 @@
  * logs.
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
 import { migrateLayout } from './data-layout.ts';
@@ -78,7 +79,7 @@ export function takeOwnership(
 export function takeCleanMark(root: string, disk: Disk): boolean {
   const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
   if (!disk.exists(path)) return false;
-  disk.remove(path);
+  if (!isMutated('clean-mark-stays')) disk.remove(path);
   disk.syncDirectoryNow(root);
   return true;
 }

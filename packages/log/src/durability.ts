@@ -4,6 +4,7 @@
  * offset counts as synced when all are done.
  */
 import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Disk } from '@relevo/base/ports';
 import { parentOf, syncFileNow } from './checkpoint-file.ts';
 import { METADATA_FILE } from './file-names.ts';
@@ -212,7 +213,7 @@ export class Durability {
   }
 
   async #syncNames(directory: string): Promise<void> {
-    await this.#disk.syncDirectory(directory);
+    if (!isMutated('directory-unsynced')) await this.#disk.syncDirectory(directory);
   }
 
   async #syncFile(path: string): Promise<void> {

@@ -8,6 +8,7 @@
  * While the disk is short, each append is still checked on its own, and accepted if there is room
  * for it.
  */
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
 
@@ -117,7 +118,7 @@ export class FreeSpace {
 
   #measure(): number {
     this.#freeBytes = this.#disk.freeBytes(this.#path);
-    return this.#freeBytes - this.reserveBytes;
+    return this.#freeBytes - (isMutated('reserve-used-up') ? 0 : this.reserveBytes);
   }
 
   /** Undefined if the disk fails: the next append or sync will show the error. */

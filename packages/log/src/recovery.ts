@@ -371,7 +371,7 @@ class Recovery {
       keptBytes += segment.sizeBytes;
     }
     const end = kept.at(-1)?.nextOffset ?? ZERO;
-    if (end < syncedEnd) {
+    if (end < syncedEnd && !isMutated('damage-is-torn-tail')) {
       const message = `it ends at offset ${end}, but all records below ${syncedEnd} were synced`;
       throw corrupt(directory, message);
     }
@@ -456,7 +456,7 @@ class Recovery {
    */
   *#judge(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
     const fileBytes = segment.file().size();
-    if (end.position === fileBytes) return;
+    if (end.position === fileBytes || isMutated('damage-is-torn-tail')) return;
     const expected = segment.nextOffset;
     // After a truncation a new segment is started. A power cut may have undone the truncation, so
     // old bytes can follow here.

@@ -1,5 +1,6 @@
 /** Leader functions that both replication and membership changes use. */
 import { logIndex, type LogIndex } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Core, LeaderRole } from './core.ts';
 import type { Entry, EntryKind } from './messages.ts';
 import { Progress } from './progress.ts';
@@ -42,4 +43,4 @@ export function appendOwn(
  * entries (mistake 15).
  */
 export const leadsForSure = (core: Core, role: LeaderRole): boolean =>
-  core.commit >= role.startIndex;
+  core.commit >= role.startIndex || isMutated('leads-before-first-commit');

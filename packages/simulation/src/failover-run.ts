@@ -78,6 +78,8 @@ export interface RunOptions {
   readonly speaksKafka?: boolean;
   /** These clients see one broker instead of all (`kafka.proxy`). Default: false. */
   readonly hasProxies?: boolean;
+  /** A variant of the scenario, see `PROFILES_OF`. Default: the scenario chooses. */
+  readonly profile?: string | undefined;
   /** The cluster's secrets. Default: one that all brokers have. */
   readonly secrets?: readonly string[];
   /**

@@ -1,6 +1,7 @@
 /** The scenarios for `npm run simulate -- --scenario NAME`. Each runs with any seed. */
 import { withMutation } from '@relevo/base/mutations';
 import type { Mutation } from '@relevo/base/mutations';
+import { DRILLS, drillsRun } from './drills/drills.ts';
 import { failoverRun } from './failover-run.ts';
 import type { RunFigures, RunOptions } from './failover-run.ts';
 import { compactionRun } from './scenarios/compaction.ts';
@@ -14,7 +15,7 @@ import { hostileRun } from './scenarios/hostile.ts';
 import { largeLogsRun } from './scenarios/large-logs.ts';
 import { largeTopicsRun } from './scenarios/large-topics.ts';
 import { ledgerRun } from './scenarios/ledger.ts';
-import { logInjuriesRun } from './scenarios/log-injuries.ts';
+import { UNSYNCED_TAILS, logInjuriesRun } from './scenarios/log-injuries.ts';
 import { lostSectorsRun } from './scenarios/lost-sectors.ts';
 import { namesRun } from './scenarios/names.ts';
 import { numberedSendsRun } from './scenarios/numbered-sends.ts';
@@ -26,6 +27,7 @@ import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
 import { transactionsRun } from './scenarios/transactions.ts';
 import { truncationsRun } from './scenarios/truncations.ts';
+import { PROFILES } from './swarm/profiles.ts';
 import { swarmRun } from './swarm/swarm-run.ts';
 
 export type Scenario = (seed: number | string, options?: RunOptions) => Promise<RunFigures>;
@@ -39,6 +41,7 @@ export type ScenarioName =
   | 'controller-answers'
   | 'damaged-restart'
   | 'damaged-voters'
+  | 'drills'
   | 'failover'
   | 'flipped-bits'
   | 'forging-outsider'
@@ -69,6 +72,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   'controller-answers': controllerAnswersRun,
   'damaged-restart': damagedRestartRun,
   'damaged-voters': damagedVotersRun,
+  drills: drillsRun,
   failover: failoverRun,
   'flipped-bits': flippedBitsRun,
   'forging-outsider': forgingOutsiderRun,
@@ -94,6 +98,13 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   swarm: swarmRun,
   transactions: transactionsRun,
   truncations: truncationsRun,
+};
+
+/** The names that `--profile` accepts. */
+export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
+  drills: Object.keys(DRILLS),
+  'log-injuries': [UNSYNCED_TAILS],
+  swarm: Object.keys(PROFILES),
 };
 
 /** Rejects with a SimulationFailure that says what went wrong. */

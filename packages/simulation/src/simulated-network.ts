@@ -5,6 +5,7 @@
  * reset, or silence.
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { observer } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
 import { Connection, Lane, Link, NetworkHost } from './simulated-connection.ts';
@@ -124,6 +125,12 @@ export class SimulatedNetwork {
     const link = this.link(this.host(from), this.host(to));
     if (link.blocked === blocked) return;
     link.blocked = blocked;
+    observer()?.note(
+      this.scheduler.nowMs,
+      blocked ? 'cut' : 'mended',
+      'network',
+      `${from} → ${to}`,
+    );
     this.#linksChanged();
   }
 
@@ -140,6 +147,7 @@ export class SimulatedNetwork {
   /** Unblocks every link. */
   heal(): void {
     for (const link of this.#links.values()) link.blocked = false;
+    observer()?.note(this.scheduler.nowMs, 'mended', 'network', 'all links');
     this.#linksChanged();
   }
 

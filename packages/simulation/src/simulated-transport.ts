@@ -14,6 +14,7 @@ import type {
   StreamEvents,
   Transport,
 } from '@relevo/base/ports';
+import { observer } from './observer.ts';
 import type { EventOwner } from './scheduler.ts';
 import type { ConnectionEnd, NetworkHost, Packet, PacketHandler } from './simulated-connection.ts';
 import { SimulatedListener } from './simulated-listener.ts';
@@ -181,6 +182,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     else if (packet.kind === 'credit') entry?.stream.onCredit(packet.bytes);
     else if (packet.kind === 'status') {
       this.#answers.get(packet.stream)?.(packet.body);
+      observer()?.received(packet.error);
       entry?.stream.onLast(packet.error && fromWire(packet.error));
     } else if (packet.kind === 'goaway') this.#end = undefined;
   }
@@ -291,7 +293,9 @@ function resolveWith<Response>(
     return;
   }
   try {
-    resolve(method.response.decode(body));
+    const response = method.response.decode(body);
+    observer()?.received(response);
+    resolve(response);
   } catch (error) {
     reject(new RpcError('INTERNAL', `the answer cannot be decoded: ${String(error)}`));
   }

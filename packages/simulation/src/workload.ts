@@ -6,6 +6,7 @@ import type { Consumer } from '@relevo/client/consumer/consumer';
 import { Relevo } from '@relevo/client/relevo';
 import type { History, Sent } from './history.ts';
 import type { RecordReceipt, RecordSender } from './kafka/kafka-producer.ts';
+import { observer } from './observer.ts';
 import type { Plan } from './plan.ts';
 import type { Prng } from './prng.ts';
 import { simulatedCodecs } from './simulated-codecs.ts';
@@ -106,6 +107,12 @@ export class ProducerLoop {
         ),
       );
     }
+    observer()?.note(
+      world.nowMs,
+      'ack',
+      `${TOPIC}-${sent.partition}`,
+      `offset ${sent.offset} in epoch ${sent.leaderEpoch}`,
+    );
     onAck(sent);
   }
 

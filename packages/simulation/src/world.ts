@@ -13,6 +13,7 @@ import { createHmac } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, HmacSha256, LogFields, Logger } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
+import { observer } from './observer.ts';
 import { Prng } from './prng.ts';
 import { runLoop } from './run-loop.ts';
 import { Scheduler } from './scheduler.ts';
@@ -199,6 +200,7 @@ export class World {
   /** Adds a line to the transcript and to the trace hash. */
   note(kind: string, target: string, text: string): void {
     this.trace.note(this.scheduler.nowUs, kind, target, text);
+    observer()?.note(this.nowMs, kind, target, text);
   }
 
   #makeProcess(name: string): SimulatedProcess {

@@ -5,6 +5,7 @@
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
@@ -270,7 +271,7 @@ export class Fetcher {
   #onBroken(sent: readonly SentFetch[], failedInARow: number): void {
     for (const { reader, generation } of sent.flatMap(({ readers }) => readers)) {
       if (reader.generation !== generation) continue;
-      reader.isFetching = false;
+      if (!isMutated('fetch-waits-for-ever')) reader.isFetching = false;
       this.stalled(reader, 'LEADER_NOT_AVAILABLE', 'the leader cannot be reached');
     }
     if (failedInARow > 1) this.#deps.metadata.refresh();
@@ -280,7 +281,7 @@ export class Fetcher {
   #onLeader(view: PartitionView): void {
     const reader = this.#readers.get(keyOf(view.topicId, view.partition));
     if (reader === undefined) return;
-    reader.abandonFetch();
+    if (!isMutated('fetch-waits-for-ever')) reader.abandonFetch();
     reader.failedInARow = 0;
     const address = this.#deps.metadata.leaderAddress(view);
     if (address !== undefined) this.#channels.get(address)?.hurry();

@@ -9,6 +9,7 @@
  * the application caught the error once and ignored it.
  */
 import type { Buffer } from 'node:buffer';
+import { isMutated } from '@relevo/base/mutations';
 import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
@@ -408,7 +409,7 @@ export class PartitionSet<Key, Value> {
 
   #begin(reader: PartitionReader, offset: number): void {
     const gap = reader.resumeFetch(offset);
-    if (gap !== undefined) {
+    if (gap !== undefined && !isMutated('gap-untold')) {
       const { topic, partition, name } = reader;
       const { logger } = this.#deps.ports;
       logger.warn('skipped offsets that are no longer in the log', { partition: name, ...gap });

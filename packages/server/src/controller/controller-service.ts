@@ -12,6 +12,7 @@
 import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import { brokerEpoch, brokerId, leaderEpoch, partitionEpoch, uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type {
   Clock,
@@ -349,7 +350,9 @@ export class ControllerService {
     const { publisher, propose, logger } = this.#deps;
     const mine = (): boolean => this.#state.name === 'activating' && this.#state.term === term;
     try {
-      await (barrier ? propose(encodeRecords([])) : undefined);
+      await (barrier && !isMutated('leads-before-first-commit')
+        ? propose(encodeRecords([]))
+        : undefined);
       if (!mine()) throw this.#refusal();
       this.#proposals.begin(publisher.image());
       const { clusterId, supported } = this.#options;

@@ -291,7 +291,7 @@ export class SessionStreams {
   #heard(connection: Connection, heartbeat: BrokerHeartbeat): void {
     const broker = this.#deps.image().brokers.get(connection.brokerId);
     const nowMs = this.#deps.clock.monotonicMs();
-    const counts = this.#record(connection, heartbeat, nowMs);
+    const counts = this.#record(connection, heartbeat, nowMs) || isMutated('deaf-broker-leads');
     if (broker === undefined || this.#refusalOf(connection, heartbeat.brokerEpoch) !== undefined) {
       this.#refuseConfirmed(connection, heartbeat.brokerEpoch);
       return;

@@ -10,6 +10,7 @@
  * too.
  */
 import { messageOf } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
 
@@ -55,6 +56,7 @@ export class DiskProof {
     if (this.#failed || this.#isGone()) return -1;
     const nowMs = this.#deps.clock.monotonicMs();
     if (this.#beganAtMs !== undefined) {
+      if (isMutated('hung-disk-looks-healthy')) return 0;
       return Math.ceil(Math.max(this.#lastTookMs, nowMs - this.#beganAtMs));
     }
     if (nowMs - this.#provenAtMs >= FRESH_MS && !this.#closed) void this.#prove(nowMs);

@@ -323,7 +323,10 @@ export class Appends {
     }
     const waiting: WaitingAppend = {
       baseOffset,
-      leaderEpoch: isRepeat ? partition.epochAt(baseOffset) : replica.leaderEpoch,
+      leaderEpoch:
+        isRepeat && !isMutated('repeat-gets-new-epoch')
+          ? partition.epochAt(baseOffset)
+          : replica.leaderEpoch,
       logAppendTimeMs,
       repeatedTimestampMs: isRepeat ? result.timestamp : undefined,
       done,

@@ -242,7 +242,7 @@ export class Reads {
   ): Refusal | undefined {
     const { lease, image } = this.#deps;
     if (!lease.isValidOrExtended() && !isMutated('reads-without-lease')) return outOfTouch(lease);
-    return refusalOf(image(), at, leaderEpoch, partition);
+    return refusalOf(image(), at, isMutated('fetch-epoch-ignored') ? -1 : leaderEpoch, partition);
   }
 
   get #isCertain(): boolean {

@@ -9,6 +9,7 @@ import { assert, defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { brokerId, logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { findMember, isVoter, makeConfiguration, withAddresses } from '@relevo/raft/configuration';
 import type { Configuration, MembershipChange } from '@relevo/raft/configuration';
@@ -532,7 +533,8 @@ export class RaftDriver {
     const soft = this.#soft;
     if (soft === undefined) return;
     const { role, term } = soft;
-    const isLeader = role === 'leader' && this.#appliedTerm === term && this.#membersAreCommitted;
+    const hasCommitted = this.#appliedTerm === term || isMutated('leads-before-first-commit');
+    const isLeader = role === 'leader' && hasCommitted && this.#membersAreCommitted;
     const leaderId = role === 'leader' && !isLeader ? undefined : soft.leaderId;
     const before = this.#reported;
     this.#metrics.applied(this.#appliedIndex);

@@ -2,7 +2,9 @@
  * Takes snapshots of the state machine after a number of entries or bytes, one at a time. When the
  * file is durable, the entries that it covers are removed from memory and from the log.
  */
+import { logIndex } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { RaftNode } from '@relevo/raft/raft-node';
@@ -67,7 +69,9 @@ export class Snapshots {
 
   #createSnapshot(index: LogIndex): void {
     const { core, takeSnapshot } = this.#deps;
-    const metadata = core.snapshotMetadata(index);
+    const metadata = core.snapshotMetadata(
+      isMutated('snapshot-index-behind') ? logIndex(index - 1) : index,
+    );
     if (metadata === undefined) return;
     const snapshot: Snapshot = { ...metadata, data: takeSnapshot() };
     this.#entries = 0;

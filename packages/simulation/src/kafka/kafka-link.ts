@@ -8,6 +8,7 @@ import {
 import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
 import { Decoder } from '@relevo/kafka/wire';
 import type { MessageCodec } from '@relevo/kafka/wire';
+import { observer } from '../observer.ts';
 
 /** An API, as a client uses it. */
 export interface KafkaApi<Request, Response> {
@@ -139,7 +140,9 @@ export class KafkaLink {
     const header = new Decoder(response, true, 4);
     if (version >= decoder.flexibleFrom && apiKey !== API_VERSIONS.key) header.skipTagged();
     try {
-      return decoder.decode(response.subarray(header.position), version);
+      const body = decoder.decode(response.subarray(header.position), version);
+      observer()?.received(body);
+      return body;
     } catch (error) {
       const what = `${address}: the response of API ${apiKey}, version ${version}, is malformed`;
       this.#options.onWrong(new Error(what, { cause: error }));

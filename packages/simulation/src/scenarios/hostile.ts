@@ -49,8 +49,8 @@ const STARTS_MAX = 3;
 export async function hostileRun(
   seed: number | string,
   options: RunOptions = {},
+  plan: HostilePlan = drawHostilePlan(new World({ seed }).prng.split('hostile/plan')),
 ): Promise<RunFigures> {
-  const plan = drawHostilePlan(new World({ seed }).prng.split('hostile/plan'));
   const lines = new HostileLines((text) => world.fail(new Error(text)));
   const world = new World({
     seed,

@@ -34,6 +34,9 @@ const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const NOW_MS = 1_750_000_000_000;
 const SECTOR_BYTES = 512;
 
+/** A profile in which each life ends with unsynced records and a checkpoint. */
+export const UNSYNCED_TAILS = 'unsynced-tails';
+
 export async function logInjuriesRun(
   seed: number | string,
   options: RunOptions = {},
@@ -176,6 +179,7 @@ class InjuriesRun {
   }
 
   async #live({ owner, directory, log }: Life): Promise<void> {
+    if (this.#options.profile === UNSYNCED_TAILS) return this.#leaveTail({ owner, directory, log });
     const steps = this.#prng.integer(1, STEPS_MAX);
     for (let step = 0; step < steps && log.state === 'online'; step++) {
       this.events++;
@@ -185,6 +189,16 @@ class InjuriesRun {
       if (log.recoveryPoint > before && this.#prng.chance(0.3)) break;
     }
     await this.#stop({ owner, directory, log });
+  }
+
+  async #leaveTail(life: Life): Promise<void> {
+    const { directory, log } = life;
+    this.events++;
+    this.#append(log);
+    await log.sync();
+    for (let left = this.#prng.integer(1, STEPS_MAX); left > 0; left--) this.#append(log);
+    await this.#checkpoint(directory, log);
+    await this.#stop(life);
   }
 
   async #step(directory: LogDirectory, log: PartitionLog): Promise<void> {

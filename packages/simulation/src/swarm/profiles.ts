@@ -90,3 +90,11 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     durationMs: 300_000,
   },
 };
+
+const isProfile = (name: string): name is ProfileName => Object.hasOwn(PROFILES, name);
+
+/** Throws if there is no such profile. */
+export function profileNamed(name = 'mixed'): ProfileName {
+  if (isProfile(name)) return name;
+  throw new Error(`unknown profile ${name}; use one of: ${Object.keys(PROFILES).join(', ')}`);
+}

@@ -5,6 +5,7 @@ import { connectClient } from '../workload.ts';
 import { World } from '../world.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
+import { profileNamed } from './profiles.ts';
 import { startRecords, topicsOf } from './records.ts';
 import { Cuts } from './steps/cuts.ts';
 import { Moments } from './steps/moments.ts';
@@ -19,7 +20,7 @@ export async function swarmRun(
   seed: number | string,
   options: RunOptions = {},
 ): Promise<RunFigures> {
-  const plan = options.swarmPlan ?? drawSwarmPlan(seed);
+  const plan = options.swarmPlan ?? drawSwarmPlan(seed, profileNamed(options.profile));
   const coverage = new Map(EXPECTED_COVERAGE.map((name) => [name, 0]));
   const count = (what: string): void => void coverage.set(what, (coverage.get(what) ?? 0) + 1);
   const world: World = new World({

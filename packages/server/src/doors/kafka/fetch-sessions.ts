@@ -11,6 +11,7 @@
  * A client whose session is gone, or that got no new one, sends all partitions again.
  */
 import type { ErrorCode } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Random } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
@@ -62,6 +63,7 @@ export class ReadPartition implements FetchTarget {
    * changes together with one of the two.
    */
   tell(highWatermark: number, logStart: number): boolean {
+    if (isMutated('session-forgets-epoch')) this.leaderEpoch = -1;
     const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
     this.toldHighWatermark = highWatermark;
     this.toldLogStart = logStart;

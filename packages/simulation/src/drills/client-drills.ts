@@ -1,0 +1,95 @@
+/** Drills of what clients see. */
+import { errorCodeOf } from '@relevo/base/errors';
+import {
+  FetchRequestCodec,
+  fetchPartition,
+  fetchRequest,
+  fetchTopic,
+} from '@relevo/kafka/gen/fetch-request';
+import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import { KAFKA_SETTINGS, KafkaClients } from '../kafka/kafka-clients.ts';
+import { TOPIC } from '../workload.ts';
+import { check } from './drill.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
+
+export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'stale-fetch': { hasOneVoter: true, settings: KAFKA_SETTINGS, run: staleFetch },
+  'lost-answer': { hasOneVoter: true, run: lostAnswer },
+  'deleted-offsets': { hasOneVoter: true, run: deletedOffsets },
+  'misspelled-field': { hasOneVoter: true, run: misspelledField },
+};
+
+/** A broker leads again in a later epoch. It must refuse the old one, also in a fetch session (KIP-320). */
+async function staleFetch(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  const clients = await KafkaClients.start(drill.world);
+  const kafka = clients.connect('reader', { versions: new Map([[FETCH.key, [9, 12]]]) });
+  await kafka.refresh([TOPIC]);
+  const currentLeaderEpoch = drill.partition.leaderEpoch;
+  const partitions = [fetchPartition({ currentLeaderEpoch, partitionMaxBytes: 2 ** 20 })];
+  const full = fetchRequest({
+    sessionEpoch: 0,
+    topics: [fetchTopic({ topic: TOPIC, partitions })],
+  });
+  const { sessionId } = await kafka.call(1, FETCH, full);
+  const mend = drill.cut(1, 0);
+  await drill.untilLedBy(2);
+  mend();
+  await drill.untilLedBy(1);
+  await drill.send();
+  const incremental = fetchRequest({ sessionId, sessionEpoch: 1 });
+  for (const [name, request] of Object.entries({ full, incremental })) {
+    const { errorCode, responses } = await kafka.call(1, FETCH, request);
+    const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
+    check(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
+  }
+}
+
+/** The leader commits a record and dies before producer and consumer hear of it. It must be read once (I2, C2). */
+async function lostAnswer(drill: Drill): Promise<void> {
+  const { world, client } = drill;
+  await drill.createTopic([1, 2, 0]);
+  const total = drill.acknowledged + 2;
+  const read = async (): Promise<void> => {
+    for await (const { offset, value } of client.consumer({ topics: [TOPIC], from: 'earliest' })) {
+      check(String(value) === `v${offset}`, `duplicate: offset ${offset} has ${String(value)}`);
+      if (offset + 1 === total) return;
+    }
+  };
+  const reading = read();
+  await world.sleep(500);
+  world.network.setBlocked('broker-1', 'client', true);
+  const sent = drill.send(2);
+  await world.sleep(200);
+  await drill.kill(1);
+  await Promise.all([sent, drill.within('the consumer has read all', reading)]);
+}
+
+/** The next offset of a consumer is deleted. It may skip to the end, but must say so (C2). */
+async function deletedOffsets(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  await drill.client.admin.deleteRecords({ topic: TOPIC, before: 'latest' });
+  let next = 0;
+  const consumer = drill.client.consumer({
+    partitions: [{ topic: TOPIC, partition: 0, from: { offset: next } }],
+    onOutOfRange: 'latest',
+    onGap: ({ to }) => void (next = to),
+  });
+  const sent = drill.world.sleep(1_000).then(() => drill.send());
+  const read = async (): Promise<void> => {
+    for await (const { offset } of consumer) {
+      return check(offset === next, `poll-skip: got offset ${offset}, but ${next} was next`);
+    }
+  };
+  await Promise.all([sent, drill.within('the consumer gets a record', read())]);
+}
+
+/** A record must not get a receipt if a part of it is not written. */
+async function misspelledField(drill: Drill): Promise<void> {
+  await drill.createTopic([0]);
+  const record = { topic: TOPIC, value: null, payload: 'an order' };
+  const [{ status }] = await Promise.allSettled([drill.client.producer().send(record)]);
+  check(status === 'rejected', 'lost-write: a record was acknowledged without its field "payload"');
+}

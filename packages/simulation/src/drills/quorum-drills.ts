@@ -1,0 +1,139 @@
+/** Drills of the controllers' quorum. */
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { check } from './drill.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+/** Several election timeouts. */
+const CUT_MS = 4_000;
+
+export const QUORUM_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'deaf-controller': { run: deafController },
+  'deaf-voter': { run: deafVoter },
+  'frozen-controller': { run: frozenController },
+  'slow-first-commit': { run: slowFirstCommit },
+  'unaware-voter': { run: unawareVoter },
+  'unsynced-majority': { run: unsyncedMajority },
+  'snapshot-restart': { snapshotEntries: 4, run: snapshotRestart },
+  'early-internal-topic': { hasOneVoter: true, booted: [0, 1], run: earlyInternalTopic },
+};
+
+const untilElected = (drill: Drill, ids: readonly number[]): Promise<void> =>
+  drill.until('another controller is elected', () =>
+    ids.some((id) => drill.cluster.node(id)?.quorum()?.controllerId === id),
+  );
+
+/** The leader's heartbeats arrive, but it hears no answers. It must step down. */
+async function deafController(drill: Drill): Promise<void> {
+  const [leader, ...others] = drill.roles();
+  drill.cluster.cut(leader, { out: false, into: true });
+  await drill.world.sleep(CUT_MS);
+  check(drill.quorum(leader).controllerId !== leader, `no-majority: node ${leader} still leads`);
+  await untilElected(drill, others);
+}
+
+/** A voter hears nobody, but is heard. It must not depose the leader, neither then nor afterwards. */
+async function deafVoter(drill: Drill): Promise<void> {
+  const [leader, deaf] = drill.roles();
+  const { term } = drill.quorum(leader);
+  const mend = drill.cluster.cut(deaf, { out: false, into: true });
+  await drill.world.sleep(CUT_MS);
+  mend();
+  await drill.world.sleep(CUT_MS);
+  check(drill.quorum(leader).term === term, `needless-election: node ${deaf} ended term ${term}`);
+}
+
+/** The leader goes silent, so the others need a timeout and a pre-vote to replace it. */
+async function frozenController(drill: Drill): Promise<void> {
+  const [leader, ...others] = drill.roles();
+  drill.cluster.process(leader).pause();
+  await untilElected(drill, others);
+}
+
+/** Only the old leader knew that a topic is committed. The new one is asked before it can commit anything (K3). */
+async function slowFirstCommit(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  const [old, one, other] = drill.roles();
+  const create = (id: number, validateOnly: boolean): Promise<unknown> =>
+    drill.parts(id).controller.createTopic({
+      ...{
+        name: 'late',
+        internal: false,
+        topicId: uuidFromBytes(drill.prng.bytes(16)),
+        validateOnly,
+      },
+      ...{ partitions: 1, replicationFactor: 1, assignment: [], config: new Map() },
+    });
+  void Promise.allSettled([create(old, false)]);
+  await drill.until('the topic is committed', () =>
+    drill.parts(old).image().topicsByName.has('late'),
+  );
+  cluster.cut(old, { out: true, into: true });
+  const { fields } = await world.untilLogged(
+    ({ event }) => event === 'leader of the quorum elected',
+    30_000,
+  );
+  const [leader, follower] = fields['leader'] === one ? [one, other] : [other, one];
+  drill.hangDisk(follower);
+  const answers = Promise.allSettled([create(leader, true)]);
+  await world.sleep(1_000);
+  cluster.process(follower).disk.unhang();
+  const [{ status }] = await drill.within('the new controller answers', answers);
+  check(status === 'rejected', 'K3: the new controller does not know a committed topic');
+}
+
+/** The leader dies, and the election needs the vote of a learner that has not heard of its promotion. */
+async function unawareVoter(drill: Drill): Promise<void> {
+  const [leader, other, learner] = drill.roles();
+  const untilVoters = (id: number, count: number): Promise<void> =>
+    drill.until(`node ${id} knows ${count} voters`, () => drill.quorum(id).voters.length === count);
+  await drill.kill(learner);
+  drill.cluster.process(learner).disk.wipe();
+  drill.cluster.boot(learner);
+  await untilVoters(leader, 2);
+  await untilVoters(leader, 3);
+  await drill.kill(learner);
+  await untilVoters(other, 3);
+  await drill.kill(leader);
+  drill.cluster.boot(learner);
+  await untilElected(drill, [other, learner]);
+}
+
+/** Only one follower can sync, so nothing can be committed (K2). */
+async function unsyncedMajority(drill: Drill): Promise<void> {
+  const [leader, follower] = drill.roles();
+  await drill.world.sleep(500);
+  const { committedIndex } = drill.quorum(leader);
+  for (const id of [leader, follower]) drill.hangDisk(id);
+  const created = drill.createTopic([0, 1, 2]);
+  await drill.world.sleep(300);
+  check(
+    drill.quorum(leader).committedIndex === committedIndex,
+    'K2: an entry is committed, but is on one disk only',
+  );
+  for (const id of [leader, follower]) drill.cluster.process(id).disk.unhang();
+  await created;
+}
+
+/** A voter starts from a snapshot and the entries after it (K4). */
+async function snapshotRestart(drill: Drill): Promise<void> {
+  await drill.createTopic([0, 1, 2]);
+  const id = drill.prng.pick(drill.cluster.ids);
+  await drill.kill(id);
+  await drill.boot(id);
+  await drill.untilWhole();
+}
+
+/** A service needs its topic before all brokers have started (KIP-115). */
+async function earlyInternalTopic(drill: Drill): Promise<void> {
+  const { internalTopics } = drill.parts(0);
+  const topic = { name: '__relevo_drill', partitions: 1, replicationFactor: 3, config: new Map() };
+  await drill.world.sleep(500);
+  await internalTopics.ensure(topic).catch((error: unknown) => {
+    if (!(error instanceof ApiError) || error.code !== 'INVALID_REPLICATION_FACTOR') throw error;
+  });
+  await drill.boot(2);
+  await internalTopics.ensure(topic);
+  const count = internalTopics.find(topic.name)?.partitions[0]?.replicas.length;
+  check(count === 3, `too-few-replicas: the topic has ${count} of 3`);
+}

@@ -1,0 +1,178 @@
+/** Drills of truncation, in-sync sets, elections and disks. */
+import { TOPIC } from '../workload.ts';
+import { check } from './drill.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+const HAND_BACK_MS = 1_000;
+const RESERVE_BYTES = 2 ** 20;
+
+export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'follower-restart': { hasOneVoter: true, run: followerRestart },
+  'fast-elections': { hasOneVoter: true, run: fastElections },
+  'unreplicated-tail': { hasOneVoter: true, run: unreplicatedTail },
+  'pending-shrink': {
+    hasOneVoter: true,
+    settings: { 'replica.lag.time.max.ms': '300' },
+    run: pendingShrink,
+  },
+  'late-proposal': {
+    hasOneVoter: true,
+    settings: { 'broker.session.timeout.ms': '20000' },
+    run: lateProposal,
+  },
+  'all-replicas-down': { hasOneVoter: true, run: allReplicasDown },
+  'hand-back': {
+    hasOneVoter: true,
+    settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
+    run: handBack,
+  },
+  // With a secret, a deaf broker could not even open a new session.
+  'deaf-leader': { hasOneVoter: true, secrets: [], run: deafLeader },
+  'hung-disk': { hasOneVoter: true, run: hungDisk },
+  'full-disk': {
+    hasOneVoter: true,
+    settings: { 'log.disk.reserve.bytes': String(RESERVE_BYTES) },
+    run: fullDisk,
+  },
+};
+
+/** An in-sync follower restarts with a high watermark that is older than its records. */
+async function followerRestart(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 0]);
+  // It is the controller too, so nobody removes it from the in-sync set meanwhile.
+  await drill.kill(0);
+  await drill.boot(0);
+  await drill.untilWhole();
+}
+
+/** Two replicas lead in turn. Each writes the same offsets, in an epoch that the other lacks (KIP-279). */
+async function fastElections(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2], {
+    'unclean.leader.election.enable': true,
+    'min.insync.replicas': 1,
+  });
+  await drill.kill(2);
+  await drill.send(drill.prng.integer(2, 5));
+  await drill.kill(1);
+  await drill.boot(2);
+  await drill.send(drill.prng.integer(1, 3));
+  await drill.kill(2);
+  await drill.boot(1);
+  await drill.untilLedBy(1);
+  await drill.boot(2);
+  await drill.untilWhole();
+}
+
+/** A replaced leader comes back with a record that no other replica has. It must only truncate its log. */
+async function unreplicatedTail(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  const mend = drill.cluster.cut(1, { out: true, into: true }, []);
+  await drill.send(2);
+  mend();
+  const { level, event } = await drill.world.untilLogged(
+    (line) => line.level === 'error' || line.event === 'truncated to follow the leader',
+    30_000,
+  );
+  check(level !== 'error', `P5: instead of a truncation, a broker logged: ${event}`);
+  await drill.untilWhole();
+}
+
+/** A leader wants to drop a follower, but cannot reach the controller. */
+async function pendingShrink(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 0, 2]);
+  const mend = drill.cut(1, 0);
+  // The second record comes while the proposal is pending.
+  await Promise.all([drill.send(), drill.world.sleep(900).then(() => drill.send())]);
+  mend();
+  await drill.untilWhole();
+}
+
+/** A follower catches up, and loses its disk while the proposal to add it is on its way (KIP-903). */
+async function lateProposal(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  await drill.createTopic([1, 2], { 'min.insync.replicas': 1 });
+  let mendFollower = drill.cut(1, 2);
+  await drill.send();
+  const mendController = drill.cut(1, 0);
+  mendFollower();
+  await drill.until('the follower has caught up', () => drill.hasAll(2));
+  await world.sleep(200);
+  mendFollower = drill.cut(1, 2);
+  await drill.kill(2);
+  world.note('fault', 'broker-2', 'the disk is wiped');
+  cluster.process(2).disk.wipe();
+  await drill.boot(2);
+  mendController();
+  await world.sleep(2_000);
+  mendFollower();
+  await drill.untilWhole();
+}
+
+/** The last in-sync replica dies while the eligible leader replica is dead too. */
+async function allReplicasDown(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2]);
+  await drill.kill(2);
+  await drill.untilInSync(1);
+  await drill.kill(1);
+  await drill.untilLedBy(-1);
+  await drill.boot(1, 2);
+  await drill.untilWhole();
+}
+
+/** The preferred replica comes back, and must keep up for a while before it leads again. */
+async function handBack(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  await drill.kill(1);
+  await drill.send(5);
+  drill.cluster.boot(1);
+  await drill.untilInSync(3);
+  const joinedMs = drill.world.nowMs;
+  await drill.untilLedBy(1);
+  const afterMs = Math.round(drill.world.nowMs - joinedMs);
+  check(afterMs > 0.9 * HAND_BACK_MS, `early-hand-back: it leads after ${afterMs} ms in sync`);
+  await drill.untilWhole();
+}
+
+/** The controller hears the leader, but the leader hears nobody. It must be replaced when its session ends. */
+async function deafLeader(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  const mend = drill.cluster.cut(1, { out: false, into: true });
+  await drill.world.sleep(3_000);
+  check(drill.partition.leader !== 1, 'liveness: a broker that hears nobody still leads');
+  mend();
+  await drill.untilWhole();
+}
+
+/** An idle leader's disk hangs, but its process is healthy. Another replica must take over. */
+async function hungDisk(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  drill.hangDisk(1);
+  await drill.until(
+    'the broker with the hung disk is replaced',
+    () => drill.partition.leader !== 1,
+  );
+  await drill.send();
+  drill.cluster.process(1).disk.unhang();
+  await drill.untilWhole();
+}
+
+/** A producer fills a disk. The broker must keep room for a restart. */
+async function fullDisk(drill: Drill): Promise<void> {
+  await drill.createTopic([1]);
+  const { disk } = drill.cluster.process(1);
+  await drill.kill(1);
+  disk.capacityBytes = disk.usedBytes + 1.25 * RESERVE_BYTES;
+  await drill.boot(1);
+  const producer = drill.client.producer({ deliveryTimeoutMs: 3_000, compression: 'none' });
+  const record = { topic: TOPIC, value: 'x'.repeat(RESERVE_BYTES / 16) };
+  const [last] = (
+    await Promise.allSettled(Array.from({ length: 24 }, () => producer.send(record)))
+  ).slice(-1);
+  check(last?.status === 'rejected', 'no-reserve: more was acknowledged than the disk can hold');
+  const freeBytes = disk.capacityBytes - disk.usedBytes;
+  check(freeBytes > 0.9 * RESERVE_BYTES, `no-reserve: only ${freeBytes} bytes are free`);
+  await drill.kill(1);
+  await drill.boot(1);
+  disk.capacityBytes *= 10;
+  await drill.untilWhole();
+}

@@ -1,0 +1,100 @@
+/** Counts what runs have reached: what the scenario counts itself, error codes, and transitions. */
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import type { LogLine } from '../world.ts';
+
+/** The log lines that stand for a change of state. A test checks that the product has each of them. */
+export const TRANSITIONS: readonly string[] = [
+  'became the active controller',
+  'no longer the active controller',
+  'members of the quorum changed',
+  'snapshot of the metadata log taken',
+  'snapshot of the metadata log installed',
+  'the disk hangs: handing over leadership of the quorum',
+  'broker registered',
+  'broker fenced',
+  'broker unfenced',
+  'broker is shutting down',
+  'broker removed',
+  'topic created',
+  'topic deleted',
+  'topic settings changed',
+  'leader elected',
+  'no leader can be elected',
+  'leadership returned to the preferred replica',
+  'unclean leader election: acknowledged records may have been lost',
+  'another in-sync replica has more records and takes over',
+  'in-sync set shrunk',
+  'in-sync set grown',
+  'truncated to follow the leader',
+  'removed an incomplete write at the end of a log',
+  'a partition directory was set aside',
+  'deleted old segments',
+  'emptied a log',
+];
+
+/** The error codes and transitions of one run. */
+export class RunCoverage {
+  readonly #counts = new Map<string, number>([
+    ...Object.keys(ERRORS)
+      .filter((code) => code !== 'NONE')
+      .map((code) => [`error code: ${code}`, 0] as const),
+    ...TRANSITIONS.map((event) => [`transition: ${event}`, 0] as const),
+  ]);
+
+  logged({ event }: LogLine): void {
+    this.#count(`transition: ${event}`);
+  }
+
+  /** Finds the error codes at any depth of a message of either protocol. */
+  received(message: unknown): void {
+    if (typeof message !== 'object' || message === null || ArrayBuffer.isView(message)) return;
+    for (const [name, value] of Object.entries(message)) {
+      if (typeof value === 'object') this.received(value);
+      else if (name === 'code' && typeof value === 'string') this.#count(`error code: ${value}`);
+      else if (typeof value === 'number' && value !== 0 && /error(code)?$/i.test(name)) {
+        const code = errorCodeOf(value);
+        if (ERRORS[code].number === value) this.#count(`error code: ${code}`);
+      }
+    }
+  }
+
+  counts(): Record<string, number> {
+    return Object.fromEntries(this.#counts);
+  }
+
+  #count(name: string): void {
+    const before = this.#counts.get(name);
+    if (before !== undefined) this.#counts.set(name, before + 1);
+  }
+}
+
+/** The sum over many runs. A scenario announces what it could reach with a count of 0. */
+export class Coverage {
+  readonly #all = new Map<string, { runs: number; times: number }>();
+
+  add(counts: Readonly<Record<string, number>>): void {
+    for (const [name, times] of Object.entries(counts)) {
+      const entry = this.#all.get(name) ?? { runs: 0, times: 0 };
+      this.#all.set(name, entry);
+      entry.times += times;
+      if (times > 0) entry.runs++;
+    }
+  }
+
+  lines(): string[] {
+    const sorted = [...this.#all].sort(([a], [b]) => (a < b ? -1 : 1));
+    const never = sorted.filter(([, { runs }]) => runs === 0);
+    return [
+      '   runs     times  reached',
+      ...sorted
+        .filter(([, { runs }]) => runs > 0)
+        .map(
+          ([name, { runs, times }]) =>
+            `${String(runs).padStart(7)} ${String(times).padStart(9)}  ${name}`,
+        ),
+      '',
+      `never reached: ${never.length} of ${sorted.length}`,
+      ...never.map(([name]) => `  ${name}`),
+    ];
+  }
+}

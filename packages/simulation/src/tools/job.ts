@@ -1,0 +1,100 @@
+/** One run of one seed. Jobs and outcomes are plain data, so that worker processes can run them. */
+import { messageOf } from '@relevo/base/errors';
+import { withMutation } from '@relevo/base/mutations';
+import type { Mutation } from '@relevo/base/mutations';
+import type { RunFigures } from '../failover-run.ts';
+import { withObserver } from '../observer.ts';
+import type { Observer } from '../observer.ts';
+import { SCENARIOS } from '../scenarios.ts';
+import type { ScenarioName } from '../scenarios.ts';
+import { SimulationFailure } from '../world.ts';
+import type { LogLine } from '../world.ts';
+import { RunCoverage } from './coverage.ts';
+import { plannerOf } from './planners.ts';
+import { Transcript } from './transcript.ts';
+
+export interface Job {
+  readonly scenario: ScenarioName;
+  readonly seed: number | string;
+  readonly profile?: string | undefined;
+  readonly mutation?: Mutation | undefined;
+  /** Replaces the plan that the seed would draw. */
+  readonly plan?: unknown;
+  /** Default: a short one, and only if the run fails. */
+  readonly transcript?: 'short' | 'full' | undefined;
+  /** Whether to count error codes and transitions. Default: false. */
+  readonly hasCoverage?: boolean;
+}
+
+/** Has either figures or a failure. */
+export interface Outcome {
+  readonly figures?: RunFigures;
+  readonly failure?: { readonly message: string; readonly stack: string };
+  readonly transcript: readonly string[];
+  readonly cpuMs: number;
+}
+
+export type RunJob = (job: Job) => Promise<Outcome>;
+
+/** Runs the job in this process. Never rejects. */
+export async function runJob(job: Job): Promise<Outcome> {
+  const { scenario, seed, profile, mutation, plan } = job;
+  const transcript = new Transcript(job.transcript === 'full');
+  const coverage = job.hasCoverage === true ? new RunCoverage() : undefined;
+  const observer: Observer = {
+    note: (timeMs, kind, target, text) => transcript.add({ timeMs, kind, target, text }),
+    received: (message) => coverage?.received(message),
+  };
+  const options = { profile, onLog: (line: LogLine) => coverage?.logged(line) };
+  const run = (): Promise<RunFigures> =>
+    plan === undefined
+      ? SCENARIOS[scenario](seed, options)
+      : plannerOf(scenario).run(seed, plan, options);
+  const before = cpuMs();
+  try {
+    const figures = await withObserver(observer, () => withMutation(mutation, run));
+    return {
+      figures: { ...figures, coverage: { ...figures.coverage, ...coverage?.counts() } },
+      transcript: job.transcript === undefined ? [] : transcript.lines(),
+      cpuMs: cpuMs() - before,
+    };
+  } catch (error) {
+    const { cause, transcript: own } =
+      error instanceof SimulationFailure ? error : { cause: error, transcript: [] };
+    const lines = transcript.lines();
+    return {
+      failure: {
+        message: messageOf(error),
+        stack: cause instanceof Error ? (cause.stack ?? '') : '',
+      },
+      // A scenario without a world keeps its own transcript.
+      transcript: lines.length > 0 ? lines : own,
+      cpuMs: cpuMs() - before,
+    };
+  }
+}
+
+/** The outcome of a run that failed outside the simulated world. */
+export const failedOutcome = (message: string): Outcome => ({
+  failure: { message, stack: '' },
+  transcript: [],
+  cpuMs: 0,
+});
+
+/** Runs the job twice. Returns the first outcome, or a failure if the second one differs. */
+export async function runTwice(job: Job, run: RunJob): Promise<Outcome> {
+  const first = await run(job);
+  const [one, other] = [first, await run(job)].map(
+    ({ figures, failure }) => figures?.fingerprint ?? failure?.message,
+  );
+  if (one === other) return first;
+  return failedOutcome(
+    `two runs of the same seed differ: ${one} and ${other}; something bypasses the ports, ` +
+      'or keeps state between runs',
+  );
+}
+
+function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
+}

@@ -1,0 +1,93 @@
+/** The scenarios that draw a plan of plain data before they begin. Only these can be shrunk. */
+import { failoverRun } from '../failover-run.ts';
+import type { RunFigures, RunOptions } from '../failover-run.ts';
+import { describeFault, drawPlan } from '../plan.ts';
+import type { Plan } from '../plan.ts';
+import { Prng } from '../prng.ts';
+import type { ScenarioName } from '../scenarios.ts';
+import { drawHostilePlan } from '../scenarios/hostile-plan.ts';
+import type { HostilePlan } from '../scenarios/hostile-plan.ts';
+import { hostileRun } from '../scenarios/hostile.ts';
+import { drawSwarmPlan } from '../swarm/draw-plan.ts';
+import { profileNamed } from '../swarm/profiles.ts';
+import { describePlan, smallerClusters } from '../swarm/swarm-plan.ts';
+import type { SwarmPlan } from '../swarm/swarm-plan.ts';
+import { swarmRun } from '../swarm/swarm-run.ts';
+import { lower, shorter } from './shrink.ts';
+
+export interface Planner<Drawn> {
+  /** The plan that the scenario draws for this seed. */
+  draw(seed: number | string, profile: string | undefined): Drawn;
+  run(seed: number | string, plan: Drawn, options: RunOptions): Promise<RunFigures>;
+  /** Plans with less in them, in the order in which to try them. */
+  smaller(plan: Drawn): Drawn[];
+  describe(plan: Drawn): string[];
+}
+
+const fewerFaults = <Fault>(rounds: readonly (readonly Fault[])[]): (readonly Fault[])[][] => [
+  ...shorter(rounds),
+  ...rounds.flatMap((round, at) => shorter(round, 1).map((less) => rounds.with(at, less))),
+];
+
+const failover = (variant: RunOptions): Planner<Plan> => ({
+  draw: (seed) => drawPlan(new Prng(seed).split('plan')),
+  run: (seed, plan, options) => failoverRun(seed, { ...options, ...variant, plan }),
+  smaller: (plan) => [
+    ...fewerFaults(plan.rounds).map((rounds) => ({ ...plan, rounds })),
+    ...lower(plan.partitions).map((partitions) => ({ ...plan, partitions })),
+    ...lower(plan.producers).map((producers) => ({ ...plan, producers })),
+  ],
+  describe: ({ partitions, producers, rounds }) => [
+    `partitions: ${partitions}, producers: ${producers}`,
+    ...rounds.flatMap((round, at) =>
+      round.map((fault) => `round ${at + 1}: ${describeFault(fault)}`),
+    ),
+  ],
+});
+
+const hostile: Planner<HostilePlan> = {
+  draw: (seed) => drawHostilePlan(new Prng(seed).split('hostile/plan')),
+  run: (seed, plan, options) => hostileRun(seed, options, plan),
+  smaller: (plan) => [
+    ...fewerFaults(plan.rounds).map((rounds) => ({ ...plan, rounds })),
+    ...shorter(plan.topics, 1).map((topics) => ({ ...plan, topics })),
+    ...shorter(plan.changes).map((changes) => ({ ...plan, changes })),
+    ...lower(plan.producers).map((producers) => ({ ...plan, producers })),
+    ...(['outsider', 'follows', 'speaksKafka'] as const)
+      .filter((name) => plan[name])
+      .map((name) => ({ ...plan, [name]: false })),
+  ],
+  describe: ({ brokers, topics, producers, changes, rounds }) => [
+    `brokers: ${brokers}, topics: ${topics.length}, producers: ${producers}`,
+    ...changes.map((change) => `change of topics: ${change}`),
+    ...rounds.flatMap((round, at) => round.map(({ kind }) => `round ${at + 1}: ${kind}`)),
+  ],
+};
+
+const swarm: Planner<SwarmPlan> = {
+  draw: (seed, profile) => drawSwarmPlan(seed, profileNamed(profile)),
+  run: (seed, swarmPlan, options) => swarmRun(seed, { ...options, swarmPlan }),
+  smaller: (plan) => [
+    ...shorter(plan.steps).map((steps) => ({ ...plan, steps })),
+    ...smallerClusters(plan),
+    ...shorter(plan.workloads).map((workloads) => ({ ...plan, workloads })),
+    ...shorter(plan.topics).map((topics) => ({ ...plan, topics })),
+  ],
+  describe: describePlan,
+};
+
+const PLANNERS: Partial<Record<ScenarioName, Planner<unknown>>> = {
+  failover: failover({}),
+  hostile,
+  kafka: failover({ speaksKafka: true }),
+  'kafka-proxy': failover({ speaksKafka: true, hasProxies: true }),
+  swarm,
+};
+
+/** Throws if the scenario has no plan. */
+export function plannerOf(scenario: ScenarioName): Planner<unknown> {
+  const planner = PLANNERS[scenario];
+  if (planner !== undefined) return planner;
+  const known = Object.keys(PLANNERS).join(', ');
+  throw new Error(`the scenario ${scenario} has no plan to shrink or replay; these have: ${known}`);
+}

@@ -1,0 +1,51 @@
+/** Delta debugging: removes parts of a failing plan for as long as the same checker fails. */
+
+export interface Shrunk<Plan> {
+  readonly plan: Plan;
+  readonly runs: number;
+  /** False: the limit of runs was reached while there were smaller plans to try. */
+  readonly isMinimal: boolean;
+}
+
+const RUNS_MAX = 300;
+
+export async function shrink<Plan>(
+  failing: Plan,
+  smaller: (plan: Plan) => Plan[],
+  stillFails: (plan: Plan) => Promise<boolean>,
+  runsMax: number = RUNS_MAX,
+): Promise<Shrunk<Plan>> {
+  const tried = new Set<string>();
+  let plan = failing;
+  let candidates = smaller(plan);
+  for (let next = candidates.shift(); next !== undefined; next = candidates.shift()) {
+    const key = JSON.stringify(next);
+    if (tried.has(key)) continue;
+    if (tried.size >= runsMax) return { plan, runs: tried.size, isMinimal: false };
+    tried.add(key);
+    if (!(await stillFails(next))) continue;
+    plan = next;
+    candidates = smaller(plan);
+  }
+  return { plan, runs: tried.size, isMinimal: true };
+}
+
+/** The list without all of its items, without each half, each quarter, and so on down to single items. */
+export function shorter<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
+  const lists: Item[][] = [];
+  for (let size = items.length; size >= 1; size = Math.floor(size / 2)) {
+    for (let at = 0; at < items.length; at += size) lists.push(items.toSpliced(at, size));
+  }
+  return lists.filter((list) => list.length >= lengthMin);
+}
+
+/** The counts from 1 that are below this one. */
+export const lower = (count: number): number[] =>
+  Array.from({ length: count - 1 }, (_, at) => at + 1);
+
+/** What two failures of one checker have in common: its name, or else the first sentence without numbers. */
+export function checkerOf(message: string): string {
+  const [line = ''] = message.replace(/^seed .*? ms: (\d+ anomalies:\s+)?/, '').split('\n');
+  const name = /^(?:[A-Z]\d|[a-z-]+|[A-Z]\d [a-z-]+)(?=:)/.exec(line)?.[0];
+  return name ?? line.replace(/(\. | \{).*/, '').replaceAll(/-?\d+/g, 'N');
+}

@@ -1,0 +1,84 @@
+/** Sums up the runs of many seeds. */
+import type { Outcome } from './job.ts';
+
+/** One flat object with units in the names. `--json` writes it. */
+export interface Summary {
+  readonly seeds: number;
+  readonly failedSeeds: number;
+  readonly repeatedSeeds: number;
+  readonly acked: number;
+  readonly unknown: number;
+  readonly failed: number;
+  readonly failovers: number;
+  readonly failoverMsP50: number;
+  readonly failoverMsMax: number;
+  readonly wholeMsP50: number;
+  readonly wholeMsMax: number;
+  readonly elections: number;
+  readonly events: number;
+  readonly virtualSeconds: number;
+  readonly realSeconds: number;
+  readonly cpuSeconds: number;
+  readonly seedsPerSecond: number;
+  readonly virtualPerCpu: number;
+  readonly eventsPerCpuSecond: number;
+}
+
+export class Totals {
+  readonly #sums = {
+    ...{ seeds: 0, failedSeeds: 0, repeatedSeeds: 0, acked: 0, unknown: 0, failed: 0 },
+    ...{ elections: 0, events: 0, virtualSeconds: 0, cpuSeconds: 0 },
+  };
+  readonly #failoverMs: number[] = [];
+  readonly #wholeMs: number[] = [];
+
+  add({ figures, cpuMs }: Outcome, wasRepeated: boolean): void {
+    const sums = this.#sums;
+    sums.seeds++;
+    sums.cpuSeconds += cpuMs / 1000;
+    if (wasRepeated) sums.repeatedSeeds++;
+    if (figures === undefined) {
+      sums.failedSeeds++;
+      return;
+    }
+    sums.acked += figures.acknowledged;
+    sums.unknown += figures.unknown;
+    sums.failed += figures.failed;
+    sums.elections += figures.elections;
+    sums.events += figures.events;
+    sums.virtualSeconds += figures.virtualMs / 1000;
+    this.#failoverMs.push(...figures.failoverMs);
+    this.#wholeMs.push(...figures.wholeMs);
+  }
+
+  /** One line about the seeds so far. The speed-up is that of all workers together. */
+  progress(realSeconds: number): string {
+    const { seeds, failedSeeds, virtualSeconds } = this.#sums;
+    return (
+      `${realSeconds.toFixed(0)} s: ${seeds} seeds, ${failedSeeds} failed, ` +
+      `${(seeds / realSeconds).toFixed(1)} seeds/s, ${(virtualSeconds / 3600).toFixed(2)} simulated hours, ` +
+      `${(virtualSeconds / realSeconds).toFixed(0)} × real time`
+    );
+  }
+
+  summary(realSeconds: number): Summary {
+    const { seeds, events, virtualSeconds, cpuSeconds } = this.#sums;
+    return {
+      ...this.#sums,
+      failovers: this.#failoverMs.length,
+      failoverMsP50: percentile(this.#failoverMs, 0.5),
+      failoverMsMax: percentile(this.#failoverMs, 1),
+      wholeMsP50: percentile(this.#wholeMs, 0.5),
+      wholeMsMax: percentile(this.#wholeMs, 1),
+      realSeconds,
+      seedsPerSecond: seeds / realSeconds,
+      virtualPerCpu: virtualSeconds / Math.max(cpuSeconds, 0.001),
+      eventsPerCpuSecond: events / Math.max(cpuSeconds, 0.001),
+    };
+  }
+}
+
+const percentile = (values: readonly number[], share: number): number =>
+  values.toSorted((a, b) => a - b)[
+    Math.min(values.length - 1, Math.floor(values.length * share))
+  ] ?? 0;

@@ -1,0 +1,87 @@
+/** The tables of the simulator match the code and the list of known mistakes, and its options are checked. */
+import { existsSync, readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { MUTATIONS } from '@relevo/base/mutations';
+import { TRANSITIONS } from '@relevo/simulation/tools/coverage';
+import { SEEDS_MAX, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
+import { describe, expect, test } from 'vitest';
+import { readOptions, seedsOf } from './simulate/options.ts';
+import { readWorkspace } from './tidy-rules.ts';
+
+const root = resolve(import.meta.dirname, '..');
+const product = [...readWorkspace(root)]
+  .filter(([path]) => /^packages\/(?!simulation)[^/]+\/src\/.*\.ts$/.test(path))
+  .map(([, text]) => text)
+  .join('\n');
+
+/** The mistakes in the design's list. A clone without the design folder has only this number. */
+const MISTAKES = 46;
+const DESIGN = join(root, '..', 'shared', 'design', 'invariants.md');
+
+const numbersIn = (text: string): number[] =>
+  [...text.matchAll(/^\| (?:mistake )?(\d+) /gm)].map(([, number]) => Number(number));
+
+describe('MUTATIONS.md', () => {
+  const page = readFileSync(join(root, 'packages/simulation/MUTATIONS.md'), 'utf8');
+  const rows = mutationRows(page);
+  const listed = numbersIn(page);
+
+  test('has one row for each mutation, with a seed within the limit', () => {
+    expect(rows.map(({ mutation }) => mutation).sort()).toEqual(Object.keys(MUTATIONS).sort());
+    expect(rows.filter(({ seed }) => seed > SEEDS_MAX)).toEqual([]);
+  });
+
+  test('has only mutations with a switch in the product', () => {
+    expect(rows.filter(({ mutation }) => !product.includes(`isMutated('${mutation}')`))).toEqual(
+      [],
+    );
+  });
+
+  test('lists all known mistakes', () => {
+    expect(listed).toEqual(Array.from({ length: MISTAKES }, (_, at) => at + 1));
+    for (const path of [join(root, 'docs/invariants.md'), DESIGN].filter((each) =>
+      existsSync(each),
+    )) {
+      expect(listed).toEqual(expect.arrayContaining(numbersIn(readFileSync(path, 'utf8'))));
+    }
+  });
+
+  test('has either a mutation or a reason for each of them', () => {
+    const caught = new Set(rows.flatMap(({ mistakes }) => mistakes));
+    const excused = page
+      .split('\n')
+      .filter((line) => line.includes('| No mutation: '))
+      .flatMap(numbersIn);
+    expect([...caught, ...excused].sort((a, b) => a - b)).toEqual(listed);
+  });
+
+  test('keeps everything else when a seed is replaced', () => {
+    expect(mutationRows(withSeed(page, 'no-pre-vote', 77))).toEqual(
+      rows.map((row) => (row.mutation === 'no-pre-vote' ? { ...row, seed: 77 } : row)),
+    );
+  });
+});
+
+test('the product logs each transition that coverage counts', () => {
+  expect(TRANSITIONS.filter((event) => !product.includes(`'${event}'`))).toEqual([]);
+});
+
+describe('the options', () => {
+  test('choose the scenario of a profile, and count seeds from the first', () => {
+    const options = readOptions('--profile hung-disk --from 7 --seeds 2'.split(' '));
+    expect([options.job.scenario, ...seedsOf(options)]).toEqual(['drills', 7, 8]);
+  });
+
+  test.each([
+    ['--seeds many', 'must be a whole number'],
+    ['--jobs 0', 'must be a whole number'],
+    ['--minutes soon', 'above 0'],
+    ['--seed 1 --seeds 2', 'runs one seed'],
+    ['--mutation toString', 'unknown --mutation'],
+    ['--profile calm', 'unknown --profile'],
+    ['--scenario names --profile hung-disk', 'has no profiles'],
+    ['--scenario names --shrink', 'has no plan'],
+  ])('refuse %s', (args, message) => {
+    expect(() => readOptions(args.split(' '))).toThrow(message);
+  });
+});

@@ -1,0 +1,30 @@
+/** `--repin`: replaces the seeds in MUTATIONS.md that a change of timing has made useless. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { messageOf } from '@relevo/base/errors';
+import { catchingSeed, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
+import type { Options } from './options.ts';
+import { inWorkers } from './workers.ts';
+
+const PAGE = 'packages/simulation/MUTATIONS.md';
+
+/** Returns whether every mutation is caught. Writes each new seed at once, so it may be interrupted. */
+export async function repin({ job, isScenarioGiven, jobs, seeds }: Options): Promise<boolean> {
+  const rows = mutationRows(readFileSync(PAGE, 'utf8'))
+    .filter(({ mutation }) => job.mutation === undefined || mutation === job.mutation)
+    .filter(({ scenario }) => !isScenarioGiven || scenario === job.scenario);
+  let caught = 0;
+  await inWorkers(jobs, rows.values(), async (row, run) => {
+    const name = row.mutation.padEnd(36);
+    try {
+      const seed = await catchingSeed(row, run, seeds);
+      if (seed !== row.seed)
+        writeFileSync(PAGE, withSeed(readFileSync(PAGE, 'utf8'), row.mutation, seed));
+      console.log(`${name} seed ${seed}${seed === row.seed ? '' : `, was ${row.seed}`}`);
+      caught++;
+    } catch (error) {
+      console.log(`${name} NOT CAUGHT: ${messageOf(error)}`);
+    }
+  });
+  console.log(`${caught} of ${rows.length} matching mutations in ${PAGE} are caught`);
+  return caught > 0 && caught === rows.length;
+}

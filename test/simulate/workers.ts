@@ -1,0 +1,73 @@
+/** Runs jobs in other processes. If one crashes or hangs, its seed has failed, and the next job gets a new process. */
+import { fork } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
+import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
+import type { Job, Outcome, RunJob } from '@relevo/simulation/tools/job';
+
+export const WORKER_ARGUMENT = '--worker';
+/** A seed takes seconds. One that takes this long is in an endless loop. */
+const JOB_MINUTES_MAX = 10;
+
+/** The program of a worker. */
+export function serveJobs(): void {
+  process.on('disconnect', () => process.exit());
+  process.on('message', (job: Job) => void runJob(job).then((outcome) => process.send?.(outcome)));
+}
+
+/** Gives `body` a worker for one job at a time. `node`: the path of its Node.js binary. */
+export async function withWorker<Result>(
+  body: (run: RunJob) => Promise<Result>,
+  node: string = process.execPath,
+): Promise<Result> {
+  let child: ChildProcess | undefined;
+  try {
+    return await body((job) => {
+      if (child === undefined || child.killed || !child.connected) child = start(node);
+      return ask(child, job);
+    });
+  } finally {
+    child?.kill('SIGKILL');
+  }
+}
+
+/** Handles the items in order, with up to `jobs` workers at once. */
+export async function inWorkers<Item>(
+  jobs: number,
+  items: IterableIterator<Item>,
+  handle: (item: Item, run: RunJob) => Promise<void>,
+): Promise<void> {
+  const work = async (run: RunJob): Promise<void> => {
+    for (const item of items) await handle(item, run);
+  };
+  await Promise.all(Array.from({ length: jobs }, () => withWorker(work)));
+}
+
+const start = (execPath: string): ChildProcess =>
+  fork(process.argv[1] ?? '', [WORKER_ARGUMENT], {
+    execPath,
+    // Most objects of a run die young.
+    execArgv: [...process.execArgv, '--max-semi-space-size=64'],
+  });
+
+function ask(child: ChildProcess, job: Job): Promise<Outcome> {
+  return new Promise((resolve) => {
+    const settle = (outcome: Outcome): void => {
+      clearTimeout(timer);
+      child.off('message', settle).off('exit', onExit).off('error', onError);
+      resolve(outcome);
+    };
+    const fail = (what: string): void => {
+      settle(failedOutcome(`the worker process ${what}`));
+      if (child.pid !== undefined) child.kill('SIGKILL');
+    };
+    const onExit = (code: number | null, signal: string | null): void =>
+      fail(`ended with ${signal ?? `exit code ${code}`}`);
+    const onError = (error: Error): void => fail(`cannot be used: ${error.message}`);
+    const timer = setTimeout(
+      () => fail(`did not finish the seed in ${JOB_MINUTES_MAX} minutes`),
+      JOB_MINUTES_MAX * 60_000,
+    );
+    child.on('message', settle).on('exit', onExit).on('error', onError);
+    child.send(job, (error) => error && onError(error));
+  });
+}
