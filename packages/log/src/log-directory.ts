@@ -712,7 +712,7 @@ export class LogDirectory {
 function openError(name: string, error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const message = `cannot open the log of ${name}: ${error.message}`;
-  return new LogError('offline', message, { cause: error });
+  return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
 }
 
 /** Only a few at a time, because each has open files and pending syncs. */
