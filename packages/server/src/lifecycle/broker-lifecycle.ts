@@ -129,6 +129,8 @@ export class BrokerLifecycle {
   /** The highest index of the metadata that a controller has reported. */
   #controllerIndex = 0;
   #certainWaiters: (() => void)[] = [];
+  /** When a heartbeat last reported a hung or failed disk. */
+  #badDiskMs = -Infinity;
   #wasFenced = true;
   #attempts = 0;
   #retry: { readonly timer: TimerHandle; readonly run: () => void } | undefined;
@@ -180,6 +182,8 @@ export class BrokerLifecycle {
     const { clock } = this.#deps;
     if (this.fenced || this.#counted === undefined) return false;
     const { atMs, wallMs } = this.#counted;
+    // Such a report gets this broker fenced at once.
+    if (atMs <= this.#badDiskMs) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
@@ -428,6 +432,8 @@ export class BrokerLifecycle {
       this.#broken(session, new RpcError('DEADLINE_EXCEEDED', 'heartbeats are not answered'));
       return;
     }
+    const diskSyncMs = diskProof.syncMs();
+    if (diskSyncMs < 0 || diskSyncMs > sessionTimeoutMs) this.#badDiskMs = nowMs;
     session.sequence++;
     session.sent.set(session.sequence, { atMs: nowMs, wallMs: clock.wallMs() });
     session.sent.delete(session.sequence - UNCOUNTED_MAX);
@@ -436,7 +442,7 @@ export class BrokerLifecycle {
         brokerId,
         brokerEpoch: epoch,
         metadataIndex: publisher.image().index,
-        diskSyncMs: diskProof.syncMs(),
+        diskSyncMs,
         wantsShutdown: this.#wantsShutdown,
         sequence: session.sequence,
         heard: session.heard,
