@@ -5,13 +5,20 @@ type Numbered = Pick<Batch, 'offset' | 'nextOffset' | 'producerId' | 'producerEp
 
 export class Sequences {
   readonly #producers = new Map<number, { epoch: number; sequence: number }>();
+  readonly #mayStartLate: boolean;
+
+  /** `mayStartLate`: the first batch of a producer may have any sequence, because earlier ones were refused. */
+  constructor({ mayStartLate = false }: { readonly mayStartLate?: boolean } = {}) {
+    this.#mayStartLate = mayStartLate;
+  }
 
   /** `at` names the batch in anomalies. */
   *next(at: string, batch: Numbered): Generator<string> {
     const { offset, nextOffset, producerId, producerEpoch: epoch, sequence } = batch;
     if (sequence < 0) return;
     const known = this.#producers.get(producerId);
-    const expected = known?.epoch === epoch ? known.sequence : 0;
+    const first = known === undefined && this.#mayStartLate ? sequence : 0;
+    const expected = known?.epoch === epoch ? known.sequence : first;
     if (epoch < (known?.epoch ?? 0))
       yield `I3: ${at} has producer epoch ${epoch} after ${known?.epoch}`;
     else if (sequence > expected)

@@ -41,6 +41,7 @@ interface Ledger extends PartitionAddress {
   /** By leader epoch: the incarnation of a broker that has committed records in it. */
   readonly leaders: Map<number, PartitionIo>;
   end: number;
+  isTrimmed: boolean;
   lastHeader: Uint8Array | undefined;
 }
 
@@ -59,10 +60,11 @@ export class PartitionChecker {
   watch(broker: number, io: PartitionIo): void {
     this.#brokers.set(broker, io);
     io.watch({
-      committed: (held) => {
-        const ledger = this.#ledgerOf(held);
-        const led = io.led(ledger);
-        if (led !== undefined) this.#deps.report(this.#committed(broker, io, ledger, led));
+      committed: (held, highWatermark, _, lastStableOffset) => {
+        const { report } = this.#deps;
+        if (lastStableOffset > highWatermark)
+          report([`T2: the last stable offset of ${held.name} is above its high watermark`]);
+        report(this.#committed(broker, io, this.#ledgerOf(held), highWatermark));
       },
     });
   }
@@ -123,32 +125,35 @@ export class PartitionChecker {
     broker: number,
     io: PartitionIo,
     ledger: Ledger,
-    led: LedPartition,
+    highWatermark: number,
   ): Generator<string> {
     const { name, leaders } = ledger;
-    const { highWatermark, lastStableOffset, leaderEpoch, isr } = led;
-    const topic = this.#deps.image().topicsById.get(led.held.topicId);
+    const topic = this.#deps.image().topicsById.get(ledger.topicId);
     const state = topic?.partitions[ledger.partition];
-    if (lastStableOffset > highWatermark)
-      yield `T2: the last stable offset of ${name} is above its high watermark`;
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
-    if ((leaders.get(leaderEpoch) ?? io) !== io)
-      yield `P2: two processes have led ${name} in epoch ${leaderEpoch}`;
-    leaders.set(leaderEpoch, io);
-    if (isr.length < minInSync(topicSettings(topic.config), state.replicas.length))
-      yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
+    // Undefined: the log has failed in this same event.
+    const led = io.led(ledger);
+    if (led !== undefined) {
+      const { leaderEpoch, isr } = led;
+      if ((leaders.get(leaderEpoch) ?? io) !== io)
+        yield `P2: two processes have led ${name} in epoch ${leaderEpoch}`;
+      leaders.set(leaderEpoch, io);
+      if (isr.length < minInSync(topicSettings(topic.config), state.replicas.length))
+        yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
+      ledger.isTrimmed ||= led.logStartOffset > 0;
+    }
     while (ledger.end < highWatermark) {
       const batch = this.#written.get(`${broker} ${name}@${ledger.end}`);
       if (batch === undefined) {
         yield `P6: ${name} was committed up to ${ledger.end}, but no batch of its leader ${broker} starts there`;
         return;
       }
-      yield* this.#append(ledger, batch, led.logStartOffset > 0);
+      yield* this.#append(ledger, batch);
     }
     yield* this.#checkElectable(ledger, 'P3');
   }
 
-  *#append(ledger: Ledger, batch: Uint8Array, isTrimmed: boolean): Generator<string> {
+  *#append(ledger: Ledger, batch: Uint8Array): Generator<string> {
     const header = readBatchHeader(batch);
     const { baseOffset: offset, baseSequence: sequence, producerId, partitionLeaderEpoch } = header;
     const place = `${ledger.name}@${offset}`;
@@ -158,7 +163,7 @@ export class PartitionChecker {
     if (producerId >= 0 && !isProducerIdIssued(this.#deps.image(), producerId))
       yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
     // A log may forget the producers of deleted records.
-    if (!isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });
+    if (!ledger.isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });
     ledger.end = header.nextOffset;
     ledger.lastHeader = batch.subarray(0, BATCH_OVERHEAD);
   }
@@ -186,9 +191,10 @@ export class PartitionChecker {
       topicId,
       partition,
       name: partitionName(topic, partition),
-      sequences: new Sequences(),
+      sequences: new Sequences({ mayStartLate: true }),
       leaders: new Map(),
       end: 0,
+      isTrimmed: false,
       lastHeader: undefined,
     };
     this.#ledgers.set(key, ledger);
