@@ -245,6 +245,12 @@ export class LeaderReplica {
     return this.peers.every((id) => this.followerEnd(id) !== undefined);
   }
 
+  /** A replica that could be elected may still have uncommitted records of an earlier leader, which this log lacks. */
+  get mayLackRecords(): boolean {
+    const hasCommitted = this.#highWatermark > this.epochStartOffset;
+    return this.leaderEpoch > 0 && !hasCommitted && !this.hasHeardAll;
+  }
+
   /** The leader has appended records to the page cache. */
   appended(endOffset: Offset, nowMs: number): void {
     assert(endOffset > this.#logEnd, 'an append increases the log end', {

@@ -123,6 +123,14 @@ describe('the high watermark', () => {
     expect(replica.knowsLatest).toBe(true);
   });
 
+  test('may lack records of an earlier leader until all in-sync replicas have reported', () => {
+    const replica = leader();
+    report(replica, 2, 10);
+    expect(replica.mayLackRecords).toBe(true);
+    report(replica, 3, 9);
+    expect(replica.mayLackRecords).toBe(false);
+  });
+
   test('never decreases, even if a follower returns with less', () => {
     const replica = leader();
     report(replica, 2, 10);

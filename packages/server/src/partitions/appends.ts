@@ -390,6 +390,14 @@ export class Appends {
       if (error.kind === 'diskFull' && partition?.leader !== undefined) {
         partition.leader.hasFullDisk = true;
       }
+      // After this refusal the producer sends the batch with new numbers, so no later leader may have it (I2).
+      if (
+        error.kind === 'outOfOrderSequence' &&
+        partition?.leader?.replica.mayLackRecords === true
+      ) {
+        const message = `the new leader of ${name} has not heard from all in-sync replicas yet: try again shortly`;
+        return notWritten('NOT_ENOUGH_REPLICAS', message);
+      }
       return notWritten(error.code, `${name}: ${error.message}`);
     }
     if (error instanceof ApiError) return notWritten(error.code, error.message);
