@@ -131,6 +131,7 @@ export class BrokerLifecycle {
   #certainWaiters: (() => void)[] = [];
   /** When a heartbeat last reported a hung or failed disk. */
   #badDiskMs = -Infinity;
+  #informed: Sending | undefined;
   #wasFenced = true;
   #attempts = 0;
   #retry: { readonly timer: TimerHandle; readonly run: () => void } | undefined;
@@ -180,15 +181,22 @@ export class BrokerLifecycle {
    */
   get certain(): boolean {
     const { clock } = this.#deps;
-    if (this.fenced || this.#counted === undefined) return false;
-    const { atMs, wallMs } = this.#counted;
+    const informed = this.#lastInformed();
+    if (this.fenced || informed === undefined) return false;
+    const { atMs, wallMs } = informed;
     // Such a report gets this broker fenced at once.
     if (atMs <= this.#badDiskMs) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
 
-  /** Like `certain`, and this broker has applied all elections from before that heartbeat, even planned ones. */
+  /** The last confirmed heartbeat whose reply names only metadata that this broker has applied. */
+  #lastInformed(): Sending | undefined {
+    const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
+    return isApplied ? this.#counted : this.#informed;
+  }
+
+  /** Like `certain`, and this broker has applied all elections that the latest reply knew of. */
   get knowsElections(): boolean {
     return this.certain && this.#deps.publisher.image().index >= this.#controllerIndex;
   }
@@ -483,6 +491,7 @@ export class BrokerLifecycle {
       // The first heartbeat does not count, because it could not acknowledge a reply.
       this.#heartbeatNow();
     }
+    this.#informed = this.#lastInformed();
     session.heard = Math.max(session.heard, reply.answers);
     for (const [sequence, sending] of session.sent) {
       if (sequence > reply.counted) break;
@@ -508,6 +517,7 @@ export class BrokerLifecycle {
     this.#fencedByController = true;
     this.#leaseEndMs = Number.NEGATIVE_INFINITY;
     this.#counted = undefined;
+    this.#informed = undefined;
     this.#tellFenced();
     this.#state = 'registering';
     void this.#register();
@@ -550,6 +560,7 @@ export class BrokerLifecycle {
 
   #imageChanged(image: ClusterImage): void {
     if (this.#state !== 'inSession') return;
+    if (this.#certainWaiters.length > 0 && this.certain) this.#tellCertain();
     const { brokerId } = this.#options;
     if (!this.#seenInImage && image.brokers.get(brokerId)?.epoch === this.#brokerEpoch) {
       // The controller unfences this broker when it hears that the registration is applied here.

@@ -34,6 +34,8 @@ export const SPACE_CHECK_MS = 5_000;
  */
 const REBUILD_PAUSE_MIN_MS = 10_000;
 const REBUILD_PAUSE_MAX_MS = 3_600_000;
+/** A resignation that has had no effect after this time counts as refused. */
+const RESIGNATION_MS = 5_000;
 
 export interface MaintenanceDeps {
   readonly clock: Clock;
@@ -151,6 +153,7 @@ export class Maintenance {
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
       }
+      if (nowMs > (role.resignedMs ?? Infinity) + RESIGNATION_MS) role.resignedMs = undefined;
       if (isSmall || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
     }
     metrics.partitions.set(counts.partitions);
@@ -174,6 +177,9 @@ export class Maintenance {
     const known = partitionImage(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
+    // Its successor commits without it, so it cannot know the end of the log any more (P7).
+    if (partition.leader !== undefined)
+      partition.leader.resignedMs = this.#deps.clock.monotonicMs();
     proposals.resign(partition);
   }
 

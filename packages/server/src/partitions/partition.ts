@@ -115,6 +115,8 @@ export class LeaderRole {
   readonly guards: VerificationGuards = new VerificationGuards();
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
+  /** When it last asked to resign, if that may still take effect. */
+  resignedMs?: number | undefined;
 
   constructor(replica: LeaderReplica, unconfirmed: StatedPosition | undefined) {
     this.replica = replica;
@@ -419,7 +421,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    */
   get knowsLatest(): boolean {
     const role = this.#leader;
-    if (role?.replica.knowsLatest !== true) return false;
+    if (role?.replica.knowsLatest !== true || role.resignedMs !== undefined) return false;
     return role.unconfirmed === undefined || this.#isConfirmed || role.replica.hasHeardAll;
   }
 

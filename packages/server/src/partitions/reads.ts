@@ -192,7 +192,10 @@ export class Reads {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#refusal(at, outcome.leaderEpoch, partition);
     if (refusal !== undefined) return refused(refusal);
-    if (this.#isCertain) return outcome;
+    // Replicas take their new roles some turns after the image has changed.
+    const topic = partition && this.#deps.image().topicsById.get(partition.topicId);
+    const isCurrent = topic?.partitions[at.partition]?.leaderEpoch === outcome.leaderEpoch;
+    if (this.#isCertain && isCurrent) return outcome;
     const message =
       'no controller has confirmed recently that this broker still leads: try again shortly';
     return refused({ code: 'OFFSET_NOT_AVAILABLE', message });

@@ -279,7 +279,8 @@ export class KafkaProducer implements RecordSender {
       const { responses } = await this.#client.call(node, PRODUCE, request);
       // Their order is not that of the request.
       for (const [queue, batch] of entries) {
-        const topicId = this.#client.topicId(queue.topic);
+        // The topic may have been deleted since.
+        const topicId = topicData.find(({ name }) => name === queue.topic)?.topicId;
         const answer = responses
           .find(({ name, topicId: id }) => name === queue.topic || (name === '' && id === topicId))
           ?.partitionResponses.find(({ index }) => index === queue.partition);
