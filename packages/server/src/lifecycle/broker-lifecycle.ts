@@ -184,8 +184,8 @@ export class BrokerLifecycle {
     const informed = this.#lastInformed();
     if (this.fenced || informed === undefined) return false;
     const { atMs, wallMs } = informed;
-    // Such a report gets this broker fenced at once.
-    if (atMs <= this.#badDiskMs) return false;
+    // After either report, the controller removes this broker from the in-sync sets at once.
+    if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
