@@ -12,7 +12,7 @@ import { defined } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { encodeCheckpoint, replaceFileNow, writeFile } from './checkpoint-file.ts';
-import { FAILED_LOGS_FILE, encodeFailedLogs, readFailedLogs } from './failed-logs.ts';
+import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from './failed-logs.ts';
 import type { FailedLog } from './failed-logs.ts';
 import {
   DELETED_SUFFIX,
@@ -69,7 +69,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     }
     const bytes = rewrite(disk, directory, why === 'other');
     failed.set(name, { topicId, why: 'accepted' });
-    replaceFileNow(disk, `${root}/${FAILED_LOGS_FILE}`, encodeFailedLogs(failed));
+    writeFailedLogs(disk, root, failed);
     return { name, directory, bytes };
   });
 }

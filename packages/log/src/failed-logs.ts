@@ -20,6 +20,10 @@
  * A failing disk may also lose this file or refuse to write it. So the cluster metadata also
  * records which replicas are offline. If a replica is offline there and has no line here, the line
  * was lost, and the log counts as failed.
+ *
+ * If all syncs fail, a new list never gets past its temporary file, and the node may stop before it
+ * can tell the controller. That draft is in the page cache, like the data that it warns of. So its
+ * `failed` lines count too.
  */
 import { uuid } from '@relevo/base/ids';
 import { partitionName } from '@relevo/base/ids';
@@ -34,7 +38,7 @@ import {
   replaceFileDurably,
   replaceFileNow,
 } from './checkpoint-file.ts';
-import { parsePartitionName } from './file-names.ts';
+import { TEMPORARY_SUFFIX, parsePartitionName } from './file-names.ts';
 import { GroupCommit } from './group-commit.ts';
 import { LogError } from './log-error.ts';
 import type { Step } from './steps.ts';
@@ -48,7 +52,36 @@ export interface FailedLog {
 
 /** By partition name. Undefined if the file is damaged: then any log may have failed. */
 export function readFailedLogs(disk: Disk, root: string): Map<string, FailedLog> | undefined {
-  const path = `${root}/${FAILED_LOGS_FILE}`;
+  const logs = readList(disk, `${root}/${FAILED_LOGS_FILE}`);
+  return logs && new Map([...logs, ...draftedFailures(disk, root)]);
+}
+
+/** Replaces the list durably, blocking. Throws a DiskError. */
+export function writeFailedLogs(
+  disk: Disk,
+  root: string,
+  logs: ReadonlyMap<string, FailedLog>,
+): void {
+  replaceFileNow(disk, `${root}/${FAILED_LOGS_FILE}`, encodeFailedLogs(logs));
+  if (removeDraft(disk, root)) disk.syncDirectoryNow(root);
+}
+
+const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
+
+/** A torn draft is ignored: a power cut has also emptied the page cache. */
+function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
+  const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
+  return [...(draft ?? [])].filter(([, { why }]) => why === 'failed');
+}
+
+/** An outdated draft would distrust a log that was replaced. Returns whether there was one. */
+function removeDraft(disk: Disk, root: string): boolean {
+  const exists = disk.exists(draftPath(root));
+  if (exists) disk.remove(draftPath(root));
+  return exists;
+}
+
+function readList(disk: Disk, path: string): Map<string, FailedLog> | undefined {
   const bytes = readHint(disk, path);
   if (bytes === undefined) return disk.exists(path) ? undefined : new Map();
   const lines = decodeCheckpoint(bytes);
@@ -66,7 +99,7 @@ export function readFailedLogs(disk: Disk, root: string): Map<string, FailedLog>
 
 const WHYS = ['failed', 'other', 'accepted', 'cut'] as const;
 
-export function encodeFailedLogs(logs: ReadonlyMap<string, FailedLog>): Uint8Array {
+function encodeFailedLogs(logs: ReadonlyMap<string, FailedLog>): Uint8Array {
   const lines: string[] = [];
   for (const [name, { topicId, why }] of logs) {
     const parsed = parsePartitionName(name);
@@ -97,6 +130,7 @@ export class FailedLogs {
     const found = readFailedLogs(disk, root);
     this.#logs = found ?? new Map();
     if (found === undefined) this.#distrustAll(present);
+    if (found === undefined || draftedFailures(disk, root).length > 0) this.#rewrite();
   }
 
   #distrustAll(
@@ -105,7 +139,6 @@ export class FailedLogs {
     for (const { name, topicId } of present) {
       if (topicId !== undefined) this.#logs.set(name, { topicId, why: 'failed' });
     }
-    this.#changes++;
     this.#logger.error('the list of failed logs is damaged: no log is trusted', {
       path: `${this.#root}/${FAILED_LOGS_FILE}`,
       logs: this.#logs.size,
@@ -114,6 +147,10 @@ export class FailedLogs {
         'again from there. For each log without one: stop the broker and run relevo log accept-loss ' +
         `${this.#root} PARTITION`,
     });
+  }
+
+  #rewrite(): void {
+    this.#changes++;
     try {
       this.writeNow();
     } catch (error) {
@@ -216,7 +253,7 @@ export class FailedLogs {
   /** Like `write`, but blocking. */
   writeNow(): void {
     if (!this.isChanged) return;
-    replaceFileNow(this.#disk, `${this.#root}/${FAILED_LOGS_FILE}`, encodeFailedLogs(this.#logs));
+    writeFailedLogs(this.#disk, this.#root, this.#logs);
     this.#durableChanges = this.#changes;
   }
 
@@ -230,6 +267,7 @@ export class FailedLogs {
     if (changes === this.#durableChanges) return;
     const path = `${this.#root}/${FAILED_LOGS_FILE}`;
     if (this.#logs.size === 0) {
+      removeDraft(this.#disk, this.#root);
       this.#disk.remove(path);
       await this.#disk.syncDirectory(this.#root);
     } else {

@@ -244,6 +244,31 @@ describe('a log with a failed sync', () => {
     expect(outcome(() => start(disk).open())).toMatch(NOT_TRUSTED);
   });
 
+  test.each([
+    ['nothing', NOT_TRUSTED],
+    ['a restart and a power cut', NOT_TRUSTED],
+    ['accept-loss', /^ends at 1$/],
+    ['a deletion', /^ends at 0$/],
+  ])('is remembered if failed-logs cannot be synced either; then %s', async (then, expected) => {
+    const disk = newDisk();
+    const broker = start(disk);
+    const log = broker.open();
+    appendValues(log, ['a']);
+    disk.fail({ operation: 'datasync', path: /orders-0.*\.log/ });
+    disk.fail({ operation: 'datasync', path: /failed-logs/ });
+    await expect(log.sync()).rejects.toMatchObject({ kind: 'offline' });
+    await new Promise(setImmediate);
+    expect(disk.port().exists('/data/failed-logs')).toBe(false);
+    if (then === 'a deletion') await broker.directory.delete('orders-0');
+    broker.kill();
+    if (then === 'accept-loss') acceptLoss(disk.port(), '/data', ['orders-0']);
+    if (then === 'a restart and a power cut') {
+      start(disk).kill();
+      disk.crash();
+    }
+    expect(outcome(() => start(disk).open())).toMatch(expected);
+  });
+
   test('may be any log if failed-logs is damaged', async () => {
     const disk = newDisk();
     await failed(disk);

@@ -73,9 +73,7 @@ export async function runBroker(
     await node.start();
     http = await serveHttp(config, ports, node);
   } catch (error) {
-    await node
-      .stop()
-      .catch((late: unknown) => ports.logger.error('the shutdown failed', { error: late }));
+    await stopNode(node, ports);
     ports.logger.flush();
     return reportFailure('cannot start', error);
   }
@@ -88,11 +86,23 @@ export async function runBroker(
     process.exit(EXIT.failed);
   }, FORCED_EXIT_MS);
   forced.unref();
-  await node.stop();
+  const isClean = await stopNode(node, ports);
   await http?.close();
   ports.logger.info('stopped');
   ports.logger.flush();
-  return failed ? reportFailure('has failed', cause) : EXIT.ok;
+  if (failed) return reportFailure('has failed', cause);
+  return isClean ? EXIT.ok : EXIT.failed;
+}
+
+/** Returns false if the shutdown fails, as it does on a failing disk. That must not hide its cause. */
+async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {
+  try {
+    await node.stop();
+    return true;
+  } catch (error) {
+    ports.logger.error('the shutdown failed', { error });
+    return false;
+  }
 }
 
 function readClusterSecrets(file: string): readonly Uint8Array[] {
