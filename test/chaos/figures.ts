@@ -1,6 +1,7 @@
 import type { Relevo } from '@relevo/client';
+import type { HistoryFile } from '../history/history-file.ts';
 import type { TestCluster } from '../lib/cluster.ts';
-import { Workload, untilHandedBack, type Verdict } from '../lib/workload.ts';
+import { Workload, untilHandedBack } from '../lib/workload.ts';
 import { until } from '../lib/wait.ts';
 
 export interface Context {
@@ -9,6 +10,8 @@ export interface Context {
   readonly topic: string;
   readonly partitions: number;
   readonly ratePerSecond: number;
+  /** Of the load that `underLoad` starts. */
+  readonly history: HistoryFile;
   readonly say: (line: string) => void;
 }
 
@@ -63,7 +66,15 @@ export const bars: Readonly<Record<string, Bar>> = {
   groupCoordinatorFailoverMsMax: atMost(1000),
   ...never(
     ['', 'controller', 'freeze', 'rolling', 'whole'],
-    ['failed', 'lost', 'duplicated', 'reordered', 'misplaced', 'consumerAnomalies'],
+    [
+      'failed',
+      'lost',
+      'duplicated',
+      'reordered',
+      'misplaced',
+      'consumerAnomalies',
+      'historyAnomalies',
+    ],
   ),
   ...never(['transaction', 'queue', 'ordered'], ['crashes', 'stuck']),
   ...never(['transaction', 'liveReader'], ['lost', 'duplicated', 'reordered', 'foreign']),
@@ -89,8 +100,19 @@ export function named(prefix: string, name: string): string {
 export const prefixed = (prefix: string, figures: Figures): Figures =>
   Object.fromEntries(Object.entries(figures).map(([name, value]) => [named(prefix, name), value]));
 
-export const verdictFigures = (prefix: string, verdict: Verdict): Figures =>
-  prefixed(prefix, { ...verdict });
+/** Stops the load, verifies it, and gives its history to the independent checker. */
+export async function verdictFigures(
+  prefix: string,
+  workload: Workload,
+  { relevo, history, say }: Context,
+): Promise<Figures> {
+  await workload.stop();
+  const verdict = await workload.verify(relevo);
+  return {
+    ...prefixed(prefix, { ...verdict }),
+    ...anomalyFigures(prefix, { historyAnomalies: await history.check() }, say),
+  };
+}
 
 /** Counts the cases of each anomaly, and prints the first ones. */
 export function anomalyFigures(
@@ -115,9 +137,9 @@ export function percentile(values: readonly number[], share: number): number {
  * Creates the topic, starts the load, and waits until every partition has acknowledged a record.
  */
 export async function underLoad(context: Context): Promise<Workload> {
-  const { relevo, topic, partitions, ratePerSecond } = context;
+  const { relevo, topic, partitions, ratePerSecond, history } = context;
   await relevo.admin.createTopic({ topic, partitions, replicationFactor: 3 });
-  const workload = new Workload(relevo, { topic, partitions, ratePerSecond });
+  const workload = new Workload(relevo, { topic, partitions, ratePerSecond, history });
   workload.start();
   await until(
     'an acknowledgement from every partition',

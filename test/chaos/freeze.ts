@@ -43,13 +43,12 @@ export async function freeze(
       `freeze ${round + 1}: broker ${victim.id}, failover ${times.map((ms) => ms.toFixed(0)).join(' ')} ms`,
     );
   }
-  await workload.stop();
-  const verdict = await workload.verify(relevo);
+  const verdict = await verdictFigures('freeze', workload, context);
   return {
     freezes: options.freezes,
     freezeFailoverMsMax: Math.max(...failovers),
     freezeStaleAcks: staleAcks(workload.acks),
-    ...verdictFigures('freeze', verdict),
+    ...verdict,
   };
 }
 

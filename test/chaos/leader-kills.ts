@@ -59,8 +59,7 @@ export async function leaderKills(
         `${producerStalls.at(-1)?.toFixed(0)} ms, consumer ${consumerStalls.at(-1)?.toFixed(0)} ms`,
     );
   }
-  await workload.stop();
-  const verdict = await workload.verify(relevo);
+  const verdict = await verdictFigures(prefix, workload, context);
   for (const { message } of workload.errors.slice(0, 3)) say(`failed send: ${message}`);
   for (const message of workload.consumerErrors) say(`consumer: ${message}`);
   return {
@@ -71,6 +70,6 @@ export async function leaderKills(
     [named(prefix, 'handBackProducerStallMsMax')]: Math.max(...producerStalls),
     [named(prefix, 'handBackConsumerStallMsMax')]: Math.max(...consumerStalls),
     [named(prefix, 'leaderSpreadMax')]: Math.max(...spreads),
-    ...verdictFigures(prefix, verdict),
+    ...verdict,
   };
 }

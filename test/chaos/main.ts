@@ -9,9 +9,11 @@
  * `--transactions` and `--queues`.
  */
 import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import Table from 'cli-table3';
+import { HistoryFile } from '../history/history-file.ts';
 import { TestCluster, type ClusterOptions } from '../lib/cluster.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
@@ -72,6 +74,7 @@ for (const name of names) {
       topic: `chaos-${name}`,
       partitions: Number(values.partitions),
       ratePerSecond: Number(values.rate),
+      history: new HistoryFile(join(cluster.directory, 'history.jsonl')),
       say: (line) => console.log(`  ${line}`),
     });
     missed += print(name, figures);

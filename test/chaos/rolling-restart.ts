@@ -27,13 +27,12 @@ export async function rollingRestart(context: Context): Promise<Figures> {
   }
   await pause(500);
   const endMs = nowMs();
-  await workload.stop();
-  const verdict = await workload.verify(relevo);
+  const verdict = await verdictFigures('rolling', workload, context);
   for (const { message } of workload.errors.slice(0, 3)) say(`failed send: ${message}`);
   return {
     rollingStopMsMax: Math.max(...stops),
     rollingProducerStallMsMax: workload.longestProducerStall(startMs, endMs),
     rollingConsumerStallMsMax: workload.longestConsumerStall(startMs, endMs),
-    ...verdictFigures('rolling', verdict),
+    ...verdict,
   };
 }

@@ -30,11 +30,10 @@ export async function wholeClusterKill(context: Context): Promise<Figures> {
     `${ackedBefore} records acknowledged before the kill; ready again after ${recoveredMs.toFixed(0)} ms`,
   );
   await untilHandedBack(relevo, 30_000);
-  await workload.stop();
-  const verdict = await workload.verify(relevo);
+  const verdict = await verdictFigures('whole', workload, context);
   return {
     wholeAckedBeforeKill: ackedBefore,
     wholeRecoveryMs: recoveredMs,
-    ...verdictFigures('whole', verdict),
+    ...verdict,
   };
 }

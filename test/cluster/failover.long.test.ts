@@ -2,6 +2,7 @@
  * Brokers are killed, frozen and restarted under load. No acknowledged record may be lost,
  * duplicated or reordered. `npm run chaos` measures how fast the failovers are.
  */
+import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import type { Context, Figures } from '../chaos/figures.ts';
@@ -9,6 +10,7 @@ import { freeze } from '../chaos/freeze.ts';
 import { leaderKills } from '../chaos/leader-kills.ts';
 import { rollingRestart } from '../chaos/rolling-restart.ts';
 import { wholeClusterKill } from '../chaos/whole-cluster-kill.ts';
+import { HistoryFile } from '../history/history-file.ts';
 import { TestCluster } from '../lib/cluster.ts';
 
 let cluster: TestCluster;
@@ -24,6 +26,7 @@ beforeEach(async () => {
     topic: 'orders',
     partitions: 6,
     ratePerSecond: 1000,
+    history: new HistoryFile(join(cluster.directory, 'history.jsonl')),
     say: () => undefined,
   };
 }, 60_000);
@@ -44,6 +47,7 @@ function expectNothingLost(figures: Figures, prefix: string): void {
     reordered: at('reordered'),
     misplaced: at('misplaced'),
     consumerAnomalies: at('consumerAnomalies'),
+    historyAnomalies: at('historyAnomalies'),
   }).toEqual({
     failed: 0,
     lost: 0,
@@ -51,6 +55,7 @@ function expectNothingLost(figures: Figures, prefix: string): void {
     reordered: 0,
     misplaced: 0,
     consumerAnomalies: 0,
+    historyAnomalies: 0,
   });
 }
 

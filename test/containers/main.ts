@@ -99,7 +99,7 @@ function report(): never {
   console.log(totals.toString());
   const anomalies = results.flatMap((result) => result.anomalies);
   const problems = results.flatMap((result) => result.problems);
-  for (const { kind, text } of anomalies.slice(0, 20)) console.log(`${kind}: ${text}`);
+  for (const anomaly of anomalies.slice(0, 20)) console.log(anomaly);
   for (const problem of problems) console.log(problem);
   for (const what of skipped) console.log(`SKIPPED ${what}`);
   if (results.length === 0) {

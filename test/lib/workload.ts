@@ -2,7 +2,8 @@
  * A recorded workload: a producer with a steady rate over all partitions of a topic, and a consumer
  * that follows it. Checks that no acknowledged record was lost, duplicated or reordered.
  */
-import type { Relevo } from '@relevo/client';
+import type { Relevo, RelevoError } from '@relevo/client';
+import type { HistoryFile } from '../history/history-file.ts';
 import { nowMs, type TestCluster } from './cluster.ts';
 import { pause, until } from './wait.ts';
 
@@ -21,6 +22,8 @@ export interface WorkloadOptions {
   readonly ratePerSecond: number;
   /** Default: 100. */
   readonly valueBytes?: number;
+  /** Gets every send and read. It can be checked after `verify`. Default: none. */
+  readonly history?: HistoryFile;
 }
 
 export interface Verdict {
@@ -66,7 +69,7 @@ export class Workload {
   }
 
   async #produce(): Promise<void> {
-    const { topic, partitions, ratePerSecond } = this.#options;
+    const { topic, partitions, ratePerSecond, history } = this.#options;
     const filler = 'x'.repeat(Math.max(0, (this.#options.valueBytes ?? 100) - 24));
     const producer = this.#relevo.producer({ lingerMs: 1 });
     const startMs = nowMs();
@@ -80,13 +83,17 @@ export class Workload {
         const sequence = this.#next[partition] ?? 0;
         this.#next[partition] = sequence + 1;
         this.#pending++;
-        producer.send({ topic, partition, value: `${partition}:${sequence}:${filler}` }).then(
+        const value = `${partition}:${sequence}:${filler}`;
+        history?.add({ type: 'send', client: 'producer', partition, value });
+        producer.send({ topic, partition, value }).then(
           (receipt) => {
             this.#pending--;
             const { offset, leaderEpoch } = receipt;
+            history?.add({ type: 'ack', value, offset });
             this.acks.push({ partition, sequence, offset, leaderEpoch, atMs: nowMs() });
           },
-          (error: Error) => {
+          (error: RelevoError) => {
+            history?.add({ type: error.outcomeUnknown ? 'unknown' : 'fail', value });
             this.#pending--;
             this.errors.push({ atMs: nowMs(), message: error.message });
           },
@@ -106,6 +113,7 @@ export class Workload {
       });
       for await (const record of consumer) {
         const [partition, sequence] = String(record.value).split(':');
+        this.#options.history?.addRead('consumer', record);
         this.arrivals.push({
           atMs: nowMs(),
           partition: Number(partition),
@@ -177,7 +185,8 @@ export class Workload {
 
   /** Reads the whole topic with a new consumer and compares it with the receipts. */
   async verify(relevo: Relevo): Promise<Verdict> {
-    const { topic, partitions } = this.#options;
+    const { topic, partitions, history } = this.#options;
+    history?.add({ type: 'final', client: 'reader' });
     const ends = await relevo.admin.listOffsets({ topic, at: 'latest' });
     const total = ends.reduce((sum, { offset }) => sum + offset, 0);
     const log = new Map<string, number[]>();
@@ -187,6 +196,7 @@ export class Workload {
     if (total > 0) {
       for await (const record of consumer) {
         const [partition, sequence] = String(record.value).split(':');
+        history?.addRead('reader', record);
         const key = `${partition}:${sequence}`;
         log.set(key, [...(log.get(key) ?? []), record.offset]);
         order[record.partition]?.push(Number(sequence));

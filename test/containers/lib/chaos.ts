@@ -1,16 +1,15 @@
 /** Runs a plan of faults against one cluster of containers under a recorded load. */
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import type { Anomaly } from '@relevo/simulation/history';
+import { RecordedLoad } from '../../lib/recorded-load.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { untilHandedBack } from '../../lib/workload.ts';
 import { IMAGE } from './broker-container.ts';
 import { ContainerCluster, FaultMissed } from './container-cluster.ts';
 import { victimOf, type Setting } from './faults.ts';
 import type { PlannedFault } from './plan.ts';
-import { RecordedLoad } from './recorded-load.ts';
 import { libfaketime } from './tools.ts';
 
 /**
@@ -60,7 +59,7 @@ export interface FaultOutcome {
 
 export interface ChaosResult {
   readonly faults: readonly FaultOutcome[];
-  readonly anomalies: readonly Anomaly[];
+  readonly anomalies: readonly string[];
   /** Other failed checks. */
   readonly problems: readonly string[];
   readonly totals: Totals;
@@ -101,6 +100,8 @@ class Run {
   readonly #options: ChaosOptions;
   readonly #problems: string[] = [];
   readonly #faults: FaultOutcome[] = [];
+  /** For the history, and for the logs if they are kept. */
+  readonly #directory = mkdtempSync(join(tmpdir(), 'relevo-containers-'));
   #memoryMax = Infinity;
 
   constructor(cluster: ContainerCluster, options: ChaosOptions) {
@@ -127,6 +128,7 @@ class Run {
     const load = new RecordedLoad({
       ...{ bootstrap, topic: TOPIC, partitions },
       ...{ producers: 2, consumers: 2, ratePerSecond: 150 },
+      historyPath: join(this.#directory, 'history.jsonl'),
     });
     await load.start();
     await pause(2_000);
@@ -145,6 +147,7 @@ class Run {
     await relevo.close();
     const { keepLogs } = this.#options;
     if (keepLogs || anomalies.length + this.#problems.length > 0) await this.#keepLogs();
+    else rmSync(this.#directory, { recursive: true });
     const { history } = load;
     return {
       faults: this.#faults,
@@ -212,11 +215,10 @@ class Run {
   }
 
   async #keepLogs(): Promise<void> {
-    const directory = mkdtempSync(join(tmpdir(), 'relevo-containers-'));
     for (const broker of this.#cluster.brokers) {
-      writeFileSync(join(directory, `${broker.name}.log`), await broker.logs());
+      writeFileSync(join(this.#directory, `${broker.name}.log`), await broker.logs());
     }
-    this.#options.say(`the brokers' logs are in ${directory}`);
+    this.#options.say(`the brokers' logs and the history are in ${this.#directory}`);
   }
 
   /** Reports brokers that crashed. Nothing here restarts them. */
