@@ -5,18 +5,18 @@ import {
   existsSync,
   mkdirSync,
   openSync,
+  readFileSync,
   readdirSync,
   rmSync,
   statSync,
   truncateSync,
   writeSync,
-  readSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import type { Prng } from '@relevo/simulation/prng';
 
 export type InjuryKind =
-  'flipped bit' | 'zeroed sector' | 'shortened' | 'removed' | 'older version';
+  'flipped bit' | 'zeroed sector' | 'torn sector' | 'shortened' | 'removed' | 'older version';
 
 export interface Injury {
   readonly kind: InjuryKind;
@@ -27,11 +27,16 @@ export interface Injury {
 }
 
 const SECTOR_BYTES = 512;
-const IN_PLACE: readonly InjuryKind[] = ['flipped bit', 'zeroed sector'];
-const ANY: readonly InjuryKind[] = [...IN_PLACE, 'shortened', 'removed', 'older version'];
+export const KINDS = [
+  'flipped bit',
+  'zeroed sector',
+  'torn sector',
+  'shortened',
+  'removed',
+] as const;
 
 /** The regular files in `directory`, with relative paths. */
-export const filesIn = (directory: string): string[] =>
+const filesIn = (directory: string): string[] =>
   readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => relative(directory, join(entry.parentPath, entry.name)))
@@ -52,46 +57,57 @@ export function remember(directory: string, into: string): void {
   }
 }
 
-/**
- * Damages a file of a data directory. While the broker runs, only batches are changed, in place.
- * Otherwise anything can happen to any file.
- */
-export function injure(
-  prng: Prng,
-  directory: string,
-  options: { readonly running: boolean; readonly olderFrom: string },
-): Injury {
-  const sizeOf = (file: string): number =>
-    statSync(join(directory, file), { throwIfNoEntry: false })?.size ?? 0;
-  const files = filesIn(directory).filter((file) => sizeOf(file) > 0);
-  const group = prng.pick(options.running ? [LOGS] : [LOGS, LOGS, LOGS, BESIDE, TOP, QUORUM]);
+/** The files in `directory` that are not empty. */
+export const filledFilesIn = (directory: string): string[] =>
+  filesIn(directory).filter(
+    (file) => (statSync(join(directory, file), { throwIfNoEntry: false })?.size ?? 0) > 0,
+  );
+
+/** Damages any file of a broker that is down. `olderFrom`: see `remember`. */
+export function injureAny(prng: Prng, directory: string, olderFrom: string): Injury {
+  const files = filledFilesIn(directory);
+  const group = prng.pick([LOGS, LOGS, LOGS, BESIDE, TOP, QUORUM]);
   const candidates = files.filter((file) => group.test(file));
   const file = prng.pick(candidates.length > 0 ? candidates : files);
-  const path = join(directory, file);
-  const kind = prng.pick(options.running ? IN_PLACE : ANY);
-  const size = statSync(path).size;
-  const at = prng.integer(0, size - 1);
+  const [path, older] = [join(directory, file), join(olderFrom, file)];
+  if (existsSync(older) && prng.chance(0.2)) {
+    copyFileSync(older, path);
+    return { kind: 'older version', file, at: 0 };
+  }
+  const kind = prng.pick(KINDS);
+  return { kind, file, at: injure(prng, path, kind, readFileSync(path)) };
+}
+
+/** Changes the part of the file that has `content`. Returns the position. */
+export function injure(
+  prng: Prng,
+  path: string,
+  kind: (typeof KINDS)[number],
+  content: Buffer,
+): number {
+  const at = prng.integer(0, content.length - 1);
+  const from = at - (at % SECTOR_BYTES);
+  const to = Math.min(from + SECTOR_BYTES, content.length);
   switch (kind) {
     case 'flipped bit':
-      overwrite(path, at, flip(path, at, prng.integer(0, 7)));
-      return { kind, file, at };
-    case 'zeroed sector': {
-      const from = at - (at % SECTOR_BYTES);
-      overwrite(path, from, Buffer.alloc(Math.min(SECTOR_BYTES, size - from)));
-      return { kind, file, at: from };
-    }
+      overwrite(path, at, Uint8Array.of(content.readUInt8(at) ^ (1 << prng.integer(0, 7))));
+      return at;
+    case 'zeroed sector':
+      overwrite(path, from, new Uint8Array(to - from));
+      return from;
+    case 'torn sector':
+      overwrite(
+        path,
+        at,
+        content.subarray(at, to).map((byte) => byte ^ prng.integer(1, 255)),
+      );
+      return at;
     case 'shortened':
       truncateSync(path, at);
-      return { kind, file, at };
+      return at;
     case 'removed':
       rmSync(path);
-      return { kind, file, at: 0 };
-    case 'older version': {
-      const older = join(options.olderFrom, file);
-      if (existsSync(older)) copyFileSync(older, path);
-      else rmSync(path);
-      return { kind: existsSync(older) ? kind : 'removed', file, at: 0 };
-    }
+      return 0;
   }
 }
 
@@ -102,16 +118,7 @@ const BESIDE = /^[^/]+-\d+\/(?!\d{20}\.log$)/;
 const TOP = /^[^/]+$/;
 const QUORUM = /^quorum\//;
 
-function flip(path: string, at: number, bit: number): Buffer {
-  const byte = Buffer.alloc(1);
-  const file = openSync(path, 'r');
-  readSync(file, byte, 0, 1, at);
-  closeSync(file);
-  byte[0] = (byte[0] ?? 0) ^ (1 << bit);
-  return byte;
-}
-
-function overwrite(path: string, at: number, bytes: Buffer): void {
+function overwrite(path: string, at: number, bytes: Uint8Array): void {
   const file = openSync(path, 'r+');
   writeSync(file, bytes, 0, bytes.length, at);
   closeSync(file);

@@ -1,11 +1,10 @@
 /**
- * `npm run injuries -- [--count N] [--seed S] [--rate R] [--json FILE] [--keep]`
+ * `npm run injuries -- [--count N] [--restarts N] [--seed S] [--rate R] [--json FILE] [--keep]`
  *
  * Runs three broker processes under a recorded load and damages random files, one after the other:
- * while the broker runs, or between a kill or stop and the next start. Each time, the broker must
- * check all its logs and report the damage it finds, the cluster must become healthy again, and
- * that broker must return every record as written. At the end no acknowledged record may be lost.
- * Prints a table of the damage, its outcome, and what the broker logged.
+ * `--count` times while the broker runs (`running.ts`), then `--restarts` times between a kill or
+ * stop and the next start. Each time the cluster must become healthy again. No damaged batch may be
+ * served, and no acknowledged record may be lost. Prints the times to heal.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -21,12 +20,13 @@ import Table from 'cli-table3';
 import { TestCluster, nowMs, type BrokerProcess } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import { Workload, untilHandedBack } from '../lib/workload.ts';
-import { injure, remember, type Injury } from './injury.ts';
+import { injureAny, remember, type Injury } from './injury.ts';
+import { healingTable, injureRunning, type Healing } from './running.ts';
 
 const TOPIC = 'injured';
 const PARTITIONS = 4;
 /** Brokers scrub their logs at this interval, so damage is found in the round that caused it. */
-const SCRUB_INTERVAL_MS = 1_000;
+const SCRUB_INTERVAL_MS = 500;
 /** A scrub pass that ends this long after the damage also began after it. */
 const PASS_MS = 3_000;
 /**
@@ -38,7 +38,8 @@ const CLI = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.me
 
 const { values } = parseArgs({
   options: {
-    count: { type: 'string', default: '50' },
+    count: { type: 'string', default: '200' },
+    restarts: { type: 'string', default: '0' },
     seed: { type: 'string', default: '1' },
     rate: { type: 'string', default: '300' },
     json: { type: 'string' },
@@ -46,7 +47,7 @@ const { values } = parseArgs({
   },
 });
 
-type Moment = 'running' | 'killed' | 'stopped';
+type Moment = 'killed' | 'stopped';
 
 interface Row {
   readonly broker: number;
@@ -64,11 +65,12 @@ interface Row {
 const prng = new Prng(values.seed);
 const { transport } = createPorts({ logger: { level: 'silent' } });
 const memory = mkdtempSync(join(tmpdir(), 'relevo-older-'));
+const healings: Healing[] = [];
 const rows: Row[] = [];
 const problems: string[] = [];
 const cluster = await TestCluster.start({
   settings: {
-    'log.segment.bytes': 256 * 1024,
+    'log.segment.bytes': 128 * 1024,
     'log.scrub.interval.ms': SCRUB_INTERVAL_MS,
     'log.scrub.io.max.bytes.per.second': 64 * 1024 * 1024,
   },
@@ -83,6 +85,24 @@ await until('the first acknowledgements', () => workload.acks.length > 10 * rate
 });
 try {
   for (let round = 1; round <= Number(values.count); round++) {
+    const healing = await injureRunning(prng.split(`running/${round}`), {
+      cluster,
+      relevo,
+      topic: TOPIC,
+    });
+    healings.push(healing);
+    const { broker, file, kind, at, healedMs, isCopied } = healing;
+    console.log(
+      `${String(round).padStart(3)}  broker ${broker}: ${file} ${kind} at ${at}` +
+        ` -> ${isCopied ? 'copied again' : 'repaired'} after ${Math.round(healedMs)} ms`,
+    );
+  }
+  for (const broker of cluster.brokers) {
+    if ((await metricOf(broker, 'relevo_damage_reports_total')) > 0) {
+      problems.push(`broker ${broker.id} has sent damaged batches`);
+    }
+  }
+  for (let round = 1; round <= Number(values.restarts); round++) {
     const row = await injureOne(prng.split(`round/${round}`), round);
     rows.push(row);
     const { broker, moment, injury, outcome, wholeMs, line } = row;
@@ -94,13 +114,25 @@ try {
   }
   await workload.stop();
   const verdict = await workload.verify(relevo);
-  for (const name of ['failed', 'lost', 'duplicated', 'reordered', 'misplaced'] as const) {
+  for (const name of [
+    'failed',
+    'lost',
+    'duplicated',
+    'reordered',
+    'misplaced',
+    'consumerAnomalies',
+  ] as const) {
     if (verdict[name] > 0) problems.push(`${name}: ${verdict[name]} of ${verdict.acked} records`);
   }
+  problems.push(...workload.consumerErrors);
   await relevo.close();
   for (const broker of cluster.brokers) await broker.stop();
   for (const broker of cluster.brokers) problems.push(...verifyFiles(broker));
-  summarize(verdict.acked);
+  if (healings.length > 0) console.log(healingTable(healings));
+  if (rows.length > 0) console.log(restartTable());
+  console.log(
+    `${healings.length + rows.length} injuries, ${verdict.acked} records acknowledged, ${verdict.lost} lost`,
+  );
 } catch (error) {
   problems.push(error instanceof Error ? (error.stack ?? error.message) : String(error));
 } finally {
@@ -110,7 +142,7 @@ try {
 for (const problem of problems) console.error(`PROBLEM ${problem}`);
 if (problems.length > 0) console.error(`data and logs were kept in ${cluster.directory}`);
 if (values.json !== undefined) {
-  writeFileSync(values.json, `${JSON.stringify({ rows, problems }, null, 2)}\n`);
+  writeFileSync(values.json, `${JSON.stringify({ healings, rows, problems }, null, 2)}\n`);
 }
 process.exit(problems.length > 0 ? 1 : 0);
 
@@ -119,13 +151,13 @@ async function injureOne(random: Prng, round: number): Promise<Row> {
   const data = join(cluster.directory, `broker-${broker.id}`);
   const olderFrom = join(memory, String(broker.id));
   if (round % 3 === 1) remember(data, olderFrom);
-  const moment = random.pick<Moment>(['running', 'killed', 'stopped']);
+  const moment = random.pick<Moment>(['killed', 'stopped']);
   const linesBefore = broker.logText().length;
   if (moment === 'killed') await broker.kill();
   if (moment === 'stopped') await broker.stop();
-  const injury = injure(random, data, { running: moment === 'running', olderFrom });
+  const injury = injureAny(random, data, olderFrom);
   const injuredMs = nowMs();
-  if (moment !== 'running') broker.start();
+  broker.start();
   let outcome: Row['outcome'] = 'went on';
   const said = (): string => broker.logText().slice(linesBefore);
   for (;;) {
@@ -146,9 +178,6 @@ async function injureOne(random: Prng, round: number): Promise<Row> {
     broker.start();
   }
   const line = complaint(said(), outcome);
-  if (moment === 'running' && line === undefined) {
-    problems.push(`round ${round}: broker ${broker.id} did not find the damage to ${injury.file}`);
-  }
   const wholeMs = nowMs() - injuredMs;
   return { broker: broker.id, moment, injury, outcome, wholeMs, line };
 }
@@ -174,11 +203,14 @@ async function wholeAgain(broker: BrokerProcess, injuredMs: number): Promise<boo
   }
 }
 
+async function metricOf(broker: BrokerProcess, name: string): Promise<number> {
+  const text = await (await fetch(`http://${broker.httpAddress}/metrics`)).text();
+  return Number(new RegExp(`^${name}(?:{.*})? (.+)$`, 'm').exec(text)?.[1]);
+}
+
 /** Rejects while the broker has a log that it has not scrubbed completely since then. */
 async function allScrubbedSince(broker: BrokerProcess, sinceMs: number): Promise<void> {
-  const text = await (await fetch(`http://${broker.httpAddress}/metrics`)).text();
-  const ageMs =
-    1000 * Number(/^relevo_scrub_oldest_pass_age_seconds(?:{.*})? (.+)$/m.exec(text)?.[1]);
+  const ageMs = 1000 * (await metricOf(broker, 'relevo_scrub_oldest_pass_age_seconds'));
   if (ageMs < nowMs() - sinceMs - PASS_MS) return;
   throw new Error(`broker ${broker.id} has a log whose last full scrub is ${ageMs} ms old`);
 }
@@ -252,7 +284,7 @@ function verifyFiles(broker: BrokerProcess): string[] {
   }
 }
 
-function summarize(acked: number): void {
+function restartTable(): string {
   const table = new Table({
     head: ['injury', 'moment', 'times', 'reported', 'wiped', 'longest recovery, s'],
   });
@@ -272,5 +304,5 @@ function summarize(acked: number): void {
       (Math.max(...group.map(({ wholeMs }) => wholeMs)) / 1000).toFixed(1),
     ]);
   }
-  console.log(`${table.toString()}\n${rows.length} injuries, ${acked} records acknowledged`);
+  return table.toString();
 }

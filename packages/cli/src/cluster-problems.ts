@@ -1,6 +1,6 @@
 /** What `cluster status --check` reports. */
 import type { DescribedCluster } from '@relevo/client';
-import type { Versions } from './cluster-view.ts';
+import { damageLines, type Nodes } from './cluster-view.ts';
 import { durationText, plural } from './units.ts';
 
 /** A controller that was silent for longer is reported. It normally answers several times per second. */
@@ -8,9 +8,9 @@ const SILENT_MAX_MS = 5000;
 
 /**
  * Everything that reduces availability or redundancy; empty: the cluster is healthy. Partitions that are not
- * led by their preferred leader are no problem. `versions`: of the brokers that answer.
+ * led by their preferred leader are no problem.
  */
-export function clusterProblems(cluster: DescribedCluster, versions: Versions): readonly string[] {
+export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readonly string[] {
   const problems: string[] = [];
   const { brokers, controllerId, voters } = cluster;
   if (controllerId < 0) {
@@ -22,7 +22,7 @@ export function clusterProblems(cluster: DescribedCluster, versions: Versions): 
   for (const { id, fenced, shuttingDown } of brokers.toSorted((a, b) => a.id - b.id)) {
     if (shuttingDown) problems.push(`broker ${id} is stopping`);
     else if (fenced) problems.push(`broker ${id} is down or starting`);
-    else if (controllerId < 0 && !versions.has(id)) problems.push(`broker ${id} does not answer`);
+    else if (controllerId < 0 && !nodes.has(id)) problems.push(`broker ${id} does not answer`);
   }
   // Only the active controller hears from the others.
   for (const { id, silentForMs } of controllerId < 0 ? [] : voters) {
@@ -41,5 +41,5 @@ export function clusterProblems(cluster: DescribedCluster, versions: Versions): 
   for (const [number, what, state] of counted) {
     if (number > 0) problems.push(`${plural(number, what)} ${state}`);
   }
-  return problems;
+  return [...problems, ...damageLines(nodes)];
 }

@@ -1,15 +1,16 @@
 /** Shows a cluster as tables, for `cluster status` and `start`. */
 import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
+import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { table } from './output.ts';
 import type { Style } from './style.ts';
 import { durationText, plural } from './units.ts';
 
-/** The program versions of the brokers by id, as far as they are known. */
-export type Versions = ReadonlyMap<number, string>;
+/** What the brokers that answer say about themselves, by id. */
+export type Nodes = ReadonlyMap<number, NodeDescription>;
 
 /** The brokers, with the replicas that each has and leads. */
-const brokersTable = (cluster: DescribedCluster, versions: Versions, style: Style): string =>
+const brokersTable = (cluster: DescribedCluster, nodes: Nodes, style: Style): string =>
   table(
     [
       'broker',
@@ -29,13 +30,13 @@ const brokersTable = (cluster: DescribedCluster, versions: Versions, style: Styl
         broker.id,
         broker.address,
         broker.rack === '' ? '-' : broker.rack,
-        brokerState(broker, cluster.controllerId >= 0 || versions.has(broker.id), style),
+        brokerState(broker, cluster.controllerId >= 0 || nodes.has(broker.id), style),
         broker.leaders,
         broker.preferredLeaders,
         broker.replicas,
         broker.inSync,
         broker.brokerEpoch,
-        versions.get(broker.id),
+        nodes.get(broker.id)?.version,
       ]),
     style,
   );
@@ -110,6 +111,20 @@ function offlineLines({ ailing }: DescribedCluster): string[] {
   });
 }
 
+/** One line per damaged replica that is in use. */
+export const damageLines = (nodes: Nodes): string[] =>
+  [...nodes].flatMap(([id, { damagedReplicas }]) =>
+    damagedReplicas.map((replica) => `broker ${id} has a damaged replica of ${replica}`),
+  );
+
+const repairLines = (nodes: Nodes): string[] =>
+  [...nodes]
+    .filter(([, node]) => node.repairedSegments > 0)
+    .map(
+      ([id, node]) =>
+        `broker ${id} has repaired ${plural(node.repairedSegments, 'damaged segment')} since its start: check its disk`,
+    );
+
 /** One line per feature whose latest level is not in use yet. */
 const upgradeLines = ({ features }: DescribedCluster): string[] =>
   features
@@ -119,17 +134,19 @@ const upgradeLines = ({ features }: DescribedCluster): string[] =>
         `${name} is ${level}; ${supported} follows when all nodes support it${waitingFor === '' ? '' : `: ${waitingFor}`}`,
     );
 
-export const clusterText = (cluster: DescribedCluster, versions: Versions, style: Style): string =>
+export const clusterText = (cluster: DescribedCluster, nodes: Nodes, style: Style): string =>
   [
     `cluster ${style.bold(cluster.clusterId)}, ${quorumLine(cluster)}`,
     `version of this program: ${VERSION}`,
     '',
-    brokersTable(cluster, versions, style),
+    brokersTable(cluster, nodes, style),
     '',
     quorumTable(cluster, style),
     '',
     (cluster.controllerId < 0 ? 'last known: ' : '') + partitionsLine(cluster),
     ...offlineLines(cluster),
+    ...damageLines(nodes),
+    ...repairLines(nodes),
     ...upgradeLines(cluster),
   ].join('\n');
 

@@ -163,7 +163,7 @@ describe('relevo log verify', () => {
     expect(exitCode).toBe(1);
     expect(stdout).toContain(`damage: ${segment()} at byte 0: the batch at offset 0: `);
     expect(stdout).toMatch(/orders-1 .* ok\n/);
-    expect(stdout).toContain('1 error found; start the broker: it copies a damaged log again');
+    expect(stdout).toContain('1 error found; start the broker: it repairs or copies a damaged log');
   });
 
   test('reports a missing log that had records, even if it is the only one', async () => {
@@ -247,7 +247,7 @@ describe('relevo log accept-loss', () => {
     damage(500);
     const data = join(root, 'data');
     const before = await relevo(['log', 'verify', data]);
-    expect(before.stdout).toContain('start the broker: it copies');
+    expect(before.stdout).toContain('start the broker: it repairs');
     const deletes = /deletes ALL records from offset (\d+) on/;
     const { stdout } = await relevo(['log', 'accept-loss', data, 'orders-0']);
     expect(stdout).toMatch(deletes);

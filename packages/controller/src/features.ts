@@ -28,7 +28,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 3: groups; compacted topics. Older brokers take the gaps in their logs for damage, and would delete their old
  *   segments.
  * - 4: callers can choose the replicas of new partitions of an existing topic.
- * - 5: transactions; share groups; settings of groups.
+ * - 5: transactions; share groups; settings of groups; repairs of damaged segments.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -48,6 +48,9 @@ export const TRANSACTIONS_LEVEL = 5;
 
 /** Share groups and settings of groups exist from this level on. */
 export const SHARE_GROUPS_LEVEL = 5;
+
+/** From this level on, a damaged replica asks the others for single batches. */
+export const REPAIR_LEVEL = 5;
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([

@@ -132,6 +132,7 @@ export class CompactionPass {
   readonly #transactions: CompactedTransactions;
   readonly #scratch: Scratch = new Scratch();
   #generation: number;
+  #reading: Segment | undefined;
   #markersRemovedBelow: Offset = 0 as Offset;
 
   constructor(host: CompactionHost, dirt: Dirt, tools: CompactionTools, results: PassResults) {
@@ -165,7 +166,11 @@ export class CompactionPass {
     // What looks like damage may be a truncated segment.
     if (error instanceof Interruption || !this.#isCurrent()) return { kind: 'interrupted' };
     if (error instanceof ReadFault) {
-      const damage = this.#host.damaged('the log is damaged', error);
+      const damage = this.#host.damaged(
+        'the log is damaged',
+        error,
+        defined(this.#reading, 'a segment'),
+      );
       return { kind: 'failed', why: damage.message };
     }
     // A batch that matches its CRC but cannot be decompressed is not a fault of the disk.
@@ -387,6 +392,7 @@ export class CompactionPass {
   #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): SegmentBatches {
     // Retention has deleted it.
     if (segment.isRemoved) throw new Interruption();
+    this.#reading = segment;
     const { disk } = this.#host.deps;
     return new SegmentBatches(segment, {
       ...this.#check,

@@ -40,6 +40,14 @@ export class DirectoryOffsets {
     this.logStarts.forget(name);
   }
 
+  /** Writes damaged files again, and returns their paths. Rejects like `write`. */
+  async repair(): Promise<string[]> {
+    const files = [this.recoveryPoints, this.highWatermarks, this.logStarts];
+    const paths = files.flatMap((file) => file.check() ?? []);
+    if (paths.length > 0) await this.write();
+    return paths;
+  }
+
   /** Writes all files, even if one of them fails. Rejects with the first error. */
   async write(): Promise<void> {
     const failures: unknown[] = [];

@@ -5,7 +5,7 @@
  * outdated.
  */
 import type { Disk } from '@relevo/base/ports';
-import { replaceFileDurably } from './checkpoint-file.ts';
+import { decodeCheckpoint, readHint, replaceFileDurably } from './checkpoint-file.ts';
 import { EPOCH_FILE } from './file-names.ts';
 import { GroupCommit } from './group-commit.ts';
 import type { LeaderEpochCache } from './leader-epoch-cache.ts';
@@ -34,6 +34,15 @@ export class EpochFile {
    */
   async write(): Promise<void> {
     if (this.#epochs.version !== this.#version) await this.#commit.request();
+  }
+
+  /** Writes the file again if it is damaged or lost, and returns true then. Rejects like `write`. */
+  async repair(): Promise<boolean> {
+    const bytes = readHint(this.#disk, this.#path);
+    const isFine =
+      bytes === undefined ? this.#version === 0 : decodeCheckpoint(bytes) !== undefined;
+    if (!isFine) await this.#commit.request();
+    return !isFine;
   }
 
   async #write(): Promise<void> {

@@ -34,6 +34,7 @@ export class LogCompaction {
   /** When the first tombstone can go. Undefined: there was no pass since the log was opened. */
   #horizonMs: number | undefined;
   #firstLookMs: number | undefined;
+  #isReplacing = false;
 
   constructor(host: CompactionHost) {
     this.#host = host;
@@ -83,7 +84,7 @@ export class LogCompaction {
   /** Begins a pass over `dirt`. One at a time. */
   begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
     return new CompactionPass(this.#host, dirt, tools, {
-      replace: (old, by) => this.#replace(old, by),
+      replace: (old, by) => this.replace(old, by),
       done: (horizonMs) => {
         this.#horizonMs = horizonMs;
       },
@@ -109,8 +110,19 @@ export class LogCompaction {
 
   /**
    * Steps 2 to 4. Returns the new generation of the log; undefined, and nothing is replaced, if the
-   * log was closed, truncated or shortened in the meantime.
+   * log was closed, truncated or shortened in the meantime. A repair uses it too: if both try at
+   * once, the second one gets undefined.
    */
+  async replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
+    if (this.#isReplacing) return undefined;
+    this.#isReplacing = true;
+    try {
+      return await this.#replace(old, by);
+    } finally {
+      this.#isReplacing = false;
+    }
+  }
+
   async #replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
     const { deps, durability, segments, starts } = this.#host;
     const first = defined(old[0], 'a segment to replace');

@@ -467,6 +467,11 @@ export class LogDirectory {
     return this.#offsets.logStarts.write();
   }
 
+  /** Writes damaged checkpoints again, and returns their paths. Rejects with a DiskError. */
+  repairCheckpoints(): Promise<string[]> {
+    return this.#offsets.repair();
+  }
+
   /** Deletes an open log, or a directory from `partitions` that is not needed any more. */
   async delete(name: string): Promise<void> {
     const deleting = this.#delete(name);

@@ -80,6 +80,11 @@ export class LogHealth {
     return this.fail(what, cause, 'read');
   }
 
+  /** No damaged segment is left. */
+  repaired(): void {
+    this.#damage = undefined;
+  }
+
   /** The owner does not need the intact part any more. Takes a damaged log offline. */
   giveUp(): void {
     if (this.#damage !== undefined) this.fail('the log is damaged', this.#damage.cause, 'read');
@@ -130,6 +135,7 @@ const isDamage = (cause: unknown): boolean =>
   cause instanceof BatchError ||
   (cause instanceof LogError && cause.kind === 'corrupt');
 
-/** Damage or an unreadable sector: the rest of the log may be intact. */
+/** Damage, an unreadable sector or a missing file: the rest of the log may be intact. */
 const isLocal = (cause: unknown): boolean =>
-  isDamage(cause) || (cause instanceof DiskError && cause.code === 'IO');
+  isDamage(cause) ||
+  (cause instanceof DiskError && (cause.code === 'IO' || cause.code === 'NOT_FOUND'));

@@ -41,7 +41,7 @@ export interface ReadHost {
   /** Changes with every truncation. */
   generation(): number;
   /** Handles damage or a failed read, and returns the error to throw. */
-  damaged(what: string, cause: unknown): LogError;
+  damaged(what: string, cause: unknown, segment: Segment): LogError;
 }
 
 export type ReadWish = Omit<ReadRequest, 'segment' | keyof BatchCheck>;
@@ -185,7 +185,7 @@ export class LogReads {
     try {
       return segment.latest?.timestamp ?? -1;
     } catch (error) {
-      if (error instanceof DiskError) throw this.#host.damaged('a read failed', error);
+      if (error instanceof DiskError) throw this.#host.damaged('a read failed', error, segment);
       throw error;
     }
   }
@@ -235,9 +235,9 @@ export class LogReads {
       this.#host.deps.logger.warn('rebuilding the indexes of a segment', facts);
       segment.rebuildIndexes();
     } else if (error instanceof ReadFault || error instanceof BatchError) {
-      throw this.#host.damaged('the log is damaged', error);
+      throw this.#host.damaged('the log is damaged', error, segment);
     } else if (error instanceof DiskError) {
-      throw this.#host.damaged('a read failed', error);
+      throw this.#host.damaged('a read failed', error, segment);
     } else {
       throw error;
     }

@@ -10,6 +10,7 @@
  * that interrupted passes do not always skip the same segments. It opens the files by name, so it
  * notices if a file was removed or replaced, and it does not disturb the file handles of readers.
  */
+import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
@@ -47,7 +48,9 @@ export interface ScrubHost {
   /** Changes with every truncation. */
   generation(): number;
   /** Reports damage that was found. */
-  damaged(what: string, cause: unknown): LogError;
+  damaged(what: string, cause: unknown, segment: Segment): LogError;
+  /** Writes the small files of the log again if they are damaged. Rejects with a LogError. */
+  repairFiles(): Promise<void>;
 }
 
 export interface ScrubbedPiece {
@@ -85,6 +88,8 @@ export class LogScrub {
   /** Segments whose indexes were already rebuilt once. */
   readonly #reindexed = new Set<Segment>();
   #place: Place | undefined;
+  /** The segment that is being opened or read. */
+  #segment: Segment | undefined;
   #isDone = false;
 
   /** `startAt`: selects the first segment, from 0 (the oldest) to below 1. */
@@ -149,8 +154,10 @@ export class LogScrub {
       const next = this.#queue.shift();
       if (next === undefined) {
         this.close();
+        if (this.#host.hasFiles()) await this.#host.repairFiles();
         return undefined;
       }
+      this.#segment = next;
       if (!next.isRemoved) this.#place = await this.#open(next);
     }
     return this.#place;
@@ -276,7 +283,8 @@ export class LogScrub {
       return undefined;
     }
     if (isMutated('scrub-finds-nothing')) return undefined;
-    return this.#host.damaged(isRead ? 'a read failed' : 'the log is damaged', error);
+    const what = isRead ? 'a read failed' : 'the log is damaged';
+    return this.#host.damaged(what, error, defined(this.#segment, 'the scrubbed segment'));
   }
 
   /** The index may be wrong rather than the batch. Rebuilds it, once per segment. */

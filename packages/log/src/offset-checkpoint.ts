@@ -88,6 +88,14 @@ export class OffsetCheckpoint {
     return this.#commit.request();
   }
 
+  /** Reads the file. If it is damaged or lost, returns its path, and the next `write` replaces it. */
+  check(): string | undefined {
+    const { offsets } = readOffsets(this.#disk, this.#path);
+    if (offsets !== undefined && (offsets.size > 0 || this.#proofs.size === 0)) return undefined;
+    this.#changed = true;
+    return this.#path;
+  }
+
   /** Resolves when no write is running. */
   idle(): Promise<void> {
     return this.#commit.idle();

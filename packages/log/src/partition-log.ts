@@ -9,13 +9,15 @@
  * again and recovered, or rebuilt from another replica.
  */
 import { assert, defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Allocate } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
+import { closeLog } from './close-log.ts';
+import type { LogParts } from './close-log.ts';
+import type { CompactionHost } from './compaction-pass.ts';
 import { Durability } from './durability.ts';
 import { EpochFile } from './epoch-file.ts';
 import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
@@ -32,6 +34,7 @@ import { LogHealth } from './log-health.ts';
 import type { LogState } from './log-health.ts';
 import { LogReads } from './log-reads.ts';
 import type { ReadHost } from './log-reads.ts';
+import { LogRepair } from './log-repair.ts';
 import { LogScrub } from './log-scrub.ts';
 import type { ScrubHost } from './log-scrub.ts';
 import { appended } from './log-types.ts';
@@ -60,6 +63,7 @@ import { SegmentList } from './segment-list.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import { Segment } from './segment.ts';
 import type { Urgency } from './slots.ts';
+import { repairSmallFiles } from './small-files.ts';
 import { runNow } from './steps.ts';
 import type { Steps } from './steps.ts';
 import { SyncedSegment } from './synced-segment.ts';
@@ -76,6 +80,7 @@ export class PartitionLog {
   readonly directory: string;
   readonly topicId: Uuid;
   readonly compaction: LogCompaction;
+  readonly repair: LogRepair;
   readonly producers: LogProducers;
   readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
   readonly #deps: PartitionLogDeps;
@@ -86,6 +91,7 @@ export class PartitionLog {
   readonly #durability: Durability;
   readonly #commit: GroupCommit;
   readonly #checkpoints: LogCheckpoints;
+  readonly #parts: LogParts;
   readonly #writer: SegmentWriter;
   readonly #health: LogHealth;
   readonly #recent: RecentWrites;
@@ -177,32 +183,30 @@ export class PartitionLog {
     const [files, health] = [this.#files, this.#health];
     this.#gapsFile = new GapsFile({ disk, directory, gaps, files, health });
     this.#commit = new GroupCommit(() => this.#makeDurable());
-    this.#checkpoints = new LogCheckpoints({
+    const epochFile = new EpochFile(disk, directory, this.#epochs, health);
+    this.#parts = {
+      ...{ directory, files, health, logger: deps.logger },
       segments: this.#segments,
+      durability: this.#durability,
+      commit: this.#commit,
+      recoveryPoint: this.#recoveryPoint,
+      config: () => this.#config,
+      logEnd: () => this.#endOffset,
+    };
+    this.#checkpoints = new LogCheckpoints({
+      ...this.#parts,
       epochs: this.#epochs,
       producers: this.#producers,
       snapshots: this.#snapshots,
       starts: recovered.starts,
-      recoveryPoint: this.#recoveryPoint,
-      epochFile: new EpochFile(disk, directory, this.#epochs, this.#health),
-      durability: this.#durability,
-      commit: this.#commit,
-      health: this.#health,
+      epochFile,
       hasOwnFiles: () => this.#files.isMade,
-      config: () => this.#config,
-      logEnd: () => this.#endOffset,
       generation: () => this.#generation,
     });
     this.#writer = new SegmentWriter({
-      directory,
-      segments: this.#segments,
-      files: this.#files,
-      health: this.#health,
-      durability: this.#durability,
+      ...this.#parts,
       checkpoints: this.#checkpoints,
       space: deps.space,
-      config: () => this.#config,
-      logEnd: () => this.#endOffset,
       hasSecond: () => this.#oldSegments.noteStart(this.#startOffset),
     });
     this.#recent = new RecentWrites(deps.writes ?? new WriteCount());
@@ -232,24 +236,27 @@ export class PartitionLog {
       hasFiles: () => this.#files.isMade,
       generation: () => this.#generation,
       epochAt: (offset) => this.#epochs.epochAt(offset),
-      damaged: (what, cause) => this.#health.damaged(what, cause),
+      damaged: (what, cause, segment) => {
+        this.repair.note(segment);
+        return health.damaged(what, cause);
+      },
+      repairFiles: () => repairSmallFiles(options, { ...deps, epochFile }),
     };
     this.#reads = new LogReads(this.#host);
-    this.compaction = new LogCompaction({
+    const rewrites: CompactionHost = {
       ...this.#host,
-      health,
-      durability: this.#durability,
+      ...this.#parts,
       gapsFile: this.#gapsFile,
       producers: this.#producers,
       starts: recovered.starts,
-      recoveryPoint: this.#recoveryPoint,
       syncedSegment: this.#syncedSegment,
-      config: () => this.#config,
       sync: () => this.#commit.request(),
       roll: () => this.#writer.roll(),
       replaced: () => this.#generation++,
       dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
-    });
+    };
+    this.compaction = new LogCompaction(rewrites);
+    this.repair = new LogRepair(rewrites, this.compaction, this.#reads);
   }
 
   // ----------------------------------------------------------------------------------------- state
@@ -712,32 +719,8 @@ export class PartitionLog {
    * Syncs everything and closes the files. True if the log was closed cleanly. If that is so for
    * all logs, the next start needs no recovery.
    */
-  async close(): Promise<boolean> {
-    if (this.state !== 'online') {
-      await this.#commit.idle();
-      this.#segments.close();
-      return false;
-    }
-    this.#health.close();
-    this.#files.close();
-    try {
-      await this.#files.settled();
-      if (this.#files.isYoung) {
-        if (this.#durability.hasWork) await this.#commit.request();
-        await this.#commit.idle();
-      } else {
-        if (!this.#files.isMade) return true;
-        await this.#checkpoints.writeAll();
-      }
-      this.#recoveryPoint.raise(this.#endOffset);
-      return true;
-    } catch (error) {
-      const facts = { directory: this.directory, reason: messageOf(error) };
-      this.#deps.logger.error('could not close a log cleanly', facts);
-      return false;
-    } finally {
-      this.#segments.close();
-    }
+  close(): Promise<boolean> {
+    return closeLog(this.#parts, this.#checkpoints);
   }
 
   /**

@@ -440,7 +440,12 @@ export class Segment {
     for (const suffix of [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX]) {
       this.#disk.remove(this.path(suffix));
     }
-    this.#disk.rename(this.path(LOG_SUFFIX), this.path(LOG_SUFFIX) + DELETED_SUFFIX);
+    try {
+      this.#disk.rename(this.path(LOG_SUFFIX), this.path(LOG_SUFFIX) + DELETED_SUFFIX);
+    } catch (error) {
+      // A file that was lost need not be deleted.
+      if (!isDiskError(error, 'NOT_FOUND')) throw error;
+    }
   }
 
   purge(): void {

@@ -42,6 +42,8 @@ import { LeaderEpochCache } from './leader-epoch-cache.ts';
 import { readOffsets } from './offset-checkpoint.ts';
 import type { StoredOffsets } from './offset-checkpoint.ts';
 import { OffsetIndex } from './offset-index.ts';
+import { addRange } from './offset-ranges.ts';
+import type { OffsetRange } from './offset-ranges.ts';
 import { identifyPartition, partitionDirectory } from './partition-directory.ts';
 import { readTopicId } from './partition-metadata.ts';
 import { readTruncation } from './recovery-point.ts';
@@ -82,6 +84,8 @@ export interface LogReport {
    * next start deletes the records from here on. Undefined if there is no such offset.
    */
   readonly brokenAt?: Offset;
+  /** Records that are damaged, missing, or behind a damaged header in their segment. */
+  readonly unreadable: readonly OffsetRange[];
   /** The operator accepted with `relevo log accept-loss` that the log loses records. */
   readonly isLossAccepted: boolean;
 }
@@ -210,6 +214,9 @@ export function reportOfLost(root: string, log: LostLog): LogReport {
     latestEpoch: NO_LEADER_EPOCH,
     findings: [{ severity: 'damage', path: directory, message }],
     damages: 1,
+    unreadable: [{ from: 0 as Offset, to: log.recoveryPoint ?? (0 as Offset) }].filter(
+      ({ to }) => to > 0,
+    ),
     isLossAccepted: false,
   };
 }
@@ -242,6 +249,9 @@ class Verification {
   readonly #epochs: LeaderEpochCache = new LeaderEpochCache();
   /** After a crash the log is read from here on, and the epochs come from its batches. */
   #readFrom: Offset = 0 as Offset;
+  readonly #unreadable: OffsetRange[] = [];
+  /** Where the last intact batch ends, and the number of damages up to there. */
+  #intact: { readonly to: Offset; readonly damages: number } = { to: 0 as Offset, damages: 0 };
   #damages = 0;
   #brokenAt: Offset | undefined;
   #batches = 0;
@@ -268,6 +278,7 @@ class Verification {
     const { start, syncedEnd } = this.#known;
     const bases = this.#basesFrom(start);
     const topicId = readTopicId(this.#disk, directory);
+    this.#intact = { to: start ?? bases[0] ?? (0 as Offset), damages: 0 };
     this.#assertSegments(bases);
     this.#readFrom = bases[firstToScan(bases, this.#known.recoveryPoint)] ?? (0 as Offset);
     for (const [at, base] of bases.entries()) this.#segment(base, bases[at + 1]);
@@ -276,6 +287,7 @@ class Verification {
       const message = `the log ends at offset ${endOffset}, but all records below ${syncedEnd} were synced`;
       this.#damage(directory, message);
     }
+    this.#noteUnreadable(Math.max(syncedEnd, this.#intact.to + 1) as Offset);
     if (topicId === undefined || bases.length === 0) this.#judgeMissing(topicId, bases.length);
     if (topicId !== undefined && topicId !== (this.#notedId ?? topicId)) {
       const message = `it has topic id ${topicId}, but durable-logs has ${this.#notedId}`;
@@ -315,6 +327,7 @@ class Verification {
       latestEpoch: this.#epoch,
       findings: this.#findings,
       damages: this.#damages,
+      unreadable: this.#unreadable,
       ...(this.#brokenAt !== undefined && { brokenAt: this.#brokenAt }),
       isLossAccepted: this.#failure === 'accepted',
     };
@@ -398,6 +411,7 @@ class Verification {
   #batch(batch: StoredBatch, file: DiskFile): void {
     const { header, position, path } = batch;
     const expected = this.#expected ?? header.baseOffset;
+    const damages = this.#damages;
     if (batch.error !== undefined) this.#bad(file, position, expected, batch.error.message);
     else if (!this.#gaps.allow(expected, header.baseOffset, header.nextOffset)) {
       this.#brokenAt ??= expected;
@@ -411,9 +425,18 @@ class Verification {
       this.#epoch = header.partitionLeaderEpoch;
       this.#epochs.begin(this.#epoch, expected);
     }
+    if (batch.error === undefined && damages === this.#damages) {
+      this.#noteUnreadable(header.baseOffset);
+      this.#intact = { to: header.nextOffset, damages };
+    }
     this.#batches++;
     this.#records += header.recordCount;
     this.#expected = header.nextOffset;
+  }
+
+  /** If there was damage since the last intact batch, it reaches up to `to`. */
+  #noteUnreadable(to: Offset): void {
+    if (this.#damages > this.#intact.damages) addRange(this.#unreadable, this.#intact.to, to);
   }
 
   /** The file ends with invalid bytes. */

@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import type { Offset } from '@relevo/base/ids';
 import { utf8Decode } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
-import type { Disk, DiskFile } from '@relevo/base/ports';
+import type { Disk } from '@relevo/base/ports';
 import { knownExtent } from '@relevo/log/known-extent';
 import type { LogConfig } from '@relevo/log/log-config';
 import type { PartitionLogOptions } from '@relevo/log/log-types';
@@ -32,6 +32,7 @@ import {
   settle,
 } from './support.ts';
 import type { BatchSpec } from './support.ts';
+import { WatchedDisk } from './watched-disk.ts';
 
 const DAY_MS = 86_400_000;
 const SETTINGS = config({
@@ -396,85 +397,6 @@ describe('during a pass', () => {
     expect(changes).toBeGreaterThan(50);
   });
 });
-
-/** A disk that reports each change before it happens. */
-class WatchedDisk implements Disk {
-  readonly #disk: Disk;
-  /** May throw a DiskError. */
-  onChange: (path: string) => void = () => undefined;
-
-  constructor(disk: Disk) {
-    this.#disk = disk;
-  }
-
-  #change(path: string): void {
-    this.onChange(path);
-  }
-
-  /** Calls `act` at the change with this number, from 0. */
-  at(number: number, act: (path: string) => void): void {
-    let left = number;
-    this.onChange = (path) => {
-      if (left-- <= 0) act(path);
-    };
-  }
-
-  open(path: string, mode: 'create' | 'existing' | 'readOnly'): DiskFile {
-    const file = this.#disk.open(path, mode);
-    const change = (): void => this.#change(path);
-    return {
-      path,
-      size: () => file.size(),
-      write: (bytes, position) => (change(), file.write(bytes, position)),
-      readSync: (into, position) => file.readSync(into, position),
-      read: (position, length, into) => file.read(position, length, into),
-      datasync: async () => (change(), file.datasync()),
-      datasyncNow: () => (change(), file.datasyncNow()),
-      truncate: (size) => (change(), file.truncate(size)),
-      close: () => file.close(),
-    };
-  }
-  exists(path: string): boolean {
-    return this.#disk.exists(path);
-  }
-  list(directory: string): ReturnType<Disk['list']> {
-    return this.#disk.list(directory);
-  }
-  makeDirectory(path: string): void {
-    this.#change(path);
-    this.#disk.makeDirectory(path);
-  }
-  async makeFiles(directory: string, files: ReadonlyMap<string, Uint8Array>): Promise<void> {
-    this.#change(directory);
-    await this.#disk.makeFiles(directory, files);
-  }
-  rename(from: string, to: string): void {
-    this.#change(from);
-    this.#disk.rename(from, to);
-  }
-  remove(path: string): void {
-    this.#change(path);
-    this.#disk.remove(path);
-  }
-  removeTree(path: string): void {
-    this.#change(path);
-    this.#disk.removeTree(path);
-  }
-  async syncDirectory(directory: string): Promise<void> {
-    this.#change(directory);
-    await this.#disk.syncDirectory(directory);
-  }
-  syncDirectoryNow(directory: string): void {
-    this.#change(directory);
-    this.#disk.syncDirectoryNow(directory);
-  }
-  freeBytes(path: string): number {
-    return this.#disk.freeBytes(path);
-  }
-  lock(directory: string): { release(): void } {
-    return this.#disk.lock(directory);
-  }
-}
 
 test('any log has the same latest records after any number of passes', async () => {
   const rounds = fc.array(

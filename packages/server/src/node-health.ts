@@ -45,6 +45,12 @@ export class NodeHealth {
     return this.#partitions?.status().offline ?? [];
   }
 
+  /** Damaged replicas that are in use, and the number of repairs. */
+  get repairs(): Pick<PartitionsStatus, 'damaged' | 'repairedSegments'> {
+    const { damaged = [], repairedSegments = 0 } = this.#partitions?.status() ?? {};
+    return { damaged, repairedSegments };
+  }
+
   /** How the nodes of the cluster authenticate each other. */
   get membership(): 'secret' | 'auto' | 'none' {
     if (this.#members === undefined) return 'none';

@@ -21,6 +21,8 @@ test('contains its settings, its clock and its metadata state', () => {
     ...{ clockMs: 1234, controllerId: 3, metadataIndex: 77, unready: undefined },
     membership: 'secret' as const,
     offline: [{ partition: 'orders-3', reason: 'the log is damaged' }],
+    damaged: [{ partition: 'orders-4', reason: 'it is being repaired' }],
+    repairedSegments: 2,
   };
   expect(describeNode(config, 'outside', state)).toEqual({
     nodeId: 2,
@@ -41,6 +43,8 @@ test('contains its settings, its clock and its metadata state', () => {
     clusterListeners: ['inside'],
     membership: 'secret',
     offlineReplicas: ['orders-3: the log is damaged'],
+    damagedReplicas: ['orders-4: it is being repaired'],
+    repairedSegments: 2,
   });
 });
 
@@ -49,6 +53,8 @@ test('an unknown controller is -1', () => {
     ...{ clockMs: 0, controllerId: undefined, metadataIndex: 0, unready: 'starting' },
     membership: 'none' as const,
     offline: [],
+    damaged: [],
+    repairedSegments: 0,
   };
   expect(describeNode(config, 'inside', state)).toMatchObject({
     controllerId: -1,

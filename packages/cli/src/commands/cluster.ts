@@ -6,7 +6,7 @@ import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import { clusterProblems } from '../cluster-problems.ts';
-import { clusterText, type Versions } from '../cluster-view.ts';
+import { clusterText, type Nodes } from '../cluster-view.ts';
 import {
   action,
   integerBetween,
@@ -67,10 +67,9 @@ async function status(
 ): Promise<ExitCode> {
   const { admin } = await context.connect();
   const { out } = context;
-  const versions = new BrokerVersions();
   if (options.watch !== true) {
     const cluster = await admin.describeCluster();
-    const known = await versions.of(cluster);
+    const known = await askBrokers(cluster);
     out.result(clusterJson(cluster, known), () => clusterText(cluster, known, out.style));
     const problems = options.check === true ? clusterProblems(cluster, known) : [];
     if (problems.length === 0) return EXIT.ok;
@@ -80,7 +79,7 @@ async function status(
   while (!context.signal.aborted && context.out.open) {
     try {
       const cluster = await admin.describeCluster();
-      const known = await versions.of(cluster);
+      const known = await askBrokers(cluster);
       const json = (): string => JSON.stringify(clusterJson(cluster, known));
       show(out.json ? json() : clusterText(cluster, known, out.style));
     } catch (thrown) {
@@ -93,33 +92,22 @@ async function status(
 }
 
 /** The cluster with the versions of its brokers and of this program, and what is wrong. */
-const clusterJson = (cluster: DescribedCluster, versions: Versions): object => ({
+const clusterJson = (cluster: DescribedCluster, nodes: Nodes): object => ({
   ...cluster,
   brokers: cluster.brokers.map((broker) => ({
     ...broker,
-    version: versions.get(broker.id) ?? null,
+    version: nodes.get(broker.id)?.version ?? null,
+    damagedReplicas: nodes.get(broker.id)?.damagedReplicas ?? null,
+    repairedSegments: nodes.get(broker.id)?.repairedSegments ?? null,
   })),
   clientVersion: VERSION,
-  problems: clusterProblems(cluster, versions),
+  problems: clusterProblems(cluster, nodes),
 });
 
-/** Asks each broker for its version once per start of the broker. */
-class BrokerVersions {
-  /** By broker id. */
-  readonly #known = new Map<number, { readonly epoch: number; readonly version: string }>();
-
-  async of({ brokers }: DescribedCluster): Promise<Versions> {
-    const fresh = brokers.filter(
-      ({ id, brokerEpoch, fenced }) => !fenced && this.#known.get(id)?.epoch !== brokerEpoch,
-    );
-    const answers = await askEachBroker(fresh, MetadataService.getNode, getNodeRequest());
-    for (const { id, answer } of answers) {
-      const epoch = fresh.find((broker) => broker.id === id)?.brokerEpoch;
-      if (answer === undefined || epoch === undefined) this.#known.delete(id);
-      else this.#known.set(id, { epoch, version: answer.version });
-    }
-    return new Map([...this.#known].map(([id, { version }]) => [id, version]));
-  }
+async function askBrokers({ brokers }: DescribedCluster): Promise<Nodes> {
+  const serving = brokers.filter(({ fenced }) => !fenced).toSorted((a, b) => a.id - b.id);
+  const answers = await askEachBroker(serving, MetadataService.getNode, getNodeRequest());
+  return new Map(answers.flatMap(({ id, answer }) => (answer === undefined ? [] : [[id, answer]])));
 }
 
 async function electPreferred(

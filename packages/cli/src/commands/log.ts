@@ -22,6 +22,7 @@ import {
   RECOVERY_POINTS_FILE,
   offsetFileName,
 } from '@relevo/log/file-names';
+import { rangesText } from '@relevo/log/offset-ranges';
 import { identifyPartition, isPartitionDirectory } from '@relevo/log/partition-directory';
 import { LogError } from '@relevo/log/log-error';
 import { markerOf } from '@relevo/log/markers';
@@ -264,6 +265,11 @@ function verifyText(reports: readonly LogReport[], directory: string): string {
   const findings = reports.flatMap((report) => [
     ...report.findings.map(findingText),
     ...moreText(report),
+    ...(report.unreadable.length > 0
+      ? [
+          `${nameIn(directory, report.directory)}: offsets ${rangesText(report.unreadable)} cannot be read`,
+        ]
+      : []),
   ]);
   const accepted = reports
     .filter(({ isLossAccepted }) => isLossAccepted)
@@ -277,7 +283,7 @@ function verifyText(reports: readonly LogReport[], directory: string): string {
   const verdict =
     damages === 0
       ? `${plural(others.length, 'log')} ok`
-      : `${plural(damages, 'error')} found; start the broker: it copies a damaged log again from another ` +
+      : `${plural(damages, 'error')} found; start the broker: it repairs or copies a damaged log from another ` +
         'in-sync replica. If there is none, the partition stays offline and nothing more is lost. Then restore ' +
         'the directory, for example from a backup, or accept that records are lost with relevo log accept-loss';
   return [table(head, rows), ...findings, ...accepted, verdict].join('\n');

@@ -80,6 +80,10 @@ export function createController(
       incarnations: directory.incarnations,
       electionTimeoutMs: config['controller.quorum.election.timeout.ms'],
       heartbeatIntervalMs: config['controller.quorum.heartbeat.interval.ms'],
+      scrub: {
+        intervalMs: config['log.scrub.interval.ms'],
+        bytesPerSecond: config['log.scrub.io.max.bytes.per.second'],
+      },
     },
   );
   const admin = new ControllerAdmin({

@@ -1,11 +1,11 @@
 /**
  * Handles reports that data from this leader arrived damaged. They come from followers and from
  * clients, which may report anything. The leader reads that part of its log again and checks it. If
- * it is damaged, the log goes offline and another replica leads. Otherwise the damage happened on
+ * it is damaged, the log is repaired (`repairs.ts`). Otherwise the damage happened on
  * the way, and one line is logged.
  *
  *     report ──> not the leader, offset not in the log, check running, or too soon: ignored
- *            └─> check ──> damaged: the log goes offline
+ *            └─> check ──> damaged: the log is repaired
  *                      └─> intact: log a line, and no further check of this partition for a while
  *
  * Ignoring a report is safe, because every read for a fetch is checked anyway. Followers and
@@ -78,7 +78,7 @@ export class DamageChecks {
       },
       (error: unknown) => {
         settled();
-        // A damaged log has gone offline, which was logged.
+        // The log has reported its damage.
         if (!(error instanceof LogError)) throw error;
       },
     );

@@ -16,6 +16,7 @@ import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { RecordDeletions } from './record-deletions.ts';
 import type { Reconciler } from './reconciler.ts';
+import type { Repairs } from './repairs.ts';
 import type { ReplicaReports } from './replica-reports.ts';
 import type { Retention } from './retention.ts';
 import { TurnPace } from './turn-pace.ts';
@@ -47,6 +48,7 @@ export interface MaintenanceDeps {
   readonly appends: Appends;
   readonly deletions: RecordDeletions;
   readonly proposals: IsrProposals;
+  readonly repairs: Repairs;
   readonly reports: ReplicaReports;
   readonly reconciler: Reconciler;
   readonly image: () => ClusterImage;
@@ -152,6 +154,8 @@ export class Maintenance {
       const hangs = partition.syncAgeMs(nowMs) > SYNC_HANGS_MS;
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
+      } else if (this.#deps.repairs.isSlow(partition, nowMs) && replica.isDispensable) {
+        this.#resign(partition, 'the log is being repaired');
       }
       if (nowMs > (role.resignedMs ?? Infinity) + RESIGNATION_MS) role.resignedMs = undefined;
       if (isSmall || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
@@ -169,7 +173,7 @@ export class Maintenance {
   }
 
   /**
-   * Resigns a leader that cannot append or sync while other replicas can. It leads again once it
+   * Resigns a leader that cannot append, sync or read while other replicas can. It leads again once it
    * can.
    */
   #resign(partition: Partition, why: string): void {

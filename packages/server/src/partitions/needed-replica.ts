@@ -1,6 +1,6 @@
 /**
- * Decides whether a replica with a damaged log must stay in use because no other replica can
- * replace it. Otherwise it leaves at once and is copied again.
+ * Decides whether a replica whose log cannot be repaired (`repairs.ts`) must stay in use because no
+ * other replica can replace it. Otherwise it leaves at once and is copied again.
  *
  *     leads, another is in the ISR or ELR     leaves: the other one has the damaged records
  *     leads, nobody else has all records      keeps leading; reads of damaged records fail

@@ -65,6 +65,8 @@ import { ReceiptChecks } from './receipt-checks.ts';
 import { Reconciler } from './reconciler.ts';
 import type { RecoveryProgress } from './recoveries.ts';
 import { partitionImage } from '../metadata/partition-image.ts';
+import { repairRoute } from './repair-calls.ts';
+import { Repairs } from './repairs.ts';
 import { ReplicaReports } from './replica-reports.ts';
 import { ReplicationClient } from './replication-client.ts';
 import { ReplicationServer } from './replication-server.ts';
@@ -121,6 +123,10 @@ export interface PartitionsStatus {
   readonly following: number;
   /** Offline replicas by name, with the reason. */
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
+  /** Damaged replicas that are in use, with what happens to them. */
+  readonly damaged: PartitionsStatus['offline'];
+  /** Since the start. */
+  readonly repairedSegments: number;
   readonly stray: readonly string[];
   /** Partitions that changed in the image and are not processed yet. */
   readonly pending: number;
@@ -155,6 +161,7 @@ export class PartitionManager implements PartitionIo {
   readonly #retention: Retention;
   readonly #maintenance: Maintenance;
   readonly #scrubber: Scrubber;
+  readonly #repairs: Repairs;
   readonly #cleaner: Cleaner;
   readonly #strays: StrayDirectories;
   readonly #topics: TopicMetrics;
@@ -206,9 +213,11 @@ export class PartitionManager implements PartitionIo {
     this.#floors = new FloorReports(shared);
     const { space } = deps.directory;
     this.#retention = new Retention({ ...shared, ...options, space, floors: this.#floors });
+    this.#repairs = new Repairs(shared);
     this.#maintenance = new Maintenance({
       ...shared,
       retention: this.#retention,
+      repairs: this.#repairs,
       appends: this.#appends,
       proposals: this.#proposals,
       reports: this.#reports,
@@ -236,7 +245,7 @@ export class PartitionManager implements PartitionIo {
 
   /** For followers and group coordinators. Clients use `PartitionIo`. */
   routes(): Route[] {
-    return [...this.#server.routes(), ...this.#floors.routes()];
+    return [...this.#server.routes(), ...this.#floors.routes(), repairRoute(this.#table)];
   }
 
   /** Replicas lead or follow once the image shows this broker with its current epoch. */
@@ -349,6 +358,10 @@ export class PartitionManager implements PartitionIo {
       leading,
       following,
       offline,
+      damaged: [...this.#table.values()]
+        .filter(({ isDamagedInPart }) => isDamagedInPart)
+        .map((each) => ({ partition: each.name, reason: this.#repairs.describe(each) })),
+      repairedSegments: this.#repairs.repaired,
       stray: this.#reconciler.stray,
       pending: this.#reconciler.pending,
       recovering: this.#reconciler.recovering,
@@ -388,6 +401,7 @@ export class PartitionManager implements PartitionIo {
     this.#strays.close();
     this.#scrubber.close();
     this.#cleaner.close();
+    this.#repairs.close();
     this.#client.close();
     for (const partition of this.#table.values()) partition.becomeIdle('SHUTTING_DOWN');
     this.#server.close();
@@ -409,6 +423,7 @@ export class PartitionManager implements PartitionIo {
         this.#reports.review(partition);
       },
       heldBack: (partition) => this.#reports.review(partition),
+      repairs: (partition, damage) => this.#repairs.take(partition, damage),
       isNeeded: (partition) => this.#needOf(partition) !== 'none',
       keptInUse: (partition, damage) => {
         const need = this.#needOf(partition);

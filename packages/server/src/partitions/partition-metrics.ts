@@ -18,6 +18,8 @@ export class PartitionMetrics {
   readonly damageReports: Counter;
   readonly scrubbedBytes: Counter;
   readonly scrubDamage: Counter;
+  readonly repairedSegments: Counter;
+  readonly repairBytes: Counter;
   readonly partitions: Gauge;
   readonly leaders: Gauge;
   readonly underReplicated: Gauge;
@@ -66,6 +68,14 @@ export class PartitionMetrics {
       'Bytes of logs read to check them for damage.',
     );
     this.scrubDamage = counter('relevo_scrub_damage_total', 'Damage found by scrubs.');
+    this.repairedSegments = counter(
+      'relevo_repaired_segments_total',
+      'Damaged segments that were repaired.',
+    );
+    this.repairBytes = counter(
+      'relevo_repair_bytes_total',
+      'Bytes of damaged batches that were replaced from other replicas.',
+    );
     this.partitions = gauge('relevo_partitions', 'Replicas on this broker.');
     this.leaders = gauge('relevo_leader_partitions', 'Partitions led by this broker.');
     this.underReplicated = gauge(
@@ -79,7 +89,7 @@ export class PartitionMetrics {
     this.offline = gauge('relevo_offline_replicas', 'Replicas whose log cannot be used.');
     this.damaged = gauge(
       'relevo_damaged_replicas',
-      'Replicas with damaged records that stay in use because too few others are in sync.',
+      'Replicas with damaged records that stay in use until they are repaired or copied again.',
     );
     this.appendsRefused = gauge(
       'relevo_appends_refused',

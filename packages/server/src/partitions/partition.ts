@@ -74,6 +74,8 @@ export interface PartitionEvents {
   roleChanged(partition: Partition): void;
   /** The log was truncated by a recovery, and the controller may have to be told. */
   heldBack(partition: Partition): void;
+  /** Begins or continues a repair, see `repairs.ts`. False: the log cannot be repaired. */
+  repairs(partition: Partition, damage: LogError): boolean;
   /** Whether the damaged replica must stay in use, see `needed-replica.ts`. */
   isNeeded(partition: Partition): boolean;
   /** The damaged replica stays in use. Called once. */
@@ -202,7 +204,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get needsCopy(): boolean {
     return this.#needsCopy;
   }
-  /** Part of the log is damaged, but the replica stays in use because it is needed. */
+  /** Part of the log is damaged, but the replica stays in use: it is being repaired, or needed. */
   get isDamagedInPart(): boolean {
     return this.#failure === undefined && this.#log?.damage !== undefined;
   }
@@ -384,7 +386,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   /** Called by the log when a read finds damage: see `PartitionLogDeps.goesOnDamaged`. */
   damageFound(damage: LogError): boolean {
-    if (this.#log === undefined || !this.#deps.events.isNeeded(this)) return false;
+    if (this.#log === undefined) return false;
+    if (this.#deps.events.repairs(this, damage)) return true;
+    if (!this.#deps.events.isNeeded(this)) return false;
     if (!this.#isKeptInUse) {
       this.#isKeptInUse = true;
       this.#deps.events.keptInUse(this, damage);
@@ -392,15 +396,17 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return true;
   }
 
-  /** Takes the log offline when the damaged replica is not needed any more. */
+  /** Takes the log offline when the damaged replica is neither being repaired nor needed. */
   reviewDamage(): void {
-    if (!this.isDamagedInPart) return;
-    if (!this.#deps.events.isNeeded(this)) this.log.giveUp();
+    const damage = this.isDamagedInPart ? this.log.damage : undefined;
+    if (damage !== undefined && !this.damageFound(damage)) this.log.giveUp();
   }
 
   /** As leader: the follower needs records from `from` on, which are damaged. */
   cannotCopy(follower: BrokerId, from: Offset): void {
     if (!this.isDamagedInPart || this.#notCopied.has(follower)) return;
+    // A repair is running, and may succeed.
+    if (!this.#isKeptInUse && this.log.repair.missing.length === 0) return;
     this.#notCopied.add(follower);
     this.#deps.events.cannotBeCopied(this, follower, from);
   }

@@ -13,6 +13,7 @@ import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
 import { LogError } from '@relevo/log/log-error';
+import { rangesText } from '@relevo/log/offset-ranges';
 import { NONE_ABORTED } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
@@ -373,9 +374,11 @@ function damagedPart(partition: Partition, offset: number, error: unknown): unkn
   if (!(error instanceof LogError) || error.kind !== 'corrupt' || !partition.isDamagedInPart) {
     return error;
   }
-  return new ApiError(
-    error.code,
-    `records of ${partition.name} from offset ${offset} on are damaged here, and no other in-sync replica ` +
-      'has them: skip them (seek), or wait until another replica leads',
-  );
+  const { missing } = partition.log.repair;
+  const next =
+    missing.length === 0
+      ? 'try again when the log is repaired or another replica leads'
+      : `no intact copy of offsets ${rangesText(missing)} was found: skip them (seek), or start the other replicas`;
+  const what = `records of ${partition.name} from offset ${offset} on are damaged here`;
+  return new ApiError(error.code, `${what}; ${next}`);
 }

@@ -8,10 +8,13 @@
  * One log is read at a time, the longest overdue first, in small pieces at a limited rate. The time
  * of a log's first pass depends on its name and on when the broker started. So the passes are
  * spread over the interval, and a broker that restarts often does not always skip the same logs.
- * Damage is handled as usual (`Partition.fail`).
+ * Damage is handled as usual (`Partition.damageFound`). The checkpoints of the data directory are
+ * checked once per interval too.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Clock, Crc32c, TimerHandle, Timers } from '@relevo/base/ports';
+import { messageOf } from '@relevo/base/errors';
+import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { LogDirectory } from '@relevo/log/log-directory';
 import type { LogScrub } from '@relevo/log/log-scrub';
 import type { PartitionLog } from '@relevo/log/partition-log';
 import type { PartitionMetrics } from './partition-metrics.ts';
@@ -37,6 +40,8 @@ export interface ScrubberDeps {
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly metrics: PartitionMetrics;
+  readonly logger: Logger;
+  readonly directory: LogDirectory;
   readonly table: PartitionTable;
   /** Logs of the last run are being opened. Scrubbing waits for that. */
   readonly isRecovering: () => boolean;
@@ -60,11 +65,13 @@ export class Scrubber {
   #due: PartitionLog[] = [];
   #timer: TimerHandle | undefined;
   #current: LogScrub | undefined;
+  #checkpointsDueMs: number;
   #closed = false;
 
   constructor(deps: ScrubberDeps, options: ScrubberOptions) {
     this.#deps = deps;
     this.#options = options;
+    this.#checkpointsDueMs = deps.clock.monotonicMs() + options.intervalMs;
     this.#salt = String(deps.clock.wallMs());
     if (options.intervalMs > 0) deps.metrics.measureScrubAge(() => this.#oldestAgeMs() / 1000);
   }
@@ -93,6 +100,7 @@ export class Scrubber {
       this.#after(this.#lookMs);
       return;
     }
+    void this.#repairCheckpoints();
     if (this.#due.length === 0) this.#due = this.#look();
     for (let passed = 0; passed < EMPTY_PER_TURN; passed++) {
       const log = this.#due.pop();
@@ -105,6 +113,19 @@ export class Scrubber {
     }
     this.#after(this.#due.length > 0 ? 1 : this.#lookMs);
   };
+
+  async #repairCheckpoints(): Promise<void> {
+    const { clock, directory, logger } = this.#deps;
+    if (clock.monotonicMs() < this.#checkpointsDueMs) return;
+    this.#checkpointsDueMs = clock.monotonicMs() + this.#options.intervalMs;
+    try {
+      for (const path of await directory.repairCheckpoints()) {
+        logger.warn('wrote a damaged file again', { path });
+      }
+    } catch (error) {
+      if (!this.#closed) logger.error('could not write checkpoints', { why: messageOf(error) });
+    }
+  }
 
   /** The logs that are due, the longest overdue last. */
   #look(): PartitionLog[] {

@@ -16,7 +16,7 @@ import type { LogIndex, Term } from '@relevo/base/ids';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
 import { readFile, replaceFileNow } from '@relevo/log/checkpoint-file';
 
-const FILE = 'durable-mark';
+export const MARK_FILE = 'durable-mark';
 const SLOT_BYTES = 512;
 const MAGIC = 0x524c564d;
 const VERSION = 1;
@@ -45,7 +45,7 @@ export interface WrittenMark extends Mark {
 
 /** Undefined if there is no mark. Throws a RangeError if the file is damaged. */
 export function readMark(deps: DurableMarkDeps, directory: string): WrittenMark | undefined {
-  const bytes = readFile(deps.disk, `${directory}/${FILE}`);
+  const bytes = readFile(deps.disk, `${directory}/${MARK_FILE}`);
   return bytes === undefined ? undefined : newestSlot(bytes, deps.crc32c);
 }
 
@@ -56,7 +56,7 @@ export class DurableMark {
 
   /** Creates or replaces the file; durable when this returns. */
   static make(deps: DurableMarkDeps, directory: string, mark: Mark): DurableMark {
-    const path = `${directory}/${FILE}`;
+    const path = `${directory}/${MARK_FILE}`;
     const slots = [0, 1].map((sequence) => encodeSlot({ ...mark, sequence }, deps.crc32c));
     const bytes = new Uint8Array(2 * SLOT_BYTES);
     slots.forEach((slot, at) => bytes.set(slot, at * SLOT_BYTES));
@@ -66,7 +66,7 @@ export class DurableMark {
 
   /** Continues with the existing file, which is durable when this returns. */
   static reopen(deps: DurableMarkDeps, directory: string, found: WrittenMark): DurableMark {
-    const file = deps.disk.open(`${directory}/${FILE}`, 'existing');
+    const file = deps.disk.open(`${directory}/${MARK_FILE}`, 'existing');
     file.datasyncNow();
     return new DurableMark(deps, file, found);
   }
@@ -121,24 +121,25 @@ function encodeSlot({ sequence, index, term, failed }: WrittenMark, crc32c: Crc3
 
 function newestSlot(bytes: Uint8Array, crc32c: Crc32c): WrittenMark {
   if (bytes.length !== 2 * SLOT_BYTES) {
-    throw new RangeError(`${FILE} has ${bytes.length} bytes, expected ${2 * SLOT_BYTES}`);
+    throw new RangeError(`${MARK_FILE} has ${bytes.length} bytes, expected ${2 * SLOT_BYTES}`);
   }
   const [first, second] = [0, 1].map((at) =>
     decodeSlot(bytes.subarray(at * SLOT_BYTES, (at + 1) * SLOT_BYTES), at, crc32c),
   );
-  if (first === undefined || second === undefined) throw new RangeError(`${FILE} is incomplete`);
+  if (first === undefined || second === undefined)
+    throw new RangeError(`${MARK_FILE} is incomplete`);
   return first.sequence > second.sequence ? first : second;
 }
 
 function decodeSlot(bytes: Uint8Array, at: number, crc32c: Crc32c): WrittenMark {
   const reader = new ByteReader(bytes);
   if (reader.uint32() !== MAGIC)
-    throw new RangeError(`slot ${at} of ${FILE} has a wrong magic number`);
+    throw new RangeError(`slot ${at} of ${MARK_FILE} has a wrong magic number`);
   const version = reader.int8();
   if (reader.uint32() !== crc32c(bytes.subarray(CRC_END))) {
-    throw new RangeError(`the CRC of slot ${at} of ${FILE} is wrong`);
+    throw new RangeError(`the CRC of slot ${at} of ${MARK_FILE} is wrong`);
   }
-  if (version !== VERSION) throw new RangeError(`${FILE} has the unknown version ${version}`);
+  if (version !== VERSION) throw new RangeError(`${MARK_FILE} has the unknown version ${version}`);
   const sequence = reader.int64();
   const index = logIndex(reader.int64());
   const term = toTerm(reader.int32());

@@ -76,6 +76,17 @@ const CRC_END = 9;
 export const damaged = (path: string, what: string, cause?: unknown): LogError =>
   new LogError('corrupt', `${path} is damaged: ${what}`, { cause });
 
+/** False if `read` finds no file, or a damaged or unreadable one. */
+export function isReadable(read: () => unknown): boolean {
+  try {
+    return read() !== undefined;
+  } catch (error) {
+    const kinds = [LogError, DiskError, RangeError, SyntaxError, BytesError];
+    if (kinds.some((kind) => error instanceof kind)) return false;
+    throw error;
+  }
+}
+
 /** The disk is full: no data is in doubt, and a retry may work. */
 export const isFull = (error: unknown): boolean =>
   (error instanceof LogError && error.kind === 'diskFull') ||

@@ -2,11 +2,11 @@
  * The files of a voter, in `DATA/quorum`: its identity and hard state, the newest snapshot, the log
  * after it as an ordinary partition log, and how far that log is durable.
  *
- * Damage is detected at the start. Nothing is repaired, and a damaged log never votes (invariant
+ * Damage is detected at the start. Nothing is repaired then, and a damaged log never votes (invariant
  * L6). These checks distinguish damage from a crash: every file has a CRC; the log contains the
  * entry that the durable mark names, starts no later than right after the snapshot, and has no term
  * that the hard state has not reached; a failed write has left a note. `voter-directory.ts` handles
- * damaged voters.
+ * damaged voters. `quorum-scrubber.ts` finds and repairs damage while the voter runs.
  */
 import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -15,24 +15,31 @@ import { QUORUM_LOG_ID, logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Offset, Term } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { replaceFileNow } from '@relevo/log/checkpoint-file';
 import { TEMPORARY_SUFFIX } from '@relevo/log/file-names';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/log-config';
 import type { LogConfig } from '@relevo/log/log-config';
 import { LogError } from '@relevo/log/log-error';
+import type { PartitionLogDeps } from '@relevo/log/log-types';
 import { PartitionLog } from '@relevo/log/partition-log';
+import { readHintSteps, runInSlices } from '@relevo/log/steps';
 import { flawOfEntry, flawOfTerm } from '@relevo/raft/message-check';
 import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { EntryId } from '@relevo/raft/raft-log';
 import type { HardState, Ready } from '@relevo/raft/ready';
 import type { Member } from '@relevo/raft/configuration';
-import { DurableMark, NO_MARK, readMark } from './durable-mark.ts';
+import { DurableMark, MARK_FILE, NO_MARK, readMark } from './durable-mark.ts';
 import type { Mark, WrittenMark } from './durable-mark.ts';
 import { entriesOfBatches, entryToBatch } from './entry-batch.ts';
 import {
+  STATE_FILE,
   checkpointName,
   checkpointNames,
   damaged,
+  decodeCheckpointFile,
+  encodeCheckpointFile,
   isFull,
+  isReadable,
   readNewestCheckpoint,
   readState,
   writeCheckpoint,
@@ -92,11 +99,14 @@ export class QuorumStorage {
   readonly #deps: QuorumStorageDeps;
   readonly #options: QuorumStorageOptions;
   readonly #log: PartitionLog;
-  readonly #durable: DurableMark;
+  #durable: DurableMark;
   #identity: VoterIdentity;
   #hardState: HardState;
-  /** The last entry of the newest snapshot; the log may start after it. */
-  #snapshot: EntryId;
+  /** The newest durable one; the log may start after it. */
+  #snapshot: Snapshot | undefined;
+  /** A write of Readies is running or has failed, so the mark must not be replaced. */
+  #isWriting = false;
+  #isMarkDamaged = false;
   #stateWrites: Promise<void> = Promise.resolve();
 
   /**
@@ -123,7 +133,7 @@ export class QuorumStorage {
       readonly durable: DurableMark;
       readonly identity: VoterIdentity;
       readonly hardState: HardState;
-      readonly snapshot: EntryId;
+      readonly snapshot: Snapshot | undefined;
     },
   ) {
     this.#options = options;
@@ -137,6 +147,52 @@ export class QuorumStorage {
 
   get identity(): VoterIdentity {
     return this.#identity;
+  }
+
+  /** The last entry of the newest durable snapshot; 0: there is none. */
+  get snapshotIndex(): LogIndex {
+    return (this.#snapshot ?? NOTHING).index;
+  }
+
+  /** For the scrubber. */
+  get log(): Pick<PartitionLog, 'scrub' | 'repair'> {
+    return this.#log;
+  }
+
+  /**
+   * Reads hard state, mark and snapshot, and writes the damaged ones again. Returns their names.
+   * Rejects with a DiskError.
+   */
+  async repairFiles(): Promise<string[]> {
+    const deps = this.#deps;
+    const { directory } = this.#options;
+    const names: string[] = [];
+    if (!isReadable(() => readMark(deps, directory))) {
+      this.#isMarkDamaged = true;
+      this.#repairMark();
+      names.push(MARK_FILE);
+    }
+    if (!isReadable(() => readState(deps, { owner: this.#options, directory }))) {
+      await this.#writeState();
+      names.push(STATE_FILE);
+    }
+    const snapshot = this.#snapshot;
+    if (snapshot === undefined) return names;
+    const name = checkpointName(snapshot.index, snapshot.term);
+    const path = `${directory}/${name}`;
+    const bytes = await runInSlices(readHintSteps(deps.disk, path), { breathe: () => undefined });
+    const isIntact = isReadable(() => bytes && decodeCheckpointFile(bytes, deps.crc32c));
+    if (isIntact || snapshot !== this.#snapshot) return names;
+    replaceFileNow(deps.disk, path, encodeCheckpointFile(snapshot, deps.crc32c));
+    return [...names, name];
+  }
+
+  #repairMark(): void {
+    if (!this.#isMarkDamaged || this.#isWriting) return;
+    const old = this.#durable;
+    this.#durable = DurableMark.make(this.#deps, this.#options.directory, old.mark);
+    this.#isMarkDamaged = false;
+    old.close();
   }
 
   /** Effective at once; durable with the next hard state, or when `writeIdentity` resolves. */
@@ -155,7 +211,10 @@ export class QuorumStorage {
    */
   async write(readies: readonly Ready[]): Promise<void> {
     try {
+      this.#isWriting = true;
       await this.#write(readies);
+      this.#isWriting = false;
+      this.#repairMark();
     } catch (error) {
       if (!isFull(error)) await this.#noteFailure();
       throw error;
@@ -231,7 +290,7 @@ export class QuorumStorage {
 
   #termAt(index: number): Term {
     if (index === 0) return toTerm(0);
-    if (index === this.#snapshot.index) return this.#snapshot.term;
+    if (index === this.#snapshot?.index) return this.#snapshot.term;
     const epoch = this.#log.epochEntries.findLast(({ startOffset }) => startOffset <= index);
     return toTerm(defined(epoch, `the term of entry ${index}`).epoch);
   }
@@ -245,13 +304,15 @@ export class QuorumStorage {
     for (const other of checkpointNames(disk, directory)) {
       if (other < name) disk.remove(`${directory}/${other}`);
     }
-    if (snapshot.index > this.#snapshot.index) this.#snapshot = snapshot;
+    if (snapshot.index > this.snapshotIndex) this.#snapshot = snapshot;
   }
 
   /** Removes the segments that a durable snapshot up to `index` covers completely. */
   trim(index: LogIndex): void {
     if (this.#log.state !== 'online' || index + 1 > this.#log.logEndOffset) return;
-    this.#log.deleteRecordsBefore(offsetOf(index + 1));
+    // The next start reads the first segment from its beginning, so a scrub must do so too.
+    const first = this.#log.segments.findLast(({ baseOffset }) => baseOffset <= index + 1);
+    if (first !== undefined) this.#log.deleteRecordsBefore(first.baseOffset);
     this.#log.applyRetention(this.#deps.clock.wallMs(), this.#log.logEndOffset);
   }
 
@@ -284,7 +345,8 @@ async function openStorage(
   const snapshot = readNewestCheckpoint(deps, directory);
   const flaw = flawOfTerm(found.hardState.term);
   if (flaw !== undefined) throw damaged(directory, flaw);
-  const log = openLog(directory, deps);
+  let isOpen = false;
+  const log = openLog(directory, { ...deps, goesOnDamaged: () => isOpen });
   try {
     const inLog = await readEntries(log, directory);
     checkBeginning(log.logStartOffset, snapshot, directory);
@@ -307,7 +369,8 @@ async function openStorage(
     if (found.isOld || acceptLoss) {
       writeStateNow(deps, { owner: options, directory }, identity, hardState);
     } else disk.syncDirectoryNow(directory);
-    const parts = { log, durable, identity, hardState, snapshot: snapshot ?? NOTHING };
+    const parts = { log, durable, identity, hardState, snapshot };
+    isOpen = true;
     const storage = new QuorumStorage(options, deps, parts);
     return { storage, stored: { hardState, snapshot, entries } };
   } catch (error) {
@@ -408,7 +471,7 @@ function makeState(options: QuorumStorageOptions, deps: QuorumStorageDeps): Foun
   return { identity, hardState: NEW_STATE, isOld: false };
 }
 
-function openLog(directory: string, deps: QuorumStorageDeps): PartitionLog {
+function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps): PartitionLog {
   try {
     return PartitionLog.open(
       {

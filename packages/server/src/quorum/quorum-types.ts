@@ -1,12 +1,15 @@
 /** Options, dependencies and status of a `RaftDriver`. */
+import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
 import { LogError } from '@relevo/log/log-error';
+import { makeConfiguration, withAddresses } from '@relevo/raft/configuration';
 import type { Configuration } from '@relevo/raft/configuration';
 import type { RaftOptions } from '@relevo/raft/options';
 import type { PeerStatus } from '@relevo/raft/raft-node';
 import type { RoleName } from '@relevo/raft/ready';
+import { UNPINNED } from '@relevo/raft/replica-key';
 import type { LocalHealthDeps } from '../local-health.ts';
 import type { ContentChecks } from './content-check.ts';
 
@@ -77,6 +80,15 @@ export interface RaftDriverOptions {
   readonly snapshotBytes?: number;
   /** A voter that comes back with another disk is replaced after this time. Default: 3,000. */
   readonly wipedVoterDelayMs?: number;
+  /** Default: the files are only checked at the start. */
+  readonly scrub?: QuorumScrubOptions;
+}
+
+export interface QuorumScrubOptions {
+  /** `log.scrub.interval.ms`; 0: off. */
+  readonly intervalMs: number;
+  /** `log.scrub.io.max.bytes.per.second`. */
+  readonly bytesPerSecond: number;
 }
 
 export interface QuorumStatus {
@@ -129,4 +141,16 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
     checkQuorumMs: 2 * minMs,
     transferTimeoutMs: 2 * minMs,
   };
+}
+
+/** The members with the addresses in use. Until the cluster is founded: the configured voters. */
+export function shownMembers(
+  known: Configuration | undefined,
+  { voters }: RaftDriverOptions,
+  addressOf: (id: BrokerId) => string | undefined,
+): Configuration {
+  if (known !== undefined && known.voters.length > 0) return withAddresses(known, addressOf);
+  return makeConfiguration(
+    voters.map(({ id, address }) => ({ id: brokerId(id), directoryId: UNPINNED, address })),
+  );
 }

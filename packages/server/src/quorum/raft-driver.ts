@@ -7,13 +7,12 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { brokerId, logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
+import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Route, TimerHandle } from '@relevo/base/ports';
-import { findMember, isVoter, makeConfiguration, withAddresses } from '@relevo/raft/configuration';
+import { findMember, isVoter, makeConfiguration } from '@relevo/raft/configuration';
 import type { Configuration, MembershipChange } from '@relevo/raft/configuration';
-import { UNPINNED } from '@relevo/raft/replica-key';
 import type { Entry, Message } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftOptions } from '@relevo/raft/options';
@@ -27,8 +26,9 @@ import type { PeerMemory } from './peer-memory.ts';
 import { PeerService } from './peer-service.ts';
 import { Peers } from './peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
+import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
-import { olderCopy, raftOptions } from './quorum-types.ts';
+import { olderCopy, raftOptions, shownMembers } from './quorum-types.ts';
 import type {
   RaftDriverDeps,
   QuorumLeadership,
@@ -73,6 +73,7 @@ export class RaftDriver {
   #core: RaftNode | undefined;
   #writer: ReadyWriter | undefined;
   #snapshots: Snapshots | undefined;
+  #scrubber: QuorumScrubber | undefined;
   #replacement: VoterReplacement | undefined;
   #soft: SoftState | undefined;
   #reported: QuorumLeadership | undefined;
@@ -176,6 +177,7 @@ export class RaftDriver {
       { storage, core, takeSnapshot: this.#deps.takeSnapshot, logger: this.#deps.logger },
       { ...this.#options, onFailure: (error) => this.#fail(error) },
     );
+    this.#startScrubber(storage, this.#snapshots);
     this.#replacement = new VoterReplacement(this.#deps, {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
@@ -189,6 +191,14 @@ export class RaftDriver {
       voters: core.configuration.voters.map(({ id }) => id),
     });
     this.#pump();
+  }
+
+  #startScrubber(storage: QuorumStorage, snapshots: Snapshots): void {
+    const { scrub } = this.#options;
+    if (scrub === undefined || this.#stopping !== undefined) return;
+    const onFailure = (error: unknown): void => this.#fail(error);
+    this.#scrubber = new QuorumScrubber({ ...this.#deps, storage, snapshots, onFailure }, scrub);
+    this.#scrubber.start();
   }
 
   async #continueAlone(voter: Voter): Promise<void> {
@@ -210,6 +220,7 @@ export class RaftDriver {
   async #stop(): Promise<void> {
     if (!this.#isStopped()) this.#end('the controller on this node was stopped');
     await this.#writer?.stop();
+    await this.#scrubber?.stop();
     await this.#snapshots?.stop();
     await this.#memory?.close();
     await this.#storage?.close();
@@ -311,23 +322,12 @@ export class RaftDriver {
       commitIndex: status?.commitIndex ?? logIndex(0),
       appliedIndex: this.#appliedIndex,
       lastIndex: status?.lastIndex ?? logIndex(0),
-      configuration: this.#membersForPeople(status?.configuration),
+      configuration: shownMembers(status?.configuration, this.#options, (id) => this.addressOf(id)),
       peers: (status?.peers ?? []).map((peer) => ({
         ...peer,
         silentForMs: nowMs - peer.lastContactMs,
       })),
     };
-  }
-
-  /** With the addresses in use. Until the cluster is founded: the voters from the configuration. */
-  #membersForPeople(known: Configuration | undefined): Configuration {
-    if (known !== undefined && known.voters.length > 0) {
-      return withAddresses(known, (id) => this.addressOf(id));
-    }
-    const { voters } = this.#options;
-    return makeConfiguration(
-      voters.map(({ id, address }) => ({ id: brokerId(id), directoryId: UNPINNED, address })),
-    );
   }
 
   /**
@@ -557,6 +557,7 @@ export class RaftDriver {
   #end(why: string): void {
     this.#state = 'stopped';
     this.#timer?.handle.cancel();
+    void this.#scrubber?.stop();
     this.#peers.close();
     this.#service.close();
     this.#introductions.close();

@@ -37,6 +37,7 @@ export class Snapshots {
   #saving: Promise<void> | undefined;
   /** The index of the newest snapshot from the leader. */
   #installedIndex = 0;
+  #appliedIndex: LogIndex | undefined;
   #stopped = false;
 
   constructor(deps: SnapshotsDeps, options: SnapshotsOptions) {
@@ -51,13 +52,22 @@ export class Snapshots {
     const { snapshotEntries = DEFAULT_ENTRIES, snapshotBytes = DEFAULT_BYTES } = this.#options;
     const isDue = this.#entries >= snapshotEntries || this.#bytes >= snapshotBytes;
     const last = entries.at(-1);
+    this.#appliedIndex = last?.index ?? this.#appliedIndex;
     if (!isDue || last === undefined || this.#saving !== undefined || this.#stopped) return;
     this.#createSnapshot(last.index);
+  }
+
+  /** Takes a snapshot now, if it would include the entry at `index` and none is being saved. */
+  cover(index: number): void {
+    const applied = this.#appliedIndex;
+    if (applied === undefined || applied < index) return;
+    if (this.#saving === undefined && !this.#stopped) this.#createSnapshot(applied);
   }
 
   /** A snapshot from the leader is on the disk: an older one of our own is obsolete. */
   installed(index: LogIndex): void {
     this.#installedIndex = index;
+    this.#appliedIndex = index;
     this.#entries = 0;
     this.#bytes = 0;
   }

@@ -1,8 +1,8 @@
 /**
  * Bits flip under running brokers: on a leader's disk, on the disk of a new leader, and on the way
  * from a leader to a follower or consumer. Any byte of a batch can be hit, also bytes that no CRC
- * covers. Nobody may read anything that was not written. A damaged replica steps down, logs it in
- * one line and is copied again. A leader with an intact log checks it, says so and keeps leading.
+ * covers. Nobody may read anything that was not written. A damaged replica is repaired from the
+ * others, and logs it. A leader with an intact log checks it, says so and keeps leading.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Consumer } from '@relevo/client/consumer/consumer';
@@ -150,13 +150,14 @@ class FlippedBitsRun {
       return;
     }
     const victim = kind === 'next' ? await this.#failOver(partition, preferred) : preferred;
+    const before = this.#lines.length;
     this.#flipOnDisk(victim, partition);
     const sending = this.#send(producer, this.#prng.integer(0, 10));
     await this.#read(client, partition);
     if (kind === 'next') this.#cluster.boot(preferred);
     await sending;
     await this.#untilWhole();
-    this.#checkLogged(victim, partition);
+    await this.#untilRepaired(victim, partition, before);
     await this.#checkReplicas(client);
   }
 
@@ -339,11 +340,15 @@ class FlippedBitsRun {
 
   // -------------------------------------------------------------------------- log lines
 
-  /** Each damaged replica has one error line, from its own broker. */
-  #checkLogged(victim: number, partition: number): void {
-    this.#checkErrors([
-      `${hostOf(victim)}: a replica is offline: ${partitionName(TOPIC, partition)}`,
-    ]);
+  /** The broker of the damaged replica logs the repair, and nobody logs an error. */
+  async #untilRepaired(victim: number, partition: number, before: number): Promise<void> {
+    const isRepair = ({ process, event, fields }: LogLine): boolean =>
+      process === hostOf(victim) &&
+      event === 'repaired a damaged segment' &&
+      fields['partition'] === partitionName(TOPIC, partition);
+    const isLogged = (): boolean => this.#lines.slice(before).some(isRepair);
+    await this.#world.until('the repair is logged', isLogged, WITHIN_MS);
+    this.#checkErrors([]);
   }
 
   #checkErrors(wanted: readonly string[]): void {

@@ -1,6 +1,8 @@
 /**
  * Bits flip in logs that nobody reads: of followers, leaders and the last in-sync replicas. A scrub
- * must find each flip. If other replicas can take over, the damaged one goes offline and is copied
+ * must find each flip, and the log must be repaired as soon as another replica runs.
+ *
+ * In half of the rounds the disk lets the repair fail. If other replicas can take over, the damaged one goes offline and is copied
  * again. Otherwise it keeps serving its intact records until one can. Each logs this in one line.
  * No partition is without a leader while a replica with all records runs, and no acknowledged
  * record is lost.
@@ -32,6 +34,8 @@ const WITHIN_MS = 60_000;
 const WHOLE_WITHIN_MS = 180_000;
 const LEAVES = 'a replica is offline';
 const GOES_ON = 'a damaged replica stays in use: no other replica can replace it';
+const NO_COPY = 'no intact copy of damaged records was found';
+const REPAIRED = 'repaired a damaged segment';
 
 export async function quietDamageRun(
   seed: number | string,
@@ -53,6 +57,8 @@ class QuietDamageRun {
   readonly #lines: readonly LogLine[];
   readonly #cluster: SimulatedCluster;
   readonly #prng: Prng;
+  /** Decides which repairs fail. */
+  readonly #repairs: Prng;
   readonly #minIsr: number;
   /** The value of each acknowledged offset. */
   readonly #written = new Map<number, string>();
@@ -67,6 +73,7 @@ class QuietDamageRun {
     this.#lines = lines;
     const prng = world.prng.split('quiet-damage');
     this.#prng = prng;
+    this.#repairs = world.prng.split('repairs');
     this.#minIsr = prng.pick([1, 2]);
     const settings = {
       'log.young.bytes.max': '0',
@@ -131,18 +138,22 @@ class QuietDamageRun {
     }
     const mayWrite = REPLICAS.length - away.length >= this.#minIsr;
     const leads = this.#state().leader === victim;
+    const isRepaired = this.#repairs.chance(0.5);
+    if (!isRepaired)
+      this.#cluster.process(victim).disk.fail({ operation: 'open', path: /\.repaired/ });
     this.#flip(victim);
     // The flip is in records that the other replicas have. They do not get what is written now.
     if (mayWrite) await this.#send(producer, prng.integer(0, 10));
-    const goesOn = leads ? away.length === 2 : 2 - away.length < this.#minIsr;
-    const line = `${hostOf(victim)}: ${goesOn ? GOES_ON : LEAVES}`;
+    const goesOn = leads || isRepaired ? away.length === 2 : 2 - away.length < this.#minIsr;
+    const [waits, ends] = isRepaired ? [NO_COPY, REPAIRED] : [GOES_ON, LEAVES];
+    const line = `${hostOf(victim)}: ${goesOn ? waits : ends}`;
     await this.#untilLogged([line]);
     if (goesOn) await this.#checkKeepsServing(client, producer, victim, mayWrite);
     for (const id of prng.chance(0.5) ? away : away.toReversed()) {
       this.#cluster.boot(id);
       if (prng.chance(0.5)) await this.#world.sleep(prng.integer(0, 5000));
     }
-    if (goesOn) await this.#untilLogged([`${hostOf(victim)}: ${LEAVES}`]);
+    if (goesOn) await this.#untilLogged([`${hostOf(victim)}: ${ends}`]);
     await this.#untilWhole();
     await this.#untilLogged([]);
   }
@@ -241,11 +252,11 @@ class QuietDamageRun {
 
   // -------------------------------------------------------------------------- log lines
 
-  /** Waits until the error lines that were not checked yet are exactly these. */
+  /** Waits until the errors and repairs that were not checked yet are exactly these. */
   async #untilLogged(wanted: readonly string[]): Promise<void> {
     const fresh = (): string[] =>
       this.#lines
-        .filter(({ level }) => level === 'error')
+        .filter(({ level, event }) => level === 'error' || event === REPAIRED)
         .slice(this.#errors)
         .map(({ process, event }) => `${process}: ${event}`);
     const isLogged = (): boolean => fresh().length >= wanted.length;

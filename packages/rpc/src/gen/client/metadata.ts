@@ -724,6 +724,12 @@ export interface NodeDescription {
   readonly membership: string;
   /** Offline replicas on this node, each as `orders-3: why`; at most 20. */
   readonly offlineReplicas: readonly string[];
+  /**
+   * Damaged replicas on this node that are still in use, each as `orders-3: state`; at most 20.
+   */
+  readonly damagedReplicas: readonly string[];
+  /** Damaged segments that this node has repaired since its start. */
+  readonly repairedSegments: number;
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -743,6 +749,8 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   clusterListeners: init.clusterListeners ?? [],
   membership: init.membership ?? '',
   offlineReplicas: init.offlineReplicas ?? [],
+  damagedReplicas: init.damagedReplicas ?? [],
+  repairedSegments: init.repairedSegments ?? 0,
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -770,6 +778,8 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   for (const item of message.clusterListeners) size += 1 + encoder.stringSize(item);
   if (message.membership !== '') size += 1 + encoder.stringSize(message.membership);
   for (const item of message.offlineReplicas) size += 1 + encoder.stringSize(item);
+  for (const item of message.damagedReplicas) size += 2 + encoder.stringSize(item);
+  if (message.repairedSegments !== 0) size += 2 + int32Size(message.repairedSegments);
   return size;
 }
 
@@ -835,6 +845,14 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.byte(122);
     encoder.string(item);
   }
+  for (const item of message.damagedReplicas) {
+    encoder.varint(130);
+    encoder.string(item);
+  }
+  if (message.repairedSegments !== 0) {
+    encoder.varint(136);
+    encoder.int32(message.repairedSegments);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -853,6 +871,8 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   const clusterListeners: string[] = [];
   let membership: string = '';
   const offlineReplicas: string[] = [];
+  const damagedReplicas: string[] = [];
+  let repairedSegments: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -901,6 +921,12 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 122:
         offlineReplicas.push(decoder.string());
         break;
+      case 130:
+        damagedReplicas.push(decoder.string());
+        break;
+      case 136:
+        repairedSegments = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -922,6 +948,8 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     clusterListeners,
     membership,
     offlineReplicas,
+    damagedReplicas,
+    repairedSegments,
   };
 }
 

@@ -8,7 +8,6 @@
  * For each partition the follower reports the end of its fsynced log. This is both its acknowledgement and its fetch
  * position. The leader pushes the records after it, within the follower's credit. Every message has the leader epoch,
  * and the stream has the broker epochs, so that neither side acts on outdated messages.
- * carries the leader epoch, and the stream the broker epochs, so that neither side acts on an old one.
  */
 import {
   type Decoder,
@@ -744,6 +743,147 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
   };
 }
 
+export interface ReadBatchesRequest {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** Creates a ReadBatchesRequest. Missing fields get proto3's default. */
+export const readBatchesRequest = (init: Partial<ReadBatchesRequest> = {}): ReadBatchesRequest => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+});
+
+export const ReadBatchesRequestCodec: MessageCodec<ReadBatchesRequest> = messageCodec(
+  sizeReadBatchesRequest,
+  writeReadBatchesRequest,
+  readReadBatchesRequest,
+);
+
+function sizeReadBatchesRequest(message: ReadBatchesRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  return size;
+}
+
+function writeReadBatchesRequest(message: ReadBatchesRequest, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+}
+
+function readReadBatchesRequest(decoder: Decoder, end: number): ReadBatchesRequest {
+  let topicId: string = '';
+  let partition: number = 0;
+  let offset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, offset };
+}
+
+export interface ReadBatchesResponse {
+  /** The log may be compacted below this offset. */
+  readonly gapsBelow: number;
+  /**
+   * The records from the requested offset up to this one are damaged here too; 0: they are not.
+   */
+  readonly damagedTo: number;
+  /**
+   * Whole batches from the offset on, or from the log start if that is later. They need not be committed.
+   */
+  readonly batches: Uint8Array;
+}
+
+/** Creates a ReadBatchesResponse. Missing fields get proto3's default. */
+export const readBatchesResponse = (
+  init: Partial<ReadBatchesResponse> = {},
+): ReadBatchesResponse => ({
+  gapsBelow: init.gapsBelow ?? 0,
+  damagedTo: init.damagedTo ?? 0,
+  batches: init.batches ?? NO_BYTES,
+});
+
+export const ReadBatchesResponseCodec: MessageCodec<ReadBatchesResponse> = messageCodec(
+  sizeReadBatchesResponse,
+  writeReadBatchesResponse,
+  readReadBatchesResponse,
+);
+
+function sizeReadBatchesResponse(message: ReadBatchesResponse, _encoder: Encoder): number {
+  let size = 0;
+  if (message.gapsBelow !== 0) size += 1 + int64Size(message.gapsBelow);
+  if (message.damagedTo !== 0) size += 1 + int64Size(message.damagedTo);
+  if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
+  return size;
+}
+
+function writeReadBatchesResponse(message: ReadBatchesResponse, encoder: Encoder): void {
+  if (message.gapsBelow !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.gapsBelow);
+  }
+  if (message.damagedTo !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.damagedTo);
+  }
+  if (message.batches.length > 0) {
+    encoder.byte(122);
+    encoder.bytes(message.batches);
+  }
+}
+
+function readReadBatchesResponse(decoder: Decoder, end: number): ReadBatchesResponse {
+  let gapsBelow: number = 0;
+  let damagedTo: number = 0;
+  let batches: Uint8Array = NO_BYTES;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        gapsBelow = decoder.int64();
+        break;
+      case 16:
+        damagedTo = decoder.int64();
+        break;
+      case 122:
+        batches = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { gapsBelow, damagedTo, batches };
+}
+
 export interface DivergingEpoch {
   readonly epoch: number;
   readonly endOffset: number;
@@ -801,6 +941,10 @@ function readDivergingEpoch(decoder: Decoder, end: number): DivergingEpoch {
 
 export interface ReplicationService {
   readonly replicate: Method<FollowerMessage, LeaderMessage, 'bidi'>;
+  /**
+   * A replica with a damaged log reads batches from any other replica. Fails with UNAVAILABLE if that log is not open.
+   */
+  readonly readBatches: Method<ReadBatchesRequest, ReadBatchesResponse, 'unary'>;
 }
 export const ReplicationService: ReplicationService = {
   replicate: {
@@ -809,5 +953,12 @@ export const ReplicationService: ReplicationService = {
     audience: 'cluster',
     request: FollowerMessageCodec,
     response: LeaderMessageCodec,
+  },
+  readBatches: {
+    path: '/relevo.cluster.v1.Replication/ReadBatches',
+    kind: 'unary',
+    audience: 'cluster',
+    request: ReadBatchesRequestCodec,
+    response: ReadBatchesResponseCodec,
   },
 };

@@ -58,6 +58,7 @@ export function metadataOverGrpc(config: NodeConfig, deps: MetadataComponentDeps
         unready: deps.unready(),
         membership: health.membership,
         offline: health.offline,
+        ...health.repairs,
       }),
   });
   publisher.onController(() => metadata.controllerChanged());

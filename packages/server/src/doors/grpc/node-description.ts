@@ -12,10 +12,16 @@ export interface NodeState {
   readonly membership: 'secret' | 'auto' | 'none';
   /** Replicas whose logs cannot be used, with the reason. */
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
+  /** Damaged replicas that are in use, with their state. */
+  readonly damaged: NodeState['offline'];
+  readonly repairedSegments: number;
 }
 
-/** At most this many offline replicas are listed. */
-const OFFLINE_MAX = 20;
+/** At most this many replicas are listed. */
+const LISTED_MAX = 20;
+
+const listed = (replicas: NodeState['offline']): string[] =>
+  replicas.slice(0, LISTED_MAX).map(({ partition, reason }) => `${partition}: ${reason}`);
 
 /** Describes the node to clients of `listener`. */
 export const describeNode = (
@@ -38,7 +44,7 @@ export const describeNode = (
     interBrokerListener: config['inter.broker.listener.name'],
     clusterListeners: config['cluster.listener.names'],
     membership: state.membership,
-    offlineReplicas: state.offline
-      .slice(0, OFFLINE_MAX)
-      .map(({ partition, reason }) => `${partition}: ${reason}`),
+    offlineReplicas: listed(state.offline),
+    damagedReplicas: listed(state.damaged),
+    repairedSegments: state.repairedSegments,
   });

@@ -1,0 +1,229 @@
+/**
+ * Repairs the damaged segments of an open log, one at a time. Appends and reads go on meanwhile.
+ *
+ *     1  if the segment is the active one, start a new one; sync the log
+ *     2  write BASE.log.repaired.tmp: the intact batches from here, the others from peers; sync it
+ *     3  replace the segment and its indexes, as compaction does (`log-compaction.ts`)
+ *
+ * The new file has exactly the bytes that the segment had before the damage (`peer-batches.ts`), so
+ * epochs and producer state stay valid. A power cut leaves the damaged file or the repaired one.
+ */
+import type { Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import { CompactedFile } from './compacted-file.ts';
+import type { CompactionHost } from './compaction-pass.ts';
+import { LOG_SUFFIX, TEMPORARY_SUFFIX } from './file-names.ts';
+import { IntactBatches, after } from './intact-batches.ts';
+import type { Boundary } from './intact-batches.ts';
+import type { LogCompaction } from './log-compaction.ts';
+import { LogError } from './log-error.ts';
+import type { LogReads } from './log-reads.ts';
+import { addRange } from './offset-ranges.ts';
+import type { OffsetRange } from './offset-ranges.ts';
+import { PeerBatches } from './peer-batches.ts';
+import type { RepairPeer, ReplicaBatches } from './peer-batches.ts';
+import type { Segment } from './segment.ts';
+import type { BatchCheck } from './stored-batch.ts';
+
+/** Bytes in an answer to a peer, unless one batch is larger. */
+const ANSWER_BYTES = 2 ** 18;
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+
+export type RepairOutcome =
+  /** `fetched` is empty if the batches could be read here after all. */
+  | { readonly kind: 'repaired'; readonly fetched: readonly OffsetRange[]; readonly bytes: number }
+  /** No peer has returned some of the records: see `LogRepair.missing`. Nothing was replaced. */
+  | { readonly kind: 'incomplete' }
+  /** The log has changed in the meantime. Try again. */
+  | { readonly kind: 'interrupted' }
+  /** Only a new copy of the whole log helps. */
+  | { readonly kind: 'impossible'; readonly why: string };
+
+const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
+const INCOMPLETE: RepairOutcome = { kind: 'incomplete' };
+const DIFFERS: RepairOutcome = {
+  kind: 'impossible',
+  why: 'the other replicas have different batches there, for example after compaction',
+};
+
+/** What the last attempt could not get for a segment. */
+interface Missing {
+  readonly generation: number;
+  readonly first: Boundary;
+  readonly ranges: readonly OffsetRange[];
+}
+
+export class LogRepair {
+  readonly #host: CompactionHost;
+  readonly #compaction: LogCompaction;
+  readonly #reads: LogReads;
+  #damaged: Map<Segment, Missing | undefined> | undefined;
+
+  constructor(host: CompactionHost, compaction: LogCompaction, reads: LogReads) {
+    this.#host = host;
+    this.#compaction = compaction;
+    this.#reads = reads;
+  }
+
+  /** The log calls this when a read of the segment has failed. */
+  note(segment: Segment): void {
+    this.#damaged ??= new Map();
+    if (!this.#damaged.has(segment)) this.#damaged.set(segment, undefined);
+  }
+
+  /** The offsets of the damaged segments, in order. If none is left, the log is intact again. */
+  review(): OffsetRange[] {
+    for (const segment of this.#damaged?.keys() ?? []) {
+      if (segment.isRemoved || segment.sizeBytes === 0) this.#damaged?.delete(segment);
+    }
+    const left = [...(this.#damaged?.keys() ?? [])];
+    if (left.length === 0) this.#host.health.repaired();
+    return left.map(({ baseOffset: from, nextOffset: to }) => ({ from, to })).sort(byStart);
+  }
+
+  /** The damaged records that no peer has returned, in order. */
+  get missing(): OffsetRange[] {
+    return [...(this.#damaged ?? [])]
+      .flatMap(([segment, missing]) => (segment.isRemoved ? [] : (missing?.ranges ?? [])))
+      .sort(byStart);
+  }
+
+  /** Step 1: no more records go into a damaged file. Rejects with a LogError. */
+  async seal(): Promise<void> {
+    this.#host.health.assertOnline();
+    const { active } = this.#host.segments;
+    if (this.#damaged?.has(active) === true && active.sizeBytes > 0) this.#host.roll();
+    await this.#host.sync();
+  }
+
+  /** Repairs the damaged segment with this base offset. One call at a time. */
+  async run(baseOffset: Offset, peers: readonly RepairPeer[]): Promise<RepairOutcome> {
+    const { segments, health } = this.#host;
+    const segment = segments.all.find((each) => each.baseOffset === baseOffset);
+    if (segment === undefined || this.#damaged?.has(segment) !== true) return INTERRUPTED;
+    const generation = this.#host.generation();
+    const isCurrent = (): boolean =>
+      health.state === 'online' && !segment.isRemoved && this.#host.generation() === generation;
+    try {
+      if (await this.#isStillMissing(segment, peers)) return INCOMPLETE;
+      await this.seal();
+      if (!isCurrent() || segment.isActive) return INTERRUPTED;
+      return await this.#rewrite(segment, peers, isCurrent);
+    } catch (error) {
+      if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      return { kind: 'impossible', why: error.message };
+    }
+  }
+
+  /** For a peer that repairs its log: the batches from `from` on. Rejects like a read. */
+  async read(wanted: Offset): Promise<ReplicaBatches> {
+    const { start, end: upTo } = this.#host.range();
+    const from = Math.min(Math.max(wanted, start), upTo) as Offset;
+    let found: Omit<ReplicaBatches, 'gapsBelow'>;
+    try {
+      const wish = { from, upTo, maxBytes: ANSWER_BYTES, atLeastOne: true };
+      found = { batches: await this.#reads.read(wish), damagedTo: 0 };
+    } catch (error) {
+      if (!(error instanceof LogError) || error.kind !== 'corrupt') throw error;
+      if (from < this.#host.range().start) throw error;
+      found = await this.#readPastDamage(from);
+    }
+    return { ...found, gapsBelow: this.#host.gapsFile.gaps.below };
+  }
+
+  /** A normal read also fails if a header before the batch is damaged. */
+  async #readPastDamage(from: Offset): Promise<Omit<ReplicaBatches, 'gapsBelow'>> {
+    const segment = this.#host.segments.of(from);
+    const own = new IntactBatches(segment, this.#check);
+    const { position } = this.#host.health.reading(() => segment.locate(from));
+    const found = await own.search({ position, offset: from });
+    const batch = found.offset === from ? await own.at(found) : undefined;
+    return { batches: batch ?? NO_BYTES, damagedTo: batch === undefined ? found.offset : 0 };
+  }
+
+  get #check(): BatchCheck {
+    return { crc32c: this.#host.deps.crc32c, epochAt: (offset) => this.#host.epochAt(offset) };
+  }
+
+  /** Asks for one batch, so that a segment is not copied again and again in vain. */
+  async #isStillMissing(segment: Segment, peers: readonly RepairPeer[]): Promise<boolean> {
+    const missing = this.#damaged?.get(segment);
+    if (missing?.generation !== this.#host.generation()) return false;
+    const own = new IntactBatches(segment, this.#check);
+    if ((await own.at(missing.first)) !== undefined) return false;
+    const others = new PeerBatches(peers, own, segment.gaps, this.#check);
+    return (await others.at(missing.first)) === 'none';
+  }
+
+  async #rewrite(
+    segment: Segment,
+    peers: readonly RepairPeer[],
+    isCurrent: () => boolean,
+  ): Promise<RepairOutcome> {
+    const { disk, space } = this.#host.deps;
+    if (space?.hasRoomFor(segment.sizeBytes) === false) {
+      return { kind: 'impossible', why: `there is no room for ${segment.sizeBytes} bytes` };
+    }
+    const file = new CompactedFile({
+      disk,
+      path: `${segment.path(LOG_SUFFIX)}.repaired${TEMPORARY_SUFFIX}`,
+      baseOffset: segment.baseOffset,
+      indexIntervalBytes: this.#host.config().indexIntervalBytes,
+      replacedBytes: segment.sizeBytes,
+    });
+    try {
+      const outcome = await this.#copy(segment, peers, file, isCurrent);
+      if (outcome.kind === 'repaired') await file.sync();
+      if (!isCurrent()) return INTERRUPTED;
+      if (outcome.kind !== 'repaired') return outcome;
+      const generation = await this.#compaction.replace([segment], file);
+      return generation === undefined ? INTERRUPTED : outcome;
+    } finally {
+      file.discard();
+    }
+  }
+
+  /** After a batch that nobody has, it only looks for what else is missing. */
+  async #copy(
+    segment: Segment,
+    peers: readonly RepairPeer[],
+    file: CompactedFile,
+    isCurrent: () => boolean,
+  ): Promise<RepairOutcome> {
+    const generation = this.#host.generation();
+    const own = new IntactBatches(segment, this.#check);
+    const others = new PeerBatches(peers, own, segment.gaps, this.#check);
+    const fetched: OffsetRange[] = [];
+    const ranges: OffsetRange[] = [];
+    let bytes = 0;
+    let first: Boundary | undefined;
+    let place: Boundary = { position: 0, offset: segment.baseOffset };
+    while (place.offset < own.end.offset) {
+      const intact = await own.at(place);
+      const batch = intact ?? (await others.at(place));
+      if (!isCurrent()) return INTERRUPTED;
+      if (batch === 'differs') return DIFFERS;
+      if (batch === 'none') {
+        first ??= place;
+        const next = await own.search({ ...place, position: place.position + 1 });
+        const missing = await others.missing({ from: place.offset, to: next.offset });
+        for (const { from, to } of missing) addRange(ranges, from, to);
+        place = next;
+        continue;
+      }
+      const next = after(place, batch);
+      if (intact === undefined) {
+        addRange(fetched, place.offset, next.offset);
+        bytes += batch.length;
+      }
+      if (first === undefined) file.add(batch);
+      await file.syncSome();
+      place = next;
+    }
+    this.#damaged?.set(segment, first && { generation, first, ranges });
+    if (first !== undefined) return INCOMPLETE;
+    return place.position === own.end.position ? { kind: 'repaired', fetched, bytes } : DIFFERS;
+  }
+}
+
+const byStart = (a: OffsetRange, b: OffsetRange): number => a.from - b.from;

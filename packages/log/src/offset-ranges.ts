@@ -1,0 +1,23 @@
+import type { Offset } from '@relevo/base/ids';
+
+/** The offsets from `from` to `to - 1`. */
+export interface OffsetRange {
+  readonly from: Offset;
+  readonly to: Offset;
+}
+
+/** Beyond this many ranges, the last one grows and includes the offsets in between. */
+const RANGES_MAX = 100;
+
+/** Adds a range that does not start before the last one. Neighbours are merged. */
+export function addRange(ranges: OffsetRange[], from: Offset, to: Offset): void {
+  if (to <= from) return;
+  const last = ranges.at(-1);
+  if (last === undefined || (last.to < from && ranges.length < RANGES_MAX)) {
+    ranges.push({ from, to });
+  } else if (to > last.to) ranges[ranges.length - 1] = { from: last.from, to };
+}
+
+/** For example `3, 20 to 39`. */
+export const rangesText = (ranges: readonly OffsetRange[]): string =>
+  ranges.map(({ from, to }) => (to === from + 1 ? `${from}` : `${from} to ${to - 1}`)).join(', ');

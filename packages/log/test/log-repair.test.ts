@@ -1,0 +1,236 @@
+/** A repair restores the bytes that a segment had, or changes nothing. */
+import { describe, expect, test } from 'vitest';
+import { DiskError } from '@relevo/base/ports';
+import { offsetFileName } from '@relevo/log/file-names';
+import type { RepairOutcome } from '@relevo/log/log-repair';
+import type { PartitionLog } from '@relevo/log/partition-log';
+import type { RepairPeer } from '@relevo/log/peer-batches';
+import { knownExtentOf, verifyLog } from '@relevo/log/verify-log';
+import { crc32c } from '@relevo/record/crc32c';
+import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
+import {
+  DIRECTORY,
+  NOW_MS,
+  at,
+  batch,
+  compact,
+  config,
+  epoch,
+  newDisk,
+  openLog,
+  readAll,
+  settle,
+} from './support.ts';
+import { WatchedDisk } from './watched-disk.ts';
+
+/** One record each. Every second one has the same key. */
+const batchAt = (offset: number): Uint8Array =>
+  batch({ keys: [`${offset % 2 === 0 ? 999 : 100 + offset}`], values: [`value ${100 + offset}`] });
+const SIZE = batchAt(0).length;
+/** Segments start at 0, 10 and 20. */
+const COUNT = 25;
+const SETTINGS = config({
+  segmentBytes: 10 * SIZE,
+  indexIntervalBytes: 2 * SIZE,
+  isCompacted: true,
+  minCleanableDirtyRatio: 0,
+});
+const STAYS = { goesOnDamaged: (): boolean => true };
+const fileOf = (base: number): string => `${DIRECTORY}/${offsetFileName(at(base), '.log')}`;
+
+interface Replica {
+  readonly disk: SimulatedDisk;
+  readonly watched: WatchedDisk;
+  readonly log: PartitionLog;
+}
+
+async function replica(firstEpoch = 0): Promise<Replica> {
+  const disk = newDisk();
+  const watched = new WatchedDisk(disk.port());
+  const log = openLog(watched, { config: SETTINGS }, STAYS);
+  for (let offset = 0; offset < COUNT; offset++) {
+    log.appendAsLeader(batchAt(offset), epoch(firstEpoch + (offset >> 3)), NOW_MS);
+  }
+  await settle(log);
+  return { disk, watched, log };
+}
+
+const peerOf = ({ log }: Replica): RepairPeer => ({
+  isInSync: true,
+  read: (from) => log.repair.read(from),
+});
+
+/** Overwrites whole batches of the first segment with zeros. */
+const erase = ({ disk }: Replica, offset: number, count = 1): void =>
+  disk.overwrite(fileOf(0), new Uint8Array(count * SIZE), offset * SIZE);
+
+async function scrub(log: PartitionLog): Promise<void> {
+  for (const pass = log.scrub(0); !pass.isDone;) await pass.next(2 ** 16);
+}
+
+async function repair(log: PartitionLog, ...peers: RepairPeer[]): Promise<RepairOutcome[]> {
+  await scrub(log);
+  const outcomes: RepairOutcome[] = [];
+  for (const { from } of log.repair.review()) outcomes.push(await log.repair.run(from, peers));
+  log.repair.review();
+  return outcomes;
+}
+
+test.each([0, 9, 13, 24])(
+  'a flipped bit anywhere in batch %d costs only that batch',
+  async (offset) => {
+    const peer = await replica();
+    const file = fileOf(offset - (offset % 10));
+    for (let byte = 0; byte < SIZE; byte++) {
+      const { disk, log } = await replica();
+      disk.flipBit(file, (offset % 10) * SIZE + byte, byte % 8);
+      expect(await repair(log, peerOf(peer)), `byte ${byte}`).toEqual([
+        { kind: 'repaired', fetched: [{ from: offset, to: offset + 1 }], bytes: SIZE },
+      ]);
+      expect(Buffer.compare(disk.contents(file), peer.disk.contents(file))).toBe(0);
+      expect(log.damage).toBeUndefined();
+    }
+  },
+);
+
+describe.each([10, 20])('segment %d', (base) => {
+  test.each<[string, (disk: SimulatedDisk) => void]>([
+    ['shortened', (disk) => disk.shorten(fileOf(base), SIZE + 7)],
+    ['removed', (disk) => disk.port().remove(fileOf(base))],
+    [
+      'unreadable',
+      (disk) => disk.fail({ operation: 'read', path: new RegExp(`${base}.log$`), times: 2 }),
+    ],
+  ])('is repaired if it is %s', async (_, injure) => {
+    const [{ disk, log }, peer] = [await replica(), await replica()];
+    injure(disk);
+    expect(await repair(log, peerOf(peer))).toMatchObject([{ kind: 'repaired' }]);
+    expect(await readAll(log)).toEqual(await readAll(peer.log));
+    await log.close();
+    expect(verifyLog({ directory: DIRECTORY }, { disk: disk.port(), crc32c }).findings).toEqual([]);
+  });
+
+  // The bits say which of the last changes of names survive.
+  test.each([0, 1, 2, 3, 4, 5, 6, 7])(
+    'is old or new after a power cut at any step (%d)',
+    async (names) => {
+      const peer = await replica();
+      const intact = peer.disk.contents(fileOf(base)).join();
+      const seen = new Set<boolean>();
+      for (let step = 0, isDone = false; !isDone; step++) {
+        const { disk, watched, log } = await replica();
+        const flip = (): void => disk.flipBit(fileOf(base), 2 * SIZE - 3, 0);
+        flip();
+        watched.at(step, (path) => {
+          throw new DiskError('IO', path, 'the power is gone');
+        });
+        isDone = (await repair(log, peerOf(peer)))[0]?.kind === 'repaired';
+        disk.crashKeeping((change) => ((names >> (change % 3)) & 1) === 1, 'loseAll');
+        const isNew = disk.contents(fileOf(base)).join() === intact;
+        const place = `step ${step}`;
+        seen.add(isNew);
+        expect(isNew || !isDone, place).toBe(true);
+        // The flipped bit must be the only damage.
+        if (!isNew) flip();
+        const again = openLog(disk, { config: SETTINGS, recoveryPoint: at(COUNT) });
+        expect((await readAll(again, 1)).join(), place).toBe((await readAll(peer.log, 1)).join());
+        expect(disk.list(DIRECTORY).filter(({ name }) => name.endsWith('.tmp'))).toEqual([]);
+      }
+      expect(seen.size).toBe(2);
+    },
+  );
+});
+
+test('two replicas repair each other, even from behind a damaged header', async () => {
+  const [one, other, intact] = [await replica(), await replica(), await replica()];
+  for (const offset of [0, 4]) erase(one, offset);
+  for (const offset of [3, 7]) erase(other, offset);
+  expect(await repair(one.log, peerOf(other))).toMatchObject([{ bytes: 2 * SIZE }]);
+  expect(await repair(other.log, peerOf(one))).toMatchObject([{ bytes: 2 * SIZE }]);
+  for (const { log } of [one, other]) expect(await readAll(log)).toEqual(await readAll(intact.log));
+});
+
+test('only the offsets that nobody has are missing, until a replica with them answers', async () => {
+  const [one, other, intact] = [await replica(), await replica(), await replica()];
+  erase(one, 1, 6);
+  erase(other, 3, 2);
+  for (const each of [one, other]) erase(each, 9);
+  expect(await repair(one.log, peerOf(other))).toEqual([{ kind: 'incomplete' }]);
+  expect(one.log.repair.missing).toEqual([
+    { from: 3, to: 5 },
+    { from: 9, to: 10 },
+  ]);
+  expect(await repair(one.log, peerOf(other), peerOf(intact))).toMatchObject([
+    { kind: 'repaired' },
+  ]);
+  expect(one.log.repair.missing).toEqual([]);
+});
+
+test('batches of another leader epoch and batches that arrive damaged are refused', async () => {
+  const [one, diverged, intact] = [await replica(), await replica(1), await replica()];
+  erase(one, 2);
+  const garbling: RepairPeer = {
+    isInSync: false,
+    read: async (from) => {
+      const answer = await intact.log.repair.read(from);
+      return { ...answer, batches: answer.batches.with(SIZE - 3, 0) };
+    },
+  };
+  const stale = { ...peerOf(diverged), isInSync: false };
+  expect(await repair(one.log, stale, garbling)).toEqual([{ kind: 'incomplete' }]);
+  expect(await repair(one.log, peerOf(diverged))).toMatchObject([{ kind: 'impossible' }]);
+});
+
+test('a compacted log gets the batch that it had, never one that it has removed', async () => {
+  const [one, uncompacted] = [await replica(), await replica()];
+  await compact(one.log);
+  const before = await readAll(one.log);
+  expect(before.length).toBeLessThan(COUNT);
+  one.disk.flipBit(fileOf(0), 2 * SIZE - 3, 0);
+  expect(await repair(one.log, peerOf(uncompacted))).toMatchObject([{ bytes: SIZE }]);
+  expect(await readAll(one.log)).toEqual(before);
+  erase(one, 1);
+  expect(await repair(one.log, peerOf(uncompacted))).toMatchObject([{ kind: 'impossible' }]);
+});
+
+test('records that are truncated during a repair do not come back', async () => {
+  const [{ disk, log }, peer] = [await replica(), await replica()];
+  disk.flipBit(fileOf(20), SIZE - 3, 0);
+  const truncating: RepairPeer = {
+    isInSync: true,
+    read: (from) => {
+      log.truncateTo(at(23));
+      return peer.log.repair.read(from);
+    },
+  };
+  expect(await repair(log, truncating)).toEqual([{ kind: 'interrupted' }]);
+  expect(await repair(log, peerOf(peer))).toMatchObject([{ kind: 'repaired' }]);
+  expect(await readAll(log)).toEqual((await readAll(peer.log)).slice(0, 23));
+});
+
+test.each(['partition.metadata', 'leader-epoch-checkpoint'])(
+  'a scrub restores %s',
+  async (name) => {
+    const { disk, log } = await replica();
+    const path = `${DIRECTORY}/${name}`;
+    const before = disk.contents(path).join();
+    for (const injure of [() => disk.flipBit(path, 5, 0), () => disk.port().remove(path)]) {
+      injure();
+      await scrub(log);
+      expect(disk.contents(path).join()).toBe(before);
+    }
+  },
+);
+
+test('a verification names the offsets that cannot be read', async () => {
+  const { disk, log } = await replica();
+  await log.close();
+  disk.flipBit(fileOf(0), 4 * SIZE - 3, 0);
+  disk.port().remove(fileOf(10));
+  const known = knownExtentOf(disk.port(), DIRECTORY);
+  const { unreadable } = verifyLog({ directory: DIRECTORY, known }, { disk: disk.port(), crc32c });
+  expect(unreadable).toEqual([
+    { from: 3, to: 4 },
+    { from: 10, to: 20 },
+  ]);
+});

@@ -1,0 +1,84 @@
+/** Both ends of the call with which a damaged replica reads batches from the other replicas. */
+import type { BrokerId, Offset } from '@relevo/base/ids';
+import { RpcError, route } from '@relevo/base/ports';
+import type { Channel, Route, Transport } from '@relevo/base/ports';
+import { LogError } from '@relevo/log/log-error';
+import type { RepairPeer, ReplicaBatches } from '@relevo/log/peer-batches';
+import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
+import type { Partition } from './partition.ts';
+import type { PartitionTable } from './partition-table.ts';
+
+const DEADLINE_MS = 5_000;
+/** Reads for other brokers at a time. Each broker sends one at a time. */
+const READS_MAX = 16;
+
+/** Any open replica answers, whatever its role: the caller checks the leader epochs. */
+export function repairRoute(table: PartitionTable): Route {
+  let reads = 0;
+  return route(methods.readBatches, async ({ topicId, partition: number, offset }) => {
+    const partition = table.find(topicId, number);
+    if (partition?.isOpen !== true || partition.failure !== undefined) {
+      throw new RpcError('UNAVAILABLE', 'this broker has no usable log of the partition');
+    }
+    if (reads >= READS_MAX) throw new RpcError('UNAVAILABLE', 'too many repairs: try again');
+    reads += 1;
+    try {
+      return await partition.log.repair.read(offset as Offset);
+    } catch (error) {
+      throw error instanceof LogError ? new RpcError('UNAVAILABLE', error.message) : error;
+    } finally {
+      reads -= 1;
+    }
+  });
+}
+
+export interface RemoteReplicaOptions {
+  readonly id: BrokerId;
+  /** Undefined: the broker is down. */
+  readonly address: string | undefined;
+  readonly isInSync: boolean;
+  readonly partition: Pick<Partition, 'topicId' | 'number'>;
+}
+
+/** Another replica, for one attempt of a repair. It is not asked again after a call has failed. */
+export class RemoteReplica implements RepairPeer {
+  readonly id: BrokerId;
+  readonly isInSync: boolean;
+  readonly #options: RemoteReplicaOptions;
+  readonly #transport: Transport;
+  #channel: Channel | undefined;
+  #state: 'answers' | 'silent' | 'tooOld';
+
+  constructor(options: RemoteReplicaOptions, transport: Transport) {
+    this.id = options.id;
+    this.isInSync = options.isInSync;
+    this.#options = options;
+    this.#transport = transport;
+    this.#state = options.address === undefined ? 'silent' : 'answers';
+  }
+
+  /** `tooOld`: its version does not have the call. */
+  get state(): 'answers' | 'silent' | 'tooOld' {
+    return this.#state;
+  }
+
+  async read(offset: Offset): Promise<ReplicaBatches | undefined> {
+    const { address, partition } = this.#options;
+    if (this.#state !== 'answers' || address === undefined) return undefined;
+    const request = { topicId: partition.topicId, partition: partition.number, offset };
+    try {
+      this.#channel ??= this.#transport.dial(address);
+      return await this.#channel.call(methods.readBatches, request, { deadlineMs: DEADLINE_MS });
+    } catch (error) {
+      if (!(error instanceof RpcError)) throw error;
+      this.#state = error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';
+      return undefined;
+    }
+  }
+
+  close(): void {
+    this.#state = 'silent';
+    this.#channel?.close();
+    this.#channel = undefined;
+  }
+}

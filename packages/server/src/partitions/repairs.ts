@@ -1,0 +1,227 @@
+/**
+ * Repairs damaged logs with batches from other replicas (`log-repair.ts` of @relevo/log), one log
+ * at a time. The replica stays in use meanwhile: it may have the only copy of other records.
+ *
+ *     damage ──> attempt ──> repaired
+ *                  ↑   ├───> no replica returns some records: report their offsets ──┐
+ *                  │   └───> impossible: `needed-replica.ts` decides when the whole  │
+ *                  │         log is copied again                                     │
+ *                  └──────────────────────── after a pause ──────────────────────────┘
+ */
+import type { BrokerId, Offset } from '@relevo/base/ids';
+import type { Ports, TimerHandle } from '@relevo/base/ports';
+import { METADATA_VERSION, REPAIR_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { LogError } from '@relevo/log/log-error';
+import { rangesText } from '@relevo/log/offset-ranges';
+import type { PartitionLog } from '@relevo/log/partition-log';
+import { partitionImage } from '../metadata/partition-image.ts';
+import type { Partition } from './partition.ts';
+import type { PartitionMetrics } from './partition-metrics.ts';
+import { RemoteReplica } from './repair-calls.ts';
+
+/** The pause between attempts doubles within these limits. */
+const PAUSE_MIN_MS = 100;
+const PAUSE_MAX_MS = 5_000;
+/**
+ * A leader hands over if its repair takes longer. It does not do so at once: as a follower it may
+ * have to truncate its log, which fails in a damaged segment.
+ */
+const HAND_OVER_MS = 500;
+/** If a segment needs this many repairs within the time, repairs do not help. */
+const REPEATS_MAX = 5;
+const REPEATS_WITHIN_MS = 600_000;
+const REMEMBERED_MAX = 100;
+
+export interface RepairsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'transport'> {
+  readonly metrics: PartitionMetrics;
+  readonly image: () => ClusterImage;
+  readonly localId: BrokerId;
+}
+
+interface Repair {
+  readonly partition: Partition;
+  readonly log: PartitionLog;
+  readonly sinceMs: number;
+  pauseMs: number;
+  dueMs: number;
+  /** The missing offsets that were logged last. */
+  reported: string;
+}
+
+export class Repairs {
+  readonly #deps: RepairsDeps;
+  readonly #open = new Map<Partition, Repair>();
+  readonly #givenUp = new WeakSet<Partition>();
+  readonly #recent = new WeakMap<Partition, { segment: Offset; atMs: number }[]>();
+  #peers: readonly RemoteReplica[] = [];
+  #timer: TimerHandle | undefined;
+  #repaired = 0;
+  #isWorking = false;
+  #closed = false;
+
+  constructor(deps: RepairsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Segments repaired since the start. */
+  get repaired(): number {
+    return this.#repaired;
+  }
+
+  /** Begins a repair, unless one is running. False: the log cannot be repaired. */
+  take(partition: Partition, damage: LogError): boolean {
+    if (this.#open.has(partition)) return true;
+    const { image, clock, logger } = this.#deps;
+    const isKnown = levelOf(image().features, METADATA_VERSION) >= REPAIR_LEVEL;
+    if (!isKnown || this.#closed || this.#givenUp.has(partition)) return false;
+    logger.warn('a log is damaged: repairing it from other replicas', {
+      partition: partition.name,
+      reason: damage.message,
+    });
+    const nowMs = clock.monotonicMs();
+    const times = { sinceMs: nowMs, dueMs: nowMs, pauseMs: PAUSE_MIN_MS };
+    this.#open.set(partition, { partition, log: partition.log, reported: '', ...times });
+    this.#schedule();
+    return true;
+  }
+
+  has(partition: Partition): boolean {
+    return this.#open.has(partition);
+  }
+
+  /** Whether another replica should lead. That does not help if nobody has the records. */
+  isSlow(partition: Partition, nowMs: number): boolean {
+    const repair = this.#open.get(partition);
+    return repair?.reported === '' && nowMs - repair.sinceMs > HAND_OVER_MS;
+  }
+
+  /** For operators: what happens to a damaged replica that is in use. */
+  describe(partition: Partition): string {
+    const { repair, damage } = partition.log;
+    if (repair.missing.length > 0) {
+      return `no intact copy of offsets ${rangesText(repair.missing)} was found`;
+    }
+    const next = this.has(partition) ? 'is being repaired' : 'waits for a new copy';
+    return `it ${next} (${damage?.message ?? 'damaged'})`;
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+    for (const peer of this.#peers) peer.close();
+  }
+
+  #schedule(): void {
+    if (this.#isWorking || this.#closed || this.#open.size === 0) return;
+    const { clock, timers } = this.#deps;
+    const next = [...this.#open.values()].reduce((a, b) => (b.dueMs < a.dueMs ? b : a));
+    this.#timer?.cancel();
+    const delayMs = Math.max(0, next.dueMs - clock.monotonicMs());
+    this.#timer = timers.after(delayMs, () => void this.#work(next));
+  }
+
+  async #work(repair: Repair): Promise<void> {
+    const { partition, log } = repair;
+    this.#isWorking = true;
+    this.#peers = this.#peersOf(partition);
+    const obstacle = await this.#attempt(repair);
+    if (!this.#isInUse(repair) || log.repair.review().length === 0) this.#open.delete(partition);
+    else if (obstacle !== undefined) this.#giveUp(partition, obstacle);
+    else this.#tryLater(repair);
+    for (const peer of this.#peers) peer.close();
+    this.#isWorking = false;
+    this.#schedule();
+  }
+
+  #isInUse({ partition, log }: Repair): boolean {
+    const isOpen = partition.isOpen && partition.failure === undefined;
+    return isOpen && log.state === 'online' && !this.#closed;
+  }
+
+  /** Returns why no later attempt can succeed, if that is so. */
+  async #attempt(repair: Repair): Promise<string | undefined> {
+    const { clock, logger, metrics } = this.#deps;
+    const { partition, log } = repair;
+    for (const { from: segment } of log.repair.review()) {
+      if (!this.#isInUse(repair)) return undefined;
+      const atMs = clock.monotonicMs();
+      const recent = (this.#recent.get(partition) ?? []).filter(
+        (each) => atMs - each.atMs < REPEATS_WITHIN_MS,
+      );
+      if (recent.filter((each) => each.segment === segment).length >= REPEATS_MAX) {
+        return `segment ${segment} is damaged again after ${REPEATS_MAX} repairs`;
+      }
+      const outcome = await log.repair.run(segment, this.#peers);
+      if (outcome.kind === 'impossible') return outcome.why;
+      if (outcome.kind !== 'repaired') continue;
+      this.#recent.set(partition, [...recent, { segment, atMs }].slice(-REMEMBERED_MAX));
+      this.#repaired += 1;
+      metrics.repairedSegments.add(1);
+      metrics.repairBytes.add(outcome.bytes);
+      logger.warn('repaired a damaged segment', {
+        partition: partition.name,
+        segment,
+        fetchedOffsets: rangesText(outcome.fetched),
+        fetchedBytes: outcome.bytes,
+        tookMs: Math.round(clock.monotonicMs() - repair.sinceMs),
+        do: 'check the disk',
+      });
+    }
+    return this.#obstacle(repair);
+  }
+
+  #obstacle({ partition, log }: Repair): string | undefined {
+    const [first] = log.repair.missing;
+    const inSync = this.#peers.filter(({ isInSync }) => isInSync);
+    if (first === undefined || inSync.length === 0) return undefined;
+    if (inSync.some(({ state }) => state === 'tooOld')) return 'other brokers run an older version';
+    // The followers could never get past these records.
+    const blocks = partition.leader !== undefined && first.from >= partition.highWatermark;
+    return blocks ? 'the damaged records were not replicated yet' : undefined;
+  }
+
+  #giveUp(partition: Partition, why: string): void {
+    this.#open.delete(partition);
+    this.#givenUp.add(partition);
+    this.#deps.logger.warn('could not repair a damaged log: it must be copied again', {
+      partition: partition.name,
+      why,
+    });
+    partition.reviewDamage();
+  }
+
+  #tryLater(repair: Repair): void {
+    const { clock, logger } = this.#deps;
+    repair.dueMs = clock.monotonicMs() + repair.pauseMs;
+    repair.pauseMs = Math.min(2 * repair.pauseMs, PAUSE_MAX_MS);
+    const offsets = rangesText(repair.log.repair.missing);
+    if (offsets === repair.reported) return;
+    repair.reported = offsets;
+    if (offsets === '') return;
+    const silent = this.#peers.filter(({ state }) => state !== 'answers').map(({ id }) => id);
+    logger.error('no intact copy of damaged records was found', {
+      partition: repair.partition.name,
+      offsets,
+      do:
+        silent.length > 0
+          ? `start or check broker ${silent.join(', ')}, which may have them; the repair then continues`
+          : 'no replica has them: restore the segment from a backup, or let readers skip them (seek)',
+    });
+  }
+
+  /** The in-sync replicas come first. */
+  #peersOf(partition: Partition): RemoteReplica[] {
+    const { image, localId, transport } = this.#deps;
+    const known = partitionImage(image(), partition.topicId, partition.number);
+    if (known === undefined) return [];
+    return [...new Set([...known.isr, ...known.replicas])]
+      .filter((id) => id !== localId)
+      .map((id) => {
+        const broker = image().brokers.get(id);
+        const address = broker?.fenced === false ? broker.peerAddress : undefined;
+        const isInSync = known.isr.includes(id) || known.elr.includes(id);
+        return new RemoteReplica({ id, address, isInSync, partition }, transport);
+      });
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * Checks the files of a running voter, which nothing else reads before the next start. The voter
+ * has their content in memory, so it repairs them alone, and its votes stay correct meanwhile:
+ *
+ *     hard state, durable mark, snapshot    written again
+ *     a segment of the log                  sealed; deleted when a new snapshot covers it
+ *
+ * After a crash before that, the start finds the damage (`voter-directory.ts`).
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
+import { isFull } from './quorum-files.ts';
+import type { QuorumStorage } from './quorum-storage.ts';
+import type { QuorumScrubOptions } from './quorum-types.ts';
+import type { Snapshots } from './snapshots.ts';
+
+const PIECE_BYTES = 128 * 1024;
+/** How often to check whether a snapshot can cover the damaged segments. */
+const COVER_CHECK_MS = 100;
+/** Limits of the pause between passes. Timers cannot wait for much longer. */
+const INTERVAL_MIN_MS = 250;
+const INTERVAL_MAX_MS = 2 ** 30;
+
+export interface QuorumScrubberDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+  readonly storage: QuorumStorage;
+  readonly snapshots: Snapshots;
+  /** A repair has failed, so the state of the files is unknown. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+export class QuorumScrubber {
+  readonly #deps: QuorumScrubberDeps;
+  readonly #options: QuorumScrubOptions;
+  readonly #repairs: Counter;
+  #pausing: { readonly timer: TimerHandle; readonly resume: () => void } | undefined;
+  #running: Promise<void> | undefined;
+  #stopped = false;
+
+  constructor(deps: QuorumScrubberDeps, options: QuorumScrubOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    const help = 'Damaged files of the metadata quorum that this voter has repaired.';
+    this.#repairs = deps.metrics.counter('relevo_quorum_repairs_total', help);
+  }
+
+  start(): void {
+    if (this.#options.intervalMs > 0) this.#running = this.#run();
+  }
+
+  /** Resolves when the files are not used any more. */
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#pausing?.timer.cancel();
+    this.#pausing?.resume();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    const { storage, logger, onFailure } = this.#deps;
+    const pauseMs = Math.min(Math.max(this.#options.intervalMs, INTERVAL_MIN_MS), INTERVAL_MAX_MS);
+    while (await this.#pause(pauseMs)) {
+      try {
+        for (const file of await storage.repairFiles()) this.#repaired(file);
+        await this.#readLog();
+        await this.#dropDamaged();
+      } catch (error) {
+        if (!isFull(error)) return onFailure(error);
+        logger.error('no room to repair a damaged file of the quorum: free some space', {
+          why: messageOf(error),
+        });
+      }
+    }
+  }
+
+  async #readLog(): Promise<void> {
+    const { storage, logger } = this.#deps;
+    const scrub = storage.log.scrub(0);
+    while (!scrub.isDone) {
+      const { bytes, damage } = await scrub.next(PIECE_BYTES);
+      if (damage !== undefined) {
+        logger.warn('the metadata log is damaged: a snapshot will replace that part', {
+          reason: damage.message,
+        });
+      }
+      if (!(await this.#pause((1000 * bytes) / this.#options.bytesPerSecond))) scrub.close();
+    }
+  }
+
+  async #dropDamaged(): Promise<void> {
+    const { storage, snapshots } = this.#deps;
+    const { repair } = storage.log;
+    if (this.#stopped || repair.review().length === 0) return;
+    do {
+      await repair.seal();
+      const last = repair.review().at(-1);
+      if (last === undefined) return this.#repaired('the log');
+      if (storage.snapshotIndex >= last.to - 1) storage.trim(storage.snapshotIndex);
+      else snapshots.cover(last.to - 1);
+    } while (await this.#pause(COVER_CHECK_MS));
+  }
+
+  #repaired(file: string): void {
+    this.#repairs.add(1);
+    this.#deps.logger.warn('repaired a damaged file of the quorum', { file, do: 'check the disk' });
+  }
+
+  /** False: the scrubber was stopped. */
+  async #pause(ms: number): Promise<boolean> {
+    if (this.#stopped) return false;
+    await new Promise<void>((resume) => {
+      this.#pausing = { timer: this.#deps.timers.after(ms, resume), resume };
+    });
+    return !this.#stopped;
+  }
+}
