@@ -80,7 +80,7 @@ await relevo.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS, replicati
 const ratePerSecond = Number(values.rate);
 const workload = new Workload(relevo, { topic: TOPIC, partitions: PARTITIONS, ratePerSecond });
 workload.start();
-await until('the first acknowledgements', () => workload.acks.length > 10 * ratePerSecond, {
+await until('the first acknowledgements', () => workload.acks.length > 2 * ratePerSecond, {
   deadlineMs: 60_000,
 });
 try {
