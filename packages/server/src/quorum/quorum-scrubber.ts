@@ -20,6 +20,7 @@ const COVER_CHECK_MS = 100;
 /** Limits of the pause between passes. Timers cannot wait for much longer. */
 const INTERVAL_MIN_MS = 250;
 const INTERVAL_MAX_MS = 2 ** 30;
+const OFF: QuorumScrubOptions = { intervalMs: 0, bytesPerSecond: Infinity };
 
 export interface QuorumScrubberDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly storage: QuorumStorage;
@@ -36,7 +37,7 @@ export class QuorumScrubber {
   #running: Promise<void> | undefined;
   #stopped = false;
 
-  constructor(deps: QuorumScrubberDeps, options: QuorumScrubOptions) {
+  constructor(deps: QuorumScrubberDeps, options: QuorumScrubOptions = OFF) {
     this.#deps = deps;
     this.#options = options;
     const help = 'Damaged files of the metadata quorum that this voter has repaired.';

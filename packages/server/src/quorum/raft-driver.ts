@@ -177,7 +177,11 @@ export class RaftDriver {
       { storage, core, takeSnapshot: this.#deps.takeSnapshot, logger: this.#deps.logger },
       { ...this.#options, onFailure: (error) => this.#fail(error) },
     );
-    this.#startScrubber(storage, this.#snapshots);
+    this.#scrubber = new QuorumScrubber(
+      { ...this.#deps, storage, snapshots: this.#snapshots, onFailure: (why) => this.#fail(why) },
+      this.#options.scrub,
+    );
+    if (this.#stopping === undefined) this.#scrubber.start();
     this.#replacement = new VoterReplacement(this.#deps, {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
@@ -191,14 +195,6 @@ export class RaftDriver {
       voters: core.configuration.voters.map(({ id }) => id),
     });
     this.#pump();
-  }
-
-  #startScrubber(storage: QuorumStorage, snapshots: Snapshots): void {
-    const { scrub } = this.#options;
-    if (scrub === undefined || this.#stopping !== undefined) return;
-    const onFailure = (error: unknown): void => this.#fail(error);
-    this.#scrubber = new QuorumScrubber({ ...this.#deps, storage, snapshots, onFailure }, scrub);
-    this.#scrubber.start();
   }
 
   async #continueAlone(voter: Voter): Promise<void> {
