@@ -1,5 +1,6 @@
 /** Drills of what clients see. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { defined } from '@relevo/base/assert';
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import {
   FetchRequestCodec,
   fetchPartition,
@@ -8,7 +9,7 @@ import {
 } from '@relevo/kafka/gen/fetch-request';
 import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
 import { KAFKA_SETTINGS, KafkaClients } from '../kafka/kafka-clients.ts';
-import { TOPIC } from '../workload.ts';
+import { TOPIC, connectClient } from '../workload.ts';
 import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -16,6 +17,8 @@ const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec
 
 export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'stale-fetch': { hasOneVoter: true, settings: KAFKA_SETTINGS, run: staleFetch },
+  'unaware-leader': { settings: KAFKA_SETTINGS, run: unawareLeader },
+  'silent-member': { settings: { 'offsets.topic.num.partitions': '1' }, run: silentMember },
   'lost-answer': { hasOneVoter: true, run: lostAnswer },
   'deleted-offsets': { hasOneVoter: true, run: deletedOffsets },
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
@@ -45,6 +48,40 @@ async function staleFetch(drill: Drill): Promise<void> {
     const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
     check(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
   }
+}
+
+/** A replaced leader reaches the controller again, but cannot apply metadata. It must not answer reads (P7). */
+async function unawareLeader(drill: Drill): Promise<void> {
+  const [controller, old, next] = drill.roles();
+  await drill.createTopic([old, next, controller]);
+  const kafka = (await KafkaClients.start(drill.world)).connect('reader');
+  await kafka.refresh([TOPIC]);
+  drill.cluster.process(old).disk.hang(/quorum/);
+  const mend = drill.cut(old, controller);
+  await drill.untilLedBy(next);
+  await drill.send(3);
+  mend();
+  await drill.world.sleep(2_000);
+  const partitions = [fetchPartition({ partitionMaxBytes: 2 ** 20 })];
+  const topics = [fetchTopic({ topic: TOPIC, topicId: kafka.topicId(TOPIC), partitions })];
+  const { responses } = await kafka.call(old, FETCH, fetchRequest({ topics }), 30_000);
+  const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? 0);
+  check(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
+}
+
+/** The coordinator fails while a member is silent. The member may use its partitions until its session ends (G1). */
+async function silentMember(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  await drill.createTopic([0, 1, 2]);
+  const member = await connectClient(world, 'member', cluster.addresses);
+  const consumer = member.consumer({ group: 'billing', topics: [TOPIC], from: 'earliest' });
+  await drill.within('the member gets a record', consumer[Symbol.asyncIterator]().next());
+  world.process('member').pause();
+  const offsets = drill.parts(0).internalTopics.find('__consumer_offsets');
+  await drill.kill(defined(offsets?.partitions[0], 'the partition of the group').leader);
+  await world.sleep(8_000);
+  const { members } = await drill.client.admin.describeGroup('billing');
+  check(members.length === 1, 'G1: a member lost its partitions before its session ended');
 }
 
 /** The leader commits a record and dies before producer and consumer hear of it. It must be read once (I2, C2). */
