@@ -27,6 +27,8 @@ import { StateStore } from './state-store.ts';
 
 /** How often `review` must be called. */
 export const REVIEW_EVERY_MS = 250;
+/** Jobs that become due within this time share one delivery and one write of the state. */
+const TICK_GAP_MS = 10;
 const LOAD_TIMEOUT_MS = 10_000;
 /** A share partition is unloaded this long after the last request. */
 const IDLE_MS = 5 * 60_000;
@@ -73,6 +75,7 @@ export class RunningShare {
   #hasMembers = false;
   #usedMs: number;
   #timer: TimerHandle | undefined;
+  #tickedMs = -Infinity;
   #timerMs = Infinity;
 
   constructor(group: string, led: LedPartition, deps: ShareDeps, onClosed: () => void) {
@@ -293,7 +296,9 @@ export class RunningShare {
     if (this.#deadLetters.isDue) this.#deadLetters.writeSome().then(this.advance, this.#failed);
     this.#store.flush();
     const now = nowOf(this.#deps);
-    const deadlineMs = this.#core.nextDeadlineMs(now);
+    const nextMs = this.#core.nextDeadlineMs(now);
+    const hasBacklog = nextMs < this.#tickedMs - TICK_GAP_MS;
+    const deadlineMs = hasBacklog ? nextMs : Math.max(nextMs, this.#tickedMs + TICK_GAP_MS);
     const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
     // A review comes before a later deadline. So a jump of the wall clock does not delay jobs.
     if (waitMs > 2 * REVIEW_EVERY_MS || deadlineMs + 1 >= this.#timerMs) return;
@@ -304,7 +309,9 @@ export class RunningShare {
 
   #tick(): void {
     this.#timerMs = Infinity;
-    this.#core.tick(nowOf(this.#deps));
+    const now = nowOf(this.#deps);
+    this.#tickedMs = now.monotonicMs;
+    this.#core.tick(now);
     this.advance();
   }
 
