@@ -21,6 +21,10 @@ export const BUNDLE_OPTIONS = {
   supported: { 'dynamic-import': false },
   define: { 'import.meta.url': 'packUrl' },
   banner: { js: "const packUrl = require('node:url').pathToFileURL(__filename).href;" },
+  // V8 keeps the text in memory, with two bytes per character if one comment has a character beyond
+  // Latin-1. Names are kept for stack traces.
+  minifyWhitespace: true,
+  lineLimit: 200,
   plugins: [WITHOUT_MUTATIONS],
   metafile: true,
   logLevel: 'warning',

@@ -1,4 +1,3 @@
-import { setFlagsFromString } from 'node:v8';
 import type { Memory } from '@relevo/base/ports';
 
 /** Smaller arrays are cheaper to allocate than to manage. */
@@ -6,15 +5,6 @@ const REUSED_BYTES_MIN = 32 * 1024;
 /** How much free memory is kept, and for how long if nobody needs it. */
 const FREE_BYTES_MAX = 32 * 1024 * 1024;
 const KEPT_FREE_MS = 5_000;
-
-/**
- * Lets the old generation grow to three times what is in use before V8 collects it. For the process of
- * a broker, at its start. V8's own limit is close to what is in use and counts network buffers too, so a
- * busy broker would collect its whole heap several times per second. The heap's maximum size stays.
- */
-export function collectLessOften(): void {
-  setFlagsFromString('--heap-growing-percent=200');
-}
 
 /**
  * Not zeroed. An ordinary array and not a Buffer, whose `slice` would not copy. Large ones have an

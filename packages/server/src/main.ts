@@ -7,7 +7,7 @@ import { messageOf } from '@relevo/base/errors';
 import { VERSION } from '@relevo/base/version';
 import { codecs } from '@relevo/runtime/compression';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
-import { collectLessOften } from '@relevo/runtime/memory';
+import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
@@ -41,7 +41,7 @@ export async function runBroker(
     process.stderr.write(`${messageOf(error)}\n`);
     return EXIT.configuration;
   }
-  collectLessOften();
+  adaptHeapGrowth();
   const ports = createPorts({
     logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
     describe: true,

@@ -1,0 +1,44 @@
+/**
+ * Decides how far V8's old generation grows before it is collected. V8's own limit is close to what is in use and counts
+ * network buffers too, so a busy broker would collect its whole heap several times per second. A fixed high limit would
+ * waste 100 MB in a quiet broker. The heap's maximum size is not changed.
+ */
+import { PerformanceObserver, constants } from 'node:perf_hooks';
+import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
+import { setFlagsFromString } from 'node:v8';
+
+type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
+
+/** In percent of the live heap. */
+const QUIET_GROWTH = 35;
+const BUSY_GROWTH = 300;
+/** A broker is busy after so many full collections in this time. Starting and loading state need fewer. */
+const BUSY_COLLECTIONS = 12;
+const BUSY_WITHIN_MS = 15_000;
+/** Collections are then rare again, so the broker only learns by trying whether it is still busy. */
+const BUSY_FOR_MS = 60_000;
+
+export class HeapGrowth {
+  #recentMs: number[] = [];
+  #busyUntilMs = 0;
+
+  /** Notes a full collection. Returns by how many percent the heap may grow from now on. */
+  collected(nowMs: number): number {
+    this.#recentMs = [...this.#recentMs.filter((ms) => nowMs - ms < BUSY_WITHIN_MS), nowMs];
+    if (this.#recentMs.length >= BUSY_COLLECTIONS) this.#busyUntilMs = nowMs + BUSY_FOR_MS;
+    return nowMs < this.#busyUntilMs ? BUSY_GROWTH : QUIET_GROWTH;
+  }
+}
+
+const allow = (percent: number): void => setFlagsFromString(`--heap-growing-percent=${percent}`);
+
+/** Call it once, when the process of a broker starts. */
+export function adaptHeapGrowth(): void {
+  const growth = new HeapGrowth();
+  allow(QUIET_GROWTH);
+  new PerformanceObserver((list) => {
+    for (const { detail, startTime } of list.getEntries() as Collection[]) {
+      if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR) allow(growth.collected(startTime));
+    }
+  }).observe({ entryTypes: ['gc'] });
+}
