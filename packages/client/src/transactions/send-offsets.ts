@@ -49,14 +49,12 @@ export async function sendOffsets(
   };
   try {
     await Promise.all(
-      offsets
-        .requests()
-        .map((commit) =>
-          callCoordinator(deps, {
-            ...call,
-            request: { ...producer, commit, isPermanent: offsets.isPermanent },
-          }),
-        ),
+      offsets.requests().map((commit) =>
+        callCoordinator(deps, {
+          ...call,
+          request: { ...producer, commit, isPermanent: offsets.isPermanent },
+        }),
+      ),
     );
   } catch (error) {
     throw asFenced(callError(what, error));
