@@ -63,7 +63,14 @@ export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
 /** What the owner of a log may do with its producers. */
 export type LogProducers = Pick<
   ProducerState,
-  'admit' | 'checkMarker' | 'entries' | 'entryOf' | 'isInTransaction' | 'isNew' | 'knows'
+  | 'admit'
+  | 'checkMarker'
+  | 'entries'
+  | 'entryOf'
+  | 'isInTransaction'
+  | 'isNew'
+  | 'knows'
+  | 'hasOnlyMarker'
 >;
 
 export type ProducerBatchHeader = Pick<
@@ -140,6 +147,12 @@ export class ProducerState {
   /** Whether it has appended something and has not expired. */
   knows(producerId: ProducerId): boolean {
     return this.#live(producerId, this.#monotonicMs()) !== undefined;
+  }
+
+  /** Whether only a marker is known of this epoch. Its batches may have expired before the marker came. */
+  hasOnlyMarker({ producerId, producerEpoch }: ProducerBatchHeader): boolean {
+    const entry = this.#live(producerId, this.#monotonicMs());
+    return entry?.epoch === producerEpoch && entry.batches.length === 0;
   }
 
   /** From a snapshot; in the order that `entries` gave. */
@@ -241,7 +254,7 @@ export class ProducerState {
     }
     const last = entry.batches.at(-1);
     if (batch.producerEpoch > entry.epoch || last === undefined) {
-      if (batch.baseSequence === 0) return undefined;
+      if (batch.baseSequence === 0 || this.#isAdmitted(batch)) return undefined;
       throw new LogError(
         'outOfOrderSequence',
         `${nameOf(batch)} must start a new producer epoch at sequence 0`,

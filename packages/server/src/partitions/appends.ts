@@ -347,12 +347,15 @@ export class Appends {
   /** Throws if the producer must begin again, or send earlier batches first. See `returning-producers.ts`. */
   #checkReturning(
     { name, log, leader }: Partition,
-    { goesOn }: AppendOptions,
+    { goesOn, keepsEpoch }: AppendOptions,
     header: BatchHeader,
   ): void {
     const { producerId, baseSequence } = header;
     if (goesOn !== true || baseSequence <= 0 || leader === undefined) return;
-    if (producerId === NO_PRODUCER_ID || log.producers.knows(producerId)) return;
+    const isForgotten =
+      !log.producers.knows(producerId) ||
+      (keepsEpoch === true && log.producers.hasOnlyMarker(header));
+    if (producerId === NO_PRODUCER_ID || !isForgotten) return;
     const nowMs = this.#deps.clock.monotonicMs();
     if (!this.#returning.mayGoOn(name, leader.replica.leaderEpoch, header, nowMs)) {
       const message =

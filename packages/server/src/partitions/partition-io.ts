@@ -81,6 +81,8 @@ export interface AppendOptions {
    * must repeat refused batches in their order. Default: false.
    */
   readonly goesOn?: boolean;
+  /** The producer's epoch and sequences continue after a marker (transaction.version 1). Default: false. */
+  readonly keepsEpoch?: boolean;
   /** The size limit of the batch, up to `BATCH_BYTES_MAX`. Default: `max.message.bytes` of the topic. */
   readonly maxBytes?: number | undefined;
   /**

@@ -212,6 +212,7 @@ export class Produces {
           ? PRODUCE_TIMEOUT_DEFAULT_MS
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
       goesOn: request.goesOn === true,
+      keepsEpoch: request.verifyOnly === true,
     };
     const { transactionalId = '' } = request;
     if (transactionalId === '' || this.#transactional === undefined) {

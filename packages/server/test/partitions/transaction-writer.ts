@@ -36,6 +36,11 @@ export class TransactionWriter {
     this.at = { topicId: world.topicId('orders'), partition: 0 };
   }
 
+  /** As if the log had forgotten so many records of this producer. */
+  skipSequences(count: number): void {
+    this.#sequence += count;
+  }
+
   get leader(): PartitionIo {
     return this.#world.broker(this.#world.state('orders').leader).manager;
   }

@@ -66,6 +66,22 @@ describe('a batch that begins a transaction', () => {
     }),
   );
 
+  test.each([
+    { keepsEpoch: true, answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
+    {
+      keepsEpoch: false,
+      answers: ['OUT_OF_ORDER_SEQUENCE_NUMBER', 'OUT_OF_ORDER_SEQUENCE_NUMBER'],
+    },
+  ])('continues forgotten sequences after a marker: $keepsEpoch', ({ keepsEpoch, answers }) =>
+    scenario(async (writer, world) => {
+      writer.skipSequences(6);
+      await writer.marker({ result: 'abort', transactionVersion: 1 });
+      const first = await writer.send('a', { goesOn: true, keepsEpoch });
+      await world.world.sleep(300);
+      expect([first, await writer.send('a', { goesOn: true, keepsEpoch })]).toEqual(answers);
+    })(),
+  );
+
   test('is refused until all brokers know transactions', () =>
     withOrders([1], async (world, client) => {
       const writer = new TransactionWriter(world, (await client.producer(1)).producerId);
