@@ -16,8 +16,8 @@ import { Worker } from 'node:worker_threads';
 const SOCKET = '.lock.socket';
 /** How many stale sockets in a row are removed; each was left by a process that died in the meantime. */
 const ATTEMPTS_MAX = 5;
-/** The kernel normally accepts or refuses a local connection at once. */
-const ANSWER_MS = 2000;
+/** The kernel answers at once, but a busy machine can need seconds to start the thread that asks. */
+const ANSWER_MS = 30_000;
 
 export interface LockSocket {
   release(): void;
