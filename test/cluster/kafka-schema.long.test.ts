@@ -88,7 +88,9 @@ function differencesOf(ours: SchemaMessage, theirs: SchemaMessage): string[] {
         'tag',
         'nullableVersions',
       ] as const) {
-        compare(at, what, own[what], field[what]);
+        // Kafka may leave out the versions of a tagged field.
+        const implied = what === 'versions' ? field.taggedVersions : undefined;
+        compare(at, what, own[what], field[what] ?? implied);
       }
       compare(at, 'default', own.default ?? '', field.default ?? '');
       fields(at, structOf(ours, own), structOf(theirs, field));
