@@ -64,6 +64,12 @@ export class DiskError extends Error {
     this.code = code;
     this.path = path;
   }
+
+  /** The process has too many open files. That says nothing about this file. */
+  get lacksDescriptors(): boolean {
+    const errno = (this.cause as { code?: unknown } | undefined)?.code;
+    return errno === 'EMFILE' || errno === 'ENFILE';
+  }
 }
 
 /**

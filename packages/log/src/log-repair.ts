@@ -88,6 +88,13 @@ export class LogRepair {
       .sort(byStart);
   }
 
+  /** Throws within a damaged segment: a truncation takes the new end and the producers from unchecked headers. */
+  beforeTruncatingTo(offset: Offset): void {
+    const segment = this.#host.segments.of(offset);
+    if (offset <= segment.baseOffset || this.#damaged?.has(segment) !== true) return;
+    throw new LogError('corrupt', `${segment.path(LOG_SUFFIX)} is damaged and not yet repaired`);
+  }
+
   /** Step 1: no more records go into a damaged file. Rejects with a LogError. */
   async seal(): Promise<void> {
     this.#host.health.assertOnline();

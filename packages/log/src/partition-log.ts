@@ -596,6 +596,7 @@ export class PartitionLog {
     }
     const from = this.#endOffset;
     try {
+      this.repair.beforeTruncatingTo(offset);
       this.compaction.beforeTruncatingTo(offset);
       const end = this.#segments.of(offset).endBelow(offset);
       // The file that permits synced records to be missing is in the log's directory, so that must

@@ -199,13 +199,22 @@ test('records that are truncated during a repair do not come back', async () => 
   const truncating: RepairPeer = {
     isInSync: true,
     read: (from) => {
-      log.truncateTo(at(23));
+      log.truncateTo(at(20));
       return peer.log.repair.read(from);
     },
   };
   expect(await repair(log, truncating)).toEqual([{ kind: 'interrupted' }]);
-  expect(await repair(log, peerOf(peer))).toMatchObject([{ kind: 'repaired' }]);
-  expect(await readAll(log)).toEqual((await readAll(peer.log)).slice(0, 23));
+  expect(await repair(log, peerOf(peer))).toEqual([]);
+  expect(await readAll(log)).toEqual((await readAll(peer.log)).slice(0, 20));
+});
+
+test('a damaged header does not make a truncation cut too much', async () => {
+  const { disk, log } = await replica();
+  // The base offset of record 22.
+  disk.flipBit(fileOf(20), 2 * SIZE + 7, 0);
+  await scrub(log);
+  expect(() => log.truncateTo(at(23))).toThrow('is damaged and not yet repaired');
+  expect(disk.contents(fileOf(20))).toHaveLength(5 * SIZE);
 });
 
 test.each(['partition.metadata', 'leader-epoch-checkpoint'])(

@@ -172,12 +172,12 @@ export class Repairs {
   }
 
   #obstacle({ partition, log }: Repair): string | undefined {
-    const [first] = log.repair.missing;
+    const last = log.repair.missing.at(-1);
     const inSync = this.#peers.filter(({ isInSync }) => isInSync);
-    if (first === undefined || inSync.length === 0) return undefined;
+    if (last === undefined || inSync.length === 0) return undefined;
     if (inSync.some(({ state }) => state === 'tooOld')) return 'other brokers run an older version';
     // The followers could never get past these records.
-    const blocks = partition.leader !== undefined && first.from >= partition.highWatermark;
+    const blocks = partition.leader !== undefined && last.from >= partition.highWatermark;
     return blocks ? 'the damaged records were not replicated yet' : undefined;
   }
 

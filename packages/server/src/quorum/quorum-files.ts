@@ -81,6 +81,7 @@ export function isReadable(read: () => unknown): boolean {
   try {
     return read() !== undefined;
   } catch (error) {
+    if (error instanceof DiskError && error.lacksDescriptors) throw error;
     const kinds = [LogError, DiskError, RangeError, SyntaxError, BytesError];
     if (kinds.some((kind) => error instanceof kind)) return false;
     throw error;

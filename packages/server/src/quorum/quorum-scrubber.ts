@@ -8,6 +8,7 @@
  * After a crash before that, the start finds the damage (`voter-directory.ts`).
  */
 import { messageOf } from '@relevo/base/errors';
+import { DiskError } from '@relevo/base/ports';
 import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
 import { isFull } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
@@ -65,6 +66,10 @@ export class QuorumScrubber {
         await this.#readLog();
         await this.#dropDamaged();
       } catch (error) {
+        if (error instanceof DiskError && error.lacksDescriptors) {
+          logger.warn('skipped a scrub of the quorum: raise the limit of open files', {});
+          continue;
+        }
         if (!isFull(error)) return onFailure(error);
         logger.error('no room to repair a damaged file of the quorum: free some space', {
           why: messageOf(error),
