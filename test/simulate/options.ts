@@ -27,8 +27,10 @@ export const USAGE = `npm run simulate -- [options]
   --json FILE      writes the figures
   --compare NODE   runs each seed with this Node.js binary too, and compares the trace hashes;
                    default: one seed of every scenario
-  --repin          runs each mutation with its seed, and replaces seeds in MUTATIONS.md that no
-                   longer catch theirs; --mutation, --scenario and --seeds limit the search`;
+  --kept           runs the seeds that once found a bug
+  --mutations      runs each mutation with its seed from MUTATIONS.md
+  --repin          does the same, and replaces the seeds that no longer catch their mutation;
+                   --mutation, --scenario and --seeds limit the search`;
 
 export interface Options {
   readonly job: Omit<Job, 'seed'>;
@@ -41,6 +43,8 @@ export interface Options {
   readonly bail: boolean;
   readonly shrink: boolean;
   readonly verbose: boolean;
+  readonly kept: boolean;
+  readonly mutations: boolean;
   readonly repin: boolean;
   readonly compare: string | undefined;
   readonly json: string | undefined;
@@ -59,10 +63,12 @@ export function readOptions(args: string[]): Options {
     options: {
       ...{ scenario: TEXT, profile: TEXT, mutation: TEXT, plan: TEXT, json: TEXT, compare: TEXT },
       ...{ seed: TEXT, seeds: TEXT, from: TEXT, minutes: TEXT, jobs: TEXT },
-      ...{ bail: FLAG, shrink: FLAG, coverage: FLAG, verbose: FLAG, repin: FLAG },
+      ...{ bail: FLAG, shrink: FLAG, coverage: FLAG, verbose: FLAG },
+      ...{ kept: FLAG, mutations: FLAG, repin: FLAG },
     },
   });
-  const { seed, profile, mutation, shrink, verbose, repin, compare, json } = values;
+  const { seed, profile, mutation, shrink, verbose, kept, mutations, repin, compare, json } =
+    values;
   const scenario = scenarioOf(values.scenario, profile);
   if (!isScenario(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
   if (mutation !== undefined && !isMutation(mutation))
@@ -82,7 +88,7 @@ export function readOptions(args: string[]): Options {
   const transcript = seed === undefined ? undefined : verbose ? 'full' : 'short';
   return {
     job: { scenario, profile, mutation, plan, transcript, hasCoverage: values.coverage },
-    ...{ seed, minutes, shrink, verbose, repin, compare, json },
+    ...{ seed, minutes, shrink, verbose, kept, mutations, repin, compare, json },
     isScenarioGiven: (values.scenario ?? profile) !== undefined,
     from: values.from === 'random' ? randomInt(1, 2 ** 31) : count('from', values.from ?? 1),
     seeds: count('seeds', values.seeds ?? seeds),

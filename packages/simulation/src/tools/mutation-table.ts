@@ -49,13 +49,14 @@ export const withSeed = (page: string, mutation: Mutation, seed: number): string
   );
 
 /**
- * A seed that fails with the mutation as the row says, and passes without it: that of the row, or else the lowest one.
+ * A seed that fails with the mutation as the row says, and passes without it: that of the row, or else the lowest one
+ * up to `seedsMax`.
  * Rejects if there is none, or if the seed also fails without the mutation.
  */
 export async function catchingSeed(
   row: MutationRow,
   run: RunJob,
-  seedsMax: number = SEEDS_MAX,
+  seedsMax: number,
 ): Promise<number> {
   const { mutation, scenario, profile, says } = row;
   let other = '';
@@ -68,5 +69,6 @@ export async function catchingSeed(
     if (plain.failure === undefined) return seed;
     throw new Error(`${scenario} fails without the mutation too: ${plain.failure.message}`);
   }
-  throw new Error(`none of ${seedsMax} seeds of ${scenario} fails with ${String(says)}${other}`);
+  const tried = seedsMax === 0 ? `seed ${row.seed}` : `seeds 1 to ${seedsMax}`;
+  throw new Error(`${scenario}, ${tried}: no failure matches ${String(says)}${other}`);
 }

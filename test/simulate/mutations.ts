@@ -1,4 +1,4 @@
-/** `--repin`: replaces the seeds in MUTATIONS.md that a change of timing has made useless. */
+/** `--mutations` runs each row of MUTATIONS.md. `--repin` also replaces the seeds that a change of timing has made useless. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import { catchingSeed, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
@@ -8,7 +8,8 @@ import { inWorkers } from './workers.ts';
 const PAGE = 'packages/simulation/MUTATIONS.md';
 
 /** Returns whether every mutation is caught. Writes each new seed at once, so it may be interrupted. */
-export async function repin({ job, isScenarioGiven, jobs, seeds }: Options): Promise<boolean> {
+export async function runMutations(options: Options): Promise<boolean> {
+  const { job, isScenarioGiven, jobs, repin } = options;
   const rows = mutationRows(readFileSync(PAGE, 'utf8'))
     .filter(({ mutation }) => job.mutation === undefined || mutation === job.mutation)
     .filter(({ scenario }) => !isScenarioGiven || scenario === job.scenario);
@@ -16,7 +17,7 @@ export async function repin({ job, isScenarioGiven, jobs, seeds }: Options): Pro
   await inWorkers(jobs, rows.values(), async (row, run) => {
     const name = row.mutation.padEnd(36);
     try {
-      const seed = await catchingSeed(row, run, seeds);
+      const seed = await catchingSeed(row, run, repin ? options.seeds : 0);
       if (seed !== row.seed)
         writeFileSync(PAGE, withSeed(readFileSync(PAGE, 'utf8'), row.mutation, seed));
       console.log(`${name} seed ${seed}${seed === row.seed ? '' : `, was ${row.seed}`}`);
@@ -26,5 +27,7 @@ export async function repin({ job, isScenarioGiven, jobs, seeds }: Options): Pro
     }
   });
   console.log(`${caught} of ${rows.length} matching mutations in ${PAGE} are caught`);
+  if (caught < rows.length && !repin)
+    console.log('after a change of timing, "npm run simulate -- --repin" finds new seeds');
   return caught > 0 && caught === rows.length;
 }
