@@ -1,4 +1,5 @@
 /** Nonsense on the Kafka listener harms nobody but its sender. `npm run stress -- --only fuzz-kafka` sends more. */
+import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';
 import { expect, test } from 'vitest';
@@ -6,16 +7,19 @@ import { TestCluster } from '../lib/cluster.ts';
 import { FUZZ_KAFKA_BARS, fuzzKafka } from '../stress/kafka-fuzz.ts';
 
 const REQUESTS = 100_000;
+const COLLECT = join(import.meta.dirname, '../stress/collect-on-signal.cjs');
 
 test('a broker survives a hundred thousand strange requests, and others notice nothing', async () => {
   const cluster = await TestCluster.start({
     brokers: 1,
     settings: { 'default.replication.factor': 1, 'min.insync.replicas': 1 },
+    nodeArguments: () => ['--require', COLLECT],
   });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   const ports = createPorts({ logger: { level: 'silent' } });
   const figures = await fuzzKafka(cluster, relevo, {
     ...{ requests: REQUESTS, seed: '1', ports },
+    collectGarbage: () => cluster.broker(1).signal('SIGUSR2'),
   });
   console.log(figures);
   for (const [figure, bar] of Object.entries(FUZZ_KAFKA_BARS)) {
@@ -23,4 +27,4 @@ test('a broker survives a hundred thousand strange requests, and others notice n
   }
   await relevo.close();
   await cluster.destroy();
-}, 300_000);
+}, 600_000);

@@ -54,12 +54,14 @@ export interface KafkaFuzzOptions {
   readonly seed: string;
   /** For the well-behaved clients. */
   readonly ports: Ports;
+  /** Makes the brokers collect their garbage. Default: the run waits for minutes until they do. */
+  readonly collectGarbage?: () => void;
 }
 
 export async function fuzzKafka(
   cluster: TestCluster,
   relevo: Relevo,
-  { requests: wanted, seed, ports }: KafkaFuzzOptions,
+  { requests: wanted, seed, ports, collectGarbage }: KafkaFuzzOptions,
 ): Promise<Figures> {
   const addresses = cluster.brokers.map(({ kafkaAddress }) => kafkaAddress);
   const prng = new Prng(seed);
@@ -102,6 +104,7 @@ export async function fuzzKafka(
   isOver = true;
   await Promise.all(crawling);
   const { anomalies, acknowledgedMs, failed } = await healthy.stop();
+  collectGarbage?.();
   const over = await memoryOver(cluster, before ?? []);
   const lost = cluster.brokers.filter(({ pid, running }, at) => !running || pid !== pids[at]);
   const open = await connectionsLeft(cluster, connectionsBefore);
