@@ -512,6 +512,15 @@ export class ApiError extends Error {
   }
 }
 
-/** The message of any thrown value. */
-export const messageOf = (thrown: unknown): string =>
-  thrown instanceof Error ? thrown.message : String(thrown);
+/** The message of any thrown value. Applications can throw anything, even what has no text. */
+export function messageOf(thrown: unknown): string {
+  try {
+    // Node.js fails like this if no address of a host can be reached.
+    if (thrown instanceof AggregateError && thrown.message === '')
+      return thrown.errors.map(messageOf).join('; ');
+    const message: unknown = thrown instanceof Error ? thrown.message : thrown;
+    return String(message);
+  } catch {
+    return Object.prototype.toString.call(thrown);
+  }
+}

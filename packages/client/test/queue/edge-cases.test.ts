@@ -117,3 +117,20 @@ test(
     expect(scene.started).toHaveLength(6);
   }),
 );
+
+test.for([
+  ['an object without a prototype', Object.create(null), '[object Object]'],
+  ['an error whose message is no text', Object.assign(new Error(), { message: 404 }), '404'],
+  ['the errors of a host with two addresses', new AggregateError(['v4', 'v6']), 'v4; v6'],
+] satisfies [string, unknown, string][])(
+  'a handler that throws %s fails its job, not its worker',
+  ([, thrown, error]) =>
+    queueScenario(async (scene) => {
+      const receipt = await scene.client.producer().send({ topic: 'jobs', value: '' });
+      scene.work(await scene.worker('a'), () => Promise.reject(thrown));
+      expect(await scene.queues.waitForJob('crew', receipt)).toMatchObject({
+        state: 'failed',
+        error,
+      });
+    })(),
+);
