@@ -23,6 +23,8 @@ import type { JobReceipt } from './queues-admin-types.ts';
 /** A redrive that is killed holds back read_committed readers for this long, unless another one starts. */
 const TRANSACTION_TIMEOUT_MS = 30_000;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
+/** The batches are small, because a compressed one is not split if its topic refuses it. */
+const COMPRESSED = { compression: 'gzip', batchBytes: 1024 } as const;
 
 type Bytes = Uint8Array | null;
 export type NewJob = ProducerRecord<Bytes, Bytes>;
@@ -42,7 +44,15 @@ export class RedriveWriter {
   readonly #preparer: RecordPreparer<Bytes, Bytes>;
   readonly #transactor: Transactor;
 
-  constructor(queue: string, { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions, deps: LinkDeps) {
+  constructor(
+    queue: string,
+    {
+      timeoutMs = TIMEOUT_MS,
+      signal,
+      compresses,
+    }: AdminCallOptions & { readonly compresses: boolean },
+    deps: LinkDeps,
+  ) {
     this.#queue = queue;
     this.#group = `${queue}.redrive`;
     this.#timeoutMs = timeoutMs;
@@ -52,6 +62,7 @@ export class RedriveWriter {
     const producer = producerSettings({
       deliveryTimeoutMs: timeoutMs,
       maxRecordBytes: BATCH_BYTES_MAX,
+      ...(compresses && COMPRESSED),
     });
     this.#transactor = new Transactor(
       {

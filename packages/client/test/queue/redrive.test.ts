@@ -67,3 +67,20 @@ test(
     expect(await queues.redrive('crew')).toMatchObject({ redriven: 3 });
   }),
 );
+
+test(
+  'a job that fits its topic only when it is compressed is sent back, and so are the others',
+  queueScenario(async (scene) => {
+    const { client, world } = scene;
+    await client.admin.alterTopicConfig({ topic: 'jobs', set: { 'max.message.bytes': 2000 } });
+    const values = ['before', 'x'.repeat(20_000), 'after'];
+    const producer = client.producer({ compression: 'gzip' });
+    for (const value of values) await producer.send({ topic: 'jobs', partition: 0, value });
+    const worker = await scene.worker('a', { deadLetterTopic: 'failed' });
+    scene.work(worker, (job) => (scene.started.length <= 3 ? job.reject() : undefined));
+    await world.sleep(2_000);
+    expect(await scene.queues.redrive('crew')).toMatchObject({ redriven: 3 });
+    await world.sleep(1_000);
+    expect(scene.started.map(({ job }) => job.value)).toEqual([...values, ...values]);
+  }),
+);
