@@ -111,7 +111,11 @@ export class QueueWorld {
 
 /** The topic "jobs" has two partitions, and "failed" has one. One broker is faster than three. */
 export const queueScenario =
-  (run: (scene: QueueWorld) => Promise<void>, brokers: 1 | 3 = 1) =>
+  (
+    run: (scene: QueueWorld) => Promise<void>,
+    brokers: 1 | 3 = 1,
+    more: Readonly<Record<string, string>> = {},
+  ) =>
   async (): Promise<void> => {
     const world = new World({ seed: 7, limitMs: 300_000 });
     await world.run(async () => {
@@ -122,6 +126,7 @@ export const queueScenario =
         'share.coordinator.state.topic.num.partitions': '1',
         'default.replication.factor': String(brokers),
         'min.insync.replicas': brokers === 1 ? '1' : '2',
+        ...more,
       };
       const cluster = new SimulatedCluster(world, { brokers, settings: () => settings });
       cluster.bootAll();

@@ -39,7 +39,7 @@ import type { ShareRules } from './share-rules.ts';
 import type { Acknowledgement, AcquiredRange, OffsetRange } from './share-types.ts';
 import { UnfinishedJobs } from './unfinished-jobs.ts';
 
-/** With order per key, members have this long to notice that the locks of the last leader have ended. */
+/** With order per key, members have at least this long to notice that the locks of the last leader have ended. */
 const TAKEOVER_MS = 3_000;
 /** Long ranges fail in parts of this size, so that no write gets too large. */
 const FAILED_PART_RECORDS = 64;
@@ -82,10 +82,15 @@ export class SharePartition {
     this.#count = count;
   }
 
-  restore({ window, deadLetters }: OpenedState, logEndOffset: number, now: Now): void {
+  /** `graceMs`: a member that hears nothing from its leader goes on for up to this long. */
+  restore(
+    { window, deadLetters }: OpenedState,
+    { logEndOffset, graceMs }: { readonly logEndOffset: number; readonly graceMs: number },
+    now: Now,
+  ): void {
     const { jobs } = this;
     const { isOrderedByKey, lockDurationMs } = this.#rules;
-    const waitMs = isOrderedByKey ? Math.min(TAKEOVER_MS, lockDurationMs) : 0;
+    const waitMs = isOrderedByKey ? Math.min(Math.max(TAKEOVER_MS, graceMs), lockDurationMs) : 0;
     this.#nextExpiryMs = now.monotonicMs + waitMs;
     for (const range of window.ranges) {
       const wasHeld = range.state === 'acquired';

@@ -79,7 +79,7 @@ export class ShareRig {
     this.core = new SharePartition(this.#rules, () => undefined);
     for (const page of this.call('pages', { ...this.#writer, fromPage: 0 }))
       this.core.jobs.delayed.load(page);
-    this.core.restore(state, this.#log.nextOffset, this.now);
+    this.core.restore(state, { logEndOffset: this.#log.nextOffset, graceMs: 0 }, this.now);
     if (this.#rules.isOrderedByKey) learnKeys(this.core.jobs, 0, this.#log);
     this.core.scan(this.#log, this.now);
     return this.core;

@@ -44,6 +44,7 @@ export function createShares(
     ...nodeDeps,
     coordinators,
     settingsOf: (group) => shareSettingsOf(nodeDeps.image(), group, defaults),
+    graceMs: config['group.consumer.disconnect.grace.ms'],
     deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
     cache: new BatchCache(),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),

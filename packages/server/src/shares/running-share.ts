@@ -265,7 +265,11 @@ export class RunningShare {
       this.close();
       return this.#whyClosed;
     }
-    this.#core.restore(state, led.logEndOffset, nowOf(deps));
+    this.#core.restore(
+      state,
+      { logEndOffset: led.logEndOffset, graceMs: deps.graceMs },
+      nowOf(deps),
+    );
     this.#state = 'serving';
     this.#readAhead();
     this.#tick();

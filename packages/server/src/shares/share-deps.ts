@@ -25,6 +25,8 @@ export interface ShareDeps extends Pick<
   readonly producerIds: Pick<ProducerIds, 'take'>;
   readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;
+  /** `group.consumer.disconnect.grace.ms`. */
+  readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
   readonly deadLetterTopics: DeadLetterTopics;
