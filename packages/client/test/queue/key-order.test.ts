@@ -28,3 +28,22 @@ test(
     { 'group.consumer.disconnect.grace.ms': '8000' },
   ),
 );
+
+test(
+  'a worker that is cut off together with its leader stops before the next leader hands out its key',
+  queueScenario(async (scene) => {
+    const { cluster, world } = scene;
+    const { held, other, leader } = await holdKey(scene);
+    const next = other.next();
+    await world.sleep(500);
+    const inside = ['a', cluster.hosts[leader] ?? ''];
+    for (const one of inside) {
+      for (const host of ['b', ...cluster.hosts].filter((each) => !inside.includes(each))) {
+        world.network.setBlocked(one, host, true);
+        world.network.setBlocked(host, one, true);
+      }
+    }
+    await next;
+    expect(held.signal.aborted).toBe(true);
+  }, 3),
+);

@@ -36,6 +36,8 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   /** When the last request arrived, and what the worker's clock showed then at least. */
   #heardMs = 0;
   #workerMs = -Infinity;
+  /** The clock in the last message. The worker keeps its jobs for most of the grace period from then. */
+  #vouchedMs = 0;
   #unanswered = 0;
   #isBlocked = false;
   #isPaused = false;
@@ -199,8 +201,11 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#outbox = undefined;
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
     const settings = this.#deps.queues.settings.of(this.#holder.group);
+    // If another broker may lead already, the worker must stop before that one hands out its keys.
+    if (settings.ordering !== 'key' || this.#deps.partitions.hasLease())
+      this.#vouchedMs = this.#workerClockMs();
     const hasRoom = this.#call.stream.send({
-      clockMs: this.#workerClockMs(),
+      clockMs: this.#vouchedMs,
       lockMs: settings.recordLockDurationMs,
       attemptsMax: settings.deliveryCountLimit,
       graceMs: this.#holders.graceMs,

@@ -16,7 +16,7 @@ import type { JobAction } from '@relevo/rpc/work/held-job';
 import type { GroupHost } from '../../../coordinators/group-host.ts';
 import type { Standing } from '../../../lifecycle/standing.ts';
 import type { NodeDeps } from '../../../node-types.ts';
-import type { Refusal } from '../../../partitions/partition-io.ts';
+import type { PartitionIo, Refusal } from '../../../partitions/partition-io.ts';
 import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import type { ShareIo } from '../../../shares/share-io.ts';
 
@@ -27,6 +27,7 @@ export interface QueueDoorDeps extends Pick<
   readonly nodeId: number;
   readonly image: () => ClusterImage;
   readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly partitions: Pick<PartitionIo, 'hasLease'>;
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
   readonly queues: QueueAdmin;
