@@ -30,7 +30,7 @@ export class ReceiptPrinter {
   async failure(): Promise<CommandError | undefined> {
     if (!(await this.#out.written())) {
       return new CommandError(
-        'stdout does not accept the receipts; some are missing, and the rest of the input was not sent',
+        'cannot write the receipts to stdout; some are missing, and the rest of the input was not sent',
       );
     }
     if (this.#withoutToken === 0) return undefined;

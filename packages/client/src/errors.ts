@@ -32,7 +32,7 @@ export const OWN_ERRORS: Readonly<Record<OwnErrorCode, string>> = {
   SERIALIZATION_FAILED: 'a key or value could not be serialized or deserialized',
   CORRUPT_RECORDS: 'fetched records do not match their checksum or cannot be decompressed',
   TRANSACTION_ABORTED: 'the transaction timed out, or the cluster aborted it; it can be run again',
-  HANDLER_FAILED: 'a callback failed, or all attempts of a handler that has no dead-letter topic',
+  HANDLER_FAILED: 'a callback failed, or a handler without a dead-letter topic ran out of attempts',
 };
 
 export interface RelevoErrorMore extends ErrorOptions {

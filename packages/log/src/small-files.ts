@@ -12,7 +12,7 @@ export async function repairSmallFiles(
   { disk, logger, epochFile }: PartitionLogDeps & { readonly epochFile: EpochFile },
 ): Promise<void> {
   const repaired = (name: string): void =>
-    logger.warn('wrote a damaged file again', { path: `${directory}/${name}` });
+    logger.warn('repaired a damaged file', { path: `${directory}/${name}` });
   try {
     if (readTopicId(disk, directory) !== topicId) {
       replaceFileNow(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));

@@ -63,7 +63,7 @@ export class TransactionCalls<Key, Value> {
   checkOutside(): void {
     if (!this.#scope.isInside) return;
     const message =
-      'the function of a transaction cannot send with its producer, or begin another transaction; use tx.send, or a second producer';
+      'producer.send and producer.transaction cannot be called inside a transaction of the same producer; use tx.send, or a second producer';
     throw new RelevoError('INVALID_ARGUMENT', message);
   }
 

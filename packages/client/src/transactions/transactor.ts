@@ -93,7 +93,7 @@ export class Transactor {
   run<Result>(request: TransactionRequest<Result>): Promise<Result> {
     if (this.#waiting >= WAITING_MAX) {
       request.offsets?.failed?.();
-      const message = `${WAITING_MAX} transactions wait for their turn; await them, or use more producers`;
+      const message = `${WAITING_MAX} transactions are already waiting; await them, or use more producers`;
       return Promise.reject(new RelevoError('BUFFER_FULL', message));
     }
     this.#waiting++;

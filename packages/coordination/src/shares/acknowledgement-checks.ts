@@ -20,7 +20,7 @@ export function whyInvalid(acknowledgements: readonly Acknowledgement[]): string
     const data = dataOf(each);
     if (data === undefined) continue;
     if (lastOffset > firstOffset) {
-      return `offsets ${firstOffset} to ${lastOffset} have one result or progress: send one for each job`;
+      return `offsets ${firstOffset} to ${lastOffset} cannot share a result or progress: send one for each job`;
     }
     if (data.length > JOB_RESULT_BYTES_MAX) {
       return `the result or progress of offset ${firstOffset} has ${data.length} bytes: use at most ${JOB_RESULT_BYTES_MAX}`;

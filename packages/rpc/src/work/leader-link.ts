@@ -364,4 +364,4 @@ const lostLock = (why: string): JobFailure => ({
   message: `its lock was lost: ${why}; another worker may get the job`,
 });
 
-const EXPIRED_UNSENT = lostLock('it expired before the leader could take the acknowledgement');
+const EXPIRED_UNSENT = lostLock('it expired before the acknowledgement reached the leader');

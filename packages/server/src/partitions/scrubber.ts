@@ -120,7 +120,7 @@ export class Scrubber {
     this.#checkpointsDueMs = clock.monotonicMs() + this.#options.intervalMs;
     try {
       for (const path of await directory.repairCheckpoints()) {
-        logger.warn('wrote a damaged file again', { path });
+        logger.warn('repaired a damaged file', { path });
       }
     } catch (error) {
       if (!this.#closed) logger.error('could not write checkpoints', { why: messageOf(error) });

@@ -187,7 +187,10 @@ const idOf = (group: string, { topicId, partition }: PartitionAddress): SharePar
 
 function checkOffset(offset: number): void {
   if (Number.isSafeInteger(offset) && offset >= 0) return;
-  throw new ApiError('INVALID_REQUEST', `${offset} is not an offset: use a whole number from 0`);
+  throw new ApiError(
+    'INVALID_REQUEST',
+    `${offset} is not a valid offset: use a whole number, 0 or greater`,
+  );
 }
 
 function throwIfRefused(refusal: Refusal | undefined): void {

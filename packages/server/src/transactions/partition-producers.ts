@@ -157,7 +157,7 @@ export class PartitionProducers {
     const firstOffset = producer.transaction?.firstOffset;
     const live = (await transactionAdmin.openOf([producerId])).get(producerId);
     if (live !== undefined && hasPartition(live, named)) {
-      const message = `the transaction at offset ${firstOffset} of ${name} does not hang: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
+      const message = `the transaction at offset ${firstOffset} of ${name} is not hanging: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
     // It may have ended meanwhile, and the producer may have started another one.

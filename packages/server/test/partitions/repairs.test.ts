@@ -113,6 +113,6 @@ test('a damaged checkpoint is written again', () =>
     const { disk } = world.process(1);
     const before = disk.contents(path).join();
     disk.flipBit(path, 6, 0);
-    await untilLogged(world, 1, 'wrote a damaged file again');
+    await untilLogged(world, 1, 'repaired a damaged file');
     expect(disk.contents(path).join()).toBe(before);
   }));

@@ -153,7 +153,7 @@ test('only a transaction that hangs can be aborted in one partition', () =>
         ),
       );
     expect(await abort(1, 0)).toMatch(
-      /^INVALID_TXN_STATE: .*does not hang: it belongs to "payments"/,
+      /^INVALID_TXN_STATE: .*is not hanging: it belongs to "payments"/,
     );
     expect(await abort(2, 7)).toMatch(/^INVALID_TXN_STATE: orders-2 has no open transaction/);
     expect(await abort(2, 0)).toBe('acknowledged');

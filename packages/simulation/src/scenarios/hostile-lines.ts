@@ -13,7 +13,7 @@ const OWN_DAMAGE: ReadonlySet<string> = new Set([
   OFFLINE,
   'a log is damaged: repairing it from other replicas',
   'repaired a damaged file of the quorum',
-  'wrote a damaged file again',
+  'repaired a damaged file',
   'a damaged replica stays in use: no other replica can replace it',
   'a follower needs records that are damaged here',
   'this voter has lost its quorum log and has stopped voting',

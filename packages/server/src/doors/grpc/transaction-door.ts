@@ -69,7 +69,7 @@ function adminRoutes({ transactionAdmin, partitionProducers }: TransactionServic
 
 function checkState(state: string): void {
   if (isTransactionState(state)) return;
-  const message = `"${state.slice(0, 100)}" is not a state of transactions: use ${TRANSACTION_STATES.join(', ')}`;
+  const message = `"${state.slice(0, 100)}" is not a valid transaction state: use ${TRANSACTION_STATES.join(', ')}`;
   throw new ApiError('INVALID_REQUEST', message);
 }
 

@@ -76,7 +76,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       if (feed === undefined) {
         throw new ApiError(
           'INVALID_REQUEST',
-          `there is credit for topic ${topic}, but the last index is ${this.#feeds.length - 1}`,
+          `the credit has the topic index ${topic}, but the highest valid index is ${this.#feeds.length - 1}`,
         );
       }
       feed.changeCredit(change);
@@ -115,7 +115,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   #holderOf(open: OpenLeaderWork | undefined): ShareMember {
     if (open === undefined && this.#holder !== undefined) return this.#holder;
     if (open === undefined || this.#holder !== undefined) {
-      throw new ApiError('INVALID_REQUEST', 'the first message must have `open`, and no other one');
+      throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
     }
     const image = this.#deps.image();
     if (image.index < open.metadataVersion) {

@@ -77,7 +77,7 @@ export class QueueMember {
     if (topic === '') return;
     this.#deps.queues.checkStart({ topic, partition: 0, startOffset: 0 });
     if (!topics.includes(topic)) return;
-    const message = `the queue reads "${topic}", so failed jobs would come again for ever: use another dead-letter topic`;
+    const message = `the queue reads "${topic}", so failed jobs would be redelivered forever: use another dead-letter topic`;
     throw new ApiError('INVALID_CONFIG', message);
   }
 

@@ -52,7 +52,7 @@ export class RelayStream implements QueueStream<WorkRequest> {
     if ((subscribe === undefined) === (this.#member === undefined)) {
       throw new ApiError(
         'INVALID_REQUEST',
-        'the first message must have `subscribe`, and no other one',
+        'send `subscribe` in the first message, and only there',
       );
     }
     checkCount('acknowledgements', acknowledgements.length, WORKER_JOBS_MAX);

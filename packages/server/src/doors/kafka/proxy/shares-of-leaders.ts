@@ -87,7 +87,7 @@ export class SharesOfLeaders implements ShareSource {
 
   acknowledge(request: AcknowledgeRequest, answer: (refusal: Refusal | undefined) => void): void {
     this.#acknowledge(this.#leaderOf(request.at), request).then(answer, (error: unknown) => {
-      const message = `the leader may or may not have got the acknowledgement: ${messageOf(error)}`;
+      const message = `it is unknown whether the leader received the acknowledgement: ${messageOf(error)}`;
       answer({ code: 'REQUEST_TIMED_OUT', message });
     });
   }
