@@ -71,7 +71,7 @@ test('describe shows who reads what, and names the record where a partition is s
 test('describe --why says in sentences who has each partition and what moved it', () => {
   const text = whyText(GROUP, NOW_MS, NO_STYLE);
   expect(text).toContain(
-    'orders-0: shop-5f0c1c7e has it since 14:29:00 (1 min 0 s): member billing-2 left',
+    'orders-0: shop-5f0c1c7e has had it since 14:29:00 (1 min 0 s): member billing-2 left',
   );
   expect(text).toContain('orders-2: nobody has it');
   expect(text).toContain('14:29:00  member billing-2 left: 1 partition moved, took 1.3 s');

@@ -64,5 +64,5 @@ test('produce fails if nobody takes the receipts', async () => {
   const stdout = new Writable({ write: (_chunk, _encoding, done) => done(broken) });
   const { exitCode, stderr } = await relevo('produce orders --receipts', 'a\n', { stdout });
   expect(exitCode).toBe(1);
-  expect(stderr).toContain('does not accept the receipts');
+  expect(stderr).toContain('cannot write the receipts');
 });

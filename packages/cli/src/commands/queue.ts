@@ -210,7 +210,7 @@ async function alter(
   { config: set, unset }: { config: Settings; unset: readonly string[] },
 ): Promise<void> {
   if (Object.keys(set).length + unset.length === 0) {
-    throw usageError('say what to change, with --config KEY=VALUE or --unset KEY');
+    throw usageError('nothing to change; use --config KEY=VALUE or --unset KEY');
   }
   const settings = await (await connect()).admin.queues.alter({ group, set, unset });
   out.result({ group, settings }, () => settingsTable(settings, out.style));

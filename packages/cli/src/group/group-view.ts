@@ -161,7 +161,7 @@ export function whyText(group: DescribedGroup, nowMs: number, style: Style): str
     const where = style.bold(partitionKey(at));
     const because = reason === '' ? '' : `: ${named(reason, names)}`;
     if (memberId === undefined) return `${where}: nobody has it${because}`;
-    return `${where}: ${nameFor(memberId)} has it since ${sinceText(assignedMs, nowMs)}${because}`;
+    return `${where}: ${nameFor(memberId)} has had it since ${sinceText(assignedMs, nowMs)}${because}`;
   });
   const rebalances = group.rebalances
     .slice(0, REBALANCES_SHOWN)

@@ -239,7 +239,7 @@ export function checkDeadLetterTopic(
   reads: (topic: string) => boolean,
 ): string {
   if (!reads(text('deadLetterTopic', deadLetterTopic))) return deadLetterTopic;
-  const message = `deadLetterTopic must not be "${deadLetterTopic}": the consumer reads it, and would get its own dead letters without end`;
+  const message = `deadLetterTopic must not be "${deadLetterTopic}": the consumer reads it, and would get its own dead letters in an endless loop`;
   throw new RelevoError('INVALID_ARGUMENT', message);
 }
 
