@@ -253,6 +253,34 @@ const onlyDoorsKnowClients: Rule = (files) =>
           .map((specifier) => `${path}: imports ${specifier}; only server/src/doors may`),
   );
 
+/** Who may import from which folder of server/src. The files next to `node.ts` connect the folders, so they may import anything. */
+const FOLDER_RULES: readonly { from: RegExp; to: RegExp; why: string }[] = [
+  { from: /^(?!doors\/)/, to: /^doors\//, why: 'only doors know a client protocol' },
+  {
+    from: /^(partitions|quorum|metadata|lifecycle|security)\//,
+    to: /^(services|coordinators|transactions|shares)\//,
+    why: 'that is above PartitionIo',
+  },
+  {
+    from: /^(doors|coordinators|transactions|shares|services(?!\/log-dirs\.ts))\//,
+    to: /^partitions\/(?!(partition-io|refusals|floor-reports)\.ts)/,
+    why: 'use PartitionIo',
+  },
+];
+
+const serverFoldersKeepTheirOrder: Rule = (files) =>
+  eachSource(files, /^packages\/server\/src\/[^/]+\//, (path, text) => {
+    const source = posix.relative('packages/server/src', path);
+    return importsOf(text)
+      .filter((specifier) => specifier.startsWith('.'))
+      .map((specifier) => posix.join(posix.dirname(source), specifier))
+      .flatMap((target) =>
+        FOLDER_RULES.filter(({ from, to }) => from.test(source) && to.test(target)).map(
+          ({ why }) => `${path}: imports ${target}; ${why}`,
+        ),
+      );
+  });
+
 const HIDDEN_ERRORS = new RegExp(`@ts-${'(ignore|nocheck)'}\\b`);
 
 const noWaysAroundTheCompiler: Rule = (files) =>
@@ -295,6 +323,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   filesAreShort,
   nodeOnlyListsComponents,
   onlyDoorsKnowClients,
+  serverFoldersKeepTheirOrder,
   noWaysAroundTheCompiler,
   testsDoNotLimitRealTime,
 };

@@ -122,6 +122,21 @@ const BREAKS: readonly (readonly [
     'a partition answers a Kafka request',
     source('server', "import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';"),
   ],
+  [
+    'serverFoldersKeepTheirOrder',
+    'a service imports a door',
+    inServer('services', '../doors/kafka/kafka-door.ts'),
+  ],
+  [
+    'serverFoldersKeepTheirOrder',
+    'a partition imports a coordinator',
+    inServer('partitions', '../coordinators/groups.ts'),
+  ],
+  [
+    'serverFoldersKeepTheirOrder',
+    'a coordinator goes around PartitionIo',
+    inServer('coordinators', '../partitions/partition-manager.ts'),
+  ],
   ['noWaysAroundTheCompiler', 'an ignored error', source('log', `// @ts${'-ignore'}`)],
   ['noWaysAroundTheCompiler', 'a default export', source('log', `export ${'default'} 1;`)],
   [
@@ -164,6 +179,13 @@ function edit(path: string, from: string, to: string) {
 
 function source(name: string, text: string) {
   return (): [string, string] => [`packages/${name}/src/broken.ts`, `${text}\n`];
+}
+
+function inServer(folder: string, specifier: string) {
+  return (): [string, string] => [
+    `packages/server/src/${folder}/broken.ts`,
+    `import { x } from '${specifier}';\n`,
+  ];
 }
 
 function words(name: string): string {
