@@ -184,7 +184,7 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     35,
     false,
     'FAILED_PRECONDITION',
-    'this version of Relevo does not support a feature level of the cluster',
+    'a node is too old for the cluster, or the cluster is too old for the request',
   ),
   TOPIC_ALREADY_EXISTS: facts(36, false, 'ALREADY_EXISTS', 'a topic with this name already exists'),
   INVALID_PARTITIONS: facts(37, false, 'INVALID_ARGUMENT', 'the number of partitions is invalid'),

@@ -37,8 +37,8 @@ const WINDOW_BYTES = 2 ** 20;
 const SEARCHED_BYTES = 2 ** 18;
 /** Sectors checked for zeros between two pauses. */
 const PAUSE_SECTORS = 1_000;
-/** More than any batch can have: the limit is 64 MiB plus the header. */
-const BATCH_BYTES_MAX = 2 ** 27;
+/** More than any version has allowed: the highest limit was 64 MiB plus the header. */
+const PLAUSIBLE_BATCH_BYTES_MAX = 2 ** 27;
 /** Offsets in a segment are 31-bit numbers relative to its base offset. */
 const SEGMENT_OFFSETS_MAX = 2 ** 31;
 
@@ -94,7 +94,7 @@ function* statedEnd(bad: BadBatch, window: FileWindow): Steps<number | undefined
 function* isWhole(bad: BadBatch, window: FileWindow): Steps<boolean> {
   const rest = bad.fileBytes - bad.position;
   // Too small or too large for a batch.
-  if (rest < BATCH_OVERHEAD || rest > BATCH_BYTES_MAX) return false;
+  if (rest < BATCH_OVERHEAD || rest > PLAUSIBLE_BATCH_BYTES_MAX) return false;
   const all = yield* viewOf(window, bad.position, rest);
   return verifyCrc(all, 0, rest, bad.crc32c);
 }
@@ -120,7 +120,8 @@ function* findNextBatch(bad: BadBatch, window: FileWindow): Steps<number | undef
 
 function mayBeNext(bad: BadBatch, header: Uint8Array, at: number): boolean {
   const size = sizeInBytesAt(header);
-  if (size < BATCH_OVERHEAD || size > Math.min(BATCH_BYTES_MAX, bad.fileBytes - at)) return false;
+  if (size < BATCH_OVERHEAD || size > Math.min(PLAUSIBLE_BATCH_BYTES_MAX, bad.fileBytes - at))
+    return false;
   const offset = baseOffsetAt(header);
   if (offset <= bad.expected || offset > bad.expected + SEGMENT_OFFSETS_MAX) return false;
   try {

@@ -39,7 +39,7 @@ export class JobFeed {
   }
 
   start(
-    member: { readonly memberId: string; readonly metadataVersion: number },
+    member: { readonly memberId: string; readonly metadataIndex: number },
     onFailed: (error: RelevoError) => void,
   ): void {
     if (this.#isStopped) return;

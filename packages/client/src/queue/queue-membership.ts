@@ -19,7 +19,7 @@ const FAILURES_PER_WARNING = 10;
 
 export interface MembershipEvents {
   /** Called once. */
-  onJoined(metadataVersion: number): void;
+  onJoined(metadataIndex: number): void;
   onFailed(error: RelevoError): void;
 }
 
@@ -50,8 +50,8 @@ export class QueueMembership {
     const { metadata, connections } = this.#deps;
     const channel = connections.channel(metadata.anyBroker.pick());
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
-      onMessage: ({ metadataVersion }) => {
-        if (this.#stream === stream && this.#left === undefined) this.#onAnswer(metadataVersion);
+      onMessage: ({ metadataIndex }) => {
+        if (this.#stream === stream && this.#left === undefined) this.#onAnswer(metadataIndex);
       },
       onEnd: (error) => {
         if (this.#stream === stream)
@@ -82,14 +82,14 @@ export class QueueMembership {
     });
   }
 
-  #onAnswer(metadataVersion: number): void {
+  #onAnswer(metadataIndex: number): void {
     this.#failures = 0;
     this.#expectAnswer(SILENCE_MS);
     if (this.#hasJoined) return;
     this.#hasJoined = true;
     // A later stream must not undo what an operator has changed meanwhile.
     this.#subscription = { ...this.#subscription, settings: new Map() };
-    this.#events.onJoined(metadataVersion);
+    this.#events.onJoined(metadataIndex);
   }
 
   #onEnd(error: RpcError): void {

@@ -61,7 +61,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     };
     const onFailed = (error: RelevoError): void => this.#fail(error);
     this.#membership = new QueueMembership(memberId, { ...settings, clientId }, deps, {
-      onJoined: (metadataVersion) => this.#feed.start({ memberId, metadataVersion }, onFailed),
+      onJoined: (metadataIndex) => this.#feed.start({ memberId, metadataIndex }, onFailed),
       onFailed,
     });
     const { signal } = options;

@@ -18,7 +18,7 @@ export interface SessionOptions {
   readonly topics: readonly string[];
   readonly isPrioritized: boolean;
   /** From joining the group. */
-  readonly metadataVersion: number;
+  readonly metadataIndex: number;
 }
 
 export interface PartitionLeader {
@@ -167,8 +167,8 @@ export class WorkSession {
   #linkTo(address: string): LeaderLink | undefined {
     const known = this.#active.get(address);
     if (known !== undefined || this.#failures.get(address)?.timer !== undefined) return known;
-    const { group, memberId, topics, isPrioritized, metadataVersion } = this.#options;
-    const open = { group, topics, metadataVersion, holder: `${memberId}/${++this.#linksOpened}` };
+    const { group, memberId, topics, isPrioritized, metadataIndex } = this.#options;
+    const open = { group, topics, metadataIndex, holder: `${memberId}/${++this.#linksOpened}` };
     const link: LeaderLink = new LeaderLink({ address, open, isPrioritized }, this.#deps, {
       onJob: (job) => {
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);

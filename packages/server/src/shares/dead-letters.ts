@@ -22,7 +22,7 @@ import type { ShareDeps } from './share-deps.ts';
 import type { StateStore } from './state-store.ts';
 
 const BATCH_LETTERS_MAX = 200;
-const BATCH_BYTES_MAX = 256 * 1024;
+const BATCH_LETTER_BYTES_MAX = 256 * 1024;
 const RETRY_MS = 250;
 const WARN_EVERY_MS = 60_000;
 /** The topic does not accept one of the records. */
@@ -84,7 +84,10 @@ export class DeadLetters {
       core.jobs.deadLetters?.topicId === target.topicId ? core.jobs.deadLetters : undefined;
     const wanted = pending?.offsets ?? this.#nextOffsets();
     await this.#store();
-    const { builder, offsets } = await this.#build(wanted, pending ? Infinity : BATCH_BYTES_MAX);
+    const { builder, offsets } = await this.#build(
+      wanted,
+      pending ? Infinity : BATCH_LETTER_BYTES_MAX,
+    );
     if (offsets.length < (pending?.offsets.length ?? 1)) {
       // Records were deleted, so the same batch cannot be made again.
       this.#last = undefined;

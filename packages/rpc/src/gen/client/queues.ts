@@ -891,13 +891,13 @@ function readJoinQueueRequest(decoder: Decoder, end: number): JoinQueueRequest {
 
 /** Sent when the worker has joined, and then every second. */
 export interface JoinQueueResponse {
-  /** Metadata of this version has the settings of the subscription. */
-  readonly metadataVersion: number;
+  /** The metadata with this index has the settings of the subscription. */
+  readonly metadataIndex: number;
 }
 
 /** Creates a JoinQueueResponse. Missing fields get proto3's default. */
 export const joinQueueResponse = (init: Partial<JoinQueueResponse> = {}): JoinQueueResponse => ({
-  metadataVersion: init.metadataVersion ?? 0,
+  metadataIndex: init.metadataIndex ?? 0,
 });
 
 export const JoinQueueResponseCodec: MessageCodec<JoinQueueResponse> = messageCodec(
@@ -908,31 +908,31 @@ export const JoinQueueResponseCodec: MessageCodec<JoinQueueResponse> = messageCo
 
 function sizeJoinQueueResponse(message: JoinQueueResponse, _encoder: Encoder): number {
   let size = 0;
-  if (message.metadataVersion !== 0) size += 1 + uint64Size(message.metadataVersion);
+  if (message.metadataIndex !== 0) size += 1 + uint64Size(message.metadataIndex);
   return size;
 }
 
 function writeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): void {
-  if (message.metadataVersion !== 0) {
+  if (message.metadataIndex !== 0) {
     encoder.byte(8);
-    encoder.uint64(message.metadataVersion);
+    encoder.uint64(message.metadataIndex);
   }
 }
 
 function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse {
-  let metadataVersion: number = 0;
+  let metadataIndex: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 8:
-        metadataVersion = decoder.uint64();
+        metadataIndex = decoder.uint64();
         break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { metadataVersion };
+  return { metadataIndex };
 }
 
 /**
@@ -1058,7 +1058,7 @@ export interface OpenLeaderWork {
    */
   readonly resumes: boolean;
   /** From Join. The broker sends no jobs before it has this metadata. */
-  readonly metadataVersion: number;
+  readonly metadataIndex: number;
 }
 
 /** Creates a OpenLeaderWork. Missing fields get proto3's default. */
@@ -1067,7 +1067,7 @@ export const openLeaderWork = (init: Partial<OpenLeaderWork> = {}): OpenLeaderWo
   topics: init.topics ?? [],
   holder: init.holder ?? '',
   resumes: init.resumes ?? false,
-  metadataVersion: init.metadataVersion ?? 0,
+  metadataIndex: init.metadataIndex ?? 0,
 });
 
 export const OpenLeaderWorkCodec: MessageCodec<OpenLeaderWork> = messageCodec(
@@ -1082,7 +1082,7 @@ function sizeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): number {
   for (const item of message.topics) size += 1 + encoder.stringSize(item);
   if (message.holder !== '') size += 1 + encoder.stringSize(message.holder);
   if (message.resumes) size += 1 + 1;
-  if (message.metadataVersion !== 0) size += 1 + uint64Size(message.metadataVersion);
+  if (message.metadataIndex !== 0) size += 1 + uint64Size(message.metadataIndex);
   return size;
 }
 
@@ -1103,9 +1103,9 @@ function writeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): void {
     encoder.byte(32);
     encoder.bool(message.resumes);
   }
-  if (message.metadataVersion !== 0) {
+  if (message.metadataIndex !== 0) {
     encoder.byte(40);
-    encoder.uint64(message.metadataVersion);
+    encoder.uint64(message.metadataIndex);
   }
 }
 
@@ -1114,7 +1114,7 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
   const topics: string[] = [];
   let holder: string = '';
   let resumes: boolean = false;
-  let metadataVersion: number = 0;
+  let metadataIndex: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1131,14 +1131,14 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
         resumes = decoder.bool();
         break;
       case 40:
-        metadataVersion = decoder.uint64();
+        metadataIndex = decoder.uint64();
         break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topics, holder, resumes, metadataVersion };
+  return { group, topics, holder, resumes, metadataIndex };
 }
 
 export interface TopicCredit {

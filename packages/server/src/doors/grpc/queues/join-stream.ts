@@ -39,8 +39,8 @@ export class JoinStream implements QueueStream<JoinQueueRequest> {
     void this.finish();
   }
 
-  #answer(metadataVersion: number | undefined): void {
-    if (metadataVersion === undefined || !this.#call.stream.send({ metadataVersion })) return;
-    this.#timer = this.#deps.timers.after(REPEAT_MS, () => this.#answer(metadataVersion));
+  #answer(metadataIndex: number | undefined): void {
+    if (metadataIndex === undefined || !this.#call.stream.send({ metadataIndex })) return;
+    this.#timer = this.#deps.timers.after(REPEAT_MS, () => this.#answer(metadataIndex));
   }
 }

@@ -118,7 +118,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
     }
     const image = this.#deps.image();
-    if (image.index < open.metadataVersion) {
+    if (image.index < open.metadataIndex) {
       throw new ApiError(
         'LEADER_NOT_AVAILABLE',
         'this broker does not have the settings of the queue yet: retry shortly',

@@ -93,9 +93,9 @@ export class RelayStream implements QueueStream<WorkRequest> {
       { subscription, memberId, host: this.#call.address },
       this.#deps,
     );
-    const metadataVersion = await this.#member.join();
-    if (metadataVersion === undefined || this.#isEnding) return;
-    this.#start({ group, memberId, topics, isPrioritized, metadataVersion });
+    const metadataIndex = await this.#member.join();
+    if (metadataIndex === undefined || this.#isEnding) return;
+    this.#start({ group, memberId, topics, isPrioritized, metadataIndex });
   }
 
   #start(options: SessionOptions): void {
