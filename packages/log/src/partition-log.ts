@@ -598,7 +598,7 @@ export class PartitionLog {
     try {
       this.repair.beforeTruncatingTo(offset);
       this.compaction.beforeTruncatingTo(offset);
-      const end = this.#segments.of(offset).endBelow(offset);
+      const end = this.#segments.endBelow(offset, this.#deps.crc32c);
       // The file that permits synced records to be missing is in the log's directory, so that must
       // exist.
       if (end < this.#recoveryPoint.offset) this.#files.makeNow();

@@ -5,7 +5,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { Disk } from '@relevo/base/ports';
+import type { Crc32c, Disk } from '@relevo/base/ports';
 import type { Durability } from './durability.ts';
 import { OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX } from './file-names.ts';
 import type { SegmentInfo } from './log-types.ts';
@@ -112,6 +112,14 @@ export class SegmentList {
   indexesWritten(segment: Segment): void {
     this.#deps.durability.replaced(segment.path(OFFSET_INDEX_SUFFIX));
     this.#deps.durability.replaced(segment.path(TIME_INDEX_SUFFIX));
+  }
+
+  /** Where a truncation to `offset` ends. Throws a LogError if the batches there are damaged. */
+  endBelow(offset: Offset, crc32c: Crc32c): Offset {
+    if (offset <= this.first.baseOffset) return offset;
+    const end = this.of((offset - 1) as Offset).endBelow(offset, crc32c);
+    // A truncation to a lower end may rely on earlier batches.
+    return end === offset ? end : this.endBelow(end, crc32c);
   }
 
   /** Removes everything from `offset` on. A batch must start there. */

@@ -331,7 +331,7 @@ export class Segment {
     this.#hints.clear();
     const { end } = runNow(this.#resume(indexes, offset, this.#sizeBytes));
     const { position, error } = end;
-    if (error !== undefined) throw this.#cannotTruncate(offset, position, error);
+    if (error !== undefined) throw this.#cannotTruncate(offset, position, error.message);
     this.#indexesChanged = true;
     this.#pinned = true;
     this.file().truncate(position);
@@ -380,19 +380,26 @@ export class Segment {
     return true;
   }
 
-  /** Where the last batch that lies completely below `offset` ends. */
-  endBelow(offset: Offset): Offset {
+  /**
+   * Where the last batch that lies completely below `offset` ends. Checks the batches that
+   * `truncateTo` relies on, and throws a LogError if one is damaged.
+   */
+  endBelow(offset: Offset, crc32c: Crc32c): Offset {
     // An index entry at `offset` itself would not show where the batch before ends.
-    const { position: from, base } = this.locate((offset - 1) as Offset);
-    let end = base ?? offset;
-    const options = { file: this.file(), from, to: this.#sizeBytes };
+    const { position: from, base, last } = this.indexes.placeOf(offset - 1);
+    let end = base;
+    let isReached = false;
+    const options = { file: this.file(), from, to: this.#sizeBytes, crc32c };
     const { position, error } = scanBatches(options, (header) => {
-      if (header.nextOffset > offset) return false;
-      end = header.nextOffset;
-      return true;
+      // The CRC does not cover the base offset.
+      const isNext = end === undefined ? header.lastOffset === last : this.#continues(end, header);
+      if (!isNext) return false;
+      if (header.nextOffset <= offset) end = header.nextOffset;
+      isReached = header.nextOffset >= offset;
+      return !isReached;
     });
-    if (error !== undefined) throw this.#cannotTruncate(offset, position, error);
-    return end;
+    if (isReached && end !== undefined) return end;
+    throw this.#cannotTruncate(offset, position, error?.message ?? 'unexpected offsets');
   }
 
   /** Remembers that `position` is a batch boundary, where `offset` follows. */
@@ -458,9 +465,9 @@ export class Segment {
     return this.gaps.allow(end, baseOffset, nextOffset);
   }
 
-  #cannotTruncate(offset: Offset, position: number, { message }: Error): LogError {
+  #cannotTruncate(offset: Offset, position: number, why: string): LogError {
     const where = `${this.path(LOG_SUFFIX)} at byte ${position}`;
-    return new LogError('corrupt', `cannot truncate to offset ${offset}: ${where}: ${message}`);
+    return new LogError('corrupt', `cannot truncate to offset ${offset}: ${where}: ${why}`);
   }
 
   #close(): void {

@@ -217,6 +217,31 @@ test('a damaged header does not make a truncation cut too much', async () => {
   expect(disk.contents(fileOf(20))).toHaveLength(5 * SIZE);
 });
 
+test.each([
+  ['base offset', 7, 4],
+  ['last offset', 26, 0],
+])('a damaged %s that nobody has found yet stops a truncation too', async (_, byte, bit) => {
+  const { disk, log } = await replica();
+  disk.flipBit(fileOf(20), 2 * SIZE + byte, bit);
+  expect(() => log.truncateTo(at(23))).toThrow('cannot truncate to offset 23');
+  expect(disk.contents(fileOf(20))).toHaveLength(5 * SIZE);
+});
+
+test('a truncation to the end of a damaged segment does not shorten that', async () => {
+  const { disk, log } = await replica();
+  // The base offset of record 19.
+  disk.flipBit(fileOf(10), 9 * SIZE + 6, 0);
+  await scrub(log);
+  expect(() => log.truncateTo(at(20))).toThrow('cannot truncate to offset 20');
+  expect(disk.contents(fileOf(10))).toHaveLength(10 * SIZE);
+});
+
+test('a truncation removes a damaged batch like any other', async () => {
+  const { disk, log } = await replica();
+  disk.flipBit(fileOf(20), 4 * SIZE - 3, 0);
+  expect(log.truncateTo(at(23))).toBe(23);
+});
+
 test.each(['partition.metadata', 'leader-epoch-checkpoint'])(
   'a scrub restores %s',
   async (name) => {
