@@ -407,7 +407,7 @@ export class Segment {
     this.#hints.add(offset, position);
   }
 
-  /** Rebuilds wrong indexes from the batches. */
+  /** Rebuilds wrong indexes from the batches, unless a header is damaged. */
   rebuildIndexes(): void {
     runNow(this.#rebuildSteps());
   }
@@ -424,7 +424,10 @@ export class Segment {
 
   *#rebuildSteps(): Steps<void> {
     this.#hints.clear();
-    this.#indexes = yield* this.#buildSteps();
+    const { indexes, end } = yield* this.#buildSteps();
+    // The new ones would hide the batches after the damage, and retention would delete them early.
+    if (end < this.#nextOffset && this.#indexes !== undefined) return;
+    this.#indexes = indexes;
     this.#indexesChanged = true;
   }
 
@@ -560,7 +563,7 @@ export class Segment {
   /** Loads the indexes. If their files are missing or invalid, rebuilds them from the batches. */
   *prepareIndexes(): Steps<void> {
     this.#indexes ??= yield* this.#readIndexes();
-    this.#indexes ??= this.#replaced(yield* this.#buildSteps());
+    this.#indexes ??= this.#replaced((yield* this.#buildSteps()).indexes);
   }
 
   /**
@@ -581,9 +584,9 @@ export class Segment {
 
   /**
    * Builds the indexes from the batches, up to the first one that is unreadable or does not
-   * continue the one before.
+   * continue the one before. `end`: the offset that they reach.
    */
-  *#buildSteps(): Steps<SegmentIndexes> {
+  *#buildSteps(): Steps<{ indexes: SegmentIndexes; end: Offset }> {
     const indexes = this.emptyIndexes();
     const to = this.#sizeBytes;
     let expected: Offset = this.baseOffset;
@@ -594,6 +597,6 @@ export class Segment {
       return true;
     });
     if (this.#state === 'sealed') indexes.complete();
-    return indexes;
+    return { indexes, end: expected };
   }
 }

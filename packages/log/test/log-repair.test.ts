@@ -61,7 +61,7 @@ const peerOf = ({ log }: Replica): RepairPeer => ({
 });
 
 /** Overwrites whole batches of the first segment with zeros. */
-const erase = ({ disk }: Replica, offset: number, count = 1): void =>
+const erase = ({ disk }: Pick<Replica, 'disk'>, offset: number, count = 1): void =>
   disk.overwrite(fileOf(0), new Uint8Array(count * SIZE), offset * SIZE);
 
 async function scrub(log: PartitionLog): Promise<void> {
@@ -240,6 +240,33 @@ test('a truncation removes a damaged batch like any other', async () => {
   const { disk, log } = await replica();
   disk.flipBit(fileOf(20), 4 * SIZE - 3, 0);
   expect(log.truncateTo(at(23))).toBe(23);
+});
+
+describe('a damaged header at an index entry', () => {
+  /** The first three records have expired. A read has found that the fourth is damaged. */
+  async function damaged(): Promise<PartitionLog> {
+    const disk = newDisk();
+    const settings = { ...SETTINGS, isCompacted: false, retentionMs: 5000 };
+    const log = openLog(disk, { config: settings }, STAYS);
+    for (let offset = 0; offset < COUNT; offset++) {
+      const timestampMs = offset < 3 ? NOW_MS - 6000 : NOW_MS + offset;
+      log.appendAsLeader(batch({ keys: ['key'], valueBytes: 9, timestampMs }), epoch(0), NOW_MS);
+    }
+    await settle(log);
+    erase({ disk }, 3);
+    await expect(readAll(log, 3)).rejects.toThrow('is damaged');
+    return log;
+  }
+
+  test('does not let the records after it expire early', async () => {
+    expect((await damaged()).applyRetention(NOW_MS, at(COUNT))).toBe(0);
+  });
+
+  test('does not hide the records after it', async () => {
+    const log = await damaged();
+    expect(await log.offsetForTimestamp(NOW_MS + 8, at(COUNT))).toMatchObject({ offset: 8 });
+    expect(await readAll(log, 6)).toHaveLength(COUNT - 6);
+  });
 });
 
 test.each(['partition.metadata', 'leader-epoch-checkpoint'])(
