@@ -233,7 +233,11 @@ export class LogReads {
       const { directory } = this.#host;
       const facts = { directory, segment: segment.baseOffset, why: error.message };
       this.#host.deps.logger.warn('rebuilding the indexes of a segment', facts);
-      segment.rebuildIndexes();
+      try {
+        segment.rebuildIndexes();
+      } catch (failure) {
+        this.#repairOrThrow(segment, failure, attempt + 1);
+      }
     } else if (error instanceof ReadFault || error instanceof BatchError) {
       throw this.#host.damaged('the log is damaged', error, segment);
     } else if (error instanceof DiskError) {

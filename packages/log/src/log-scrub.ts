@@ -292,7 +292,12 @@ export class LogScrub {
     if (!(error instanceof ReadFault) || !error.byIndex || this.#reindexed.has(segment))
       return false;
     this.#reindexed.add(segment);
-    segment.rebuildIndexes();
-    return true;
+    try {
+      segment.rebuildIndexes();
+      return true;
+    } catch (failure) {
+      if (!(failure instanceof DiskError)) throw failure;
+      return false;
+    }
   }
 }

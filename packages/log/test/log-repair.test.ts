@@ -269,6 +269,17 @@ describe('a damaged header at an index entry', () => {
   });
 });
 
+test('a read error while the indexes are rebuilt is damage like any other', async () => {
+  const { disk, log } = await replica();
+  erase({ disk }, 3);
+  let reads = 0;
+  disk.operationListeners.add((operation) => {
+    if (operation === 'read' && ++reads === 1) disk.fail({ operation });
+  });
+  await expect(readAll(log, 3)).rejects.toMatchObject({ kind: 'corrupt' });
+  expect(log.repair.review()).toEqual([{ from: 0, to: 10 }]);
+});
+
 test.each(['partition.metadata', 'leader-epoch-checkpoint'])(
   'a scrub restores %s',
   async (name) => {
