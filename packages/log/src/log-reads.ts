@@ -185,7 +185,7 @@ export class LogReads {
     try {
       return segment.latest?.timestamp ?? -1;
     } catch (error) {
-      if (error instanceof DiskError) throw this.#host.damaged('a read failed', error, segment);
+      if (error instanceof DiskError) throw this.#readFailed(segment, error);
       throw error;
     }
   }
@@ -241,9 +241,14 @@ export class LogReads {
     } else if (error instanceof ReadFault || error instanceof BatchError) {
       throw this.#host.damaged('the log is damaged', error, segment);
     } else if (error instanceof DiskError) {
-      throw this.#host.damaged('a read failed', error, segment);
+      throw this.#readFailed(segment, error);
     } else {
       throw error;
     }
+  }
+
+  #readFailed(segment: Segment, error: DiskError): LogError {
+    if (!error.lacksDescriptors) return this.#host.damaged('a read failed', error, segment);
+    return new LogError('offline', `${error.message}: try again`, { cause: error });
   }
 }

@@ -5,6 +5,7 @@ import { offsetFileName } from '@relevo/log/file-names';
 import type { RepairOutcome } from '@relevo/log/log-repair';
 import type { PartitionLog } from '@relevo/log/partition-log';
 import type { RepairPeer } from '@relevo/log/peer-batches';
+import { SegmentCache } from '@relevo/log/segment-cache';
 import { knownExtentOf, verifyLog } from '@relevo/log/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -278,6 +279,21 @@ test('a read error while the indexes are rebuilt is damage like any other', asyn
   });
   await expect(readAll(log, 3)).rejects.toMatchObject({ kind: 'corrupt' });
   expect(log.repair.review()).toEqual([{ from: 0, to: 10 }]);
+});
+
+test('too many open files fail a read, but are not damage', async () => {
+  const { disk, log: closed } = await replica();
+  await closed.close();
+  const options = { config: SETTINGS, cleanShutdown: true };
+  const log = openLog(disk, options, { ...STAYS, cache: new SegmentCache(1) });
+  const refuse = (): never => {
+    throw new DiskError('IO', fileOf(0), 'too many open files', { cause: { code: 'EMFILE' } });
+  };
+  disk.operationListeners.add(refuse);
+  await expect(readAll(log)).rejects.toThrow('too many open files: try again');
+  disk.operationListeners.delete(refuse);
+  expect(log.damage).toBeUndefined();
+  expect(await readAll(log)).toHaveLength(COUNT);
 });
 
 test.each(['partition.metadata', 'leader-epoch-checkpoint'])(
