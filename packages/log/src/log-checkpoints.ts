@@ -145,7 +145,8 @@ export class LogCheckpoints {
   /** Loads the producer state for the end of a log that was truncated. Blocking. */
   reloadProducers(): void {
     const { snapshots, producers, segments, logEnd } = this.#host;
-    runNow(snapshots.load(producers, segments.first, segments.all, logEnd()));
+    // State from a damaged header would outlast the repair of its batch.
+    runNow(snapshots.load(producers, segments.first, segments.all, logEnd(), 'all'));
     this.dropAbortedBelow(segments.first.baseOffset);
   }
 

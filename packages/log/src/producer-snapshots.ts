@@ -106,14 +106,16 @@ export class ProducerSnapshots {
   /**
    * Restores `state` from the latest valid snapshot up to `atMost` and the batches of `segments`
    * after it. Returns where the replay began. Deletes snapshots above `atMost`, because they
-   * may cover records that are gone.
+   * may cover records that are gone. `checked`: the batches whose CRC is checked.
    */
   *load(
     state: ProducerState,
     first: FirstSegment,
     segments: readonly Segment[],
     atMost: Offset,
+    checked: 'markers' | 'all' = 'markers',
   ): Steps<ReplayStart> {
+    const { crc32c } = this.#deps;
     const replay = yield* this.#restore(state, first, atMost);
     const from = replay.transactions;
     for (const segment of segments) {
@@ -124,7 +126,7 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        this.#deps.crc32c,
+        checked === 'all' ? { crc32c } : { markerCrc32c: crc32c },
       );
     }
     return replay;

@@ -243,6 +243,17 @@ test('a truncation removes a damaged batch like any other', async () => {
   expect(log.truncateTo(at(23))).toBe(23);
 });
 
+test('a truncation does not load a damaged sequence, which would drop a new batch', async () => {
+  const { disk, log } = await replica();
+  for (let producer = 0; producer < 5; producer++) {
+    log.appendAsLeader(batch({ producer, keys: ['key'], valueBytes: 9 }), epoch(3), NOW_MS);
+  }
+  // The base sequence of record 25.
+  disk.flipBit(fileOf(20), 5 * SIZE + 56, 0);
+  expect(() => log.truncateTo(at(29))).toThrow('CRC mismatch');
+  expect(log.state).toBe('offline');
+});
+
 describe('a damaged header at an index entry', () => {
   /** The first three records have expired. A read has found that the fourth is damaged. */
   async function damaged(): Promise<PartitionLog> {
