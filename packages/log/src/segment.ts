@@ -21,6 +21,7 @@ import {
   offsetFileName,
 } from './file-names.ts';
 import type { Gaps } from './gaps.ts';
+import { readIndexFiles } from './index-files.ts';
 import { LogError, isDiskError } from './log-error.ts';
 import type { Marker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
@@ -30,7 +31,7 @@ import type { RecoveryStart } from './recovery-start.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
 import type { BatchFacts, BatchPlace } from './segment-indexes.ts';
-import { PAUSE, readHintSteps, runNow, syncStep } from './steps.ts';
+import { PAUSE, runNow, syncStep } from './steps.ts';
 import type { Steps } from './steps.ts';
 import { TimeIndex } from './time-index.ts';
 import type { TimeIndexEntry } from './time-index.ts';
@@ -175,7 +176,7 @@ export class Segment {
       return true;
     }
     this.#sizeBytes = fileBytes;
-    this.#indexes = yield* this.#readIndexes();
+    this.#indexes = yield* this.storedIndexes();
     if (this.#indexes === undefined) return false;
     const { end } = yield* this.#resume(this.#indexes, Infinity, fileBytes);
     this.#indexesChanged = false;
@@ -414,7 +415,7 @@ export class Segment {
 
   /** Reads the indexes from their files. Undefined if those are missing or invalid. */
   storedIndexes(): Steps<SegmentIndexes | undefined> {
-    return this.#readIndexes();
+    return readIndexFiles(this.#disk, this, this.#indexIntervalBytes);
   }
 
   /** Replaces the indexes of a sealed segment and their files. */
@@ -541,28 +542,9 @@ export class Segment {
     return new SegmentIndexes(this.baseOffset, this.#indexIntervalBytes);
   }
 
-  /**
-   * Reads the index files. Undefined if one is missing, unreadable or cannot belong to this
-   * segment.
-   */
-  *#readIndexes(): Steps<SegmentIndexes | undefined> {
-    const offsetBytes = yield* readHintSteps(this.#disk, this.path(OFFSET_INDEX_SUFFIX));
-    if (offsetBytes === undefined) return undefined;
-    const timeBytes = yield* readHintSteps(this.#disk, this.path(TIME_INDEX_SUFFIX));
-    if (timeBytes === undefined) return undefined;
-    const offsets = OffsetIndex.decode(this.baseOffset, offsetBytes, this.#sizeBytes);
-    yield PAUSE;
-    const times = TimeIndex.decode(this.baseOffset, timeBytes);
-    if (offsets === undefined || times === undefined) return undefined;
-    // An empty time index is rebuilt, because the file may have lost its content. Segments without
-    // timestamps are rare.
-    if (times.entries === 0 && this.#sizeBytes > 0) return undefined;
-    return new SegmentIndexes(this.baseOffset, this.#indexIntervalBytes, { offsets, times });
-  }
-
   /** Loads the indexes. If their files are missing or invalid, rebuilds them from the batches. */
   *prepareIndexes(): Steps<void> {
-    this.#indexes ??= yield* this.#readIndexes();
+    this.#indexes ??= yield* this.storedIndexes();
     this.#indexes ??= this.#replaced((yield* this.#buildSteps()).indexes);
   }
 
