@@ -5,11 +5,13 @@ import { Relevo } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
+import { DELIVERY, DELIVERY_TOPICS, readDelivery } from '../upgrade/delivery.ts';
 import { readRecorded, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 
 const FOLDER = join(import.meta.dirname, '../upgrade');
 const recorded = readdirSync(FOLDER).filter((name) => name.endsWith('.json.gz'));
+const RECORD_TOPICS = ['orders', 'single'];
 /** The recorded records and offsets are older than the default retention. */
 const KEEP_FOREVER = { 'log.retention.ms': -1, 'offsets.retention.minutes': 2 ** 31 - 1 };
 
@@ -48,9 +50,10 @@ test.each(recorded)('%s', async (name) => {
     const topics = (await relevo.admin.listTopics())
       .map(({ topic }) => topic)
       .filter((topic) => !topic.startsWith('__'));
-    expect(topics.toSorted()).toEqual(['orders', 'single']);
+    const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
+    expect(topics.toSorted()).toEqual([...delivery, ...RECORD_TOPICS]);
     const { length } = earlier.records;
-    const found = await readAll(relevo, topics, length);
+    const found = await readAll(relevo, RECORD_TOPICS, length);
     expect(inOrder(found)).toEqual(inOrder(earlier.records));
     if (earlier.committed !== undefined) {
       const { partitions } = await relevo.admin.describeGroup('readers');
@@ -59,6 +62,7 @@ test.each(recorded)('%s', async (name) => {
       }));
       expect(committed).toEqual(earlier.committed);
     }
+    if (earlier.hasDelivery === true) expect(await readDelivery(relevo)).toEqual(DELIVERY);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { TestCluster } from '../lib/cluster.ts';
+import { recordDelivery } from './delivery.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 
@@ -44,6 +45,7 @@ try {
   const committed = partitions.map(({ topic, partition, offset }) => ({
     ...{ topic, partition, offset },
   }));
+  await recordDelivery(relevo);
   await relevo.close();
   // One crash, so that there is something to recover, and two orderly stops.
   await cluster.broker(3).kill();
@@ -57,7 +59,14 @@ try {
   const commit = execFileSync('git', ['rev-parse', '--short', 'HEAD']).toString().trim();
   const date = execFileSync('git', ['log', '-1', '--format=%cs']).toString().trim();
   const path = join(import.meta.dirname, `${date}.json.gz`);
-  writeRecorded(path, { commit, records, deleted: ['deleted'], committed, files });
+  writeRecorded(path, {
+    commit,
+    records,
+    deleted: ['deleted'],
+    committed,
+    hasDelivery: true,
+    files,
+  });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);
 } finally {
   await cluster.destroy();

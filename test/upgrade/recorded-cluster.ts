@@ -30,6 +30,8 @@ export interface RecordedCluster {
   readonly deleted: readonly string[];
   /** The committed offsets of the group `readers`. Missing in versions without groups. */
   readonly committed?: readonly RecordedOffset[];
+  /** Whether it has what `recordDelivery` writes. Missing in versions without transactions and queues. */
+  readonly hasDelivery?: boolean;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
