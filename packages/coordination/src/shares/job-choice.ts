@@ -54,12 +54,13 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
 }
 
 /**
- * A job that kills its worker also uses up the attempts of the worker's other jobs. So for their last two attempts, a
- * member gets such jobs one at a time.
+ * A job that kills its worker also uses up the attempts of the worker's other jobs. So a member gets such jobs one at a
+ * time for their last attempt. With more than three attempts, that applies to the last two.
  */
 function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: ShareRules): boolean {
   const failures = state === 'acquired' ? deliveryCount - 1 : deliveryCount;
-  return wasAbandoned && failures >= Math.max(2, rules.deliveryCountLimit - 2);
+  const limit = rules.deliveryCountLimit;
+  return wasAbandoned && failures >= limit - (limit > 3 ? 2 : 1);
 }
 
 function* inTurn(jobs: UnfinishedJobs, rules: ShareRules): Generator<JobRange> {

@@ -15,16 +15,19 @@ test('a slow job does not stop the queue, and the stored state stays small', () 
   expect(rig.compacted.size).toBeLessThanOrEqual(3);
 });
 
-test('a job that kills its workers runs out of attempts, and its neighbours do not', () => {
-  const rig = new ShareRig(plainJobs(6), { hasDeadLetters: true });
-  for (let jobs = rig.take('a'); jobs.length > 0; jobs = rig.take('a')) {
-    if (jobs.includes(2)) rig.core.releaseAll('a');
-    else rig.acknowledge('a', jobs);
-  }
-  expect(rig.core.jobs.window.stored()).toEqual([
-    { firstOffset: 2, lastOffset: 2, state: 'archiving', deliveryCount: 5 },
-  ]);
-});
+test.each([2, 3, 5])(
+  'with %i attempts, a job that kills its workers runs out of attempts, and its neighbours do not',
+  (limit) => {
+    const rig = new ShareRig(plainJobs(6), { hasDeadLetters: true, deliveryCountLimit: limit });
+    for (let jobs = rig.take('a'); jobs.length > 0; jobs = rig.take('a')) {
+      if (jobs.includes(2)) rig.core.releaseAll('a');
+      else rig.acknowledge('a', jobs);
+    }
+    expect(rig.core.jobs.window.stored()).toEqual([
+      { firstOffset: 2, lastOffset: 2, state: 'archiving', deliveryCount: limit },
+    ]);
+  },
+);
 
 test('the back-off doubles up to its limit', () => {
   const rig = new ShareRig(plainJobs(1), { backoffMs: 300 });
