@@ -22,7 +22,13 @@ import { groupFields, groupMistakes } from './group-config.ts';
 import type { GroupConfig } from './group-config.ts';
 import { shareCoordinatorFields } from './share-coordinator-config.ts';
 import type { ShareCoordinatorConfig } from './share-coordinator-config.ts';
-import { DEFAULT_LISTENER, isWildcard, namedAddresses } from './listener-addresses.ts';
+import { DEFAULT_LISTENER, namedAddresses } from './listener-addresses.ts';
+import {
+  advertised,
+  clusterListeners,
+  interBrokerListener,
+  listenerMistakes,
+} from './listener-rules.ts';
 import { isServiceLink } from './service-links.ts';
 import {
   GIB,
@@ -459,92 +465,6 @@ function wrongValues(
 function unknownKey(key: string, known: Iterable<string>, where: string): string {
   const guess = nearest(key, known);
   return `${key}: no such setting in ${where}${guess === undefined ? '' : ` (did you mean ${guess}?)`}`;
-}
-
-const interBrokerListener = (settings: Settings): string =>
-  settings['inter.broker.listener.name'] ??
-  settings['listener.grpc'][0]?.listener ??
-  DEFAULT_LISTENER;
-
-/** The listeners that other nodes connect to: as a broker, and as a voter. */
-function clusterListeners(settings: Settings): readonly string[] {
-  const inter = interBrokerListener(settings);
-  const voter = voterListener(settings);
-  return voter === undefined || voter === inter ? [inter] : [inter, voter];
-}
-
-/**
- * The listener behind this node's address in `controller.quorum.voters`; undefined if the node is
- * not a voter, or sits behind a proxy.
- */
-function voterListener(settings: Settings): string | undefined {
-  const id = settings['node.id'];
-  const voter = settings['controller.quorum.voters'].find((one) => one.id === id);
-  if (voter === undefined || !settings['process.roles'].includes('controller')) return undefined;
-  const all = advertised(settings);
-  const portOf = (address: string): string => address.slice(address.lastIndexOf(':'));
-  const samePort = settings['listener.grpc'].filter(
-    ({ address }) => portOf(address) === portOf(voter.address),
-  );
-  const named = all.find(({ address }) => address === voter.address);
-  return (named ?? (samePort.length === 1 ? samePort[0] : undefined))?.listener;
-}
-
-/** The advertised address of each listener. */
-const advertised = (settings: Settings): readonly ListenerAddress[] =>
-  settings['listener.grpc'].map(
-    (own) => settings['advertised.grpc']?.find(({ listener }) => listener === own.listener) ?? own,
-  );
-
-function listenerMistakes(settings: Settings): string[] {
-  const found: string[] = [];
-  const names = settings['listener.grpc'].map(({ listener }) => listener);
-  const known = names.join(', ');
-  if (new Set(names).size !== names.length) {
-    found.push(
-      `listener.grpc: duplicate listener name (${known}): write name://host:port for each listener`,
-    );
-  }
-  const told = (settings['advertised.grpc'] ?? []).map(({ listener }) => listener);
-  for (const name of told.filter((one) => !names.includes(one))) {
-    found.push(`advertised.grpc: listener.grpc has no "${name}", only ${known}`);
-  }
-  if (new Set(told).size !== told.length) found.push('advertised.grpc: duplicate listener name');
-  const inter = settings['inter.broker.listener.name'];
-  if (inter !== undefined && !names.includes(inter)) {
-    found.push(`inter.broker.listener.name: listener.grpc has no "${inter}", only ${known}`);
-  }
-  found.push(...clusterListenerMistakes(settings, known));
-  for (const { listener, address } of advertised(settings)) {
-    if (!isWildcard(address)) continue;
-    const prefix = listener === DEFAULT_LISTENER ? '' : `${listener}://`;
-    found.push(
-      `advertised.grpc (${prefix}${address}): clients cannot connect to a wildcard address; set ` +
-        `advertised.grpc to ${prefix}HOST:PORT, a name or address at which they can reach this node`,
-    );
-  }
-  return found;
-}
-
-function clusterListenerMistakes(settings: Settings, known: string): string[] {
-  const serving = settings['cluster.listener.names'];
-  if (serving === undefined) return [];
-  const found: string[] = [];
-  const names = settings['listener.grpc'].map(({ listener }) => listener);
-  for (const name of serving.filter((one) => !names.includes(one))) {
-    found.push(`cluster.listener.names: listener.grpc has no "${name}", only ${known}`);
-  }
-  const inter = interBrokerListener(settings);
-  const voter = voterListener(settings) ?? inter;
-  for (const name of new Set([inter, voter])) {
-    if (!names.includes(name) || serving.includes(name)) continue;
-    const dialled = name === inter ? 'inter.broker.listener.name' : 'controller.quorum.voters';
-    found.push(
-      `cluster.listener.names (${serving.join(', ')}) does not contain "${name}", which other nodes use ` +
-        `to reach this one (${dialled}): add it`,
-    );
-  }
-  return found;
 }
 
 function contradictions(settings: Settings): string[] {
