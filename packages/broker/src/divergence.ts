@@ -59,6 +59,22 @@ export function judgePosition(leader: EpochHistory, follower: StatedPosition): P
   return { kind: 'diverging', from: own };
 }
 
+/**
+ * Like `judgePosition`, for a follower. The leader may have deleted everything that the follower's log could be compared
+ * with. That log may end with records that were never committed, so it must go, unless the follower `hasCommitted`: it
+ * is in sync or an eligible leader.
+ */
+export function judgeFollower(
+  leader: EpochHistory,
+  follower: StatedPosition,
+  hasCommitted: boolean,
+): PositionVerdict {
+  const verdict = judgePosition(leader, follower);
+  if (verdict !== PREFIX || hasCommitted || follower.lastEpoch === NO_LEADER_EPOCH) return verdict;
+  const { endOffset } = leader.endOffsetForEpoch(follower.lastEpoch);
+  return endOffset > leader.logStartOffset ? PREFIX : OUT_OF_RANGE;
+}
+
 /** Used by the follower: where to truncate after the leader's answer. */
 export function truncationPoint(follower: EpochHistory & StatedPosition, leader: EpochEnd): Offset {
   assert(leader.epoch <= follower.lastEpoch, 'the epoch in the leader’s answer is not above ours', {

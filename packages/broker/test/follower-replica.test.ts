@@ -7,7 +7,7 @@ import {
   SUBSCRIPTION_TIMEOUT_MS,
 } from '@relevo/broker/follower-replica';
 import type { LeaderStatement } from '@relevo/broker/follower-replica';
-import { judgePosition, truncationPoint } from '@relevo/broker/divergence';
+import { judgeFollower, judgePosition, truncationPoint } from '@relevo/broker/divergence';
 import { describe, expect, test } from 'vitest';
 import { ToyLog } from './toy-log.ts';
 
@@ -195,6 +195,25 @@ test.each(REFUSALS)('%s changes nothing in the log', (error) => {
   const said = statement({ error, highWatermark: at(1), hasBatches: true });
   expect(replica.receive(said, log, 1)).toEqual({ kind: 'none' });
   expect(replica.highWatermark).toBe(0);
+});
+
+describe("a follower's log ends where that of the leader starts", () => {
+  /** The leader has the offsets 3 and 4, in epoch 2. */
+  const leader = {
+    logStartOffset: at(3),
+    logEndOffset: at(5),
+    endOffsetForEpoch: (epoch: LeaderEpoch) => ({ epoch, endOffset: at(epoch < 2 ? 3 : 5) }),
+  };
+
+  test.each([
+    ['an epoch that the leader has deleted', 1, false, 'outOfRange'],
+    ['that epoch, while it is in sync', 1, true, 'prefix'],
+    ['an epoch that the leader still has', 2, false, 'prefix'],
+    ['no records', -1, false, 'prefix'],
+  ])('it has %s', (_, lastEpoch, isInSync, kind) => {
+    const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: at(3) };
+    expect(judgeFollower(leader, position, isInSync).kind).toBe(kind);
+  });
 });
 
 describe('two logs diverge', () => {

@@ -19,7 +19,7 @@ import type {
   StreamEvents,
   Timers,
 } from '@relevo/base/ports';
-import { judgePosition } from '@relevo/broker/divergence';
+import { judgeFollower } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
@@ -339,7 +339,7 @@ export class ReplicationServer {
       session.giveWay(handle, leaderEpoch);
       return;
     }
-    const verdict = judgePosition(partition, stated);
+    const verdict = judgeFollower(partition, stated, role.replica.peers.includes(session.brokerId));
     switch (verdict.kind) {
       case 'outOfRange':
         session.restartFollower(handle, leaderEpoch, partition);
