@@ -398,6 +398,11 @@ export class LogDirectory {
     this.#failedLogs.note(name, topicId, 'other');
   }
 
+  /** Resolves when the notes so far are durable; undefined: they are. Rejects with a DiskError. */
+  notesWritten(): Promise<void> | undefined {
+    return this.#failedLogs.isChanged ? this.#failedLogs.write() : undefined;
+  }
+
   /**
    * `failed-logs` has a line for the log: it went offline, now or earlier, or an operator accepted
    * its loss.

@@ -12,6 +12,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { LogDirectory } from '@relevo/log/log-directory';
 import type {
   ReplicaReport,
   ReportReplicasRequest,
@@ -33,6 +34,7 @@ export interface ReplicaReportsDeps {
   readonly logger: Logger;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
+  readonly directory: Pick<LogDirectory, 'notesWritten'>;
   readonly stepOfCut: (partition: Partition) => CutStep;
   /** Undefined until this broker is registered. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
@@ -99,7 +101,7 @@ export class ReplicaReports {
     }
     if (replicas.length === 0) return;
     this.#isSending = true;
-    this.#deps.reportReplicas({ brokerId: this.#deps.localId, brokerEpoch, replicas }).then(
+    this.#request({ brokerId: this.#deps.localId, brokerEpoch, replicas }).then(
       () => {
         this.#isSending = false;
         this.#send();
@@ -114,4 +116,17 @@ export class ReplicaReports {
       },
     );
   };
+
+  /**
+   * A replica that holds back is reported only when its note is on disk: after a restart, an offline replica without a
+   * note counts as failed. A failed replica does not wait for its disk.
+   */
+  #request(request: ReportReplicasRequest): Promise<ReportReplicasResponse> {
+    const { directory, reportReplicas } = this.#deps;
+    const holdsBack = request.replicas.some(({ offline, mayLack }) => offline && mayLack);
+    const written = holdsBack ? directory.notesWritten() : undefined;
+    const send = (): Promise<ReportReplicasResponse> => reportReplicas(request);
+    // If the disk has refused the note, the log is not to be trusted anyway.
+    return written === undefined ? send() : written.then(send, send);
+  }
 }
