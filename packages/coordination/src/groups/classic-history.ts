@@ -67,7 +67,8 @@ export class ClassicHistory {
     this.#rebalances.unshift({
       epoch,
       startedMs: this.#startedMs,
-      tookMs: nowMs - this.#startedMs,
+      // The wall clock can be set back.
+      tookMs: Math.max(0, nowMs - this.#startedMs),
       reason,
       waits: this.#waits,
       movedPartitions,

@@ -149,11 +149,14 @@ const partitionMessage = ({
     }),
   });
 
+/** A clock that was set forward can make a duration longer than its field allows. */
+const uint32Ms = (ms: number): number => Math.min(Math.round(ms), 2 ** 32 - 1);
+
 const rebalanceMessage = ({ tookMs, waits, ...rebalance }: RebalanceDescription): GroupRebalance =>
   groupRebalance({
     ...rebalance,
-    tookMs: tookMs === undefined ? undefined : Math.round(tookMs),
-    waits: waits.map((wait) => ({ ...wait, ms: Math.round(wait.ms) })),
+    tookMs: tookMs === undefined ? undefined : uint32Ms(tookMs),
+    waits: waits.map((wait) => ({ ...wait, ms: uint32Ms(wait.ms) })),
   });
 
 function targetOf({ to }: ResetOffsetsRequest): ResetTarget {
