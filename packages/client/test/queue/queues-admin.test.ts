@@ -68,7 +68,10 @@ test(
   'a redrive that cannot write its jobs keeps them for the next one',
   queueScenario(async (scene) => {
     const { admin } = scene.client;
-    const receipt = await scene.client.producer().send({ topic: 'jobs', value: 'x'.repeat(5000) });
+    // Random bytes, so that compression does not help.
+    const prng = scene.world.prng.split('job');
+    const value = Uint8Array.from({ length: 5000 }, () => prng.integer(0, 255));
+    const receipt = await scene.client.producer().send({ topic: 'jobs', value });
     await (await (await scene.worker('a', { deadLetterTopic: 'failed' })).next()).reject('no');
     await scene.queues.waitForJob('crew', receipt);
     await scene.world.sleep(1000);

@@ -16,6 +16,8 @@ interface ModelJob {
   holder: string | undefined;
   lockedUntilMs: number;
   isDone: boolean;
+  /** Its last attempt is next, and the one before lost its worker or its lock. Only the leader knows that. */
+  isSuspect?: boolean;
 }
 
 const ACTIONS = ['accept', 'release', 'reject', 'renew', 'giveBack'] as const;
@@ -70,7 +72,7 @@ class Model {
     else if (type === 'lateWrite') this.#repeatWrite(number);
     else if (type === 'leave') {
       rig.core.releaseAll(member);
-      held.forEach(endAttempt);
+      held.forEach(abandon);
     } else if (type === 'store') {
       if (rig.core.jobs.pendingChanges > 0) this.#stored = copyOf(this.jobs);
       rig.store();
@@ -86,7 +88,7 @@ class Model {
     rig.core.tick(rig.now);
     this.jobs
       .filter((job) => job.holder !== undefined && job.lockedUntilMs <= rig.nowMs)
-      .forEach(endAttempt);
+      .forEach(abandon);
     this.#compare();
   }
 
@@ -100,7 +102,10 @@ class Model {
     );
     const locks = RULES.locksMax - open.filter(({ holder }) => holder !== undefined).length;
     const offsets = this.#rig.take(member, wanted);
-    expect(offsets).toHaveLength(Math.min(wanted, locks, free.length));
+    const suspects = free.filter(({ isSuspect }) => isSuspect === true).length;
+    const hasSuspect = open.some((job) => job.holder === member && job.isSuspect === true);
+    const allowed = free.length - suspects + Math.min(suspects, hasSuspect ? 0 : 1);
+    expect(offsets).toHaveLength(Math.min(wanted, locks, allowed));
     for (const offset of offsets) {
       const job = defined(
         free.find((each) => each.offset === offset),
@@ -134,7 +139,7 @@ class Model {
 
   #failOver(): void {
     this.#rig.failOver();
-    this.jobs = copyOf(this.#stored);
+    this.jobs = this.#stored.map((job) => ({ ...job, isSuspect: false }));
     const lockedUntilMs = this.#rig.nowMs + (this.#isOrdered ? RULES.lockDurationMs : 0);
     for (const job of this.jobs)
       if (job.holder !== undefined) Object.assign(job, { holder: 'unknown', lockedUntilMs });
@@ -171,6 +176,11 @@ class Model {
 }
 
 const copyOf = (jobs: readonly ModelJob[]): ModelJob[] => jobs.map((job) => ({ ...job }));
+
+function abandon(job: ModelJob): void {
+  if (job.holder !== 'unknown') job.isSuspect = true;
+  endAttempt(job);
+}
 
 function endAttempt(job: ModelJob): void {
   if (job.holder === 'unknown') job.attempts--;
