@@ -63,8 +63,8 @@ export interface PartitionProducerOptions<Batch> {
    * record is split too, so that the failure names the record that aborts the transaction. Default: false.
    */
   readonly isTransactional?: boolean;
-  /** Splits a batch that is too large; undefined if it cannot be split. */
-  readonly split?: (batch: Batch) => readonly Batch[] | undefined;
+  /** Returns smaller batches with the records of one that was refused with `code`; undefined if there are none. */
+  readonly split?: (batch: Batch, code: ErrorCode) => readonly Batch[] | undefined;
 }
 
 /** A batch that is not settled yet. Its state is changed by `PartitionProducer` only. */
@@ -231,7 +231,7 @@ export class PartitionProducer<
     }
     const splits =
       this.#options.isTransactional === true ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
-    if (splits && !pending.isInDoubt && this.#split(pending)) return 'split';
+    if (splits && !pending.isInDoubt && this.#split(pending, code)) return 'split';
     this.giveUp(pending);
     return 'failed';
   }
@@ -289,8 +289,8 @@ export class PartitionProducer<
   }
 
   /** The parts share the numbers of the batch. */
-  #split(pending: Pending<Batch, Answer>): boolean {
-    const parts = this.#options.split?.(pending.batch);
+  #split(pending: Pending<Batch, Answer>, code: ErrorCode): boolean {
+    const parts = this.#options.split?.(pending.batch, code);
     if (parts === undefined) return false;
     this.sendAgain();
     let { numbers } = pending;

@@ -25,11 +25,14 @@ export interface DeadLetter extends TopicPartition {
 
 /** Dead letters wait for the cluster as long as the consumer does: a day, the longest delivery timeout. */
 const DELIVERY_TIMEOUT_MS = 86_400_000;
-const SETTINGS = producerSettings({
-  deliveryTimeoutMs: DELIVERY_TIMEOUT_MS,
-  maxRecordBytes: BATCH_BYTES_MAX,
-  lingerMs: 0,
-});
+const SETTINGS = {
+  ...producerSettings({
+    deliveryTimeoutMs: DELIVERY_TIMEOUT_MS,
+    maxRecordBytes: BATCH_BYTES_MAX,
+    lingerMs: 0,
+  }),
+  compressesOversized: () => true,
+};
 
 export class DeadLetters {
   readonly #deps: AccumulatorDeps;

@@ -146,8 +146,11 @@ export class Processor {
       transactionalId: processorId(this.group, this.member.id),
       isRandomId: true,
       timeoutMs: this.#settings.transactionTimeoutMs,
-      // The size of outputs is checked in the handler. Dead letters may be larger.
-      producer: producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX }),
+      producer: {
+        // The size of outputs is checked in the handler. Dead letters may be larger.
+        ...producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX }),
+        compressesOversized: (topic: string) => topic === this.#settings.deadLetterTopic,
+      },
     };
     const transactor = new Transactor(settings, this.#deps);
     const committing = this.#keepCommitting(transactor);

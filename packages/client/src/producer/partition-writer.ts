@@ -13,6 +13,7 @@ import { PartitionProducer } from '@relevo/producer/partition-producer';
 import type { Decision, Pending, ProducerIdentity } from '@relevo/producer/partition-producer';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
+import type { CompressionType } from '@relevo/record/compression';
 import { produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ClientPorts } from '../client-ports.ts';
@@ -130,7 +131,7 @@ export class PartitionWriter implements ChannelUser {
       maxInFlight: context.settings.maxInFlight,
       isIdempotent: context.identity !== undefined,
       isTransactional: context.transactionalId !== undefined,
-      split: (batch) => batch.split(),
+      split: (batch, code) => batch.split() ?? this.#compressOversized(batch, code),
     });
   }
 
@@ -329,14 +330,22 @@ export class PartitionWriter implements ChannelUser {
     this.#producer.add(batch);
     // Expect the next batch to be about as large.
     this.#capacity = batchCapacity(Math.min(batch.sizeInBytes, grownBatchBytes(settings)));
-    if (settings.compression !== 'none') void this.#pack(batch);
+    if (settings.compression !== 'none') void this.#pack(batch, settings.compression);
     this.#context.onSealed(this, batch.sizeInBytes);
   }
 
-  async #pack(batch: ProducerBatch): Promise<void> {
-    const { settings, ports } = this.#context;
+  #compressOversized(batch: ProducerBatch, code: ErrorCode): ProducerBatch[] | undefined {
+    const isWanted = this.#context.settings.compressesOversized?.(this.topic) === true;
+    const copy = isWanted && code === 'MESSAGE_TOO_LARGE' ? batch.reopen() : undefined;
+    if (copy === undefined) return undefined;
+    void this.#pack(copy, 'gzip');
+    return [copy];
+  }
+
+  async #pack(batch: ProducerBatch, compression: CompressionType): Promise<void> {
+    const { ports } = this.#context;
     try {
-      await batch.pack(settings.compression, (type, bytes) => ports.codecs.compress(type, bytes));
+      await batch.pack(compression, (type, bytes) => ports.codecs.compress(type, bytes));
     } catch (error) {
       ports.logger.warn('compression failed, sending uncompressed', { error: messageOf(error) });
     }

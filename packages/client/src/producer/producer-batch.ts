@@ -43,6 +43,7 @@ export class ProducerBatch {
   /** The records of a compressed batch, kept only for tokens. */
   #uncompressed: Uint8Array | undefined;
   #packing = false;
+  #wasPacked = false;
   /** By position in the batch; undefined for an enqueued record. Shorter if all further records are enqueued. */
   readonly #handles: (SendHandle | undefined)[] = [];
   #recordCount = 0;
@@ -107,6 +108,7 @@ export class ProducerBatch {
     const builder = this.#builder;
     assert(builder !== undefined, 'a batch must be compressed before it is encoded');
     this.#packing = true;
+    this.#wasPacked = true;
     try {
       const records = await compress(type, builder.records());
       if (records.length < builder.sizeInBytes) this.#compressed = { type, records };
@@ -142,31 +144,40 @@ export class ProducerBatch {
   }
 
   /** Splits a batch that is too large for the broker in two. Undefined if it cannot be split. */
-  split(): [ProducerBatch, ProducerBatch] | undefined {
+  split(): ProducerBatch[] | undefined {
+    const count = this.#recordCount;
+    return count < 2 ? undefined : this.#divide([Math.ceil(count / 2), count]);
+  }
+
+  /** Moves the records to a new batch, which can be compressed. Undefined if compression has been tried. */
+  reopen(): ProducerBatch | undefined {
+    return this.#wasPacked ? undefined : this.#divide([this.#recordCount])?.[0];
+  }
+
+  /** Moves the records to new batches that end before these positions. Undefined if they are compressed. */
+  #divide(ends: readonly number[]): ProducerBatch[] | undefined {
     const { bytes } = this;
-    assert(bytes !== undefined, 'only an encoded batch can be split');
+    assert(bytes !== undefined, 'only an encoded batch can be divided');
     const header = readBatchHeader(bytes);
-    if (this.#recordCount < 2 || header.compression !== 'none') return undefined;
+    if (header.compression !== 'none') return undefined;
     const records = decodeRecords(bytes, 0, header);
-    const middle = Math.ceil(records.length / 2);
-    const half = (from: number, to: number): ProducerBatch => {
+    let unsettled = ends.length;
+    let bytesLeft = this.#sizeInBytes;
+    return ends.map((to, part) => {
+      const from = ends[part - 1] ?? 0;
       const batch = new ProducerBatch(this, new BatchBuilder(bytes.length));
       for (const [index, { key, value, headers, timestamp }] of records.slice(from, to).entries()) {
         const handle = this.#handles[from + index];
         batch.tryAppend(key, value, headers, timestamp, handle, Infinity);
       }
-      return batch;
-    };
-    const halves: [ProducerBatch, ProducerBatch] = [half(0, middle), half(middle, records.length)];
-    // The sizes of the halves must add up to the size that was counted for this batch.
-    halves[0].#sizeInBytes = this.#sizeInBytes - halves[1].#sizeInBytes;
-    let left = halves.length;
-    for (const batch of halves) {
+      // The sizes of the parts must add up to the size that was counted for this batch.
+      if (part === ends.length - 1) batch.#sizeInBytes = bytesLeft;
+      bytesLeft -= batch.#sizeInBytes;
       batch.onSettled(() => {
-        if (--left === 0) this.#tellSettled();
+        if (--unsettled === 0) this.#tellSettled();
       });
-    }
-    return halves;
+      return batch;
+    });
   }
 
   onSettled(listener: () => void): void {

@@ -146,6 +146,11 @@ export interface ProducerSettings {
   readonly requestTimeoutMs: number;
   readonly maxInFlight: number;
   readonly receiptTokens: boolean;
+  /**
+   * Whether to compress a record that this topic refuses as too large, and to send it again. Dead letters and redriven jobs
+   * need that: the original may have fitted its topic only because its producer compressed it.
+   */
+  readonly compressesOversized?: (topic: string) => boolean;
 }
 
 const KIB = 1024;

@@ -2,8 +2,11 @@
  * Writes the jobs of a redrive and its position in one transaction. `QUEUE.redrive` is both the consumer group that has
  * the position and the transactional id, so a redrive fences the one before it.
  */
+import { Buffer } from 'node:buffer';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { sha256Hex } from '@relevo/base/sha256';
+import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError, abortedError } from '../errors.ts';
@@ -23,8 +26,7 @@ import type { JobReceipt } from './queues-admin-types.ts';
 /** A redrive that is killed holds back read_committed readers for this long, unless another one starts. */
 const TRANSACTION_TIMEOUT_MS = 30_000;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
-/** The batches are small, because a compressed one is not split if its topic refuses it. */
-const COMPRESSED = { compression: 'gzip', batchBytes: 1024 } as const;
+const SUFFIX = '.redrive';
 
 type Bytes = Uint8Array | null;
 export type NewJob = ProducerRecord<Bytes, Bytes>;
@@ -44,26 +46,17 @@ export class RedriveWriter {
   readonly #preparer: RecordPreparer<Bytes, Bytes>;
   readonly #transactor: Transactor;
 
-  constructor(
-    queue: string,
-    {
-      timeoutMs = TIMEOUT_MS,
-      signal,
-      compresses,
-    }: AdminCallOptions & { readonly compresses: boolean },
-    deps: LinkDeps,
-  ) {
+  constructor(queue: string, { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions, deps: LinkDeps) {
     this.#queue = queue;
-    this.#group = `${queue}.redrive`;
+    this.#group = redriveId(queue);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal ?? new AbortController().signal;
     this.#deps = deps;
     this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), {});
-    const producer = producerSettings({
-      deliveryTimeoutMs: timeoutMs,
-      maxRecordBytes: BATCH_BYTES_MAX,
-      ...(compresses && COMPRESSED),
-    });
+    const producer = {
+      ...producerSettings({ deliveryTimeoutMs: timeoutMs, maxRecordBytes: BATCH_BYTES_MAX }),
+      compressesOversized: () => true,
+    };
     this.#transactor = new Transactor(
       {
         transactionalId: this.#group,
@@ -125,4 +118,12 @@ export class RedriveWriter {
       throw new RelevoError(cause.code, message, { cause, outcomeUnknown: cause.outcomeUnknown });
     }
   }
+}
+
+/** If the id would be too long, it has the beginning of the queue's name and a digest of the whole name. */
+function redriveId(queue: string): string {
+  const whole = queue + SUFFIX;
+  if (whole.length <= TRANSACTIONAL_ID_LENGTH_MAX) return whole;
+  const bytes = Buffer.from(queue);
+  return `${bytes.toString('utf8', 0, 100)}~${sha256Hex(bytes)}${SUFFIX}`;
 }

@@ -5,7 +5,6 @@
  */
 import { DEAD_LETTER_HEADERS, DEAD_LETTER_HEADER_PREFIX } from '@relevo/base/queue-headers';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { RelevoError } from '../errors.ts';
 import { stringHeaders } from '../headers.ts';
 import { readRange } from './job-records.ts';
 import type { RawRecord, RecordsDeps } from './job-records.ts';
@@ -33,37 +32,14 @@ interface Step {
   readonly offset: number;
 }
 
-interface Pass {
-  readonly ends: readonly { readonly partition: number; readonly offset: number }[];
-  /** The pass adds what it has committed. */
-  readonly total: { redriven: number; skipped: number };
-  readonly compresses: boolean;
-}
-
-export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<RedrivenJobs> {
-  const { topic, options } = task;
-  const ends = await deps.listOffsets({ ...options, isolation: 'read_committed', topic });
-  const total = { deadLetterTopic: topic, redriven: 0, skipped: 0 };
-  try {
-    await sendBack(task, { ends, total, compresses: false }, deps);
-  } catch (error) {
-    if (!(error instanceof RelevoError) || error.code !== 'MESSAGE_TOO_LARGE') throw error;
-    // The job may have fitted its topic only because its producer compressed it.
-    await sendBack(task, { ends, total, compresses: true }, deps);
-  }
-  return total;
-}
-
 /** Continues at the committed positions. */
-async function sendBack(
-  task: RedriveTask,
-  { ends, total, compresses }: Pass,
-  deps: RecordsDeps,
-): Promise<void> {
+export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<RedrivenJobs> {
   const { topic, limit, dryRun, options } = task;
   const reading = { ...options, isolation: 'read_committed' } as const;
+  const ends = await deps.listOffsets({ ...reading, topic });
+  const total = { deadLetterTopic: topic, redriven: 0, skipped: 0 };
   const topicId = deps.metadata.view.topic(topic)?.topicId ?? '';
-  const writer = new RedriveWriter(task.group, { ...options, compresses }, deps);
+  const writer = new RedriveWriter(task.group, options, deps);
   try {
     if (!dryRun) await writer.fenceOthers();
     const positions = await writer.positions(!dryRun);
@@ -83,6 +59,7 @@ async function sendBack(
         total.skipped += step.skipped;
       }
     }
+    return total;
   } finally {
     await writer.close();
   }

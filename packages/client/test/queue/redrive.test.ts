@@ -84,3 +84,16 @@ test(
     expect(scene.started.map(({ job }) => job.value)).toEqual([...values, ...values]);
   }),
 );
+
+test(
+  'a queue with the longest name can be redriven',
+  queueScenario(async (scene) => {
+    const group = 'q'.repeat(1024);
+    await scene.write(1);
+    const worker = await scene.worker('a', { group, deadLetterTopic: 'failed' });
+    await (await worker.next()).reject();
+    await scene.world.sleep(1_000);
+    expect(await scene.queues.redrive(group)).toMatchObject({ redriven: 1 });
+    expect(await scene.queues.redrive(group)).toMatchObject({ redriven: 0 });
+  }),
+);

@@ -235,6 +235,20 @@ test(
 );
 
 test(
+  'a poison record that fits its topic only when it is compressed becomes a dead letter',
+  scenario(async (scene) => {
+    const { admin } = scene;
+    await admin.admin.alterTopicConfig({ topic: 'failed', set: { 'max.message.bytes': 2000 } });
+    const values = ['before', 'x'.repeat(20_000), 'after'];
+    const records = values.map((value) => ({ topic: 'orders', partition: 0, value }));
+    await admin.producer({ compression: 'gzip' }).send(records);
+    await start(scene, 'a', { deadLetterTopic: 'failed' });
+    await untilCommitted(scene);
+    expect(await valuesOf(scene, 'failed')).toEqual(values);
+  }),
+);
+
+test(
   'handlers that compute do not make the open transaction time out',
   scenario(async (scene) => {
     let calls = 0;
