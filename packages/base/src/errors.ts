@@ -518,8 +518,10 @@ export function messageOf(thrown: unknown): string {
     // Node.js fails like this if no address of a host can be reached.
     if (thrown instanceof AggregateError && thrown.message === '')
       return thrown.errors.map(messageOf).join('; ');
-    const message: unknown = thrown instanceof Error ? thrown.message : thrown;
-    return String(message);
+    const hasMessage = typeof thrown === 'object' && thrown !== null && 'message' in thrown;
+    const message: unknown = hasMessage ? thrown.message : thrown;
+    const text = String(message);
+    return text === '[object Object]' ? JSON.stringify(message) : text;
   } catch {
     return Object.prototype.toString.call(thrown);
   }

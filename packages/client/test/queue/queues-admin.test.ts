@@ -113,3 +113,26 @@ test(
     expect((await queues.list()).groups).toEqual([]);
   }),
 );
+
+test(
+  'a topic that the queue reads cannot become its dead-letter topic',
+  queueScenario(async (scene) => {
+    scene.work(await scene.worker('a'));
+    await scene.world.sleep(2000);
+    const use = (topic: string): Promise<unknown> =>
+      scene.queues.alter({ group: 'crew', set: { 'errors.deadletterqueue.topic.name': topic } });
+    await expect(use('jobs')).rejects.toThrow('use another dead-letter topic');
+    await use('failed');
+  }),
+);
+
+test.each([
+  [{ message: 'no paper' }, 'no paper'],
+  [{ status: 503 }, '{"status":503}'],
+])('a handler that throws %j leaves a readable error', (thrown, error) =>
+  queueScenario(async (scene) => {
+    const receipt = await scene.client.producer().send({ topic: 'jobs', value: 'print' });
+    scene.work(await scene.worker('a', { attempts: 1 }), () => Promise.reject(thrown));
+    expect(await scene.queues.waitForJob('crew', receipt)).toMatchObject({ error });
+  })(),
+);

@@ -23,7 +23,7 @@ const KINDS: ReadonlyMap<number, string> = new Map([
 
 export interface AlterResourceDeps {
   readonly admin: Pick<Admin, 'alterTopicConfig' | 'describeTopics'>;
-  readonly queues: Pick<QueueAdmin, 'settings'>;
+  readonly queues: Pick<QueueAdmin, 'settings' | 'alter'>;
 }
 
 /** Throws an ApiError. */
@@ -37,7 +37,7 @@ export async function alterResource(
   if (resourceType === RESOURCE.group) {
     const change = changeOf(await queues.settings.describe(name));
     if ([...change.set.keys()].some((key) => key.startsWith('consumer.'))) throw readOnly(resource);
-    await queues.settings.change({ group: name, ...change, validateOnly });
+    await queues.alter({ group: name, ...change, validateOnly });
     return;
   }
   if (resourceType !== RESOURCE.topic) throw readOnly(resource);

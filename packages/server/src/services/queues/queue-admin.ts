@@ -19,7 +19,9 @@ import type { OffsetReset, ResetPartition } from '../groups/reset-planner.ts';
 import { checkCount, distinct } from '../request-limits.ts';
 import { checkShareLevel } from '../../shares/share-level.ts';
 import type { ShareLevelDeps } from '../../shares/share-level.ts';
-import type { QueueSettings } from './queue-settings.ts';
+import type { QueueSettings, QueueSettingsChange } from './queue-settings.ts';
+
+const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 
 export interface QueueAdminDeps extends ShareLevelDeps {
   readonly image: () => ClusterImage;
@@ -43,6 +45,21 @@ export interface QueueStart {
   readonly topic: string;
   readonly partition: number;
   readonly startOffset: number;
+}
+
+/** Empty: the settings name none. */
+export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string =>
+  settings.get(DEAD_LETTER_TOPIC) ?? '';
+
+/** Throws INVALID_CONFIG if the settings send dead letters to one of the `topics` that the queue reads. */
+export function checkNotOwnTopic(
+  settings: ReadonlyMap<string, string>,
+  topics: readonly string[],
+): void {
+  const topic = deadLetterTopicIn(settings);
+  if (!topics.includes(topic)) return;
+  const message = `the queue reads "${topic}", so failed jobs would be redelivered forever: use another dead-letter topic`;
+  throw new ApiError('INVALID_CONFIG', message);
 }
 
 export class QueueAdmin {
@@ -77,6 +94,15 @@ export class QueueAdmin {
       });
     const { brokerId: coordinator } = await groups.locate(group);
     return { ...description, coordinator, settings, partitions: await this.offsets(group) };
+  }
+
+  /** Like `settings.change`, but also refuses a dead-letter topic that the queue has started to read. */
+  async alter(change: QueueSettingsChange): Promise<void> {
+    if (deadLetterTopicIn(change.set) !== '') {
+      const topics = (await this.offsets(change.group)).map(({ topic }) => topic);
+      checkNotOwnTopic(change.set, topics);
+    }
+    await this.settings.change(change);
   }
 
   /** The partitions that the group has started to read, sorted. None for an unknown group. */

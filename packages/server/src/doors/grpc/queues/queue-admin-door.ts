@@ -33,7 +33,7 @@ export function queueAdminRoutes(deps: QueueDoorDeps): Route[] {
       };
     }),
     route(methods.alterQueue, async (change) => {
-      await queues.settings.change(change);
+      await queues.alter(change);
       return { settings: await queues.settings.describe(change.group) };
     }),
     route(methods.resetQueue, (request) => resetWith(queues, request)),

@@ -3,6 +3,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { QueueSubscription } from '@relevo/rpc/gen/client/queues';
+import { checkNotOwnTopic, deadLetterTopicIn } from '../../../services/queues/queue-admin.ts';
 import { checkQueue } from './queue-stream.ts';
 import type { QueueDoorDeps } from './queue-stream.ts';
 
@@ -10,7 +11,6 @@ const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
 /** How long to wait for a coordinator or controller when joining. */
 const PATIENCE_MS = 10_000;
-const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 const ISOLATION = 'share.isolation.level';
 
 export interface Worker {
@@ -73,12 +73,10 @@ export class QueueMember {
 
   #checkDeadLetterTopic(): void {
     const { topics, settings } = this.#worker.subscription;
-    const topic = settings.get(DEAD_LETTER_TOPIC) ?? '';
+    const topic = deadLetterTopicIn(settings);
     if (topic === '') return;
     this.#deps.queues.checkStart({ topic, partition: 0, startOffset: 0 });
-    if (!topics.includes(topic)) return;
-    const message = `the queue reads "${topic}", so failed jobs would be redelivered forever: use another dead-letter topic`;
-    throw new ApiError('INVALID_CONFIG', message);
+    checkNotOwnTopic(settings, topics);
   }
 
   /** Kafka's defaults would skip the jobs that are already waiting, and deliver those of aborted transactions. */
