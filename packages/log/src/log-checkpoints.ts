@@ -145,8 +145,7 @@ export class LogCheckpoints {
   /** Loads the producer state for the end of a log that was truncated. Blocking. */
   reloadProducers(): void {
     const { snapshots, producers, segments, logEnd } = this.#host;
-    // State from a damaged header would outlast the repair of its batch.
-    runNow(snapshots.load(producers, segments.first, segments.all, logEnd(), 'all'));
+    runNow(snapshots.load(producers, segments.first, segments.all, logEnd()));
     this.dropAbortedBelow(segments.first.baseOffset);
   }
 

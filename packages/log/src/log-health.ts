@@ -119,16 +119,21 @@ export class LogHealth {
     return reason;
   }
 
-  /** If `read` throws a DiskError, takes the log offline and throws a LogError instead. */
+  /** If `read` throws a DiskError, throws a LogError instead. The log goes offline, unless the process only lacks file descriptors. */
   reading<Result>(read: () => Result): Result {
     try {
       return read();
     } catch (error) {
-      if (error instanceof DiskError) throw this.fail('could not read a segment', error, 'read');
-      throw error;
+      if (!(error instanceof DiskError)) throw error;
+      if (error.lacksDescriptors) throw tryAgain(error);
+      throw this.fail('could not read a segment', error, 'read');
     }
   }
 }
+
+/** For a read that has failed although the log is intact. */
+export const tryAgain = (cause: DiskError): LogError =>
+  new LogError('offline', `${cause.message}: try again`, { cause });
 
 const isDamage = (cause: unknown): boolean =>
   cause instanceof ReadFault ||

@@ -10,6 +10,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from './file-names.ts';
 import { LogError, isDiskError } from './log-error.ts';
+import { tryAgain } from './log-health.ts';
 import { ReadFault, ReadPlan } from './read-plan.ts';
 import type { ReadRequest } from './read-plan.ts';
 import type { RecentWrites } from './recent-writes.ts';
@@ -154,7 +155,7 @@ export class LogReads {
       }
       if (!(error instanceof DiskError)) throw error;
       // Too many files may be open. That is not damage, so the log stays online.
-      throw new LogError('offline', `${error.message}: try again`, { cause: error });
+      throw tryAgain(error);
     }
   }
 
@@ -249,6 +250,6 @@ export class LogReads {
 
   #readFailed(segment: Segment, error: DiskError): LogError {
     if (!error.lacksDescriptors) return this.#host.damaged('a read failed', error, segment);
-    return new LogError('offline', `${error.message}: try again`, { cause: error });
+    return tryAgain(error);
   }
 }

@@ -106,14 +106,14 @@ export class ProducerSnapshots {
   /**
    * Restores `state` from the latest valid snapshot up to `atMost` and the batches of `segments`
    * after it. Returns where the replay began. Deletes snapshots above `atMost`, because they
-   * may cover records that are gone. `checked`: the batches whose CRC is checked.
+   * may cover records that are gone. Throws a LogError if one of the batches is damaged:
+   * state from a damaged header would outlast the repair of its batch.
    */
   *load(
     state: ProducerState,
     first: FirstSegment,
     segments: readonly Segment[],
     atMost: Offset,
-    checked: 'markers' | 'all' = 'markers',
   ): Steps<ReplayStart> {
     const { crc32c } = this.#deps;
     const replay = yield* this.#restore(state, first, atMost);
@@ -126,7 +126,7 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        checked === 'all' ? { crc32c } : { markerCrc32c: crc32c },
+        crc32c,
       );
     }
     return replay;

@@ -30,31 +30,38 @@ export interface RetentionHold {
 
 /**
  * Whether all records of the segment exceed the retention time. Records without timestamps do not
- * expire.
+ * expire. `next`: the segment after it.
  */
-export function isOverAge(segment: Segment, config: LogConfig, nowMs: number): boolean {
+export function isOverAge(
+  segment: Segment,
+  config: LogConfig,
+  nowMs: number,
+  next?: Segment,
+): boolean {
   if (config.retentionMs < 0) return false;
-  return isAllBefore(segment, nowMs - config.retentionMs);
+  return isAllBefore(segment, nowMs - config.retentionMs, next);
 }
 
 /**
  * Whether all timestamps are before `limit`. The time index is only a hint. Before records are
  * deleted because of it, it is compared with the last batch, which usually has the latest
- * timestamp.
+ * timestamp. If damage hides that batch, the timestamps of the next segment decide.
  */
-function isAllBefore(segment: Segment, limit: number): boolean {
-  const isBefore = (): boolean => (segment.latest?.timestamp ?? Infinity) < limit;
-  if (!isBefore()) return false;
+function isAllBefore(segment: Segment, limit: number, next?: Segment): boolean {
+  const isBefore = (one?: Segment): boolean => (one?.latest?.timestamp ?? Infinity) < limit;
+  if (!isBefore(segment)) return false;
   const { offsets } = segment.indexes;
   const entry = offsets.entries - 1;
   let last = NO_TIMESTAMP;
   const from = entry < 0 ? 0 : offsets.positionAt(entry);
-  scanBatches({ file: segment.file(), from, to: segment.sizeBytes }, (header) => {
+  const options = { file: segment.file(), from, to: segment.sizeBytes };
+  const { error } = scanBatches(options, (header) => {
     last = header.maxTimestamp;
   });
+  if (error !== undefined && !isBefore(next)) return false;
   if (last <= (segment.latest?.timestamp ?? NO_TIMESTAMP)) return true;
   segment.rebuildIndexes();
-  return isBefore();
+  return isBefore(segment) && last < limit;
 }
 
 /**
@@ -77,7 +84,7 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
     if (segment.nextOffset > highWatermark) break;
     const isOverSize = spareBytes >= segment.sizeBytes;
     const isBelow = segment.nextOffset <= logStartOffset;
-    if (!isOverSize && !isBelow && !isOverAge(segment, config, nowMs)) break;
+    if (!isOverSize && !isBelow && !isOverAge(segment, config, nowMs, segments[count + 1])) break;
     count++;
     spareBytes -= segment.sizeBytes;
   }

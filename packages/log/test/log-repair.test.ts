@@ -254,25 +254,43 @@ test('a truncation does not load a damaged sequence, which would drop a new batc
   expect(log.state).toBe('offline');
 });
 
+test('a start without snapshots does not load a damaged sequence either', async () => {
+  const { disk, log } = await replica();
+  log.appendAsLeader(batch({ producer: 1, keys: ['key'], valueBytes: 9 }), epoch(3), NOW_MS);
+  await log.close();
+  disk.flipBit(fileOf(20), 5 * SIZE + 56, 0);
+  for (const { name } of disk.port().list(DIRECTORY)) {
+    if (name.endsWith('.snapshot')) disk.port().remove(`${DIRECTORY}/${name}`);
+  }
+  expect(() => openLog(disk, { config: SETTINGS, cleanShutdown: true })).toThrow('CRC mismatch');
+});
+
 describe('a damaged header at an index entry', () => {
   /** The first three records have expired. A read has found that the fourth is damaged. */
-  async function damaged(): Promise<PartitionLog> {
+  async function damaged({ losesIndexes = false } = {}): Promise<PartitionLog> {
     const disk = newDisk();
     const settings = { ...SETTINGS, isCompacted: false, retentionMs: 5000 };
-    const log = openLog(disk, { config: settings }, STAYS);
+    const deps = { ...STAYS, cache: new SegmentCache(losesIndexes ? 1 : 10) };
+    const log = openLog(disk, { config: settings }, deps);
     for (let offset = 0; offset < COUNT; offset++) {
       const timestampMs = offset < 3 ? NOW_MS - 6000 : NOW_MS + offset;
       log.appendAsLeader(batch({ keys: ['key'], valueBytes: 9, timestampMs }), epoch(0), NOW_MS);
     }
     await settle(log);
     erase({ disk }, 3);
+    if (losesIndexes) disk.port().remove(fileOf(0).replace('.log', '.timeindex'));
     await expect(readAll(log, 3)).rejects.toThrow('is damaged');
     return log;
   }
 
-  test('does not let the records after it expire early', async () => {
-    expect((await damaged()).applyRetention(NOW_MS, at(COUNT))).toBe(0);
-  });
+  test.each([false, true])(
+    'lets the records after it expire on time (indexes lost: %s)',
+    async (losesIndexes) => {
+      const log = await damaged({ losesIndexes });
+      expect(log.applyRetention(NOW_MS, at(COUNT))).toBe(0);
+      expect(log.applyRetention(NOW_MS + 5020, at(COUNT))).toBe(2);
+    },
+  );
 
   test('does not hide the records after it', async () => {
     const log = await damaged();
@@ -292,16 +310,17 @@ test('a read error while the indexes are rebuilt is damage like any other', asyn
   expect(log.repair.review()).toEqual([{ from: 0, to: 10 }]);
 });
 
-test('too many open files fail a read, but are not damage', async () => {
+test('too many open files fail a read and retention, but are not damage', async () => {
   const { disk, log: closed } = await replica();
   await closed.close();
-  const options = { config: SETTINGS, cleanShutdown: true };
+  const options = { config: { ...SETTINGS, isCompacted: false }, cleanShutdown: true };
   const log = openLog(disk, options, { ...STAYS, cache: new SegmentCache(1) });
   const refuse = (): never => {
     throw new DiskError('IO', fileOf(0), 'too many open files', { cause: { code: 'EMFILE' } });
   };
   disk.operationListeners.add(refuse);
   await expect(readAll(log)).rejects.toThrow('too many open files: try again');
+  expect(() => log.applyRetention(NOW_MS, at(COUNT))).toThrow('too many open files: try again');
   disk.operationListeners.delete(refuse);
   expect(log.damage).toBeUndefined();
   expect(await readAll(log)).toHaveLength(COUNT);

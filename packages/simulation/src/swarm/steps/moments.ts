@@ -20,7 +20,7 @@ const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
   ['truncation', 'truncate', /\.log$/],
   // A snapshot of its own, or one from the leader.
   ['snapshot', 'write', /\/quorum\/.*\.checkpoint/],
-  ['swap', 'rename', /\.compacted/],
+  ['swap', 'rename', /\.compacted|\.repaired/],
   ['segmentRoll', 'open', /-\d+\/0*[1-9]\d*\.log$/],
 ];
 
