@@ -22,17 +22,18 @@ import {
   readdirSync,
   renameSync,
   rmSync,
-  statSync,
   statfsSync,
   unlinkSync,
   write as writeCallback,
   writeSync,
 } from 'node:fs';
+import { dirname } from 'node:path';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { newBytes } from './memory.ts';
+import { SpaceFreer } from './space-freer.ts';
 
 const MODES = {
   create: constants.O_RDWR | constants.O_CREAT,
@@ -42,7 +43,18 @@ const MODES = {
 
 /** Linux reads at most 2^31 bytes minus one page per call. */
 const IO_BYTES_MAX = 2 ** 30;
-const LARGE_FILE_BYTES = 2 ** 22;
+
+/** The descriptors of all `NodeFile`s, with their inodes if somebody has asked for those. */
+const openFiles = new Map<number, number | undefined>();
+
+function isInUse(inode: number): boolean {
+  for (const [fd, known] of openFiles) {
+    const found = known ?? fstatSync(fd).ino;
+    openFiles.set(fd, found);
+    if (found === inode) return true;
+  }
+  return false;
+}
 
 function attempt<Result>(action: string, path: string, run: () => Result): Result {
   try {
@@ -62,6 +74,7 @@ class NodeFile implements DiskFile {
   constructor(path: string, fd: number) {
     this.path = path;
     this.#fd = fd;
+    openFiles.set(fd, undefined);
   }
 
   #open(action: string): number {
@@ -140,6 +153,7 @@ class NodeFile implements DiskFile {
   }
 
   #release(): void {
+    openFiles.delete(this.#fd);
     attempt('close', this.path, () => closeSync(this.#fd));
   }
 
@@ -183,24 +197,6 @@ function writeOffLoop(path: string, bytes: Uint8Array): Promise<void> {
   });
 }
 
-/**
- * Runs `remove`, which removes the files. To free the space of a large file can take 100 ms and more. While the
- * file is open it is not freed, so it is closed on the thread pool afterwards.
- */
-function freeingOffLoop(paths: readonly string[], remove: () => void): void {
-  const open: number[] = [];
-  try {
-    for (const path of paths) {
-      const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
-      if (size >= LARGE_FILE_BYTES) open.push(openSync(path, constants.O_RDONLY));
-    }
-    remove();
-  } finally {
-    // Nothing was written through them, so an error does not matter.
-    for (const fd of open) closeCallback(fd, () => undefined);
-  }
-}
-
 /** Without links. */
 function filesBelow(directory: string): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
@@ -211,6 +207,18 @@ function filesBelow(directory: string): string[] {
 }
 
 export class NodeDisk implements Disk {
+  /** Linux reports a failed sync only once. So the next sync of the directory repeats an error that the freer got. */
+  readonly #unreported = new Map<string, unknown>();
+  readonly #freer = new SpaceFreer({
+    isInUse,
+    syncDirectory: (directory) =>
+      this.syncDirectory(directory).catch((error: unknown) => {
+        const isLost = error instanceof DiskError && ['IO', 'FULL'].includes(error.code);
+        if (isLost && !error.lacksDescriptors) this.#unreported.set(directory, error);
+        throw error;
+      }),
+  });
+
   open(path: string, mode: 'create' | 'existing' | 'readOnly'): DiskFile {
     return new NodeFile(
       path,
@@ -247,12 +255,14 @@ export class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): void {
-    attempt(`rename to ${to}:`, from, () => freeingOffLoop([to], () => renameSync(from, to)));
+    attempt(`rename to ${to}:`, from, () =>
+      this.#freer.around([to], dirname(to), () => renameSync(from, to)),
+    );
   }
 
   remove(path: string): void {
     try {
-      freeingOffLoop([path], () => unlinkSync(path));
+      this.#freer.around([path], dirname(path), () => unlinkSync(path));
     } catch (thrown) {
       const error = diskErrorFrom(thrown, 'remove', path);
       if (error.code !== 'NOT_FOUND') throw error;
@@ -262,7 +272,9 @@ export class NodeDisk implements Disk {
   removeTree(path: string): void {
     attempt('remove', path, () => {
       if (!existsSync(path)) return;
-      freeingOffLoop(filesBelow(path), () => rmSync(path, { recursive: true, force: true }));
+      this.#freer.around(filesBelow(path), dirname(path), () =>
+        rmSync(path, { recursive: true, force: true }),
+      );
     });
   }
 
@@ -280,6 +292,7 @@ export class NodeDisk implements Disk {
     } finally {
       attempt('sync', directory, () => closeSync(fd));
     }
+    this.#report(directory);
   }
 
   syncDirectoryNow(directory: string): void {
@@ -291,6 +304,12 @@ export class NodeDisk implements Disk {
         closeSync(fd);
       }
     });
+    this.#report(directory);
+  }
+
+  #report(directory: string): void {
+    const error = this.#unreported.get(directory);
+    if (this.#unreported.delete(directory)) throw error;
   }
 
   freeBytes(path: string): number {

@@ -1,12 +1,24 @@
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  closeSync,
+  fstatSync,
+  linkSync,
+  openSync,
+  statSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { diskErrorFrom } from '@relevo/runtime/disk-error';
+import { SpaceFreer } from '@relevo/runtime/space-freer';
 import { diskContract } from '../../base/test/disk-contract.ts';
 
 const temporary = (): { root: string; dispose: () => void } => {
@@ -37,6 +49,54 @@ describe('NodeDisk: errors', () => {
       expect.objectContaining({ code: 'FULL' }),
     );
     file.close();
+  });
+});
+
+describe('NodeDisk: large removed files', () => {
+  const MIB = 2 ** 20;
+
+  /** `size` reads through a descriptor that the disk does not know. */
+  function largeFile(): { path: string; root: string; size: () => number } {
+    const { root, dispose } = temporary();
+    const path = join(root, 'large');
+    writeFileSync(path, new Uint8Array(20 * MIB));
+    const fd = openSync(path, 'r');
+    onTestFinished(() => {
+      closeSync(fd);
+      dispose();
+    });
+    return { path, root, size: () => fstatSync(fd).size };
+  }
+
+  /** Files are freed in order, so the earlier ones are done then. */
+  async function freeAnother(remove: (path: string, root: string) => void): Promise<void> {
+    const { path, root, size } = largeFile();
+    remove(path, root);
+    await expect.poll(size, { timeout: 20_000 }).toBe(4 * MIB);
+  }
+
+  test('are shortened, unless they are open or have another name', async () => {
+    const disk = new NodeDisk();
+    const [open, linked] = [largeFile(), largeFile()];
+    const reader = disk.open(open.path, 'readOnly');
+    linkSync(linked.path, `${linked.path}.backup`);
+    disk.remove(open.path);
+    disk.remove(linked.path);
+    await freeAnother((path) => disk.remove(path));
+    expect([reader.size(), statSync(`${linked.path}.backup`).size]).toEqual([20 * MIB, 20 * MIB]);
+    reader.close();
+  });
+
+  test('stay whole if their removal is not durable', async () => {
+    const { path, root, size } = largeFile();
+    const freer = new SpaceFreer({
+      isInUse: () => false,
+      syncDirectory: (directory) =>
+        directory === root ? Promise.reject(new Error('EIO')) : Promise.resolve(),
+    });
+    freer.around([path], root, () => rmSync(path));
+    await freeAnother((other, directory) => freer.around([other], directory, () => rmSync(other)));
+    expect(size()).toBe(20 * MIB);
   });
 });
 

@@ -1,0 +1,85 @@
+/**
+ * Frees the space of large removed files in small steps, off the event loop. A file system that frees 256 MiB at once
+ * delays the syncs of other files by about 200 ms (measured on ext4 with `discard`).
+ *
+ * A file keeps its space while it is open. So it is opened before it is removed, and then shortened step by step.
+ * That begins only when nobody can read the file any more:
+ *
+ *   - it has no other name
+ *   - its removal is durable, so a power cut cannot bring back a shortened file
+ *   - this process has closed it everywhere else
+ *
+ * Otherwise it is only closed, and the file system frees it at once.
+ */
+import { close, constants, fstatSync, ftruncate, openSync, statSync } from 'node:fs';
+import { setTimeout as pause } from 'node:timers/promises';
+import { promisify } from 'node:util';
+
+const STEP_BYTES = 2 ** 23;
+const PAUSE_MS = 10;
+/** Further files are freed at once, because each one that waits uses a file descriptor. */
+const WAITING_MAX = 64;
+
+const truncateOffLoop = promisify(ftruncate);
+
+export interface SpaceFreerDeps {
+  readonly syncDirectory: (directory: string) => Promise<void>;
+  readonly isInUse: (inode: number) => boolean;
+}
+
+export class SpaceFreer {
+  readonly #deps: SpaceFreerDeps;
+  #last: Promise<void> = Promise.resolve();
+  #waiting = 0;
+
+  constructor(deps: SpaceFreerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Runs `remove`, which removes the files by changing `directory`. */
+  around(paths: readonly string[], directory: string, remove: () => void): void {
+    const open = paths.flatMap(openIfLarge);
+    try {
+      remove();
+    } finally {
+      for (const fd of open) this.#free(fd, directory);
+    }
+  }
+
+  #free(fd: number, directory: string): void {
+    if (this.#waiting === WAITING_MAX) return closeOffLoop(fd);
+    this.#waiting++;
+    this.#last = this.#last
+      .then(() => this.#shorten(fd, directory))
+      // Closing frees the space too.
+      .catch(() => undefined)
+      .finally(() => {
+        this.#waiting--;
+        closeOffLoop(fd);
+      });
+  }
+
+  async #shorten(fd: number, directory: string): Promise<void> {
+    const { nlink, ino, size } = fstatSync(fd);
+    if (nlink > 0) return;
+    await this.#deps.syncDirectory(directory);
+    if (this.#deps.isInUse(ino)) return;
+    for (let left = size - STEP_BYTES; left > 0; left -= STEP_BYTES) {
+      await truncateOffLoop(fd, left);
+      await pause(PAUSE_MS, undefined, { ref: false });
+    }
+  }
+}
+
+/** Returns no descriptor for a small file, or if it cannot be opened: the removal reports real problems. */
+function openIfLarge(path: string): number[] {
+  try {
+    const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+    return size >= STEP_BYTES / 2 ? [openSync(path, constants.O_WRONLY)] : [];
+  } catch {
+    return [];
+  }
+}
+
+/** The file holds nothing that is needed, so an error does not matter. */
+const closeOffLoop = (fd: number): void => close(fd, () => undefined);
