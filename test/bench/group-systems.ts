@@ -2,7 +2,6 @@
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';
-import { GroupLoad } from '../chaos/group-load.ts';
 import { GroupProcess, relevoInstance } from '../chaos/group-process.ts';
 import { nowMs, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections } from '../lib/group-members.ts';
@@ -20,6 +19,7 @@ const RECORDS_PER_S = 2_000;
 const COMMITTERS = 64;
 const CONNECTIONS_PER_BROKER = 8;
 const JAVA = join(import.meta.dirname, 'java');
+const STEADY_LOAD = join(import.meta.dirname, 'steady-load.ts');
 
 export interface CommitOptions {
   /** Offsets in each request. */
@@ -29,18 +29,14 @@ export interface CommitOptions {
 
 export class RelevoGroups {
   readonly #cluster: TestCluster;
-  readonly #relevo: Relevo;
+  readonly #load: LineProcess;
   readonly #connections: GroupConnections;
   readonly #committers: Committers;
 
-  private constructor(
-    cluster: TestCluster,
-    relevo: Relevo,
-    connections: GroupConnections,
-    committers: Committers,
-  ) {
+  private constructor(cluster: TestCluster, connections: GroupConnections, committers: Committers) {
     this.#cluster = cluster;
-    this.#relevo = relevo;
+    const load = [STEADY_LOAD, cluster.bootstrap.join(','), TOPIC, String(RECORDS_PER_S)];
+    this.#load = new LineProcess(process.execPath, [...process.execArgv, ...load]);
     this.#connections = connections;
     this.#committers = committers;
   }
@@ -50,10 +46,11 @@ export class RelevoGroups {
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     await relevo.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS });
     await relevo.admin.createTopic({ topic: COMMITTED_TOPIC, partitions: COMMITTED_PARTITIONS });
+    await relevo.close();
     const { transport } = createPorts();
     const connections = new GroupConnections(transport, cluster.bootstrap, CONNECTIONS_PER_BROKER);
     const committers = new Committers(connections, COMMITTED_TOPIC);
-    return new RelevoGroups(cluster, relevo, connections, committers);
+    return new RelevoGroups(cluster, connections, committers);
   }
 
   group(): Promise<MeasuredGroup> {
@@ -63,13 +60,8 @@ export class RelevoGroups {
     );
   }
 
-  async underLoad<Value>(measure: () => Promise<Value>): Promise<Value> {
-    const load = new GroupLoad(this.#relevo, { topic: TOPIC, ratePerSecond: RECORDS_PER_S });
-    try {
-      return await measure();
-    } finally {
-      await load.stop();
-    }
+  underLoad<Value>(measure: () => Promise<Value>): Promise<Value> {
+    return underLoad(this.#load, measure);
   }
 
   /** How many requests are answered per second. Each group waits for the answer before the next one. */
@@ -89,7 +81,8 @@ export class RelevoGroups {
 
   async stop(): Promise<void> {
     this.#connections.close();
-    await this.#relevo.close();
+    this.#load.signal('SIGKILL');
+    await this.#load.ended();
     await this.#cluster.destroy();
   }
 }
@@ -142,13 +135,8 @@ export class KafkaGroups {
     });
   }
 
-  async underLoad<Value>(measure: () => Promise<Value>): Promise<Value> {
-    this.#load.tell('start');
-    try {
-      return await measure();
-    } finally {
-      this.#load.tell('stop');
-    }
+  underLoad<Value>(measure: () => Promise<Value>): Promise<Value> {
+    return underLoad(this.#load, measure);
   }
 
   /** As shipped, or with each batch on the disk before it is acknowledged, as Relevo does it. */
@@ -165,5 +153,14 @@ export class KafkaGroups {
       await program.ended();
     }
     this.#kafka.stop();
+  }
+}
+
+async function underLoad<Value>(load: LineProcess, measure: () => Promise<Value>): Promise<Value> {
+  load.tell('start');
+  try {
+    return await measure();
+  } finally {
+    load.tell('stop');
   }
 }
