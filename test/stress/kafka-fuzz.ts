@@ -16,6 +16,7 @@ import {
 } from '@relevo/kafka/gen/api-versions-request';
 import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
 import { Decoder } from '@relevo/kafka/wire';
+import { int32At } from '@relevo/record/ints';
 import { History } from '@relevo/simulation/history';
 import { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
@@ -31,7 +32,7 @@ import { memoryOver, metric, residentBytes } from './probe.ts';
 const FUZZED = 'fuzzed';
 const HEALTHY = 'healthy';
 /** Connections at a time. */
-const AT_ONCE = 32;
+const AT_ONCE = 64;
 /** By then the broker has compiled its code, and has most topics and groups: only what it needs after that counts. */
 const WARM_UP_SHARE = 0.3;
 /** A long run prints a line after this many requests. */
@@ -46,6 +47,8 @@ const SLOW_BYTE_MS = 20;
 const HEARD_MAX = 50;
 const RESPONSE_BYTES_MAX = 2 ** 28;
 const API_VERSIONS = 18;
+/** The correlation id of the request after the damaged one. */
+const LAST_PING = 0;
 /** A producer that wants no answer learns of an error by the end of its connection. */
 const ENDING: ReadonlySet<string> = new Set(['none', 'perhaps']);
 
@@ -77,7 +80,7 @@ export async function fuzzKafka(
   await healthy.isUp();
   let before: readonly number[] | undefined;
 
-  const seen = { sent: 0, answered: 0, closed: 0, silent: 0, forgotten: 0, undecodable: 0 };
+  const seen = { sent: 0, answered: 0, closed: 0, survived: 0, silent: 0, forgotten: 0, undecodable: 0 };
   let isOver = false;
   const worker = async (): Promise<void> => {
     while (seen.sent < wanted) {
@@ -114,6 +117,7 @@ export async function fuzzKafka(
     fuzzKafkaMessages: requests.targets.length,
     fuzzKafkaAnswered: seen.answered,
     fuzzKafkaClosed: seen.closed,
+    fuzzKafkaSurvived: seen.survived,
     fuzzKafkaSilent: seen.silent,
     fuzzKafkaForgotten: seen.forgotten,
     fuzzKafkaUndecodable: seen.undecodable,
@@ -223,7 +227,8 @@ interface Heard {
   readonly topicId?: unknown;
 }
 
-type Outcome = 'closed' | 'silent' | 'forgotten';
+/** What the broker did after the damaged request. `forgotten`: it did not answer a valid one before that. */
+type Outcome = 'closed' | 'survived' | 'silent' | 'forgotten';
 
 /** One connection: valid requests, and then a damaged one. */
 class Session {
@@ -250,9 +255,12 @@ class Session {
     const hasEnded = new Promise<'closed'>((resolve) =>
       socket.once('close', () => resolve('closed')),
     );
+    let onPong: (() => void) | undefined;
+    const hasSurvived = new Promise<'survived'>((resolve) => (onPong = () => resolve('survived')));
     const areAnswered = new Promise<'answered'>((resolve) => {
       if (expected.length === 0) resolve('answered');
       const reader = new FrameReader(RESPONSE_BYTES_MAX, (frame) => {
+        if (int32At(frame, 0) === LAST_PING) onPong?.();
         const request = expected[this.#answered];
         if (request !== undefined) this.#check(request, frame);
         this.#answered += 1;
@@ -271,8 +279,8 @@ class Session {
     const first = await Promise.race([areAnswered, hasEnded, after(ANSWER_WITHIN_MS, 'late')]);
     let outcome: Outcome = 'forgotten';
     if (first === 'answered') {
-      socket.write(Buffer.concat([this.#damaged, ping(0)]));
-      outcome = await Promise.race([hasEnded, after(PATIENCE_MS, 'silent')]);
+      socket.write(Buffer.concat([this.#damaged, ping(LAST_PING)]));
+      outcome = await Promise.race([hasEnded, hasSurvived, after(PATIENCE_MS, 'silent')]);
     } else if (first === 'closed' && ENDING.has(this.#valid.at(-1)?.answer ?? 'soon')) {
       outcome = 'closed';
     } else {
