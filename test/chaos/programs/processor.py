@@ -2,6 +2,7 @@
 Copies a topic with librdkafka, in a classic group and with transaction.version 1.
 Arguments: brokers, input, output, group, timeout in ms, transactional id.
 """
+import faulthandler
 import itertools
 import sys
 
@@ -54,6 +55,18 @@ def fill_batch():
             batch.append(message)
 
 
+def send_offsets(offsets):
+    """
+    Ends the process if the call outlasts the transaction. librdkafka 2.16 ignores its timeout, and
+    can wait forever for a coordinator that was missing from the metadata (its issues 5456 and 5511).
+    """
+    faulthandler.dump_traceback_later(int(timeout_ms) / 1000, exit=True)
+    try:
+        retried(producer.send_offsets_to_transaction, offsets, consumer.consumer_group_metadata())
+    finally:
+        faulthandler.cancel_dump_traceback_later()
+
+
 def copy_batch(commits):
     """Returns whether it has committed. A fatal error ends the process."""
     producer.begin_transaction()
@@ -62,7 +75,7 @@ def copy_batch(commits):
             producer.produce(output, key=message.key(), value=message.value())
         ends = {message.partition(): message.offset() + 1 for message in batch}
         offsets = [TopicPartition(source, *end) for end in ends.items()]
-        retried(producer.send_offsets_to_transaction, offsets, consumer.consumer_group_metadata())
+        send_offsets(offsets)
         if commits:
             retried(producer.commit_transaction)
             return True
