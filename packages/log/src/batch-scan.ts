@@ -8,7 +8,7 @@ import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { verifyCrc } from '@relevo/record/validate';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
-import { markerOf } from './markers.ts';
+import { markerOf, mayBeMarker } from './markers.ts';
 import type { Marker } from './markers.ts';
 import { PAUSE, runNow } from './steps.ts';
 import type { Step, Steps } from './steps.ts';
@@ -79,8 +79,10 @@ export interface ScanOptions {
   readonly file: DiskFile;
   readonly from: number;
   readonly to: number;
-  /** If set, the CRC of every batch is checked, and the visitor gets the markers. */
-  readonly crc32c?: Crc32c | undefined;
+  /** If set, the CRC of every batch is checked. */
+  readonly crc32c?: Crc32c;
+  /** If set, the CRC of markers is checked. The visitor only gets markers that were checked. */
+  readonly markerCrc32c?: Crc32c | undefined;
 }
 
 /** Where a scan ended: at `to`, where the visitor stopped it, or at invalid bytes. */
@@ -97,7 +99,7 @@ export const scanBatches = (options: ScanOptions, visit: Visit): ScanEnd =>
 
 /** Calls `visit` for every batch in order. If it returns false, the scan ends before that batch. */
 export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
-  const { file, from, to, crc32c } = options;
+  const { file, from, to, crc32c, markerCrc32c } = options;
   const window = new FileWindow(file, to);
   let position = from;
   let readAhead = crc32c === undefined ? WINDOW_BYTES : CRC_WINDOW_BYTES;
@@ -119,13 +121,14 @@ export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
       if (error instanceof BatchError) return { position, error };
       throw error;
     }
+    const check = crc32c ?? (mayBeMarker(header) ? markerCrc32c : undefined);
     let marker: Marker | undefined;
-    if (crc32c !== undefined) {
+    if (check !== undefined) {
       const size = header.sizeInBytes;
       const rest = window.missing(position, size, readAhead);
       if (rest !== undefined) yield rest;
       const bytes = window.view(position, size, readAhead);
-      if (bytes.length !== size || !verifyCrc(bytes, 0, size, crc32c)) {
+      if (bytes.length !== size || !verifyCrc(bytes, 0, size, check)) {
         const error = new BatchError('BAD_CRC', `CRC mismatch in a batch of ${size} bytes`);
         return { position, error };
       }

@@ -32,11 +32,15 @@ export interface LastMarker extends Marker {
   readonly timestamp: number;
 }
 
+/** Also true for a marker in which one of the two attribute bits is damaged. */
+export const mayBeMarker = (header: BatchHeader): boolean =>
+  (header.isControl || header.isTransactional) &&
+  header.producerId !== NO_PRODUCER_ID &&
+  header.sizeInBytes <= MARKER_BYTES_MAX;
+
 /** Reads the batch at `at`, whose CRC is valid. Undefined: it is not a marker. */
 export function markerOf(header: BatchHeader, bytes: Uint8Array, at = 0): Marker | undefined {
-  const { isControl, producerId, sizeInBytes } = header;
-  if (!isControl || producerId === NO_PRODUCER_ID || sizeInBytes > MARKER_BYTES_MAX)
-    return undefined;
+  if (!header.isControl || !mayBeMarker(header)) return undefined;
   try {
     const record = decodeControlBatch(bytes, at);
     if (record.type !== 'commit' && record.type !== 'abort') return undefined;

@@ -106,7 +106,7 @@ export class ProducerSnapshots {
   /**
    * Restores `state` from the latest valid snapshot up to `atMost` and the batches of `segments`
    * after it. Returns where the replay began. Deletes snapshots above `atMost`, because they
-   * may cover records that are gone. Throws a LogError if one of the batches is damaged:
+   * may cover records that are gone. Throws a LogError if a batch after the snapshot is damaged:
    * state from a damaged header would outlast the repair of its batch.
    */
   *load(
@@ -126,7 +126,8 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        crc32c,
+        // Below the snapshot only transactions are replayed. That may be the whole log.
+        segment.nextOffset > replay.producers ? { crc32c } : { markerCrc32c: crc32c },
       );
     }
     return replay;

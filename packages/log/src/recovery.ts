@@ -7,7 +7,7 @@
  * and their CRCs checked. If a batch is invalid and below the recovery point, the log is corrupt
  * and does not open. If it is above, `torn-tail.ts` decides: damage is corruption too, but a torn
  * tail is truncated. Everything that is kept is synced before it is used. `known-extent.ts` defines
- * what the log must contain.
+ * what the log must contain. Batches that no producer snapshot covers are always checked.
  */
 import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';

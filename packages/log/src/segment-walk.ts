@@ -1,6 +1,6 @@
-import type { Crc32c } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { scanSteps } from './batch-scan.ts';
+import type { ScanOptions } from './batch-scan.ts';
 import { LOG_SUFFIX } from './file-names.ts';
 import { LogError } from './log-error.ts';
 import type { Marker } from './markers.ts';
@@ -17,15 +17,15 @@ export const corrupt = (place: string, what: string): LogError =>
 
 /**
  * Calls `visit` with the headers of a segment's batches from `position` on. Throws a LogError if
- * one is damaged. With `crc32c`, the batches are read and checked too.
+ * one is damaged. `checks`: which batches are read and checked too.
  */
 export function* walkHeaders(
   segment: Segment,
   position: number,
   visit: (header: BatchHeader, marker: Marker | undefined) => void,
-  crc32c?: Crc32c,
+  checks: Pick<ScanOptions, 'crc32c' | 'markerCrc32c'> = {},
 ): Steps<void> {
-  const options = { file: segment.file(), from: position, to: segment.sizeBytes, crc32c };
+  const options = { file: segment.file(), from: position, to: segment.sizeBytes, ...checks };
   const end = yield* scanSteps(options, (header, _, marker) => {
     visit(header, marker);
   });
