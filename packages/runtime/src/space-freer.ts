@@ -19,6 +19,8 @@ const STEP_BYTES = 2 ** 23;
 const PAUSE_MS = 10;
 /** Further files are freed at once, because each one that waits uses a file descriptor. */
 const WAITING_MAX = 64;
+/** For one removal. Further files are freed by the removal itself, which blocks. */
+const OPENED_MAX = 256;
 
 const truncateOffLoop = promisify(ftruncate);
 
@@ -38,7 +40,11 @@ export class SpaceFreer {
 
   /** Runs `remove`, which removes the files by changing `directory`. */
   around(paths: readonly string[], directory: string, remove: () => void): void {
-    const open = paths.flatMap(openIfLarge);
+    const open: number[] = [];
+    for (const path of paths) {
+      if (open.length === OPENED_MAX) break;
+      open.push(...openIfLarge(path));
+    }
     try {
       remove();
     } finally {
