@@ -231,7 +231,7 @@ export class PartitionProducer<
     }
     const splits =
       this.#options.isTransactional === true ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
-    if (splits && !pending.isInDoubt && this.#split(pending, code)) return 'split';
+    if (splits && this.#split(pending, code)) return 'split';
     this.giveUp(pending);
     return 'failed';
   }
@@ -288,14 +288,15 @@ export class PartitionProducer<
     return this.#options.isTransactional === true ? { ...numbers, isTransactional: true } : numbers;
   }
 
-  /** The parts share the numbers of the batch. */
+  /** The parts share the numbers of the batch. If it may be in the log, the leader would only recognise it as one part. */
   #split(pending: Pending<Batch, Answer>, code: ErrorCode): boolean {
     const parts = this.#options.split?.(pending.batch, code);
-    if (parts === undefined) return false;
+    const { isInDoubt } = pending;
+    if (parts === undefined || (isInDoubt && parts.length > 1)) return false;
     this.sendAgain();
     let { numbers } = pending;
     const added = parts.map((batch): Pending<Batch, Answer> => {
-      const part = { ...newPending<Batch, Answer>(batch), numbers };
+      const part = { ...newPending<Batch, Answer>(batch), numbers, isInDoubt };
       numbers = numbers && {
         ...numbers,
         baseSequence: sequenceAfter(numbers.baseSequence, batch.recordCount),

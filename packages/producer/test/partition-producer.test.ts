@@ -191,6 +191,15 @@ describe('a batch', () => {
     ]);
   });
 
+  test('that may be in the log can be replaced by one batch, with the same numbers', () => {
+    const replacements = [[batchOf([1])]];
+    const { producer, send, outcome } = started({ split: () => replacements.pop() });
+    const first = send();
+    producer.broken(first);
+    expect(outcome('MESSAGE_TOO_LARGE')).toBe('');
+    expect(producer.queue[0]).toMatchObject({ numbers: first.numbers, attempts: 0, isInDoubt: true });
+  });
+
   test('whose numbers are refused again and again fails; given numbers are not changed', () => {
     const refusals = Array.from({ length: 11 }, () => 'OUT_OF_ORDER_SEQUENCE_NUMBER' as const);
     expect(started().outcome(...refusals)).toBe(`${'restart,'.repeat(10)}failed`);
