@@ -398,9 +398,9 @@ export class LogDirectory {
     this.#failedLogs.note(name, topicId, 'other');
   }
 
-  /** Resolves when the notes so far are durable; undefined: they are. Rejects with a DiskError. */
-  notesWritten(): Promise<void> | undefined {
-    return this.#failedLogs.isChanged ? this.#failedLogs.write() : undefined;
+  /** Resolves when the notes so far are durable; see `mustWrite`. Rejects with a DiskError. */
+  writeNotes(): Promise<void> {
+    return this.#failedLogs.write();
   }
 
   /**

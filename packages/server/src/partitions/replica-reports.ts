@@ -34,7 +34,7 @@ export interface ReplicaReportsDeps {
   readonly logger: Logger;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly directory: Pick<LogDirectory, 'notesWritten'>;
+  readonly directory: Pick<LogDirectory, 'mustWrite' | 'writeNotes'>;
   readonly stepOfCut: (partition: Partition) => CutStep;
   /** Undefined until this broker is registered. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
@@ -44,6 +44,8 @@ export interface ReplicaReportsDeps {
 export class ReplicaReports {
   readonly #deps: ReplicaReportsDeps;
   readonly #queue = new Set<Partition>();
+  /** The disk has refused their note. Such a log is not to be trusted anyway, so its next report does not wait. */
+  readonly #withoutNote = new WeakSet<Partition>();
   #isSending = false;
   #closed = false;
 
@@ -90,18 +92,24 @@ export class ReplicaReports {
     const brokerEpoch = this.#deps.brokerEpoch();
     if (this.#isSending || this.#closed || brokerEpoch === undefined) return;
     const sent: Partition[] = [];
+    const waiting: Partition[] = [];
     const replicas: ReplicaReport[] = [];
     for (const partition of this.#queue) {
       if (replicas.length === REPORTS_PER_REQUEST) break;
       this.#queue.delete(partition);
       const report = this.#reportOf(partition);
       if (report === undefined) continue;
+      if (this.#waitsForNote(partition, report)) {
+        waiting.push(partition);
+        continue;
+      }
       sent.push(partition);
       replicas.push(report);
     }
+    if (waiting.length > 0) void this.#reviewAfterNotes(waiting);
     if (replicas.length === 0) return;
     this.#isSending = true;
-    this.#request({ brokerId: this.#deps.localId, brokerEpoch, replicas }).then(
+    this.#deps.reportReplicas({ brokerId: this.#deps.localId, brokerEpoch, replicas }).then(
       () => {
         this.#isSending = false;
         this.#send();
@@ -121,12 +129,15 @@ export class ReplicaReports {
    * A replica that holds back is reported only when its note is on disk: after a restart, an offline replica without a
    * note counts as failed. A failed replica does not wait for its disk.
    */
-  #request(request: ReportReplicasRequest): Promise<ReportReplicasResponse> {
-    const { directory, reportReplicas } = this.#deps;
-    const holdsBack = request.replicas.some(({ offline, mayLack }) => offline && mayLack);
-    const written = holdsBack ? directory.notesWritten() : undefined;
-    const send = (): Promise<ReportReplicasResponse> => reportReplicas(request);
-    // If the disk has refused the note, the log is not to be trusted anyway.
-    return written === undefined ? send() : written.then(send, send);
+  #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {
+    const wasRefused = this.#withoutNote.delete(partition);
+    return offline && mayLack && this.#deps.directory.mustWrite && !wasRefused;
+  }
+
+  async #reviewAfterNotes(partitions: readonly Partition[]): Promise<void> {
+    await this.#deps.directory.writeNotes().catch(() => {
+      for (const partition of partitions) this.#withoutNote.add(partition);
+    });
+    for (const partition of partitions) this.review(partition);
   }
 }
