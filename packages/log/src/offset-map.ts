@@ -3,16 +3,12 @@
  * instead of keys (`key-digest.ts`), so an entry takes 24 bytes whatever the key. The memory is
  * allocated once and never grows: when the map is full, the rest of the log waits for the next pass.
  *
- * A hash table with linear probing. A slot has the digest and then the offset, so that a look-up reads one place in
- * memory. An offset is stored plus one, because 0 marks a free slot.
+ * A hash table with linear probing. An offset is stored plus one, because 0 marks a free slot.
  */
 import { assert } from '@relevo/base/assert';
 import { KeyDigest } from './key-digest.ts';
 
-const DIGEST_BYTES = 16;
-const ENTRY_BYTES = DIGEST_BYTES + 8;
-const INTS_PER_SLOT = ENTRY_BYTES / 4;
-const FLOATS_PER_SLOT = ENTRY_BYTES / 8;
+const ENTRY_BYTES = 24;
 /** Above this share of used slots, look-ups become slow. */
 const LOAD_MAX = 0.8;
 
@@ -30,8 +26,8 @@ export class OffsetMap {
     this.#keys = new KeyDigest(secret);
     this.#slots = Math.floor(bytes / ENTRY_BYTES);
     this.capacity = Math.floor(this.#slots * LOAD_MAX);
-    this.#digests = new Int32Array(this.#slots * INTS_PER_SLOT);
-    this.#offsets = new Float64Array(this.#digests.buffer, DIGEST_BYTES);
+    this.#digests = new Int32Array(this.#slots * 4);
+    this.#offsets = new Float64Array(this.#slots);
   }
 
   /** The memory for this many keys. */
@@ -49,18 +45,18 @@ export class OffsetMap {
    */
   put(bytes: Uint8Array, from: number, to: number, offset: number): boolean {
     const slot = this.#find(bytes, from, to);
-    if (this.#offsets[slot * FLOATS_PER_SLOT] === 0) {
+    if (this.#offsets[slot] === 0) {
       if (this.#size === this.capacity) return false;
-      this.#digests.set(this.#keys.digest, slot * INTS_PER_SLOT);
+      this.#digests.set(this.#keys.digest, slot * 4);
       this.#size++;
     }
-    this.#offsets[slot * FLOATS_PER_SLOT] = offset + 1;
+    this.#offsets[slot] = offset + 1;
     return true;
   }
 
   /** The latest offset of the key; -1 if it is not in the map. */
   latest(bytes: Uint8Array, from: number, to: number): number {
-    return (this.#offsets[this.#find(bytes, from, to) * FLOATS_PER_SLOT] ?? 0) - 1;
+    return (this.#offsets[this.#find(bytes, from, to)] ?? 0) - 1;
   }
 
   /** The slot of the key, or the free one where it belongs. */
@@ -73,8 +69,8 @@ export class OffsetMap {
     const fourth = digest[3] ?? 0;
     const digests = this.#digests;
     let slot = Math.floor(((first >>> 0) / 2 ** 32) * this.#slots);
-    while (this.#offsets[slot * FLOATS_PER_SLOT] !== 0) {
-      const at = slot * INTS_PER_SLOT;
+    while (this.#offsets[slot] !== 0) {
+      const at = slot * 4;
       if (
         digests[at] === first &&
         digests[at + 1] === second &&
