@@ -40,7 +40,7 @@ const PARTS: Readonly<Record<string, Part>> = {
     figures: ['perS', 'p99Ms'],
   },
   read: { name: 'read_committed', command: 'read 8', figures: ['perS'] },
-  drain: { name: 'share group', command: 'drain 500000', figures: ['perS'] },
+  drain: { name: 'share group', command: 'drain 200000', figures: ['perS'] },
   latency: { name: 'share group, 200 jobs/s', command: 'latency 600', figures: ['p99Ms'] },
 };
 

@@ -92,7 +92,8 @@ export async function fuzzKafka(
       seen[outcome] += 1;
       if (seen.sent >= PROGRESS_EVERY && seen.sent % PROGRESS_EVERY < sent) {
         const mib = (await residentBytes(cluster)).map((bytes) => Math.round(bytes / 2 ** 20));
-        console.log(`  ${seen.sent} requests; the brokers use ${mib.join(', ')} MiB`);
+        const seconds = Math.round((performance.now() - startedMs) / 1000);
+        console.log(`  ${seen.sent} requests in ${seconds} s; the brokers use ${mib.join(', ')} MiB`);
       }
       if (seen.sent > wanted * WARM_UP_SHARE) before ??= await residentBytes(cluster);
     }

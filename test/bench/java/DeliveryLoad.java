@@ -4,6 +4,7 @@ import java.lang.management.ManagementFactory;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -19,6 +20,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -48,6 +50,8 @@ class DeliveryLoad {
   final List<KafkaProducer<byte[], byte[]>> transactional = new ArrayList<>();
   final List<KafkaShareConsumer<byte[], byte[]>> workers = new ArrayList<>();
   final KafkaProducer<byte[], byte[]> plain;
+  /** The jobs that a worker has had, by offset and partition. */
+  final BitSet delivered = new BitSet();
   boolean isStored;
 
   public static void main(String[] arguments) {
@@ -186,15 +190,31 @@ class DeliveryLoad {
           if (records.isEmpty()) continue;
           long nowNs = System.nanoTime();
           lastNs.set(nowNs);
-          left.addAndGet(-records.count());
-          if (latencies != null) records.forEach(job -> latencies.add(nowNs - ByteBuffer.wrap(job.value()).getLong()));
+          for (var job : records) {
+            long ageNs = nowNs - ByteBuffer.wrap(job.value()).getLong();
+            if (!isNew(job, ageNs)) continue;
+            left.decrementAndGet();
+            if (latencies != null) latencies.add(ageNs);
+          }
         }
-        worker.commitSync();
+        worker.commitSync().forEach((partition, error) -> error.ifPresent(it -> System.err.println(partition + ": " + it)));
       }));
     }
     for (var done : threads.invokeAll(tasks)) done.get();
     if (left.get() != 0) throw new IllegalStateException(jobs - left.get() + " jobs instead of " + jobs);
     return lastNs.get();
+  }
+
+  /** A job comes again if its lock runs out, for example while its worker does not poll between two measurements. */
+  synchronized boolean isNew(ConsumerRecord<byte[], byte[]> job, long ageNs) {
+    int at = Math.toIntExact(job.offset() * PARTITIONS + job.partition());
+    if (!delivered.get(at)) {
+      delivered.set(at);
+      return true;
+    }
+    var repeat = "%s: job %d/%d came again, in delivery %s, %d ms after it was sent%n";
+    System.err.printf(repeat, brokers, job.partition(), job.offset(), job.deliveryCount().orElse(null), ageNs / 1_000_000);
+    return false;
   }
 
   static boolean inTime(long sinceNs) {
