@@ -36,16 +36,11 @@ import {
 import type { DirectoryOwner } from './directory-start.ts';
 import { DurableLogs, lostLogs } from './durable-logs.ts';
 import type { LostLog } from './durable-logs.ts';
-import {
-  CLEAN_SHUTDOWN_FILE,
-  DELETED_SUFFIX,
-  SET_ASIDE_SUFFIX,
-  isLogFile,
-  parsePartitionName,
-} from './file-names.ts';
+import { CLEAN_SHUTDOWN_FILE, parsePartitionName } from './file-names.ts';
 import { FailedLogs, notTrusted } from './failed-logs.ts';
 import { FreeSpace } from './free-space.ts';
 import { GroupCommit } from './group-commit.ts';
+import { Leftovers } from './leftovers.ts';
 import type { LogConfig } from './log-config.ts';
 import type { LogCheckpoint, YoungHome } from './log-types.ts';
 import { LogError } from './log-error.ts';
@@ -54,16 +49,15 @@ import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
 import {
   deletedDirectory,
-  identifyPartition,
   isOrdinaryTopic,
   partitionDirectory,
-  setAsideTopicId,
 } from './partition-directory.ts';
 import type { Leftover, PartitionDirectory } from './partition-directory.ts';
 import { readTopicId } from './partition-metadata.ts';
 import { PartitionLog } from './partition-log.ts';
 import { WriteCount } from './recent-writes.ts';
 import { SegmentCache } from './segment-cache.ts';
+import { Settling } from './settling.ts';
 import { Slots } from './slots.ts';
 import { runInSlices, runNow } from './steps.ts';
 import type { Pace, Step, Steps } from './steps.ts';
@@ -76,9 +70,6 @@ const LOGS_AT_A_TIME = 32;
  */
 const YOUNG_LOGS_AT_A_TIME = 6;
 
-/** How many young logs get their own files per call of `settleSome`, and at most after a pause. */
-const SETTLED_A_CALL = 5;
-const SETTLED_AT_ONCE = 100;
 /**
  * How many unopened young logs from before the restart each call of `leftovers` gives a directory.
  */
@@ -143,13 +134,8 @@ export class LogDirectory {
   readonly #writes: WriteCount = new WriteCount();
   readonly #young: Slots = new Slots(YOUNG_LOGS_AT_A_TIME);
   readonly #youngLogs: YoungLogs;
-  /**
-   * Young logs that wait for their own files, oldest first, with the first call of `settleSome`
-   * that may create them.
-   */
-  readonly #toSettle: Map<string, number> = new Map();
-  #settlings = 0;
-  #mayBeSettled: number = SETTLED_AT_ONCE;
+  readonly #settling: Settling = new Settling((name) => this.#logs.get(name));
+  readonly #leftovers: Leftovers;
   readonly #namesSync: GroupCommit;
   readonly #logs: Map<string, PartitionLog> = new Map();
   readonly #offsets: DirectoryOffsets;
@@ -211,6 +197,11 @@ export class LogDirectory {
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
     const names = new Set(found.map(({ name }) => name));
     this.#offsets = new DirectoryOffsets(disk, root, names, deps.logger);
+    this.#leftovers = new Leftovers({
+      ...{ disk, root, durableLogs: this.#durableLogs, offsets: this.#offsets },
+      isOpen: (name) => this.#logs.has(name),
+      onRemoved: (name) => this.#outOfOrder.delete(name),
+    });
   }
 
   /**
@@ -355,7 +346,7 @@ export class LogDirectory {
       takes: (bytes) => young.takes(bytes),
       hasRoomFor: (file, bytes) => young.hasRoomFor(file, bytes),
       begin: (path) => {
-        this.#toSettle.set(name, this.#settlings + 2);
+        this.#settling.add(name);
         return young.begin(key, path);
       },
       settled: (file) => young.settled(file),
@@ -537,23 +528,8 @@ export class LogDirectory {
    * than writing their records.
    */
   settleSome(): void {
-    this.#settlings++;
-    this.#mayBeSettled = Math.min(SETTLED_AT_ONCE, this.#mayBeSettled + SETTLED_A_CALL);
-    for (const [name, from] of this.#toSettle) {
-      if (from > this.#settlings || this.#mayBeSettled < 1) return;
-      this.#toSettle.delete(name);
-      const log = this.#logs.get(name);
-      if (log?.isInJournal !== true || log.state !== 'online') continue;
-      this.#mayBeSettled--;
-      void this.#settle(name, log);
-    }
-    if (this.#settlings > LEFT_AFTER_CALLS) this.#makeLeftovers(1);
-  }
-
-  async #settle(name: string, log: PartitionLog): Promise<void> {
-    await log.settle();
-    const mustTryAgain = log.isInJournal && log.state === 'online' && this.#logs.get(name) === log;
-    if (mustTryAgain) this.#toSettle.set(name, this.#settlings + SETTLED_AT_ONCE);
+    const isDone = this.#settling.step();
+    if (isDone && this.#settling.steps > LEFT_AFTER_CALLS) this.#makeLeftovers(1);
   }
 
   /** There are unwritten changes that are not offsets. */
@@ -563,22 +539,8 @@ export class LogDirectory {
 
   /** Partition directories whose logs are not open, and directories that were set aside. */
   leftovers(): Leftover[] {
-    const { disk } = this.#deps;
-    const found: Leftover[] = [];
     this.#makeLeftovers(LEFTOVERS_MADE_MAX);
-    for (const { name: directory, directory: isDirectory } of disk.list(this.root)) {
-      if (!isDirectory) continue;
-      if (directory.endsWith(SET_ASIDE_SUFFIX)) {
-        const topicId = setAsideTopicId(disk, this.root, directory);
-        found.push({ directory, topicId, name: undefined, isIncomplete: false });
-        continue;
-      }
-      const partition = identifyPartition(disk, this.root, directory);
-      if (partition === undefined || this.#logs.has(partition.name)) continue;
-      const { topicId, name } = partition;
-      found.push({ directory, topicId, name, isIncomplete: this.#isIncomplete(partition) });
-    }
-    return found;
+    return this.#leftovers.list();
   }
 
   /** Gives young logs that nobody has opened a normal directory. */
@@ -598,43 +560,12 @@ export class LogDirectory {
     }
   }
 
-  #isIncomplete({ name, directory, topicId }: PartitionDirectory): boolean {
-    const { disk } = this.#deps;
-    const path = `${this.root}/${directory}`;
-    if (topicId !== undefined || !this.#durableLogs.isWritten) return false;
-    if (this.#durableLogs.isNoted(name) || (this.#offsets.recoveryPoints.get(name) ?? 0) > 0)
-      return false;
-    // Other files were put there by a person: leave them alone.
-    if (!disk.list(path).every((entry) => isLogFile(entry.name))) return false;
-    try {
-      return readTopicId(disk, path) === undefined;
-    } catch (error) {
-      if (error instanceof DiskError) return false;
-      throw error;
-    }
-  }
-
   /**
    * Removes a directory returned by `leftovers`. False if it is gone or in use now. Durable when it
    * resolves.
    */
-  async removeLeftover({ directory, topicId, name }: Leftover): Promise<boolean> {
-    const { disk } = this.#deps;
-    const path = `${this.root}/${directory}`;
-    const isOpen = name !== undefined && this.#logs.has(name);
-    if (isOpen || !disk.exists(path)) return false;
-    const deleted =
-      name === undefined
-        ? path.slice(0, -SET_ASIDE_SUFFIX.length) + DELETED_SUFFIX
-        : deletedDirectory(path, topicId);
-    disk.removeTree(deleted);
-    disk.rename(path, deleted);
-    // Before the first await: a new log may get this name in the meantime.
-    if (name !== undefined) this.#outOfOrder.delete(name);
-    const removed = name === undefined ? Promise.resolve() : this.#durableLogs.remove(name);
-    await Promise.all([removed, disk.syncDirectory(this.root)]);
-    disk.removeTree(deleted);
-    return true;
+  removeLeftover(leftover: Leftover): Promise<boolean> {
+    return this.#leftovers.remove(leftover);
   }
 
   /** Closes a log that went offline, so that it can be opened again. */
@@ -668,7 +599,7 @@ export class LogDirectory {
     await Promise.allSettled(this.#opening.values());
     await Promise.allSettled(this.#deleting);
     await this.#checkpointing.catch(() => undefined);
-    this.#toSettle.clear();
+    this.#settling.clear();
     const logs = [...this.#logs];
     const inOrder: boolean[] = [];
     await forSome(logs, async ([, log]) => {
