@@ -80,7 +80,15 @@ export async function fuzzKafka(
   await healthy.isUp();
   let before: readonly number[] | undefined;
 
-  const seen = { sent: 0, answered: 0, closed: 0, survived: 0, silent: 0, forgotten: 0, undecodable: 0 };
+  const seen = {
+    sent: 0,
+    answered: 0,
+    closed: 0,
+    survived: 0,
+    silent: 0,
+    forgotten: 0,
+    undecodable: 0,
+  };
   let isOver = false;
   const worker = async (): Promise<void> => {
     while (seen.sent < wanted) {
@@ -93,7 +101,9 @@ export async function fuzzKafka(
       if (seen.sent >= PROGRESS_EVERY && seen.sent % PROGRESS_EVERY < sent) {
         const mib = (await residentBytes(cluster)).map((bytes) => Math.round(bytes / 2 ** 20));
         const seconds = Math.round((performance.now() - startedMs) / 1000);
-        console.log(`  ${seen.sent} requests in ${seconds} s; the brokers use ${mib.join(', ')} MiB`);
+        console.log(
+          `  ${seen.sent} requests in ${seconds} s; the brokers use ${mib.join(', ')} MiB`,
+        );
       }
       if (seen.sent > wanted * WARM_UP_SHARE) before ??= await residentBytes(cluster);
     }

@@ -47,11 +47,7 @@ import { LogError } from './log-error.ts';
 import { YoungLogs } from './young-logs.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import {
-  deletedDirectory,
-  isOrdinaryTopic,
-  partitionDirectory,
-} from './partition-directory.ts';
+import { deletedDirectory, isOrdinaryTopic, partitionDirectory } from './partition-directory.ts';
 import type { Leftover, PartitionDirectory } from './partition-directory.ts';
 import { readTopicId } from './partition-metadata.ts';
 import { PartitionLog } from './partition-log.ts';

@@ -197,7 +197,11 @@ describe('a batch', () => {
     const first = send();
     producer.broken(first);
     expect(outcome('MESSAGE_TOO_LARGE')).toBe('');
-    expect(producer.queue[0]).toMatchObject({ numbers: first.numbers, attempts: 0, isInDoubt: true });
+    expect(producer.queue[0]).toMatchObject({
+      numbers: first.numbers,
+      attempts: 0,
+      isInDoubt: true,
+    });
   });
 
   test('whose numbers are refused again and again fails; given numbers are not changed', () => {
