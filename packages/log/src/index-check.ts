@@ -5,6 +5,7 @@
  */
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
+import type { OffsetIndex } from './offset-index.ts';
 import type { SegmentIndexes } from './segment-indexes.ts';
 
 export class IndexCheck {
@@ -54,9 +55,17 @@ export class IndexCheck {
     if (this.#flaw !== undefined) return this.#flaw;
     const { offsets, times } = this.#stored;
     if (this.#offsetAt < offsets.entries) return 'they have entries after the last batch';
+    if (isShortened(offsets, this.rebuilt.offsets)) return 'they lack the last entries';
     if (this.#timeAt < times.entries || (times.last?.timestamp ?? NO_TIMESTAMP) < this.#latest) {
       return `they lack the latest timestamp, ${this.#latest}`;
     }
     return undefined;
   }
+}
+
+/** An index that was written with a larger `index.interval.bytes` has fewer entries too, but at other positions. */
+function isShortened(stored: OffsetIndex, rebuilt: OffsetIndex): boolean {
+  if (stored.entries >= rebuilt.entries) return false;
+  const last = stored.entries - 1;
+  return last < 0 || stored.positionAt(last) === rebuilt.positionAt(last);
 }

@@ -326,6 +326,16 @@ test('too many open files fail a read and retention, but are not damage', async 
   expect(await readAll(log)).toHaveLength(COUNT);
 });
 
+test.each([0, 8, 16])('a scrub restores an index that ends after %d bytes', async (bytes) => {
+  const { disk, log } = await replica();
+  const path = fileOf(0).replace('.log', '.index');
+  const whole = Uint8Array.from(disk.contents(path));
+  expect(whole).toHaveLength(24);
+  disk.shorten(path, bytes);
+  await scrub(log);
+  expect(disk.contents(path)).toEqual(whole);
+});
+
 test.each(['partition.metadata', 'leader-epoch-checkpoint'])(
   'a scrub restores %s',
   async (name) => {
