@@ -169,6 +169,8 @@ export class KafkaGroup {
   /** The committed offsets; undefined: try again. -1: none. */
   async committed(partitions: readonly number[]): Promise<ReadonlyMap<number, number> | undefined> {
     const { group: groupId, topic: name } = this.#options;
+    // The last metadata had an error for the topic, so its id is not known.
+    if (this.#client.leaders(name).size === 0) await this.#client.refresh([name]);
     const names = { name, topicId: this.#client.topicId(name) };
     const partitionIndexes = partitions;
     const answer = await this.#ask(
