@@ -48,6 +48,12 @@ async function readTo(last: number): Promise<{ offsets: Map<string, number[]>; g
 const startOf = async (topic: string): Promise<number> =>
   (await relevo.admin.listOffsets({ topic, at: 'earliest' }))[0]?.offset ?? 0;
 
+const loggedGaps = (): string[] =>
+  cluster.brokers
+    .flatMap((broker) => broker.logLines())
+    .filter(({ event }) => event === 'retention has deleted records that a group has not read')
+    .map(({ group, gaps }) => `${String(group)} ${String(gaps)}`);
+
 const from = (first: number): number[] =>
   Array.from({ length: RECORDS - first }, (_, at) => first + at);
 
@@ -74,6 +80,10 @@ test('a group finds all records of a protected topic, and is told what it has mi
       logs.some(({ keptBytes, keptFor }) => keptBytes > 5 * VALUE.length && keptFor === 'billing'),
     );
   await until('the leader keeps records for the group', kept);
+  // The coordinator looks for gaps at intervals, and finds none once the group has read on.
+  await until('the coordinator logs the gap', () =>
+    loggedGaps().some((gap) => /^billing short-0: 1 to \d+$/.test(gap)),
+  );
   const { partitions } = await admin.describeTopic('kept');
   await cluster.broker(partitions[0]?.leader ?? 0).kill();
 
@@ -82,10 +92,4 @@ test('a group finds all records of a protected topic, and is told what it has mi
   expect(offsets.get('short')).toEqual(from(RECORDS - 2));
   expect(gaps).toEqual([`short: 1 to ${RECORDS - 2}`]);
   await until('what all groups have read is deleted', async () => (await startOf('kept')) > 1);
-  const said = cluster.brokers
-    .flatMap((broker) => broker.logLines())
-    .filter(({ event }) => event === 'retention has deleted records that a group has not read');
-  expect(said.map(({ group, gaps: told }) => `${String(group)} ${String(told)}`)).toContainEqual(
-    expect.stringMatching(/^billing short-0: 1 to \d+$/),
-  );
 });
