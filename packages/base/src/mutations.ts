@@ -13,6 +13,7 @@ export type Mutation =
   | 'absent-is-deleted'
   | 'answers-overtake'
   | 'any-proof-is-taken'
+  | 'any-replica-calls-lost'
   | 'callers-prove-nothing'
   | 'clean-mark-stays'
   | 'compacted-ends-dropped'
@@ -81,10 +82,12 @@ export type Mutation =
   | 'quorum-founded-without-all'
   | 'quorum-reads-by-lease'
   | 'reads-without-lease'
+  | 'receipt-record-uncompared'
   | 'recovery-in-one-piece'
   | 'recovery-start-not-durable'
   | 'refusals-unconfirmed'
   | 'registration-leaves-isr'
+  | 'repair-mixes-any-logs'
   | 'repeat-gets-new-epoch'
   | 'reserve-used-up'
   | 'scrub-finds-nothing'
@@ -138,6 +141,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'answers-overtake':
     'a connection of the Kafka protocol sends responses as they come, not in the order of the requests',
   'any-proof-is-taken': 'a proof of cluster membership is not checked against the secret',
+  'any-replica-calls-lost': 'a replica calls a receipt lost though it is not the current leader',
   'callers-prove-nothing': 'cluster services answer callers that have not authenticated',
   'clean-mark-stays': 'the clean-shutdown file is still there when the logs are open',
   'compacted-ends-dropped':
@@ -239,6 +243,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a majority without a log creates a new cluster, though the other voters may have one',
   'quorum-reads-by-lease': 'a leader of the quorum answers reads alone until it steps down',
   'reads-without-lease': 'a leader serves reads without checking that its lease is valid',
+  'receipt-record-uncompared': 'a replica confirms a receipt for any record at its offset',
   'recovery-in-one-piece': 'log recovery does not yield to heartbeats',
   'recovery-start-not-durable':
     'recovery starts at the end of the log, though records below it may not be durable',
@@ -246,6 +251,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a controller rejects requests without confirming with a majority that it still leads',
   'registration-leaves-isr':
     'a broker that registers again leaves its in-sync sets before it has checked its logs',
+  'repair-mixes-any-logs':
+    'a repair mixes two compacted logs though one relies on a tombstone that the other has removed',
   'repeat-gets-new-epoch':
     'the receipt of a repeated batch has the epoch of the leader that answers',
   'reserve-used-up': 'appends may fill the disk to its last byte',

@@ -294,7 +294,8 @@ export class Admin {
   /**
    * Checks receipts, or their tokens, against the log files of every replica. The producer needs the option `receiptTokens`.
    * Resolves to one result for each receipt, in the same order: look at its `verdict`. `timeoutMs` (default: 10,000) limits the
-   * wait for each answer of a broker; a silent replica is `unavailable`. Rejects with TIMED_OUT if no broker answers.
+   * wait for each answer of a broker; a silent replica is `unavailable`. If no broker can say where the replicas are, it rejects
+   * with a retriable error: the last refusal, or TIMED_OUT.
    */
   async verifyReceipts(
     receipts: readonly VerifiableReceipt[],

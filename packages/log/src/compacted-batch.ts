@@ -63,6 +63,8 @@ export interface CompactionRules {
   readonly dropsTombstones: boolean;
   /** Called for each batch with tombstones that a pass from `horizonMs` on can remove. */
   readonly onTombstonesKept: (horizonMs: number) => void;
+  /** Called for each tombstone that is removed because its time is over. */
+  readonly onTombstoneExpired: (offset: number) => void;
 }
 
 const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
@@ -132,7 +134,8 @@ export function* compactRecords(
   for (let read = 1; cursor.next(); read++) {
     if (read % RECORDS_PER_STEP === 0) yield;
     const fate = fateOf(cursor, rules, isOver);
-    if (fate === 'gone') continue;
+    if (fate === 'expired') rules.onTombstoneExpired(cursor.offset);
+    if (fate === 'gone' || fate === 'expired') continue;
     const { start, end, timestamp } = cursor;
     if (runs[runs.length - 1] === start) runs[runs.length - 1] = end;
     else runs.push(start, end);
@@ -189,7 +192,7 @@ const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefin
  * `latest`: the map has this record. `unknown`: the key is not in the map, so no later record is
  * known.
  */
-type Fate = 'gone' | 'latest' | 'unknown';
+type Fate = 'gone' | 'expired' | 'latest' | 'unknown';
 
 /** `isOver`: tombstones in this batch have stayed long enough. */
 function fateOf(cursor: RecordCursor, { map, from, upTo }: CompactionRules, isOver: boolean): Fate {
@@ -202,7 +205,7 @@ function fateOf(cursor: RecordCursor, { map, from, upTo }: CompactionRules, isOv
   const fate = offset === latest ? 'latest' : 'unknown';
   // A new tombstone that is not in the map may still have older records.
   const mayGo = fate === 'latest' || offset < from;
-  return isOver && mayGo && !cursor.hasValue ? 'gone' : fate;
+  return isOver && mayGo && !cursor.hasValue ? 'expired' : fate;
 }
 
 /** How much of a key is compared with other keys: all of it. */

@@ -18,7 +18,7 @@ const BUFFER_BYTES = 2 ** 18;
 const SYNC_BYTES = 2 ** 20;
 
 /** Positions in a segment are stored as 31-bit numbers. */
-const SIZE_MAX = 2 ** 31 - 1;
+export const SIZE_MAX: number = 2 ** 31 - 1;
 
 export interface CompactedFileOptions {
   readonly disk: Disk;

@@ -133,7 +133,7 @@ export class CompactionPass {
   readonly #scratch: Scratch = new Scratch();
   #generation: number;
   #reading: Segment | undefined;
-  #markersRemovedBelow: Offset = 0 as Offset;
+  readonly #removed = { markersRemovedBelow: 0, tombstonesRemovedBelow: 0 };
 
   constructor(host: CompactionHost, dirt: Dirt, tools: CompactionTools, results: PassResults) {
     this.#host = host;
@@ -184,7 +184,7 @@ export class CompactionPass {
     const { from, upTo: end } = this.#dirt;
     const all = segments.all.filter(({ nextOffset }) => nextOffset <= end);
     const upTo = yield* this.#noteKeys(all.filter(({ nextOffset }) => nextOffset > from));
-    await gapsFile.allowBelow(end);
+    await gapsFile.allow({ below: end });
     this.#assertCurrent();
     const { nowMs, dropsTombstones } = this.#tools;
     const { deleteRetentionMs, segmentBytes } = this.#host.config();
@@ -193,6 +193,9 @@ export class CompactionPass {
       ...{ map: this.#map, from, upTo, nowMs, deleteRetentionMs, dropsTombstones },
       onTombstonesKept: (horizonMs) => {
         firstHorizonMs = Math.min(firstHorizonMs, horizonMs);
+      },
+      onTombstoneExpired: (offset) => {
+        this.#removed.tombstonesRemovedBelow = offset + 1;
       },
     };
     let bytes = 0;
@@ -288,7 +291,7 @@ export class CompactionPass {
     try {
       for (const segment of group) yield* this.#copy(segment, rules, file);
       await file.sync();
-      await this.#host.gapsFile.allowBelow(this.#dirt.upTo, this.#markersRemovedBelow);
+      await this.#host.gapsFile.allow(this.#removed);
       this.#assertCurrent();
       const generation = await this.#results.replace(group, file);
       if (generation === undefined) throw new Interruption();
@@ -372,7 +375,7 @@ export class CompactionPass {
     }
     if (this.#transactions.end(header)) return { kind: 'all' };
     const left = yield* compactMarker(batch, rules, isAborted);
-    if (left.kind === 'none') this.#markersRemovedBelow = header.nextOffset;
+    if (left.kind === 'none') this.#removed.markersRemovedBelow = header.nextOffset;
     return left;
   }
 

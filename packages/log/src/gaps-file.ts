@@ -3,8 +3,8 @@ import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { replaceFileDurably, replaceFileNow } from './checkpoint-file.ts';
 import { COMPACTION_FILE } from './file-names.ts';
-import { encodeGaps } from './gaps.ts';
-import type { Gaps } from './gaps.ts';
+import { encodeGaps, higherLimits } from './gaps.ts';
+import type { GapLimits, Gaps } from './gaps.ts';
 import { GroupCommit } from './group-commit.ts';
 import { isDiskError, noRoomFor } from './log-error.ts';
 import type { LogFiles } from './log-files.ts';
@@ -22,17 +22,15 @@ export class GapsFile {
   readonly gaps: Gaps;
   readonly #host: GapsFileHost;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
-  #wanted: Offset;
-  #wantedForMarkers: Offset;
+  #wanted: GapLimits;
 
   constructor(host: GapsFileHost) {
     this.gaps = host.gaps;
     this.#host = host;
-    this.#wanted = host.gaps.below;
-    this.#wantedForMarkers = host.gaps.markersRemovedBelow;
+    this.#wanted = higherLimits(host.gaps, {});
   }
 
-  /** Notes the end of a pass of compaction. Rejects like `allowBelow`. */
+  /** Notes where the next pass of compaction begins. Rejects like `allow`. */
   async noteCompacted(to: Offset): Promise<void> {
     this.gaps.compactedTo = to;
     this.#host.health.assertOnline();
@@ -47,43 +45,36 @@ export class GapsFile {
     if (end >= this.gaps.compactedTo) return;
     const { disk, directory } = this.#host;
     this.gaps.compactedTo = 0 as Offset;
-    replaceFileNow(
-      disk,
-      `${directory}/${COMPACTION_FILE}`,
-      encodeGaps(this.#wanted, 0 as Offset, this.#wantedForMarkers),
-    );
+    replaceFileNow(disk, `${directory}/${COMPACTION_FILE}`, encodeGaps(this.#wanted, 0 as Offset));
   }
 
-  /** See `PartitionLog.allowGapsBelow`. */
-  async allowBelow(offset: Offset, markers: Offset = 0 as Offset): Promise<void> {
-    if (offset <= this.gaps.below && markers <= this.gaps.markersRemovedBelow) return;
+  /** Raises the limits. They are durable when it resolves. Rejects like `PartitionLog.make`. */
+  async allow(limits: Partial<GapLimits>): Promise<void> {
+    if (this.gaps.covers(limits)) return;
     const { files, health } = this.#host;
     health.assertOnline();
     await files.make('ends');
     health.assertOnline();
     // A truncation in the meantime may have kept a young log from getting its own files.
     files.makeNow();
-    if (offset > this.#wanted) this.#wanted = offset;
-    if (markers > this.#wantedForMarkers) this.#wantedForMarkers = markers;
+    this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();
   }
 
   async #write(): Promise<void> {
     const { disk, directory, health } = this.#host;
     const path = `${directory}/${COMPACTION_FILE}`;
-    const below = this.#wanted;
-    const markers = this.#wantedForMarkers;
+    const limits = this.#wanted;
     const { compactedTo } = this.gaps;
     const isCurrent = (): boolean => this.gaps.compactedTo === compactedTo;
     try {
-      await replaceFileDurably(disk, path, encodeGaps(below, compactedTo, markers), isCurrent);
+      await replaceFileDurably(disk, path, encodeGaps(limits, compactedTo), isCurrent);
     } catch (error) {
       if (isDiskError(error, 'FULL')) throw noRoomFor(path, error);
       throw health.fail('could not write compaction-checkpoint', error);
     }
     // The log was truncated in the meantime.
     if (!isCurrent()) await this.#write();
-    this.gaps.raise(below);
-    if (markers > this.gaps.markersRemovedBelow) this.gaps.markersRemovedBelow = markers;
+    this.gaps.raise(limits);
   }
 }

@@ -7,9 +7,10 @@
  *     gaps below 300
  *     compacted to 280
  *     markers removed below 120
+ *     tombstones removed below 150
  *
  * The second line is for compaction itself: what follows from that offset on is new. It may be missing.
- * The third one is only there if markers of transactions were removed.
+ * Older versions wrote no fourth line, and the third one only if markers of transactions were removed.
  *
  * From the first offset on, and in all logs without this file, a gap is still damage. The file is durable
  * before the first gap exists, and is not removed: a topic may stop compacting, but its logs keep
@@ -30,18 +31,34 @@ import { COMPACTION_FILE } from './file-names.ts';
 /** `Gaps.below` if the file is damaged. */
 export const ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
 
+/** What may be missing in a log. */
+export interface GapLimits {
+  readonly below: number;
+  readonly markersRemovedBelow: number;
+  readonly tombstonesRemovedBelow: number;
+}
+
+export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimits => ({
+  below: Math.max(one.below, other.below ?? 0),
+  markersRemovedBelow: Math.max(one.markersRemovedBelow, other.markersRemovedBelow ?? 0),
+  tombstonesRemovedBelow: Math.max(one.tombstonesRemovedBelow, other.tombstonesRemovedBelow ?? 0),
+});
+
 /** One per log, shared by everything that reads its batches. */
-export class Gaps {
+export class Gaps implements GapLimits {
   #below: Offset;
   /** The end of the last pass of compaction. */
   compactedTo: Offset;
   /** Markers may be missing below this offset. Never above `below`. */
   markersRemovedBelow: Offset;
+  /** The same for expired tombstones. */
+  tombstonesRemovedBelow: Offset;
 
-  constructor(below = 0, compactedTo = 0, markersRemovedBelow = 0) {
-    this.markersRemovedBelow = markersRemovedBelow as Offset;
-    this.#below = below as Offset;
-    this.compactedTo = compactedTo as Offset;
+  constructor(state: Partial<GapLimits & { compactedTo: number }> = {}) {
+    this.#below = (state.below ?? 0) as Offset;
+    this.compactedTo = (state.compactedTo ?? 0) as Offset;
+    this.markersRemovedBelow = (state.markersRemovedBelow ?? 0) as Offset;
+    this.tombstonesRemovedBelow = (state.tombstonesRemovedBelow ?? 0) as Offset;
   }
 
   /** Batches may be missing below this offset. 0: the log was never compacted. */
@@ -54,38 +71,57 @@ export class Gaps {
     return base === end || (base > end && next <= this.#below);
   }
 
-  raise(below: Offset): void {
-    if (below > this.#below) this.#below = below;
+  /** Whether `raise` would change nothing. */
+  covers(limits: Partial<GapLimits>): boolean {
+    return (
+      (limits.below ?? 0) <= this.#below &&
+      (limits.markersRemovedBelow ?? 0) <= this.markersRemovedBelow &&
+      (limits.tombstonesRemovedBelow ?? 0) <= this.tombstonesRemovedBelow
+    );
+  }
+
+  raise(limits: GapLimits): void {
+    const { below, markersRemovedBelow, tombstonesRemovedBelow } = higherLimits(this, limits);
+    this.#below = below as Offset;
+    this.markersRemovedBelow = markersRemovedBelow as Offset;
+    this.tombstonesRemovedBelow = tombstonesRemovedBelow as Offset;
   }
 
   /** There are no gaps above the end of the log. */
   limitTo(logEnd: Offset): void {
     if (logEnd < this.#below) this.#below = logEnd;
     if (logEnd < this.markersRemovedBelow) this.markersRemovedBelow = logEnd;
+    if (logEnd < this.tombstonesRemovedBelow) this.tombstonesRemovedBelow = logEnd;
     if (logEnd < this.compactedTo) this.compactedTo = 0 as Offset;
   }
 }
 
-export const encodeGaps = (
-  below: Offset,
-  compactedTo: Offset,
-  markersRemovedBelow = 0,
-): Uint8Array =>
+export const encodeGaps = (limits: GapLimits, compactedTo: Offset): Uint8Array =>
   encodeCheckpoint([
-    `gaps below ${below}`,
+    `gaps below ${limits.below}`,
     `compacted to ${compactedTo}`,
-    ...(markersRemovedBelow > 0 ? [`markers removed below ${markersRemovedBelow}`] : []),
+    `markers removed below ${limits.markersRemovedBelow}`,
+    `tombstones removed below ${limits.tombstonesRemovedBelow}`,
   ]);
 
-/** If the file is damaged, gaps may be anywhere. */
+/** If the file is damaged, anything may be missing anywhere. */
 export function readGaps(disk: Disk, directory: string): Gaps {
   const path = `${directory}/${COMPACTION_FILE}`;
   if (!disk.exists(path)) return new Gaps();
-  const [first = '', second = '', third = ''] =
-    decodeCheckpoint(readHint(disk, path) ?? new Uint8Array(0)) ?? [];
-  const below = /^gaps below (\d+)$/.exec(first)?.[1];
-  const compactedTo = /^compacted to (\d+)$/.exec(second)?.[1];
-  const markers = /^markers removed below (\d+)$/.exec(third)?.[1];
-  if (below === undefined) return new Gaps(ANYWHERE, 0, ANYWHERE);
-  return new Gaps(Number(below), Number(compactedTo ?? 0), Number(markers ?? 0));
+  const lines = decodeCheckpoint(readHint(disk, path) ?? new Uint8Array(0)) ?? [];
+  const numberIn = (line: number, name: string): number | undefined => {
+    const digits = new RegExp(`^${name} (\\d+)$`).exec(lines[line] ?? '')?.[1];
+    return digits === undefined ? undefined : Number(digits);
+  };
+  const below = numberIn(0, 'gaps below');
+  if (below === undefined) {
+    const removed = { markersRemovedBelow: ANYWHERE, tombstonesRemovedBelow: ANYWHERE };
+    return new Gaps({ below: ANYWHERE, ...removed });
+  }
+  return new Gaps({
+    below,
+    compactedTo: numberIn(1, 'compacted to') ?? 0,
+    markersRemovedBelow: numberIn(2, 'markers removed below') ?? 0,
+    tombstonesRemovedBelow: numberIn(3, 'tombstones removed below') ?? below,
+  });
 }

@@ -45,17 +45,26 @@ export class LogCompaction {
     return this.#host.gapsFile.gaps.markersRemovedBelow;
   }
 
+  /** The same for expired tombstones. */
+  get tombstonesRemovedBelow(): Offset {
+    return this.#host.gapsFile.gaps.tombstonesRemovedBelow;
+  }
+
+  /** Segments that end above it must keep their batches: after a crash, they must look as they were synced. */
+  get changeableBelow(): Offset {
+    const { syncedSegment, recoveryPoint } = this.#host;
+    return Math.min(syncedSegment.offset ?? 0, recoveryPoint.durableOffset) as Offset;
+  }
+
   /**
    * What could be compacted. Compaction stops at the last stable offset.
    * Throws a LogError if the log is not online.
    */
   dirt(highWatermark: Offset, nowMs: number): Dirt {
-    const { segments, gapsFile, syncedSegment, recoveryPoint, config } = this.#host;
+    const { segments, gapsFile, config } = this.#host;
     this.#host.range();
-    // After a crash, the segments from these offsets on must look as they were synced.
-    const known = Math.min(syncedSegment.offset ?? 0, recoveryPoint.durableOffset);
     const stable = this.#host.producers.transactions.lastStableOffset(highWatermark);
-    const end = Math.min(stable, known) as Offset;
+    const end = Math.min(stable, this.changeableBelow) as Offset;
     const { compactedTo } = gapsFile.gaps;
     this.#firstLookMs ??= nowMs;
     // Passes of an earlier run may have left tombstones. By then their time is over.

@@ -6,22 +6,26 @@
  *     3  replace the segment and its indexes, as compaction does (`log-compaction.ts`)
  *
  * The new file has exactly the bytes that the segment had before the damage (`peer-batches.ts`), so
- * epochs and producer state stay valid. A power cut leaves the damaged file or the repaired one.
+ * epochs and producer state stay valid. If compaction has made the peers differ, it gets their
+ * batches from the damage to the end of the segment (`peer-range.ts`). A power cut leaves the damaged
+ * file or the repaired one.
  */
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { CompactedFile } from './compacted-file.ts';
 import type { CompactionHost } from './compaction-pass.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from './file-names.ts';
-import { IntactBatches, after } from './intact-batches.ts';
+import { IntactBatches } from './intact-batches.ts';
 import type { Boundary } from './intact-batches.ts';
 import type { LogCompaction } from './log-compaction.ts';
 import { LogError } from './log-error.ts';
 import type { LogReads } from './log-reads.ts';
-import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { PeerBatches } from './peer-batches.ts';
 import type { RepairPeer, ReplicaBatches } from './peer-batches.ts';
+import type { PeerRange } from './peer-range.ts';
+import { SegmentCopy } from './segment-copy.ts';
+import type { CopyEnd } from './segment-copy.ts';
 import type { Segment } from './segment.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
@@ -41,10 +45,14 @@ export type RepairOutcome =
 
 const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
 const INCOMPLETE: RepairOutcome = { kind: 'incomplete' };
-const DIFFERS: RepairOutcome = {
-  kind: 'impossible',
-  why: 'the other replicas have different batches there, for example after compaction',
+const FAILURES: Readonly<Record<Exclude<CopyEnd, 'done'>, RepairOutcome>> = {
+  interrupted: INTERRUPTED,
+  incomplete: INCOMPLETE,
+  differs: { kind: 'impossible', why: 'the batches of the other replicas do not fit this log' },
+  tooLarge: { kind: 'impossible', why: 'there is no room for the batches of the other replicas' },
 };
+
+type Found = Pick<ReplicaBatches, 'batches' | 'damagedTo'>;
 
 /** What the last attempt could not get for a segment. */
 interface Missing {
@@ -126,7 +134,10 @@ export class LogRepair {
   async read(wanted: Offset): Promise<ReplicaBatches> {
     const { start, end: upTo } = this.#host.range();
     const from = Math.min(Math.max(wanted, start), upTo) as Offset;
-    let found: Omit<ReplicaBatches, 'gapsBelow'>;
+    const { gaps } = this.#host.gapsFile;
+    // Compaction may run during the read. The batches are at least this far compacted.
+    const { compactedTo } = gaps;
+    let found: Found;
     try {
       const wish = { from, upTo, maxBytes: ANSWER_BYTES, atLeastOne: true };
       found = { batches: await this.#reads.read(wish), damagedTo: 0 };
@@ -135,11 +146,14 @@ export class LogRepair {
       if (from < this.#host.range().start) throw error;
       found = await this.#readPastDamage(from);
     }
-    return { ...found, gapsBelow: this.#host.gapsFile.gaps.below };
+    const { below: gapsBelow, markersRemovedBelow, tombstonesRemovedBelow } = gaps;
+    const logStartOffset = this.#host.range().start;
+    const compaction = { logStartOffset, compactedTo, markersRemovedBelow, tombstonesRemovedBelow };
+    return { ...found, gapsBelow, compaction };
   }
 
   /** A normal read also fails if a header before the batch is damaged. */
-  async #readPastDamage(from: Offset): Promise<Omit<ReplicaBatches, 'gapsBelow'>> {
+  async #readPastDamage(from: Offset): Promise<Found> {
     const segment = this.#host.segments.of(from);
     const own = new IntactBatches(segment, this.#check);
     const { position } = this.#host.health.reading(() => segment.locate(from));
@@ -178,58 +192,34 @@ export class LogRepair {
       indexIntervalBytes: this.#host.config().indexIntervalBytes,
       replacedBytes: segment.sizeBytes,
     });
+    const generation = this.#host.generation();
+    const isChangeable = (): boolean => segment.nextOffset <= this.#compaction.changeableBelow;
+    const check = this.#check;
+    const copy = new SegmentCopy({ segment, peers, file, check, space, isCurrent, isChangeable });
     try {
-      const outcome = await this.#copy(segment, peers, file, isCurrent);
-      if (outcome.kind === 'repaired') await file.sync();
+      const end = await copy.run();
       if (!isCurrent()) return INTERRUPTED;
-      if (outcome.kind !== 'repaired') return outcome;
-      const generation = await this.#compaction.replace([segment], file);
-      return generation === undefined ? INTERRUPTED : outcome;
+      const { firstMissing: first, missing: ranges, range } = copy;
+      this.#damaged?.set(segment, first && { generation, first, ranges });
+      if (end !== 'done') return FAILURES[end];
+      await file.sync();
+      if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
+      // A compaction that has ended meanwhile has not seen the new batches.
+      const isStale = range !== undefined && segment.gaps.compactedTo > range.compactedToMax;
+      if (!isCurrent() || isStale) return INTERRUPTED;
+      if ((await this.#compaction.replace([segment], file)) === undefined) return INTERRUPTED;
+      return { kind: 'repaired', fetched: copy.fetched, bytes: copy.fetchedBytes };
     } finally {
       file.discard();
     }
   }
 
-  /** After a batch that nobody has, it only looks for what else is missing. */
-  async #copy(
-    segment: Segment,
-    peers: readonly RepairPeer[],
-    file: CompactedFile,
-    isCurrent: () => boolean,
-  ): Promise<RepairOutcome> {
-    const generation = this.#host.generation();
-    const own = new IntactBatches(segment, this.#check);
-    const others = new PeerBatches(peers, own, segment.gaps, this.#check);
-    const fetched: OffsetRange[] = [];
-    const ranges: OffsetRange[] = [];
-    let bytes = 0;
-    let first: Boundary | undefined;
-    let place: Boundary = { position: 0, offset: segment.baseOffset };
-    while (place.offset < own.end.offset) {
-      const intact = await own.at(place);
-      const batch = intact ?? (await others.at(place));
-      if (!isCurrent()) return INTERRUPTED;
-      if (batch === 'differs') return DIFFERS;
-      if (batch === 'none') {
-        first ??= place;
-        const next = await own.search({ ...place, position: place.position + 1 });
-        const missing = await others.missing({ from: place.offset, to: next.offset });
-        for (const { from, to } of missing) addRange(ranges, from, to);
-        place = next;
-        continue;
-      }
-      const next = after(place, batch);
-      if (intact === undefined) {
-        addRange(fetched, place.offset, next.offset);
-        bytes += batch.length;
-      }
-      if (first === undefined) file.add(batch);
-      await file.syncSome();
-      place = next;
-    }
-    this.#damaged?.set(segment, first && { generation, first, ranges });
-    if (first !== undefined) return INCOMPLETE;
-    return place.position === own.end.position ? { kind: 'repaired', fetched, bytes } : DIFFERS;
+  /** Makes `compaction-checkpoint` true for the old file and for the new one. */
+  async #makeReadyFor(range: PeerRange): Promise<void> {
+    const { gapsFile } = this.#host;
+    const { gapsBelow: below, tombstonesRemovedBelow, compactedToMax } = range;
+    await gapsFile.allow({ below, tombstonesRemovedBelow });
+    await gapsFile.noteCompacted(Math.min(gapsFile.gaps.compactedTo, compactedToMax) as Offset);
   }
 }
 

@@ -384,11 +384,11 @@ export class PartitionLog {
   }
 
   /**
-   * Allows gaps below `offset`: before compaction removes batches, and before a follower appends
-   * what the leader's compaction has left. Durable when it resolves. Rejects like `make`.
+   * Allows gaps below the offset, before a follower appends what the leader's compaction has left.
+   * Tombstones may be missing there too. Durable when it resolves. Rejects like `make`.
    */
-  allowGapsBelow(offset: Offset, markersRemovedBelow?: Offset): Promise<void> {
-    return this.#gapsFile.allowBelow(offset, markersRemovedBelow);
+  allowGapsBelow(below: Offset, markersRemovedBelow: Offset = ZERO): Promise<void> {
+    return this.#gapsFile.allow({ below, markersRemovedBelow, tombstonesRemovedBelow: below });
   }
 
   // ------------------------------------------------------------------------------------- appending

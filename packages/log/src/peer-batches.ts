@@ -5,8 +5,7 @@
  *     neither log was compacted there   it has the expected offset and leader epoch (P2)
  *     one of them was                   also, the damaged bytes still show its offset, and its CRC or content
  *
- * Replicas compact at different times. A mix of their batches could bring back a deleted key or an
- * aborted record.
+ * Replicas compact at different times, so a peer may have other batches: see `peer-range.ts`.
  */
 import type { Offset } from '@relevo/base/ids';
 import {
@@ -18,7 +17,7 @@ import {
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
 import { uint32At } from '@relevo/record/ints';
-import type { Gaps } from './gaps.ts';
+import { Gaps } from './gaps.ts';
 import type { Boundary, IntactBatches } from './intact-batches.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
@@ -26,6 +25,14 @@ import { flawOfBatch } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
 const CRC_END = CRC_AT + 4;
+
+/** What a replica has removed. See `Gaps`. */
+export interface CompactionState {
+  readonly logStartOffset: number;
+  readonly compactedTo: number;
+  readonly markersRemovedBelow: number;
+  readonly tombstonesRemovedBelow: number;
+}
 
 /** What a replica has from an offset on. */
 export interface ReplicaBatches {
@@ -35,6 +42,8 @@ export interface ReplicaBatches {
   readonly gapsBelow: number;
   /** Its records are damaged from the offset up to this one; 0: they are not. */
   readonly damagedTo: number;
+  /** Undefined: its version does not tell. */
+  readonly compaction: CompactionState | undefined;
 }
 
 /** Another replica of the partition. */
@@ -85,8 +94,10 @@ export class PeerBatches {
         const answer = await peer.read(at);
         if (answer === undefined) continue;
         if (answer.damagedTo > at) damagedTo = Math.min(damagedTo, answer.damagedTo) as Offset;
-        for (const { batch } of this.#agreeing(answer.batches)) {
-          if (baseOffsetAt(batch, 0) === intactTo) intactTo = nextOffsetAt(batch, 0);
+        const gaps = new Gaps({ below: answer.gapsBelow });
+        for (const { batch } of agreeingBatches(answer.batches, this.#check)) {
+          const next = nextOffsetAt(batch, 0);
+          if (gaps.allow(intactTo, baseOffsetAt(batch, 0), next)) intactTo = next;
         }
       }
       if (intactTo <= at) addRange(missing, at, damagedTo);
@@ -98,7 +109,7 @@ export class PeerBatches {
   async #take(answer: ReplicaBatches, place: Boundary): Promise<Uint8Array | undefined> {
     const { end } = this.#own;
     const isCompacted = place.offset < Math.max(answer.gapsBelow, this.#gaps.below);
-    for (const { batch, rest } of this.#agreeing(answer.batches)) {
+    for (const { batch, rest } of agreeingBatches(answer.batches, this.#check)) {
       const next = nextOffsetAt(batch, 0);
       if (!this.#gaps.allow(place.offset, baseOffsetAt(batch, 0), next)) continue;
       if (next > end.offset || place.position + batch.length > end.position) continue;
@@ -110,18 +121,21 @@ export class PeerBatches {
     }
     return undefined;
   }
+}
 
-  /** The first batches, as long as they are valid and have the leader epochs of this log. */
-  *#agreeing(bytes: Uint8Array): Generator<{ batch: Uint8Array; rest: Uint8Array }> {
-    for (let rest = bytes; rest.length >= BATCH_OVERHEAD;) {
-      const size = sizeInBytesAt(rest, 0);
-      if (size < BATCH_OVERHEAD || size > rest.length) return;
-      if (flawOfBatch(rest, 0, size, this.#check) !== undefined) return;
-      if (leaderEpochAt(rest) !== this.#check.epochAt(nextOffsetAt(rest, 0) - 1)) return;
-      const batch = rest.subarray(0, size);
-      rest = rest.subarray(size);
-      yield { batch, rest };
-    }
+/** The first batches, as long as they are valid and have the leader epochs of this log. */
+export function* agreeingBatches(
+  bytes: Uint8Array,
+  check: BatchCheck,
+): Generator<{ batch: Uint8Array; rest: Uint8Array }> {
+  for (let rest = bytes; rest.length >= BATCH_OVERHEAD;) {
+    const size = sizeInBytesAt(rest, 0);
+    if (size < BATCH_OVERHEAD || size > rest.length) return;
+    if (flawOfBatch(rest, 0, size, check) !== undefined) return;
+    if (leaderEpochAt(rest) !== check.epochAt(nextOffsetAt(rest, 0) - 1)) return;
+    const batch = rest.subarray(0, size);
+    rest = rest.subarray(size);
+    yield { batch, rest };
   }
 }
 

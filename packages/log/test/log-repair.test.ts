@@ -182,7 +182,7 @@ test('batches of another leader epoch and batches that arrive damaged are refuse
   expect(await repair(one.log, peerOf(diverged))).toMatchObject([{ kind: 'impossible' }]);
 });
 
-test('a compacted log gets the batch that it had, never one that it has removed', async () => {
+test('a compacted log gets the batch that it had, or else the rest of the segment', async () => {
   const [one, uncompacted] = [await replica(), await replica()];
   await compact(one.log);
   const before = await readAll(one.log);
@@ -191,8 +191,56 @@ test('a compacted log gets the batch that it had, never one that it has removed'
   expect(await repair(one.log, peerOf(uncompacted))).toMatchObject([{ bytes: SIZE }]);
   expect(await readAll(one.log)).toEqual(before);
   erase(one, 1);
-  expect(await repair(one.log, peerOf(uncompacted))).toMatchObject([{ kind: 'impossible' }]);
+  const tooOld: RepairPeer = {
+    isInSync: true,
+    read: async (from) => ({ ...(await uncompacted.log.repair.read(from)), compaction: undefined }),
+  };
+  expect(await repair(one.log, tooOld)).toMatchObject([{ kind: 'impossible' }]);
+  expect(await repair(one.log, peerOf(uncompacted))).toMatchObject([
+    { fetched: [{ from: 0, to: 10 }] },
+  ]);
+  expect(await compact(one.log)).toMatchObject({ kind: 'done' });
+  expect(await readAll(one.log)).toEqual(before);
 });
+
+test('compacted replicas that are damaged in the same segment repair each other', async () => {
+  const [one, other] = [await replica(), await replica()];
+  await compact(one.log);
+  const before = await readAll(one.log);
+  erase(one, 1);
+  erase(other, 7);
+  expect(await repair(one.log, peerOf(other))).toEqual([{ kind: 'incomplete' }]);
+  expect(one.log.repair.missing).toEqual([]);
+  expect(await repair(other.log, peerOf(one))).toMatchObject([{ kind: 'repaired' }]);
+  expect(await repair(one.log, peerOf(other))).toMatchObject([{ kind: 'repaired' }]);
+  await compact(one.log);
+  expect(await readAll(one.log)).toEqual(before);
+});
+
+test.each([0, 3, 5, 6])(
+  'a log that gets its first gaps from a repair can be read after any power cut (%d)',
+  async (names) => {
+    const peer = await replica();
+    await compact(peer.log);
+    const seen = new Set<boolean>();
+    for (let step = 0, isDone = false; !isDone; step++) {
+      const { disk, watched, log } = await replica();
+      erase({ disk }, 2);
+      watched.at(step, (path) => {
+        throw new DiskError('IO', path, 'the power is gone');
+      });
+      isDone = (await repair(log, peerOf(peer)))[0]?.kind === 'repaired';
+      disk.crashKeeping((change) => ((names >> (change % 3)) & 1) === 1, 'loseAll');
+      const isNew = disk.contents(fileOf(0)).length < 10 * SIZE;
+      seen.add(isNew);
+      if (!isNew) continue;
+      const again = openLog(disk, { config: SETTINGS, recoveryPoint: at(COUNT) });
+      // The peer has removed the offsets 2, 4, 6 and 8.
+      expect(await readAll(again), `step ${step}`).toHaveLength(COUNT - 4);
+    }
+    expect(seen.size).toBe(2);
+  },
+);
 
 test('records that are truncated during a repair do not come back', async () => {
   const [{ disk, log }, peer] = [await replica(), await replica()];

@@ -8,7 +8,7 @@ import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 /** False: call `makeReady` before the part is appended. */
 export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
   log.takes(part.batches.length) &&
-  part.gapsBelow <= log.gapsBelow &&
+  part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
   part.markersRemovedBelow <= log.compaction.markersRemovedBelow;
 
 /** Whether the leader may have removed the marker of a transaction that is open in this log. */

@@ -1,5 +1,6 @@
 /** Compares receipts with the files of this broker's replicas, leaders and followers alike. */
 import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Crc32c } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/log-error';
 import { BatchError } from '@relevo/record/batch-error';
@@ -124,7 +125,8 @@ export class ReceiptReader {
     if (!batch.hasRecord || cursor.offset > claim.offset) return { state: 'COMPACTED' };
     // Counted, because a request may name one large record many times.
     this.bytes += cursor.end - cursor.start;
-    if (header.isControl || recordCrcOf(cursor, this.#deps.crc32c) !== claim.recordCrc) {
+    const isEqual = recordCrcOf(cursor, this.#deps.crc32c) === claim.recordCrc;
+    if (header.isControl || (!isEqual && !isMutated('receipt-record-uncompared'))) {
       return { state: 'DIFFERENT', message: 'the offset has another record', lost };
     }
     return { state: header.crc === claim.batchCrc ? 'IDENTICAL' : 'EQUAL', committed, aborted };
@@ -155,7 +157,7 @@ const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
 
 /** A replaced leader may not know that its successor has written the record. */
 const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
-  leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
+  (leadsEpoch !== undefined && leadsEpoch >= leaderEpoch) || isMutated('any-replica-calls-lost');
 
 function outcomeOf(
   { log: { transactions }, highWatermark }: Partition,

@@ -1,7 +1,7 @@
 /**
  * A compacted topic with few keys, which are set and deleted again and again. Brokers compact their
- * logs while they are killed, lose power in the middle of a compaction, miss a lot, or lose their
- * copy. At any time, and on every replica, the latest acknowledged record of each key must be there,
+ * logs while they are killed, lose power in the middle of a compaction, miss a lot, or lose a
+ * sector or their copy. At any time, and on every replica, the latest acknowledged record of each key must be there,
  * byte for byte, and no deleted key may come back.
  */
 import { defined } from '@relevo/base/assert';
@@ -9,7 +9,7 @@ import type { Producer } from '@relevo/client/producer/producer';
 import type { Relevo } from '@relevo/client/relevo';
 import { COMPACTED_PARTITION, COMPACTED_TOPIC, CompactedKeys } from '../compacted-keys.ts';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { injure } from '../injuries.ts';
+import { injure, isIntact } from '../injuries.ts';
 import { MetadataWatcher, show } from '../metadata-watcher.ts';
 import type { PartitionState } from '../metadata-watcher.ts';
 import type { Prng } from '../prng.ts';
@@ -24,6 +24,12 @@ const WHOLE_WITHIN_MS = 180_000;
 const LOOK_MS = 200;
 /** A broker writes its checkpoints this often. */
 const CHECKPOINT_MS = 5000;
+const SCRUB_MS = 3000;
+const LATE = { 'log.cleaner.backoff.ms': '20000' };
+const FAULTS = [
+  ...(['cut', 'cut', 'cut', 'cutAll', 'away', 'away'] as const),
+  ...(['lostCopy', 'lostSector', 'lostSector'] as const),
+];
 
 export async function compactionRun(
   seed: number | string,
@@ -46,6 +52,7 @@ class CompactionRun {
   readonly #cluster: SimulatedCluster;
   readonly #prng: Prng;
   readonly #keys: CompactedKeys;
+  readonly #damaged = new Set<string>();
   #cuts = 0;
   #watcher: MetadataWatcher | undefined;
 
@@ -56,10 +63,15 @@ class CompactionRun {
     this.#keys = new CompactedKeys(world, this.#prng);
     const settings = {
       'log.cleaner.backoff.ms': String(LOOK_MS),
+      'log.scrub.interval.ms': String(SCRUB_MS),
       'log.cleaner.dedupe.buffer.size': '65536',
       'log.cleaner.io.max.bytes.per.second': this.#prng.pick(['65536', '1000000', '1000000000']),
     };
-    this.#cluster = new SimulatedCluster(world, { settings: () => settings });
+    // One broker may compact much later than the others.
+    const late = this.#prng.integer(0, 5);
+    this.#cluster = new SimulatedCluster(world, {
+      settings: (id) => ({ ...settings, ...(id === late && LATE) }),
+    });
   }
 
   async run(): Promise<void> {
@@ -105,8 +117,9 @@ class CompactionRun {
     const prng = this.#prng;
     const victim = prng.pick(this.#cluster.ids);
     const process = this.#cluster.process(victim);
-    const kind = prng.pick(['cut', 'cut', 'cut', 'cutAll', 'away', 'away', 'lostCopy'] as const);
+    const kind = prng.pick(FAULTS);
     this.#world.note('fault', hostOf(victim), kind);
+    if (kind === 'lostSector') return this.#loseSector(victim);
     if (kind === 'cut' || kind === 'cutAll') {
       const writing = this.#keys.write(producer, prng.integer(10, 60));
       await this.#untilCompacting(victim);
@@ -132,6 +145,24 @@ class CompactionRun {
     this.#cluster.boot(victim);
   }
 
+  /** Resolves when the broker has repaired its log, or has begun a new copy. */
+  async #loseSector(id: number): Promise<void> {
+    const world = this.#world;
+    const replica = defined(this.#cluster.replicas()[id], 'the replica of a broker');
+    await world.sleep(this.#prng.integer(0, 3 * CHECKPOINT_MS));
+    this.#damaged.add(hostOf(id));
+    world.note(
+      'injury',
+      hostOf(id),
+      injure(replica, COMPACTED_PARTITION, 'lostSector', this.#prng) ?? '',
+    );
+    const endMs = world.nowMs + WHOLE_WITHIN_MS;
+    while (!isIntact(replica, COMPACTED_PARTITION)) {
+      if (world.nowMs > endMs) throw new Error(`the log of ${hostOf(id)} is still damaged`);
+      await world.sleep(500);
+    }
+  }
+
   /** Waits until the broker is somewhere in the middle of a compaction, or for some time. */
   async #untilCompacting(id: number): Promise<void> {
     const { disk, dataDir } = defined(this.#cluster.replicas()[id], 'the replica of a broker');
@@ -155,9 +186,12 @@ class CompactionRun {
     for (const replica of this.#cluster.replicas()) await this.#keys.checkReplica(replica, upTo);
   }
 
-  /** Nothing here damages a disk, except for a lost copy. */
+  /** Only a lost copy or a lost sector may cause errors. */
   #checkErrors(): void {
-    const line = this.#errors.find(({ fields }) => !JSON.stringify(fields).includes('is lost'));
+    const line = this.#errors.find(({ process, fields }) => {
+      const text = JSON.stringify(fields);
+      return !text.includes('is lost') && !(this.#damaged.has(process) && text.includes('damaged'));
+    });
     if (line === undefined) return;
     throw new Error(`"${line.process}: ${line.event}" is logged: ${JSON.stringify(line.fields)}`);
   }

@@ -36,7 +36,10 @@ const COMMON_TRIGGERS: readonly Trigger[] = [
 export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
   const prng = new Prng(seed).split(`swarm/${name}`);
   const profile = PROFILES[name];
-  const drawn = WORKLOADS.filter((each) => prng.chance(profile.workloads[each] ?? 0));
+  // `receipts` came later. With a stream of its own, the kept seeds still get their plans.
+  const drawn = WORKLOADS.filter((each) =>
+    (each === 'receipts' ? prng.split(each) : prng).chance(profile.workloads[each] ?? 0),
+  );
   const workloads = drawn.filter((each) => each !== 'queues' || !drawn.includes('transactions'));
   // Their checkers measure locks and timeouts to a few milliseconds.
   const isTimed = workloads.includes('transactions') || workloads.includes('queues');

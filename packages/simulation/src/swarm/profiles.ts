@@ -13,6 +13,7 @@ export type ProfileName =
   | 'groups'
   | 'transactions'
   | 'queues'
+  | 'receipts'
   | 'idle';
 
 export interface Profile {
@@ -40,6 +41,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       groups: 0.12,
       transactions: 0.1,
       queues: 0.1,
+      receipts: 0.1,
     },
   },
   replication: {
@@ -83,6 +85,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     workloads: { transactions: 1 },
   },
   queues: { description: 'a queue under all faults', kinds: ALL, workloads: { queues: 1 } },
+  receipts: { description: 'receipts under all faults', kinds: ALL, workloads: { receipts: 1 } },
   idle: {
     description: 'five minutes without load or faults',
     kinds: [],

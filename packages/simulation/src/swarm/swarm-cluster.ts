@@ -21,7 +21,7 @@ const RESTART_MS = 300;
 const STARTS_MAX = 3;
 const OLD_FEATURES = new Map([[METADATA_VERSION, { min: 0, max: TRANSACTIONS_LEVEL - 1 }]]);
 /** The topics of the other workloads are not recorded. */
-const RECORDED = /^(?!topic-|prices|events|again)/;
+const RECORDED = /^(?!topic-|prices|events|again|signed)/;
 
 export class SwarmCluster {
   readonly observed: ObservedCluster;

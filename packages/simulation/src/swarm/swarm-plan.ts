@@ -78,6 +78,7 @@ export const WORKLOADS = [
   'groups',
   'transactions',
   'queues',
+  'receipts',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];

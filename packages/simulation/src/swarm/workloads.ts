@@ -5,6 +5,7 @@ import { QueueWorkload } from '../queues/queue-workload.ts';
 import { startOutsider } from '../scenarios/forging-outsider.ts';
 import type { WorkloadFigures } from '../stage/staged-run.ts';
 import { TransactionWorkload } from '../transactions/transaction-workload.ts';
+import { Receipts } from './receipts.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { WITHIN_MS } from './swarm-cluster.ts';
 import type { WorkloadName } from './swarm-plan.ts';
@@ -47,6 +48,17 @@ export const STARTERS: Readonly<
       for (const replica of nodes.observed.intactReplicas(COMPACTED_PARTITION))
         await keys.checkReplica(replica, end);
       return { acknowledged: keys.sent, unknown: 0, failed: 0 };
+    };
+  },
+
+  receipts: async (swarm) => {
+    const receipts = new Receipts(swarm);
+    await receipts.createTopic();
+    const stops = [repeat(() => receipts.write()), repeat(() => receipts.verifyLatest())];
+    return async () => {
+      await Promise.all(stops.map((stop) => stop()));
+      await receipts.verifyAll();
+      return { acknowledged: receipts.acknowledged, unknown: 0, failed: 0 };
     };
   },
 

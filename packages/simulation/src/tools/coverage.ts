@@ -28,6 +28,9 @@ export const TRANSITIONS: readonly string[] = [
   'truncated to follow the leader',
   'removed an incomplete write at the end of a log',
   'a partition directory was set aside',
+  'repaired a damaged segment',
+  'repaired a damaged file of the quorum',
+  'could not repair a damaged log: it must be copied again',
   'deleted old segments',
   'emptied a log',
 ];

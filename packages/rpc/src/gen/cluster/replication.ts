@@ -817,6 +817,10 @@ export interface ReadBatchesResponse {
    */
   readonly damagedTo: number;
   /**
+   * Missing if the broker is too old. Then only batches that equal the damaged ones can be used.
+   */
+  readonly compaction: CompactionState | undefined;
+  /**
    * Whole batches from the offset on, or from the log start if that is later. They need not be committed.
    */
   readonly batches: Uint8Array;
@@ -828,6 +832,7 @@ export const readBatchesResponse = (
 ): ReadBatchesResponse => ({
   gapsBelow: init.gapsBelow ?? 0,
   damagedTo: init.damagedTo ?? 0,
+  compaction: init.compaction,
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -837,10 +842,12 @@ export const ReadBatchesResponseCodec: MessageCodec<ReadBatchesResponse> = messa
   readReadBatchesResponse,
 );
 
-function sizeReadBatchesResponse(message: ReadBatchesResponse, _encoder: Encoder): number {
+function sizeReadBatchesResponse(message: ReadBatchesResponse, encoder: Encoder): number {
   let size = 0;
   if (message.gapsBelow !== 0) size += 1 + int64Size(message.gapsBelow);
   if (message.damagedTo !== 0) size += 1 + int64Size(message.damagedTo);
+  if (message.compaction !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeCompactionState(message.compaction, encoder));
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -854,6 +861,11 @@ function writeReadBatchesResponse(message: ReadBatchesResponse, encoder: Encoder
     encoder.byte(16);
     encoder.int64(message.damagedTo);
   }
+  if (message.compaction !== undefined) {
+    encoder.byte(26);
+    encoder.nested();
+    writeCompactionState(message.compaction, encoder);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -863,6 +875,7 @@ function writeReadBatchesResponse(message: ReadBatchesResponse, encoder: Encoder
 function readReadBatchesResponse(decoder: Decoder, end: number): ReadBatchesResponse {
   let gapsBelow: number = 0;
   let damagedTo: number = 0;
+  let compaction: CompactionState | undefined = undefined;
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -873,6 +886,9 @@ function readReadBatchesResponse(decoder: Decoder, end: number): ReadBatchesResp
       case 16:
         damagedTo = decoder.int64();
         break;
+      case 26:
+        compaction = readCompactionState(decoder, decoder.end());
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -881,7 +897,90 @@ function readReadBatchesResponse(decoder: Decoder, end: number): ReadBatchesResp
     }
   }
   decoder.close(end);
-  return { gapsBelow, damagedTo, batches };
+  return { gapsBelow, damagedTo, compaction, batches };
+}
+
+/**
+ * What a replica has removed. It decides whether its batches fit into the log of another replica.
+ */
+export interface CompactionState {
+  readonly logStartOffset: number;
+  /** Below this offset, the log has no aborted records, and only one record of each key. */
+  readonly compactedTo: number;
+  /** Markers of transactions may be missing below this offset. */
+  readonly markersRemovedBelow: number;
+  /** Expired tombstones may be missing below this offset. */
+  readonly tombstonesRemovedBelow: number;
+}
+
+/** Creates a CompactionState. Missing fields get proto3's default. */
+export const compactionState = (init: Partial<CompactionState> = {}): CompactionState => ({
+  logStartOffset: init.logStartOffset ?? 0,
+  compactedTo: init.compactedTo ?? 0,
+  markersRemovedBelow: init.markersRemovedBelow ?? 0,
+  tombstonesRemovedBelow: init.tombstonesRemovedBelow ?? 0,
+});
+
+export const CompactionStateCodec: MessageCodec<CompactionState> = messageCodec(
+  sizeCompactionState,
+  writeCompactionState,
+  readCompactionState,
+);
+
+function sizeCompactionState(message: CompactionState, _encoder: Encoder): number {
+  let size = 0;
+  if (message.logStartOffset !== 0) size += 1 + int64Size(message.logStartOffset);
+  if (message.compactedTo !== 0) size += 1 + int64Size(message.compactedTo);
+  if (message.markersRemovedBelow !== 0) size += 1 + int64Size(message.markersRemovedBelow);
+  if (message.tombstonesRemovedBelow !== 0) size += 1 + int64Size(message.tombstonesRemovedBelow);
+  return size;
+}
+
+function writeCompactionState(message: CompactionState, encoder: Encoder): void {
+  if (message.logStartOffset !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.logStartOffset);
+  }
+  if (message.compactedTo !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.compactedTo);
+  }
+  if (message.markersRemovedBelow !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.markersRemovedBelow);
+  }
+  if (message.tombstonesRemovedBelow !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.tombstonesRemovedBelow);
+  }
+}
+
+function readCompactionState(decoder: Decoder, end: number): CompactionState {
+  let logStartOffset: number = 0;
+  let compactedTo: number = 0;
+  let markersRemovedBelow: number = 0;
+  let tombstonesRemovedBelow: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        logStartOffset = decoder.int64();
+        break;
+      case 16:
+        compactedTo = decoder.int64();
+        break;
+      case 24:
+        markersRemovedBelow = decoder.int64();
+        break;
+      case 32:
+        tombstonesRemovedBelow = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { logStartOffset, compactedTo, markersRemovedBelow, tombstonesRemovedBelow };
 }
 
 export interface DivergingEpoch {
