@@ -232,7 +232,8 @@ export class RaftDriver {
    */
   async propose(data: Uint8Array): Promise<LogIndex> {
     const core = this.#running();
-    const result = core.propose([data], this.#nowMs());
+    // Entries stay in memory for long. A view would keep a whole block of Node's buffer pool alive.
+    const result = core.propose([new Uint8Array(data)], this.#nowMs());
     if (!result.ok) throw this.#refusal(result.reason);
     const done = this.#calls.forProposal(result.lastIndex, result.term);
     this.#schedulePump();
