@@ -37,6 +37,18 @@ async function produce(
 }
 
 describe('a quorum of three', () => {
+  test('keeps a copy of a proposal, not the larger block that it was a part of', async () => {
+    const it = new QuorumWorld([1, 2, 3]);
+    await it.world.run(async () => {
+      await it.boot(1, 2, 3);
+      const leader = await it.untilLed();
+      const block = new Uint8Array(65_536).fill('a'.charCodeAt(0));
+      const committed = leader.live.propose(block.subarray(10, 13));
+      block.fill('b'.charCodeAt(0));
+      expect(it.history.get(await committed)).toBe('aaa');
+    });
+  });
+
   test('elects a leader soon after the start, and all voters apply its entries', async () => {
     const it = new QuorumWorld([1, 2, 3]);
     await it.world.run(async () => {
