@@ -58,10 +58,13 @@ export async function readDelivery(relevo: Relevo): Promise<Delivery> {
     if (committed.at(-1) === 'new') break;
   }
   const jobs: string[] = [];
+  // Leaders may still move after the start. Then an accept fails, and its job may come again.
+  const unconfirmed = new Set<string>();
   for await (const job of relevo.queue(QUEUE)) {
-    jobs.push(String(job.value));
-    await job.accept();
-    if (jobs.at(-1) === 'new') break;
+    const value = String(job.value);
+    if (!unconfirmed.delete(value)) jobs.push(value);
+    await job.accept().catch(() => unconfirmed.add(value));
+    if (value === 'new') break;
   }
   return { committed, jobs };
 }

@@ -8,12 +8,14 @@
  * The tombstone `b=-` (a record without a value) stays for `delete.retention.ms`, so that readers who
  * have seen b=1 learn that it is gone (KIP-534). The pass that removes the older records of its key
  * writes the end of that time, the delete horizon, into the base timestamp of the batch. A later
- * pass removes the tombstone.
+ * pass removes the tombstone. A horizon that another replica or an earlier pass has written is renewed
+ * if the batch is new to this log's compaction: a repair may have brought older records back.
  *
  * Offsets, producer and leader epoch of a batch never change. All functions pause after some
  * records, because a batch can have hundreds of thousands.
  */
 import { ByteWriter, varlongSize } from '@relevo/base/bytes';
+import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Crc32c } from '@relevo/base/ports';
 import {
@@ -55,7 +57,7 @@ export interface CompactionRules {
   readonly map: OffsetMap;
   /** The map has the keys of the records from here … */
   readonly from: number;
-  /** … up to, but not including, this offset. Some may be missing if there was no room. */
+  /** … up to, but not including, this offset. It may be within a batch. */
   readonly upTo: number;
   readonly nowMs: number;
   readonly deleteRetentionMs: number;
@@ -71,18 +73,22 @@ const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
   new RecordCursor(bytes, 0, header, decompressed);
 
 /**
- * Notes the latest offset of each key in the batch, for records from `from` on. False if the map
- * is full.
+ * Notes the latest offset of each key in the batch, for records from `from` on. If the map is
+ * full, it returns the offset of the first record that is not in it.
  */
-export function* noteKeys(batch: OpenedBatch, from: number, map: OffsetMap): Work<boolean> {
+export function* noteKeys(
+  batch: OpenedBatch,
+  from: number,
+  map: OffsetMap,
+): Work<Offset | undefined> {
   const cursor = cursorOf(batch);
   for (let count = 1; cursor.next(); count++) {
     if (count % RECORDS_PER_STEP === 0) yield;
     const { offset, keyAt, keyLength } = cursor;
     if (keyLength < 0 || offset < from) continue;
-    if (!map.put(cursor.bytes, keyAt, keyAt + compared(keyLength), offset)) return false;
+    if (!map.put(cursor.bytes, keyAt, keyAt + compared(keyLength), offset)) return offset as Offset;
   }
-  return true;
+  return undefined;
 }
 
 export interface SomeRecords {
@@ -121,7 +127,8 @@ export function* compactRecords(
 ): Work<LeftRecords> {
   const { header } = batch;
   const cursor = cursorOf(batch);
-  const horizonMs = horizonOf(header);
+  const isNew = header.nextOffset > rules.from;
+  const horizonMs = isNew ? undefined : horizonOf(header);
   const mayDrop = rules.dropsTombstones || isMutated('tombstones-wait-for-nobody');
   const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs && mayDrop;
   /** Start and end of each run of records that stay. */
@@ -130,7 +137,6 @@ export function* compactRecords(
   let bytes = 0;
   let maxTimestamp = NO_TIMESTAMP;
   let hasTombstone = false;
-  let areMapped = true;
   for (let read = 1; cursor.next(); read++) {
     if (read % RECORDS_PER_STEP === 0) yield;
     const fate = fateOf(cursor, rules, isOver);
@@ -142,14 +148,12 @@ export function* compactRecords(
     count++;
     bytes += end - start;
     if (timestamp > maxTimestamp) maxTimestamp = timestamp;
-    if (cursor.hasValue) continue;
-    hasTombstone = true;
-    if (fate !== 'latest') areMapped = false;
+    hasTombstone ||= !cursor.hasValue;
   }
   if (count === 0) return { kind: 'none' };
   if (hasTombstone && horizonMs !== undefined && !isOver) rules.onTombstonesKept(horizonMs);
   // Only now are the older records of these keys removed.
-  if (hasTombstone && horizonMs === undefined && areMapped) {
+  if (hasTombstone && isNew && header.nextOffset <= rules.upTo) {
     const deleteHorizonMs = newHorizon(rules);
     rules.onTombstonesKept(deleteHorizonMs);
     const changed = yield* withBaseTimestamp(batch, runs, deleteHorizonMs);
@@ -188,24 +192,18 @@ const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
 const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefined =>
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;
 
-/**
- * `latest`: the map has this record. `unknown`: the key is not in the map, so no later record is
- * known.
- */
-type Fate = 'gone' | 'expired' | 'latest' | 'unknown';
+/** `gone`: a later record has its key. `expired`: a tombstone whose time is over. */
+type Fate = 'gone' | 'expired' | 'stays';
 
 /** `isOver`: tombstones in this batch have stayed long enough. */
-function fateOf(cursor: RecordCursor, { map, from, upTo }: CompactionRules, isOver: boolean): Fate {
+function fateOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver: boolean): Fate {
   const { offset, keyAt, keyLength } = cursor;
-  if (offset >= upTo) return 'unknown';
+  if (offset >= upTo) return 'stays';
   // Records without a key were appended before the topic was compacted.
   if (keyLength < 0) return 'gone';
   const latest = map.latest(cursor.bytes, keyAt, keyAt + compared(keyLength));
   if (offset < latest) return 'gone';
-  const fate = offset === latest ? 'latest' : 'unknown';
-  // A new tombstone that is not in the map may still have older records.
-  const mayGo = fate === 'latest' || offset < from;
-  return isOver && mayGo && !cursor.hasValue ? 'expired' : fate;
+  return isOver && !cursor.hasValue ? 'expired' : 'stays';
 }
 
 /** How much of a key is compared with other keys: all of it. */

@@ -255,7 +255,7 @@ export class CompactionPass {
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
               // A batch with more keys than fit into the map is compacted as far as they do.
-              if (!next.value) return end > from ? end : header.nextOffset;
+              if (next.value !== undefined) return end > from ? end : next.value;
             }
             end = header.nextOffset;
             if (records < RECORDS_PER_STEP) continue;

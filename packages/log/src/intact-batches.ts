@@ -27,6 +27,13 @@ export interface Boundary {
   readonly offset: Offset;
 }
 
+interface IntactBatch {
+  readonly batch: Uint8Array;
+  readonly end: Boundary;
+  /** Damaged bytes were skipped directly before it. */
+  readonly followsDamage: boolean;
+}
+
 export class IntactBatches {
   /** The end of the segment when this object was created. */
   readonly end: Boundary;
@@ -55,10 +62,27 @@ export class IntactBatches {
       : undefined;
   }
 
+  /** The intact batches from the boundary on. */
+  async *from(start: Boundary): AsyncGenerator<IntactBatch, undefined, void> {
+    let followsDamage = false;
+    for (let place = start; place.position < this.end.position;) {
+      const batch = await this.at(place);
+      if (batch === undefined) {
+        place = await this.search({ ...place, position: place.position + 1 });
+      } else {
+        place = after(place, batch);
+        yield { batch, end: place, followsDamage };
+      }
+      followsDamage = batch === undefined;
+    }
+    return undefined;
+  }
+
   /** The first intact batch at or after the position and the offset; else the end of the segment. */
   async search(from: Boundary): Promise<Boundary> {
     const last = this.end.position - BATCH_OVERHEAD;
     for (let start = from.position; start <= last; start += WINDOW_BYTES) {
+      if (this.#segment.isRemoved) break;
       const bytes = await this.bytes(start, WINDOW_BYTES + BATCH_OVERHEAD);
       for (let at = 0; at < WINDOW_BYTES && start + at <= last; at++) {
         if (bytes[at + MAGIC_AT] !== MAGIC) continue;

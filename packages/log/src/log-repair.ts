@@ -7,16 +7,16 @@
  *
  * The new file has exactly the bytes that the segment had before the damage (`peer-batches.ts`), so
  * epochs and producer state stay valid. If compaction has made the peers differ, it gets their
- * batches from the damage to the end of the segment (`peer-range.ts`). A power cut leaves the damaged
- * file or the repaired one.
+ * batches for the damaged range instead (`peer-range.ts`). A power cut leaves the damaged file or the
+ * repaired one.
  */
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
+import { baseOffsetAt } from '@relevo/record/batch-header';
 import { CompactedFile } from './compacted-file.ts';
 import type { CompactionHost } from './compaction-pass.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from './file-names.ts';
 import { IntactBatches } from './intact-batches.ts';
-import type { Boundary } from './intact-batches.ts';
 import type { LogCompaction } from './log-compaction.ts';
 import { LogError } from './log-error.ts';
 import type { LogReads } from './log-reads.ts';
@@ -25,7 +25,7 @@ import { PeerBatches } from './peer-batches.ts';
 import type { RepairPeer, ReplicaBatches } from './peer-batches.ts';
 import type { PeerRange } from './peer-range.ts';
 import { SegmentCopy } from './segment-copy.ts';
-import type { CopyEnd } from './segment-copy.ts';
+import type { CopyEnd, CopyStop } from './segment-copy.ts';
 import type { Segment } from './segment.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
@@ -57,7 +57,7 @@ type Found = Pick<ReplicaBatches, 'batches' | 'damagedTo'>;
 /** What the last attempt could not get for a segment. */
 interface Missing {
   readonly generation: number;
-  readonly first: Boundary;
+  readonly stop: CopyStop;
   readonly ranges: readonly OffsetRange[];
 }
 
@@ -135,8 +135,7 @@ export class LogRepair {
     const { start, end: upTo } = this.#host.range();
     const from = Math.min(Math.max(wanted, start), upTo) as Offset;
     const { gaps } = this.#host.gapsFile;
-    // Compaction may run during the read. The batches are at least this far compacted.
-    const { compactedTo } = gaps;
+    const compactedBefore = gaps.compactedTo;
     let found: Found;
     try {
       const wish = { from, upTo, maxBytes: ANSWER_BYTES, atLeastOne: true };
@@ -147,6 +146,8 @@ export class LogRepair {
       found = await this.#readPastDamage(from);
     }
     const { below: gapsBelow, markersRemovedBelow, tombstonesRemovedBelow } = gaps;
+    // During the read, a compaction may have raised it, or a repair may have lowered it.
+    const compactedTo = Math.min(compactedBefore, gaps.compactedTo);
     const logStartOffset = this.#host.range().start;
     const compaction = { logStartOffset, compactedTo, markersRemovedBelow, tombstonesRemovedBelow };
     return { ...found, gapsBelow, compaction };
@@ -157,23 +158,34 @@ export class LogRepair {
     const segment = this.#host.segments.of(from);
     const own = new IntactBatches(segment, this.#check);
     const { position } = this.#host.health.reading(() => segment.locate(from));
-    const found = await own.search({ position, offset: from });
-    const batch = found.offset === from ? await own.at(found) : undefined;
-    return { batches: batch ?? NO_BYTES, damagedTo: batch === undefined ? found.offset : 0 };
+    const start = await own.search({ position, offset: segment.baseOffset });
+    for await (const { batch, end, followsDamage } of own.from(start)) {
+      if (end.offset <= from) continue;
+      const baseOffset = baseOffsetAt(batch, 0);
+      const isFirst = end.position - batch.length === start.position;
+      // Only after an intact batch is it certain that a gap was left by compaction.
+      const isDamaged = baseOffset > from && (isFirst ? start.position > position : followsDamage);
+      return isDamaged
+        ? { batches: NO_BYTES, damagedTo: baseOffset }
+        : { batches: batch, damagedTo: 0 };
+    }
+    return { batches: NO_BYTES, damagedTo: own.end.offset };
   }
 
   get #check(): BatchCheck {
     return { crc32c: this.#host.deps.crc32c, epochAt: (offset) => this.#host.epochAt(offset) };
   }
 
-  /** Asks for one batch, so that a segment is not copied again and again in vain. */
+  /** Asks only where the last attempt has stopped, so that a segment is not copied again and again in vain. */
   async #isStillMissing(segment: Segment, peers: readonly RepairPeer[]): Promise<boolean> {
     const missing = this.#damaged?.get(segment);
     if (missing?.generation !== this.#host.generation()) return false;
     const own = new IntactBatches(segment, this.#check);
-    if ((await own.at(missing.first)) !== undefined) return false;
-    const others = new PeerBatches(peers, own, segment.gaps, this.#check);
-    return (await others.at(missing.first)) === 'none';
+    const { place, inRange } = missing.stop;
+    if ((await own.at(place)) !== undefined) return false;
+    const batch = await new PeerBatches(peers, own, segment.gaps, this.#check).at(place);
+    if (batch !== 'differs' || inRange === undefined) return batch === 'none';
+    return (await inRange.range.at(inRange.offset, peers)) === 'none';
   }
 
   async #rewrite(
@@ -194,13 +206,16 @@ export class LogRepair {
     });
     const generation = this.#host.generation();
     const isChangeable = (): boolean => segment.nextOffset <= this.#compaction.changeableBelow;
-    const check = this.#check;
-    const copy = new SegmentCopy({ segment, peers, file, check, space, isCurrent, isChangeable });
+    const copy = new SegmentCopy({
+      ...{ segment, peers, file, space, isCurrent, isChangeable },
+      earlier: this.#host.segments.all.filter(({ baseOffset }) => baseOffset < segment.baseOffset),
+      check: this.#check,
+    });
     try {
       const end = await copy.run();
       if (!isCurrent()) return INTERRUPTED;
-      const { firstMissing: first, missing: ranges, range } = copy;
-      this.#damaged?.set(segment, first && { generation, first, ranges });
+      const { stop, missing: ranges, range } = copy;
+      this.#damaged?.set(segment, stop && { generation, stop, ranges });
       if (end !== 'done') return FAILURES[end];
       await file.sync();
       if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
@@ -215,10 +230,9 @@ export class LogRepair {
   }
 
   /** Makes `compaction-checkpoint` true for the old file and for the new one. */
-  async #makeReadyFor(range: PeerRange): Promise<void> {
+  async #makeReadyFor({ limits, compactedToMax }: PeerRange): Promise<void> {
     const { gapsFile } = this.#host;
-    const { gapsBelow: below, tombstonesRemovedBelow, compactedToMax } = range;
-    await gapsFile.allow({ below, tombstonesRemovedBelow });
+    await gapsFile.allow(limits);
     await gapsFile.noteCompacted(Math.min(gapsFile.gaps.compactedTo, compactedToMax) as Offset);
   }
 }

@@ -69,7 +69,7 @@ export class PeerBatches {
     this.#check = check;
   }
 
-  /** The batch that belongs there. `differs`: an in-sync peer has other batches. */
+  /** The batch that belongs there. `differs`: a peer has other batches. */
   async at(place: Boundary): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#rest && (await this.#take(this.#rest, place));
     if (known !== undefined) return known;
@@ -79,7 +79,7 @@ export class PeerBatches {
       if (answer === undefined || answer.batches.length === 0) continue;
       const batch = await this.#take(answer, place);
       if (batch !== undefined) return batch;
-      differs ||= peer.isInSync;
+      differs = true;
     }
     return differs ? 'differs' : 'none';
   }
@@ -139,7 +139,8 @@ export function* agreeingBatches(
   }
 }
 
-const isSame = (batch: Uint8Array, damaged: Uint8Array): boolean =>
+/** Whether the bytes, which may be damaged, were this batch. */
+export const isSame = (batch: Uint8Array, damaged: Uint8Array): boolean =>
   baseOffsetAt(batch, 0) === baseOffsetAt(damaged, 0) &&
   (uint32At(batch, CRC_AT) === uint32At(damaged, CRC_AT) ||
     batch.every((byte, at) => at < CRC_END || byte === damaged[at]));

@@ -1,108 +1,129 @@
 /**
- * Gets a range of offsets from replicas that have compacted it differently. The result is a mix of
- * two logs, and each may rely on what it has removed elsewhere. So a peer's batches are refused if:
+ * Gets the batches of a damaged range from replicas that may have compacted it differently. The result is
+ * a mix of two logs, and each may rely on what it has removed elsewhere. So a peer's batch is refused if:
  *
  *     this log has removed a tombstone that the peer has not applied    the deleted key would come back
  *     the peer has removed a tombstone that this log has not applied    the same
- *     either log has removed markers                                    a transaction would never end
- *     they may be aborted, and this log has forgotten the abort         readers would see them
+ *     the peer may have removed the marker of an open transaction       the transaction would never end
+ *     the batch may be aborted, and this log has forgotten its aborts   readers would see the records
  *
- * A log has applied a tombstone when it has removed the older records of the key. Tombstones stay for
- * `delete.retention.ms` after that, so a refusal is rare unless the topic has old transactions.
+ * A log has applied a tombstone when it has removed the older records of the key. A log keeps a marker
+ * as long as it has a batch of the transaction. Replicas that have compacted equally far accept each
+ * other's batches.
  */
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { readBatchHeader } from '@relevo/record/batch-header';
+import { BATCH_OVERHEAD, baseOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
 import { withoutRecords } from './compacted-batch.ts';
-import { Gaps } from './gaps.ts';
-import type { OffsetRange } from './offset-ranges.ts';
+import { Gaps, higherLimits } from './gaps.ts';
+import type { GapLimits } from './gaps.ts';
+import type { OpenTransactions } from './open-transactions.ts';
 import { agreeingBatches } from './peer-batches.ts';
-import type { CompactionState, RepairPeer, ReplicaBatches } from './peer-batches.ts';
+import type { CompactionState, RepairPeer } from './peer-batches.ts';
+import type { Segment } from './segment.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
-export class PeerRange {
-  /** The batches up to this offset have been returned. */
+/** An answer of a peer. Its batches from `start` up to `offset` have been taken. */
+interface Answer {
+  readonly peer: RepairPeer;
+  readonly gaps: Gaps;
+  readonly compaction: CompactionState;
+  readonly start: Offset;
   offset: Offset;
-  /** What the log's `compaction-checkpoint` must allow before it gets these batches. */
-  gapsBelow: Offset = 0 as Offset;
-  tombstonesRemovedBelow: Offset = 0 as Offset;
+  rest: Uint8Array;
+  /** The base offsets of earlier batches that the peer is known to have. */
+  readonly kept: Set<Offset>;
+}
+
+export class PeerRange {
+  /** What the log's `compaction-checkpoint` must allow before it gets the batches. */
+  limits: GapLimits = higherLimits(new Gaps(), {});
   /** The next compaction must begin here or earlier: the batches may have outdated records. */
   compactedToMax: number = Infinity;
   readonly #end: Offset;
-  readonly #peers: readonly RepairPeer[];
   readonly #own: Gaps;
+  readonly #open: OpenTransactions;
   readonly #check: BatchCheck;
+  #answer: Answer | undefined;
 
-  constructor(
-    { from, to }: OffsetRange,
-    peers: readonly RepairPeer[],
-    own: Gaps,
-    check: BatchCheck,
-  ) {
-    this.offset = from;
-    this.#end = to;
-    this.#peers = peers;
-    this.#own = own;
+  constructor(segment: Segment, open: OpenTransactions, check: BatchCheck) {
+    this.#end = segment.nextOffset;
+    this.#own = segment.gaps;
+    this.#open = open;
     this.#check = check;
   }
 
-  /** The next batches. `differs`: an in-sync peer has some, but they are refused. */
-  async next(): Promise<Uint8Array[] | 'differs' | 'none'> {
+  /** The batch that continues the log at `from`. `differs`: an in-sync peer has one, but it is refused. */
+  async at(from: Offset, peers: readonly RepairPeer[]): Promise<Uint8Array | 'differs' | 'none'> {
+    const known = this.#answer?.offset === from ? await this.#take(this.#answer) : undefined;
+    if (known !== undefined) return known;
     let differs = false;
-    for (const peer of this.#peers) {
-      const answer = await peer.read(this.offset);
-      if (answer === undefined || answer.batches.length === 0) continue;
-      const batches = this.#take(answer);
-      if (batches !== undefined) return batches;
+    for (const peer of peers) {
+      const found = await peer.read(from);
+      if (found === undefined || found.batches.length === 0) continue;
+      const { compaction, batches: rest, gapsBelow: below } = found;
+      const place = { start: from, offset: from, kept: new Set<Offset>() };
+      this.#answer = compaction && { peer, gaps: new Gaps({ below }), compaction, rest, ...place };
+      const batch = this.#answer && (await this.#take(this.#answer));
+      if (batch !== undefined) return batch;
       differs ||= peer.isInSync;
     }
+    this.#answer = undefined;
     return differs ? 'differs' : 'none';
   }
 
-  #take({ batches: bytes, gapsBelow, compaction }: ReplicaBatches): Uint8Array[] | undefined {
-    if (compaction === undefined) return undefined;
-    const from = this.offset;
-    const batches: Uint8Array[] = [];
-    const gaps = new Gaps({ below: gapsBelow });
-    let to = from;
-    for (const { batch } of agreeingBatches(bytes, this.#check)) {
-      const { baseOffset, nextOffset, maxTimestamp } = readBatchHeader(batch);
-      if (to === this.#end || !gaps.allow(to, baseOffset, nextOffset)) break;
-      if (baseOffset < this.#end && nextOffset > this.#end) return undefined;
-      batches.push(nextOffset <= this.#end ? batch : this.#emptyLastBatch(maxTimestamp));
-      to = Math.min(nextOffset, this.#end) as Offset;
-    }
-    if (to === from) return undefined;
-    if (!this.#fits(compaction, to, batches) && !isMutated('repair-mixes-any-logs')) {
-      return undefined;
-    }
-    const raised = (known: Offset, below: number): Offset =>
-      below > from ? (Math.max(known, Math.min(below, to)) as Offset) : known;
-    this.gapsBelow = raised(this.gapsBelow, gapsBelow);
-    this.tombstonesRemovedBelow = raised(
-      this.tombstonesRemovedBelow,
-      compaction.tombstonesRemovedBelow,
-    );
-    this.compactedToMax = Math.min(this.compactedToMax, Math.max(compaction.compactedTo, from));
-    this.offset = to;
-    return batches;
+  async #take(answer: Answer): Promise<Uint8Array | undefined> {
+    const { offset: from, compaction: peer, gaps } = answer;
+    const [first] = agreeingBatches(answer.rest, this.#check);
+    if (first === undefined) return undefined;
+    const { baseOffset, nextOffset, maxTimestamp } = readBatchHeader(first.batch);
+    if (!gaps.allow(from, baseOffset, nextOffset)) return undefined;
+    if (baseOffset < this.#end && nextOffset > this.#end) return undefined;
+    const batch = nextOffset <= this.#end ? first.batch : this.#emptyLastBatch(maxTimestamp);
+    const header = readBatchHeader(batch);
+    const to = header.nextOffset;
+    const mayLackMarkers = baseOffset > from && peer.markersRemovedBelow > from;
+    const fits =
+      this.#fits(peer, from, header) && (!mayLackMarkers || (await this.#hasMarkers(answer)));
+    if (!fits && !isMutated('repair-mixes-any-logs')) return undefined;
+    const within = (below: number): number => (below > from ? Math.min(below, to) : 0);
+    this.limits = higherLimits(this.limits, {
+      below: within(gaps.below),
+      markersRemovedBelow: within(peer.markersRemovedBelow),
+      tombstonesRemovedBelow: within(peer.tombstonesRemovedBelow),
+    });
+    this.compactedToMax = Math.min(this.compactedToMax, Math.max(peer.compactedTo, from));
+    answer.offset = to;
+    answer.rest = first.rest;
+    return batch;
   }
 
-  /** The rules above, for a peer's batches from `offset` up to `to`. */
-  #fits(peer: CompactionState, to: Offset, batches: readonly Uint8Array[]): boolean {
+  /** The rules about tombstones and aborts. */
+  #fits(peer: CompactionState, from: Offset, header: BatchHeader): boolean {
     const own = this.#own;
-    const from = this.offset;
+    const { isTransactional, isControl, recordCount, nextOffset: to } = header;
     const ownCompactedTo = Math.min(own.compactedTo, this.compactedToMax);
     if (peer.logStartOffset > from) return false;
     if (own.tombstonesRemovedBelow > Math.max(from, peer.compactedTo)) return false;
     if (Math.min(peer.tombstonesRemovedBelow, to) > Math.max(from, ownCompactedTo)) return false;
-    if (Math.max(own.markersRemovedBelow, peer.markersRemovedBelow) > from) return false;
-    return !batches.some((batch) => {
-      const { isTransactional, isControl, recordCount, nextOffset } = readBatchHeader(batch);
-      const hasRecords = isTransactional && !isControl && recordCount > 0;
-      return hasRecords && nextOffset > peer.compactedTo && nextOffset <= own.below;
-    });
+    const mayBeAborted = isTransactional && !isControl && recordCount > 0 && to > peer.compactedTo;
+    return !mayBeAborted || to > own.below;
+  }
+
+  /** Whether the peer has a batch of each open transaction, and so its marker. */
+  async #hasMarkers({ peer, start, kept }: Answer): Promise<boolean> {
+    const offsets = await this.#open.latestBatches();
+    if (offsets === undefined) return false;
+    for (const offset of offsets) {
+      if (offset >= start || kept.has(offset)) continue;
+      const batches = (await peer.read(offset))?.batches;
+      if (batches === undefined || batches.length < BATCH_OVERHEAD) return false;
+      if (baseOffsetAt(batches, 0) !== offset) return false;
+      kept.add(offset);
+    }
+    return true;
   }
 
   /** A segment must end where the next one starts (`gaps.ts`), but the peer has a gap there. */

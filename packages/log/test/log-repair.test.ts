@@ -182,7 +182,7 @@ test('batches of another leader epoch and batches that arrive damaged are refuse
   expect(await repair(one.log, peerOf(diverged))).toMatchObject([{ kind: 'impossible' }]);
 });
 
-test('a compacted log gets the batch that it had, or else the rest of the segment', async () => {
+test('a compacted log gets the batch that it had, or else the batches up to its next intact one', async () => {
   const [one, uncompacted] = [await replica(), await replica()];
   await compact(one.log);
   const before = await readAll(one.log);
@@ -197,7 +197,7 @@ test('a compacted log gets the batch that it had, or else the rest of the segmen
   };
   expect(await repair(one.log, tooOld)).toMatchObject([{ kind: 'impossible' }]);
   expect(await repair(one.log, peerOf(uncompacted))).toMatchObject([
-    { fetched: [{ from: 0, to: 10 }] },
+    { fetched: [{ from: 0, to: 5 }] },
   ]);
   expect(await compact(one.log)).toMatchObject({ kind: 'done' });
   expect(await readAll(one.log)).toEqual(before);
@@ -209,10 +209,8 @@ test('compacted replicas that are damaged in the same segment repair each other'
   const before = await readAll(one.log);
   erase(one, 1);
   erase(other, 7);
-  expect(await repair(one.log, peerOf(other))).toEqual([{ kind: 'incomplete' }]);
-  expect(one.log.repair.missing).toEqual([]);
-  expect(await repair(other.log, peerOf(one))).toMatchObject([{ kind: 'repaired' }]);
   expect(await repair(one.log, peerOf(other))).toMatchObject([{ kind: 'repaired' }]);
+  expect(await repair(other.log, peerOf(one))).toMatchObject([{ kind: 'repaired' }]);
   await compact(one.log);
   expect(await readAll(one.log)).toEqual(before);
 });
@@ -235,8 +233,8 @@ test.each([0, 3, 5, 6])(
       seen.add(isNew);
       if (!isNew) continue;
       const again = openLog(disk, { config: SETTINGS, recoveryPoint: at(COUNT) });
-      // The peer has removed the offsets 2, 4, 6 and 8.
-      expect(await readAll(again), `step ${step}`).toHaveLength(COUNT - 4);
+      // The peer has removed offset 2.
+      expect(await readAll(again), `step ${step}`).toHaveLength(COUNT - 1);
     }
     expect(seen.size).toBe(2);
   },

@@ -1,250 +1,234 @@
-/**
- * Replicas of one log compact at different times, lose sectors, and repair each other. Each must
- * still have the latest committed value of every key. `REPAIR_RUNS=2000` runs more seeds.
- */
-import { describe, expect, test } from 'vitest';
-import { utf8Decode } from '@relevo/base/bytes';
-import { offsetFileName } from '@relevo/log/file-names';
-import type { RepairOutcome } from '@relevo/log/log-repair';
-import type { PartitionLog } from '@relevo/log/partition-log';
-import { BatchFilter } from '@relevo/record/batch-filter';
-import { readBatchHeader } from '@relevo/record/batch-header';
-import { decompressRecords } from '@relevo/record/records';
-import { Prng } from '@relevo/simulation/prng';
-import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import {
-  DIRECTORY,
-  NOW_MS,
-  at,
-  batch,
-  compact,
-  config,
-  epoch,
-  markerBatch,
-  newDisk,
-  openLog,
-  readAll,
-  settle,
-} from './support.ts';
+/** Repairs of compacted logs that random runs rarely reach (`range-repair-model.test.ts`). */
+import { describe, expect, test, vi } from 'vitest';
+import { encodeCheckpoint, replaceFileNow } from '@relevo/log/checkpoint-file';
+import type { RepairPeer } from '@relevo/log/peer-batches';
+import { DAY_MS, Replica } from './compacting-replica.ts';
+import { DIRECTORY, NOW_MS, at, batch, compact, epoch, markerBatch, readAll } from './support.ts';
 
-const RUNS = Number(process.env['REPAIR_RUNS'] ?? 25);
-const STEPS = 50;
-const KEYS = 12;
-const DAY_MS = 86_400_000;
-const STAYS = { goesOnDamaged: (): boolean => true };
+type Batches = readonly (Uint8Array | Uint8Array[])[];
 
-class Replica {
-  log: PartitionLog;
-  #disk: SimulatedDisk = newDisk();
-  readonly #settings;
+const others = (prefix: string, count: number): Uint8Array[] =>
+  Array.from({ length: count }, (_, index) => batch({ keys: [`${prefix}${index}`] }));
+const value = (): Uint8Array => batch({ keys: ['key'] });
+const tombstone = (): Uint8Array => batch({ keys: ['key'], values: [null] });
+const ofTransaction = (): Uint8Array =>
+  batch({ keys: ['key'], producer: 1, sequence: -1, isTransactional: true });
 
-  constructor(segmentBytes: number) {
-    this.#settings = config({
-      ...{ segmentBytes, indexIntervalBytes: 200, retentionMs: -1 },
-      ...{ isCompacted: true, minCleanableDirtyRatio: 0, deleteRetentionMs: DAY_MS },
-    });
-    this.log = openLog(this.#disk, { config: this.#settings }, STAYS);
-  }
-
-  /** A power cut. Without snapshots, the transactions are rebuilt from the batches. */
-  async restart(losesSnapshots: boolean): Promise<void> {
-    await settle(this.log);
-    const recoveryPoint = this.log.logEndOffset;
-    this.#disk.crash();
-    for (const { name } of losesSnapshots ? this.#disk.list(DIRECTORY) : []) {
-      if (name.endsWith('.snapshot')) this.#disk.port().remove(`${DIRECTORY}/${name}`);
-    }
-    this.log = openLog(this.#disk, { config: this.#settings, recoveryPoint }, STAYS);
-  }
-
-  /** Overwrites a part of a segment with zeros, and lets a scrub find it. */
-  async damage(baseOffset: number, from: number, bytes: number): Promise<void> {
-    await settle(this.log);
-    const path = `${DIRECTORY}/${offsetFileName(at(baseOffset), '.log')}`;
-    this.#disk.overwrite(path, new Uint8Array(bytes), from);
-    for (const pass = this.log.scrub(0); !pass.isDone;) await pass.next(2 ** 16);
-  }
-
-  async repairFrom({ log: peer }: Replica): Promise<RepairOutcome | undefined> {
-    const [damaged] = this.log.repair.review();
-    if (damaged === undefined) return undefined;
-    await this.log.repair.seal();
-    await settle(this.log);
-    const read = peer.repair.read.bind(peer.repair);
-    const outcome = await this.log.repair.run(damaged.from, [{ isInSync: true, read }]);
-    this.log.repair.review();
-    return outcome;
-  }
-
-  async copyFrom({ log: peer }: Replica): Promise<void> {
-    this.#disk = newDisk();
-    this.log = openLog(this.#disk, { config: this.#settings }, STAYS);
-    await this.log.allowGapsBelow(peer.gapsBelow, peer.compaction.markersRemovedBelow);
-    for (const bytes of await readAll(peer)) this.log.appendAsFollower(bytes, NOW_MS);
-  }
-
-  /** The offset of each key's value, as a read_committed consumer finds it. */
-  async values(): Promise<Map<string, number>> {
-    const { log } = this;
-    const values = new Map<string, number>();
-    const filter = new BatchFilter(log.transactions.aborted.between(0, log.logEndOffset));
-    for (const bytes of await readAll(log)) {
-      if (!filter.isVisible(readBatchHeader(bytes))) continue;
-      for (const record of await decompressRecords(bytes, 0, simulatedCodecs, 2 ** 20)) {
-        const key = utf8Decode(record.key ?? new Uint8Array(0));
-        if (record.value === null) values.delete(key);
-        else values.set(key, record.offset);
-      }
-    }
-    return values;
-  }
+/** 400 bytes: four batches in each segment. */
+function replicas(batches: Batches, segmentBytes = 400): [Replica, Replica, Replica] {
+  const filled = (): Replica => {
+    const replica = new Replica(segmentBytes, 4096);
+    for (const bytes of batches.flat()) replica.log.appendAsLeader(bytes, epoch(0), NOW_MS);
+    return replica;
+  };
+  return [filled(), filled(), filled()];
 }
 
-class Partition {
-  readonly #random: Prng;
-  readonly #leader: Replica;
-  readonly #replicas: readonly Replica[];
-  readonly #values = new Map<string, number>();
-  readonly #transactionChance: number;
-  readonly #expiryChance: number;
-  #nowMs = NOW_MS;
-  #epoch = 0;
-  #producer = 0;
+/** `first` is at offset 1, and `second` at 5. */
+const around = (first: Uint8Array, second: Uint8Array, ...later: Uint8Array[]): Batches => [
+  others('a', 1),
+  first,
+  others('b', 3),
+  second,
+  later,
+  others('c', 10),
+];
+const hasKey = async (replica: Replica): Promise<boolean> => (await replica.values()).has('key');
 
-  constructor(seed: number) {
-    const random = new Prng(seed);
-    const replica = (): Replica => new Replica(random.integer(400, 1200));
-    this.#random = random;
-    this.#leader = replica();
-    this.#replicas = [this.#leader, replica(), replica()];
-    this.#transactionChance = random.pick([0, 0.4]);
-    this.#expiryChance = random.pick([0.1, 0.6]);
-  }
-
-  async step(): Promise<RepairOutcome | undefined> {
-    const random = this.#random;
-    for (let count = random.integer(1, 3); count > 0; count--) this.#write();
-    const replica = random.pick(this.#replicas);
-    const roll = random.integer(0, 9);
-    let outcome: RepairOutcome | undefined;
-    if (roll < 5) {
-      if (random.chance(this.#expiryChance)) this.#nowMs += DAY_MS;
-      expect((await compact(replica.log, { nowMs: this.#nowMs }))?.kind ?? 'done').toBe('done');
-    } else if (roll < 7) await replica.restart(random.chance(0.5));
-    else {
-      const peer = random.pick(this.#replicas.filter((other) => other !== replica));
-      const { baseOffset, sizeBytes } = random.pick(
-        replica.log.segments.filter((segment) => segment.sizeBytes > 0),
-      );
-      const from = random.integer(0, sizeBytes - 30);
-      await replica.damage(baseOffset, from, random.integer(30, Math.min(300, sizeBytes - from)));
-      outcome = await replica.repairFrom(peer);
-      if (outcome?.kind === 'impossible') await replica.copyFrom(peer);
-      else expect(outcome?.kind ?? 'repaired').toBe('repaired');
-    }
-    expect(await replica.values()).toEqual(this.#values);
-    expect(replica.log.transactions.open.size).toBe(0);
-    return outcome;
-  }
-
-  #write(): void {
-    const random = this.#random;
-    if (random.chance(0.1)) this.#epoch++;
-    const keys = Array.from({ length: random.integer(1, 2) }, () => `k${random.integer(1, KEYS)}`);
-    const values = keys.map(() => (random.chance(0.25) ? null : 'value'));
-    const isTransactional = random.chance(this.#transactionChance);
-    const isAborted = isTransactional && random.chance(0.5);
-    const producer = this.#producer++ % 2;
-    const ids = isTransactional ? { producer, sequence: -1, isTransactional } : {};
-    const offset = this.#append(batch({ keys, values, ...ids }));
-    if (isTransactional) this.#append(markerBatch(isAborted ? 'abort' : 'commit', producer));
-    for (const [index, key] of isAborted ? [] : keys.entries()) {
-      if (values[index] === null) this.#values.delete(key);
-      else this.#values.set(key, offset + index);
-    }
-  }
-
-  #append(bytes: Uint8Array): number {
-    const { baseOffset } = this.#leader.log.appendAsLeader(bytes, epoch(this.#epoch), NOW_MS);
-    for (const { log } of this.#replicas.slice(1)) log.appendAsFollower(bytes, NOW_MS);
-    return baseOffset;
-  }
-}
-
-test('a repair from a replica that was compacted differently changes no value', async () => {
-  const counts = { repaired: 0, impossible: 0 };
-  for (let seed = 0; seed < RUNS; seed++) {
-    const partition = new Partition(seed);
-    for (let step = 0; step < STEPS; step++) {
-      const outcome = await partition.step().catch((cause: unknown) => {
-        throw new Error(`seed ${seed} failed in step ${step}`, { cause });
-      });
-      if (outcome?.kind === 'repaired' || outcome?.kind === 'impossible') counts[outcome.kind]++;
-    }
-  }
-  expect(counts.repaired).toBeGreaterThan(counts.impossible);
-}, 600_000);
-
-describe('cases that are rare in random runs', () => {
-  type Pair = [own: Replica, peer: Replica];
-  const others = (prefix: string, count: number): Uint8Array[] =>
-    Array.from({ length: count }, (_, index) => batch({ keys: [`${prefix}${index}`] }));
-  const ofTransaction = (): Uint8Array =>
-    batch({ keys: ['key'], producer: 1, sequence: -1, isTransactional: true });
-
-  /** Two replicas with four batches in each segment. `first` is at offset 1, and `second` at 5. */
-  function replicasWith(first: Uint8Array, second: Uint8Array, ...later: Uint8Array[]): Pair {
-    const batches = [others('a', 1), first, others('b', 3), second, later, others('c', 10)].flat();
-    const pair: Pair = [new Replica(400), new Replica(400)];
-    for (const { log } of pair) {
-      for (const bytes of batches) log.appendAsLeader(bytes, epoch(0), NOW_MS);
-    }
-    return pair;
-  }
-
-  async function compactDaily({ log }: Replica, days: number): Promise<void> {
-    for (let day = 0; day < days; day++) await compact(log, { nowMs: NOW_MS + day * DAY_MS });
-  }
-
-  const withTombstone = (): Pair =>
-    replicasWith(batch({ keys: ['key'] }), batch({ keys: ['key'], values: [null] }));
-  const withMarkers = (): Pair =>
-    replicasWith(
-      ofTransaction(),
-      markerBatch('abort', 1),
-      ofTransaction(),
-      markerBatch('commit', 1),
-    );
-
-  test('a deleted key does not come back from a peer that has not compacted', async () => {
-    const [own, peer] = withTombstone();
-    await compactDaily(own, 2);
-    await own.damage(0, 0, 50);
-    expect(await own.repairFrom(peer)).toMatchObject({ kind: 'impossible' });
-    await compactDaily(peer, 1);
-    expect(await own.repairFrom(peer)).toMatchObject({ kind: 'repaired' });
+describe('a deleted key does not come back', () => {
+  test('from a peer that has not compacted', async () => {
+    const [own, peer] = replicas(around(value(), tombstone()));
+    await own.compactOn(0, 1);
+    await own.loseBatches(0);
+    expect(await own.repairFrom(peer)).toBe('impossible');
+    await peer.compactOn(0);
+    expect(await own.repairFrom(peer)).toBe('repaired');
     expect(await own.values()).toEqual(await peer.values());
   });
 
-  test('a log remembers that its peer had removed a tombstone', async () => {
-    const [own, peer] = withTombstone();
-    await compactDaily(own, 1);
-    await compactDaily(peer, 2);
-    await own.damage(4, 0, 50);
-    expect(await own.repairFrom(peer)).toMatchObject({ kind: 'repaired' });
+  test('if an older version has removed the tombstone', async () => {
+    const [own, peer] = replicas(around(value(), tombstone()));
+    await own.compactOn(0, 1);
+    const path = `${DIRECTORY}/compaction-checkpoint`;
+    replaceFileNow(own.disk.port(), path, encodeCheckpoint(['gaps below 12', 'compacted to 12']));
+    await own.restart(false);
+    await own.loseBatches(0);
+    expect(await own.repairFrom(peer)).toBe('impossible');
+  });
+
+  test('from a peer whose map is too small for the batch with the tombstone', async () => {
+    const keys = [...Array.from({ length: 200 }, (_, index) => `n${index}`), 'key'];
+    const large = batch({ keys, values: keys.map((key) => (key === 'key' ? null : 'value')) });
+    const [own, peer] = replicas(around(value(), large));
+    await own.compactOn(0, 1);
+    await own.loseBatches(0);
+    let outcome = 'impossible';
+    for (let pass = 0; pass < 20 && outcome === 'impossible'; pass++) {
+      await compact(peer.log, { mapBytes: 1024 });
+      outcome = await own.repairFrom(peer);
+    }
+    expect(outcome).toBe('repaired');
+    expect(await hasKey(own)).toBe(false);
+  });
+
+  test('from a peer that is repaired during its read', async () => {
+    const [, peer] = replicas(around(value(), tombstone()));
+    await peer.compactOn(0);
+    const answer = peer.read(at(0));
+    // A repair lowers this offset first, and so does a truncation.
+    peer.log.truncateTo(at(8));
+    expect((await answer).compaction?.compactedTo).toBe(0);
+  });
+
+  test('later, because a log remembers that its peer had removed the tombstone', async () => {
+    const [own, peer] = replicas(around(value(), tombstone()));
+    await own.compactOn(0);
+    await peer.compactOn(0, 1);
+    await own.loseBatches(4);
+    expect(await own.repairFrom(peer)).toBe('repaired');
     await own.restart(false);
     expect(own.log.compaction.tombstonesRemovedBelow).toBe(6);
   });
 
+  test('if one peer has the old value, and another one has removed the tombstone', async () => {
+    const [own, late, early] = replicas(around(value(), tombstone(), ...others('d', 20)), 2000);
+    await own.compactOn(0);
+    await early.compactOn(0, 1);
+    await own.loseBatches(0, 5);
+    const read: RepairPeer['read'] = (from) => (from < 3 ? late : early).read(from);
+    expect(await own.repairFrom({ isInSync: true, read })).toBe('impossible');
+  });
+
+  test('for a reader: the tombstone stays for its full time after the old value has gone again', async () => {
+    const [own, peer] = replicas(around(value(), tombstone()));
+    await own.compactOn(0);
+    await own.loseBatches(0);
+    expect(await own.repairFrom(peer)).toBe('repaired');
+    await own.compactOn(1);
+    expect(own.log.compaction.tombstonesRemovedBelow).toBe(0);
+    await compact(own.log, { nowMs: NOW_MS + 2 * DAY_MS });
+    expect(own.log.compaction.tombstonesRemovedBelow).toBe(6);
+  });
+});
+
+describe('after markers were removed', () => {
+  const withMarkers = (): [Replica, Replica, Replica] =>
+    replicas(
+      around(ofTransaction(), markerBatch('abort', 1), ofTransaction(), markerBatch('commit', 1)),
+    );
+
   test.each([
-    { remover: 'this log', ownDays: 3, peerDays: 1, segment: 0 },
-    { remover: 'the peer', ownDays: 0, peerDays: 3, segment: 4 },
-  ])('logs are not mixed if $remover has removed a marker', async (each) => {
+    { remover: 'this log', ownDays: [0, 1, 2], peerDays: [], lost: 0 },
+    { remover: 'the peer', ownDays: [], peerDays: [0, 1, 2], lost: 4 },
+  ])('a transaction does not lose its marker, which $remover has removed', async (each) => {
+    const [own, peer] = replicas(
+      around(ofTransaction(), markerBatch('commit', 1), ofTransaction(), markerBatch('commit', 1)),
+    );
+    await own.compactOn(...each.ownDays);
+    await peer.compactOn(...each.peerDays);
+    await own.loseBatches(each.lost);
+    expect(await own.repairFrom(peer)).toBe('impossible');
+  });
+
+  test('a batch of a transaction does not come back without its marker', async () => {
+    const [own, peer] = replicas(around(ofTransaction(), markerBatch('commit', 1)));
+    await peer.compactOn(0);
+    for (const bytes of [ofTransaction(), markerBatch('commit', 1), ...others('d', 8)]) {
+      for (const { log } of [own, peer]) log.appendAsLeader(bytes, epoch(0), NOW_MS);
+    }
+    await own.compactOn(0, 1, 2);
+    expect(own.log.compaction.markersRemovedBelow).toBe(6);
+    await own.loseBatches(0);
+    expect(await own.repairFrom(peer)).toBe('impossible');
+  });
+
+  test('a log remembers that its peer had removed a marker', async () => {
     const [own, peer] = withMarkers();
-    await compactDaily(own, each.ownDays);
-    await compactDaily(peer, each.peerDays);
-    await own.damage(each.segment, 0, 50);
-    expect(await own.repairFrom(peer)).toMatchObject({ kind: 'impossible' });
+    await own.compactOn(0);
+    await peer.compactOn(0, 1, 2);
+    await own.loseBatches(4);
+    expect(await own.repairFrom(peer)).toBe('repaired');
+    expect(own.log.compaction.markersRemovedBelow).toBe(6);
+  });
+
+  test('a gap is refused while damage hides which transactions are open', async () => {
+    const [own, peer] = withMarkers();
+    await peer.compactOn(0, 1, 2);
+    await own.loseBatches(1, 4);
+    expect(await own.log.repair.run(at(4), [peer])).toMatchObject({ kind: 'impossible' });
+  });
+
+  test.each([0, 2, 4, 6, 7])('equal logs repair the batch at offset %i', async (offset) => {
+    const [own, peer] = withMarkers();
+    await own.compactOn(0, 1, 2);
+    await peer.compactOn(0, 1, 2);
+    expect(own.log.compaction.markersRemovedBelow).toBe(6);
+    await own.loseBatches(offset);
+    expect(await own.repairFrom(peer)).toBe('repaired');
+    expect(await readAll(own.log)).toEqual(await readAll(peer.log));
+  });
+});
+
+test('a segment gets other batches only when recovery no longer compares it with its last sync', async () => {
+  const batches = around(value(), value());
+  const [[own], [peer]] = [replicas(batches, 2000), replicas(batches)];
+  await peer.compactOn(0);
+  await own.loseBatches(1);
+  own.log.appendAsLeader(value(), epoch(0), NOW_MS);
+  expect(await own.log.repair.run(at(0), [peer])).toEqual({ kind: 'interrupted' });
+  expect(await own.repairFrom(peer)).toBe('repaired');
+});
+
+describe('equal compacted logs', () => {
+  /** One large segment with a gap at offset 5. */
+  async function pair(): Promise<[Replica, Replica]> {
+    const [one, other] = replicas(
+      [others('k', 5), value(), others('l', 5), value(), others('m', 20)],
+      2000,
+    );
+    await one.compactOn(0);
+    await other.compactOn(0);
+    return [one, other];
+  }
+
+  test.each([
+    { ofOne: [1, 11], ofOther: [7, 16] },
+    { ofOne: [1], ofOther: [6] },
+    { ofOne: [8], ofOther: [9] },
+  ])('repair each other after the loss of $ofOne and of $ofOther', async ({ ofOne, ofOther }) => {
+    const [one, other] = await pair();
+    const before = await readAll(one.log);
+    await one.loseBatches(...ofOne);
+    await other.loseBatches(...ofOther);
+    await one.repairFrom(other);
+    expect(await other.repairFrom(one)).toBe('repaired');
+    await one.repairFrom(other);
+    expect([await readAll(one.log), await readAll(other.log)]).toEqual([before, before]);
+  });
+
+  test('name the batch that both have lost, and do not fetch the others again', async () => {
+    const [own, peer] = await pair();
+    await own.loseBatches(1, 16);
+    await peer.loseBatches(16);
+    expect(await own.repairFrom(peer)).toBe('incomplete');
+    expect(own.log.repair.missing).toEqual([{ from: 16, to: 17 }]);
+    const read = vi.fn((from) => peer.read(from));
+    expect(await own.repairFrom({ isInSync: true, read })).toBe('incomplete');
+    expect(read.mock.calls).toEqual([[16]]);
+  });
+
+  test('use a peer that is not in sync', async () => {
+    const [own, peer] = await pair();
+    await own.loseBatches(1);
+    expect(await own.repairFrom({ isInSync: false, read: (from) => peer.read(from) })).toBe(
+      'repaired',
+    );
+  });
+
+  test('do not mistake what retention has deleted for a gap', async () => {
+    const [own, peer] = await pair();
+    await own.loseBatches(1);
+    peer.log.deleteRecordsBefore(at(3));
+    expect(await own.repairFrom(peer)).toBe('impossible');
   });
 });

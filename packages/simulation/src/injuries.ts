@@ -8,7 +8,7 @@ export type Injury =
    * Flips a bit of one of the last batches, in the part covered by its CRC. A recovery reads these.
    */
   | 'bitFlip'
-  /** Overwrites 512 bytes of any batch with zeros, from its header on. */
+  /** Overwrites the start of one batch with zeros: 512 bytes, or the whole batch if it is shorter. */
   | 'lostSector'
   /** Removes the replica's directory. */
   | 'lostDirectory';

@@ -31,6 +31,8 @@ const HAND_OVER_MS = 500;
 /** If a segment needs this many repairs within the time, repairs do not help. */
 const REPEATS_MAX = 5;
 const REPEATS_WITHIN_MS = 600_000;
+/** A repair that has not ended by then is logged as an error. */
+const STUCK_MS = 60_000;
 const REMEMBERED_MAX = 100;
 
 export interface RepairsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'transport'> {
@@ -47,6 +49,7 @@ interface Repair {
   dueMs: number;
   /** The missing offsets that were logged last. */
   reported: string;
+  isStuck: boolean;
 }
 
 export class Repairs {
@@ -81,7 +84,13 @@ export class Repairs {
     });
     const nowMs = clock.monotonicMs();
     const times = { sinceMs: nowMs, dueMs: nowMs, pauseMs: PAUSE_MIN_MS };
-    this.#open.set(partition, { partition, log: partition.log, reported: '', ...times });
+    this.#open.set(partition, {
+      partition,
+      log: partition.log,
+      reported: '',
+      isStuck: false,
+      ...times,
+    });
     this.#schedule();
     return true;
   }
@@ -196,6 +205,7 @@ export class Repairs {
     repair.dueMs = clock.monotonicMs() + repair.pauseMs;
     repair.pauseMs = Math.min(2 * repair.pauseMs, PAUSE_MAX_MS);
     const offsets = rangesText(repair.log.repair.missing);
+    if (offsets === '') this.#reportIfStuck(repair);
     if (offsets === repair.reported) return;
     repair.reported = offsets;
     if (offsets === '') return;
@@ -207,6 +217,18 @@ export class Repairs {
         silent.length > 0
           ? `start or check broker ${silent.join(', ')}, which may have them; the repair then continues`
           : 'no replica has them: restore the segment from a backup, or let readers skip them (seek)',
+    });
+  }
+
+  /** Each record has an intact copy, but the batches of the replicas do not fit together. */
+  #reportIfStuck(repair: Repair): void {
+    const { clock, logger } = this.#deps;
+    if (repair.isStuck || clock.monotonicMs() - repair.sinceMs < STUCK_MS) return;
+    repair.isStuck = true;
+    logger.error('a damaged log is still not repaired', {
+      partition: repair.partition.name,
+      segments: rangesText(repair.log.repair.review()),
+      do: 'bring all other replicas in sync, and check their disks; the repair then continues',
     });
   }
 

@@ -1,6 +1,7 @@
 /**
  * The workload `receipts`: writes records, and verifies their receipts during the faults. A true receipt is never
- * called lost, and a false one is never confirmed. After the faults every replica must have every record.
+ * called lost, and a false one is never confirmed. After the faults every replica must have every record,
+ * and the false receipt must be called lost.
  */
 import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client/errors';
@@ -11,6 +12,7 @@ import type { Swarm } from './steps/step-context.ts';
 import { WITHIN_MS } from './swarm-cluster.ts';
 
 const RECEIPTS_TOPIC = 'signed';
+const REPLICAS = 3;
 const PAUSE_MS = 100;
 const ANSWER_MS = 300;
 /** So many of the latest receipts are verified during the faults. */
@@ -38,7 +40,7 @@ export class Receipts {
   async createTopic(): Promise<void> {
     // A clock jump must not make the leader refuse a record.
     const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
-    const topic = { topic: RECEIPTS_TOPIC, partitions: 1, replicationFactor: 3, config };
+    const topic = { topic: RECEIPTS_TOPIC, partitions: 1, replicationFactor: REPLICAS, config };
     await this.#swarm.client.admin.createTopic(topic);
   }
 
@@ -60,8 +62,8 @@ export class Receipts {
     const endMs = world.nowMs + WITHIN_MS;
     for (;;) {
       const checks = await this.#verify(this.#tokens);
-      const open = checks?.find(({ replicas }) =>
-        replicas.some(({ state }) => state !== 'identical'),
+      const open = checks?.find((check, index) =>
+        index < this.#tokens.length ? !isOnAllReplicas(check) : check.verdict !== 'lost',
       );
       if (checks !== undefined && open === undefined) return;
       if (world.nowMs > endMs) throw new Error(`receipts: not confirmed: ${JSON.stringify(open)}`);
@@ -69,7 +71,7 @@ export class Receipts {
     }
   }
 
-  /** Returns the results for the true receipts; undefined: no broker has answered. */
+  /** Returns the results for the true receipts and then for a false one; undefined: no broker has answered. */
   async #verify(tokens: readonly string[]): Promise<readonly ReceiptCheck[] | undefined> {
     const { client, count } = this.#swarm;
     const all = [...tokens, ...tokens.slice(-1).map(forged)];
@@ -86,9 +88,13 @@ export class Receipts {
       if (allowed.includes(check.verdict)) continue;
       throw new Error(`receipts: a ${kind} receipt is ${check.verdict}: ${JSON.stringify(check)}`);
     }
-    return checks.slice(0, tokens.length);
+    return checks;
   }
 }
+
+const isOnAllReplicas = ({ verdict, replicas }: ReceiptCheck): boolean =>
+  verdict === 'verified' &&
+  replicas.filter(({ state }) => state === 'identical').length === REPLICAS;
 
 /** A receipt for another record at the same offset. */
 function forged(token: string): string {

@@ -905,7 +905,7 @@ function readReadBatchesResponse(decoder: Decoder, end: number): ReadBatchesResp
  */
 export interface CompactionState {
   readonly logStartOffset: number;
-  /** Below this offset, the log has no aborted records, and only one record of each key. */
+  /** Below this offset, the log has no aborted records, and at most one record of each key. */
   readonly compactedTo: number;
   /** Markers of transactions may be missing below this offset. */
   readonly markersRemovedBelow: number;
