@@ -37,6 +37,8 @@ export class ClassicTimers {
   /** Returns a group that has waited long enough, and for what. */
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
+      // A deadline that is only put off would still look late at the next call.
+      this.#deadlines.clear();
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;
     }
