@@ -88,6 +88,11 @@ export interface Shard<Request, Response, Notice> {
    * here. Every call gets exactly one reply, now or later.
    */
   handle(request: Request, call: CallId, now: Now): Decision<Response, Notice>;
+  /**
+   * Whether an outdated answer would do harm. Such a call is handled only while no other coordinator can have been
+   * elected. Calls that write need not say so: their records could not be committed. Default: false.
+   */
+  needsLatest?(request: Request): boolean;
   /** Nobody waits for the reply any more. */
   forget(call: CallId): void;
   /** Called when `nextDeadlineMs` has passed. */

@@ -280,6 +280,11 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   // ------------------------------------------------------------------------------------------------ time
 
+  /** A member that got old offsets would process records again, and the new coordinator would accept its commit. */
+  needsLatest({ kind }: GroupRequest): boolean {
+    return kind === 'fetchOffsets';
+  }
+
   tick(now: Now): GroupDecision {
     const { records, notices } = this.#consumers.tick(now);
     // One thing at a time: both could change the same group.

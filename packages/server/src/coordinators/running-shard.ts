@@ -66,7 +66,7 @@ export class RunningShard<Request, Response, Notice> {
   readonly #deps: RunningShardDeps;
   readonly #events: ShardEvents<Notice>;
   readonly #batches: DecisionBatches;
-  /** Calls that wait until the state is loaded. */
+  /** Calls that wait until the state is loaded, or known to be the latest. */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
   /** Callers without a reply. */
   readonly #callers = new Map<CallId, Answer<Response>>();
@@ -143,9 +143,22 @@ export class RunningShard<Request, Response, Notice> {
     if (this.#highWatermark < this.#nextOffset) return;
     this.#state = 'serving';
     this.#decide((now) => this.#shard.loaded(now));
+    this.#serveEarly();
+  }
+
+  #serveEarly(): void {
     const early = [...this.#early];
     this.#early.clear();
     for (const [id, { request, answer }] of early) this.call(request, id, answer);
+  }
+
+  get #knowsLatest(): boolean {
+    const { topicId, number: partition } = this.#partition;
+    return this.#deps.partitions.knowsLatest({ topicId, partition });
+  }
+
+  #serveIfLatest(): void {
+    if (this.#state === 'serving' && this.#early.size > 0 && this.#knowsLatest) this.#serveEarly();
   }
 
   // --------------------------------------------------------------------------------------- serving
@@ -153,8 +166,7 @@ export class RunningShard<Request, Response, Notice> {
   /** `answer` is called once, possibly within this call. */
   call(request: Request, id: CallId, answer: Answer<Response>): void {
     if (this.#state === 'loading') {
-      const untilMs = this.#deps.clock.monotonicMs() + LOAD_WAIT_MS;
-      this.#early.set(id, { request, answer, untilMs });
+      this.#holdBack(request, id, answer);
       return;
     }
     if (this.#state === 'closed') {
@@ -166,8 +178,18 @@ export class RunningShard<Request, Response, Notice> {
       answer({ refusal: { code: 'COORDINATOR_NOT_AVAILABLE', message } });
       return;
     }
+    if (this.#shard.needsLatest?.(request) === true && !this.#knowsLatest) {
+      this.#holdBack(request, id, answer);
+      void this.#deps.partitions.untilCertain().then(() => this.#serveIfLatest());
+      return;
+    }
     this.#callers.set(id, answer);
     this.#decide((now) => this.#shard.handle(request, id, now));
+  }
+
+  #holdBack(request: Request, id: CallId, answer: Answer<Response>): void {
+    const untilMs = this.#deps.clock.monotonicMs() + LOAD_WAIT_MS;
+    this.#early.set(id, { request, answer, untilMs });
   }
 
   /** Nobody waits for the reply any more. False: there was one. */
@@ -191,6 +213,7 @@ export class RunningShard<Request, Response, Notice> {
 
   /** Must be called regularly. */
   review(): void {
+    this.#serveIfLatest();
     this.#refuseEarly();
     this.#waiting.expire(this.#deps.clock.monotonicMs(), ({ replies }) => {
       const message =
@@ -220,7 +243,8 @@ export class RunningShard<Request, Response, Notice> {
     for (const [id, { answer, untilMs }] of this.#early) {
       if (nowMs < untilMs) return;
       this.#early.delete(id);
-      answer({ refusal: loadingRefusal(this.#partition) });
+      const refusal = this.#state === 'loading' ? loadingRefusal : unconfirmedRefusal;
+      answer({ refusal: refusal(this.#partition) });
     }
   }
 
@@ -389,6 +413,11 @@ export class RunningShard<Request, Response, Notice> {
 export function loadingRefusal({ name }: HeldPartition): CallRefusal {
   const message = `the coordinator (${name}) is loading its state: try again shortly`;
   return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
+}
+
+function unconfirmedRefusal({ name }: HeldPartition): CallRefusal {
+  const message = `this broker cannot confirm that it is still the coordinator (${name}): try again shortly`;
+  return { code: 'COORDINATOR_NOT_AVAILABLE', message };
 }
 
 const stackOf = (error: unknown): string =>

@@ -299,6 +299,12 @@ export interface PartitionIo {
   /** False: another broker may lead any of the partitions already, so nothing may be answered (see `Lease`). */
   hasLease(): boolean;
 
+  /** Whether this broker leads the partition, and no other leader can have committed more (P7). */
+  knowsLatest(at: PartitionAddress): boolean;
+
+  /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
+  untilCertain(): Promise<void>;
+
   /** Undefined: this broker does not lead the partition. */
   led(at: PartitionAddress): LedPartition | undefined;
 

@@ -281,6 +281,16 @@ export class PartitionManager implements PartitionIo {
     return this.#deps.lease.isValid();
   }
 
+  knowsLatest({ topicId, partition }: PartitionAddress): boolean {
+    return (
+      this.#deps.lease.isCertain() && this.#table.find(topicId, partition)?.knowsLatest === true
+    );
+  }
+
+  untilCertain(): Promise<void> {
+    return this.#deps.lease.untilCertain();
+  }
+
   led(at: PartitionAddress): LedPartition | undefined {
     return this.#reads.led(at);
   }

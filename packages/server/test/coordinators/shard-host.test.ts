@@ -1,3 +1,4 @@
+import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { batchesOf } from '@relevo/record/validate';
@@ -41,6 +42,19 @@ test('what was answered is known to the next coordinator', () =>
     await world.serving(2);
     expect(await world.ask(2, { kind: 'get', key: 'a' })).toBe('2');
     expect(await world.ask(2, { kind: 'get', key: 'b' })).toBe('1');
+  }));
+
+test('a coordinator that may have been replaced holds back calls that need the latest state', () =>
+  running(async (world) => {
+    await world.ask(1, { kind: 'set', values: { latest: '1', a: '1' } });
+    const role = defined(world.partition(1, 'orders').leader, 'the leader');
+    role.resignedMs = world.broker(1).ports.clock.monotonicMs();
+    expect(await world.ask(1, { kind: 'get', key: 'a' })).toBe('1');
+    expect(await world.ask(1, { kind: 'get', key: 'latest' })).toBe('COORDINATOR_NOT_AVAILABLE');
+    const waiting = world.ask(1, { kind: 'get', key: 'latest' });
+    await world.world.sleep(50);
+    role.resignedMs = undefined;
+    expect(await waiting).toBe('1');
   }));
 
 test('the decisions of one event-loop turn are one batch, and a decision is never split', () =>

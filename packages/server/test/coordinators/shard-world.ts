@@ -51,6 +51,8 @@ class TableShard implements Shard<Asked, string, string> {
     }
   }
 
+  needsLatest = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'latest';
+
   #woken(values: Readonly<Record<string, string>>): Reply<string>[] {
     return [...this.#waiting].flatMap(([to, key]) => {
       const value = values[key];
