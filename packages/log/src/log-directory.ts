@@ -588,7 +588,7 @@ export class LogDirectory {
   /**
    * Closes all logs and writes the checkpoints. If all logs were closed properly, it also writes
    * the clean-shutdown file, so that the next start needs no recovery. Logs that were found but
-   * never opened do not prevent that after a clean start.
+   * never opened do not prevent that after a clean start. Rejects with a DiskError if a file cannot be written.
    */
   async close(highWatermarks: PartitionOffsets): Promise<void> {
     this.#closing = true;

@@ -1,6 +1,7 @@
 /** A cluster of production nodes on simulated hosts. */
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
+import { DiskError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
 import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
@@ -151,7 +152,12 @@ export class SimulatedCluster {
     const broker = this.#broker(id);
     assert(broker.node !== undefined, 'only a running broker can be stopped', { id });
     broker.stopping = true;
-    await broker.node.stop();
+    try {
+      await broker.node.stop();
+    } catch (error) {
+      // The real process logs this and exits. Its next start recovers the logs.
+      if (!(error instanceof DiskError)) throw error;
+    }
     broker.node = undefined;
     await broker.process.kill({ unsynced: 'keep' });
   }
