@@ -93,6 +93,11 @@ export interface Shard<Request, Response, Notice> {
    * elected. Calls that write need not say so: their records could not be committed. Default: false.
    */
   needsLatest?(request: Request): boolean;
+  /**
+   * Whether the answer may depend on an earlier decision whose records could not be written. Such a call is refused
+   * from then on, until the state is loaded again. Default: false.
+   */
+  needsAllWritten?(request: Request): boolean;
   /** Nobody waits for the reply any more. */
   forget(call: CallId): void;
   /** Called when `nextDeadlineMs` has passed. */

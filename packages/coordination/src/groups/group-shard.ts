@@ -282,7 +282,12 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   /** A member that got old offsets would process records again, and the new coordinator would accept its commit. */
   needsLatest({ kind }: GroupRequest): boolean {
-    return kind === 'fetchOffsets';
+    return kind === 'fetchOffsets' || kind === 'describeGroup';
+  }
+
+  /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */
+  needsAllWritten({ kind }: GroupRequest): boolean {
+    return kind === 'syncGroup';
   }
 
   tick(now: Now): GroupDecision {

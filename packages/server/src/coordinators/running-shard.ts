@@ -178,6 +178,10 @@ export class RunningShard<Request, Response, Notice> {
       answer({ refusal: { code: 'COORDINATOR_NOT_AVAILABLE', message } });
       return;
     }
+    if (this.#hasDropped && this.#shard.needsAllWritten?.(request) === true) {
+      answer({ refusal: unwritableRefusal(this.#partition) });
+      return;
+    }
     if (this.#shard.needsLatest?.(request) === true && !this.#knowsLatest) {
       this.#holdBack(request, id, answer);
       void this.#deps.partitions.untilCertain().then(() => this.#serveIfLatest());
@@ -284,8 +288,7 @@ export class RunningShard<Request, Response, Notice> {
     const led = this.#led;
     if (!this.#isWritable(led)) {
       this.#hasDropped = true;
-      const message = `${this.#partition.name} cannot be written now, because too few of its replicas are in sync: try again when more brokers are up`;
-      return { code: 'COORDINATOR_NOT_AVAILABLE', message };
+      return unwritableRefusal(this.#partition);
     }
     if (!this.#batches.add(records, led.batchBytesMax, producer)) {
       const { name, topic } = this.#partition;
@@ -413,6 +416,11 @@ export class RunningShard<Request, Response, Notice> {
 export function loadingRefusal({ name }: HeldPartition): CallRefusal {
   const message = `the coordinator (${name}) is loading its state: try again shortly`;
   return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
+}
+
+function unwritableRefusal({ name }: HeldPartition): CallRefusal {
+  const message = `${name} cannot be written now, because too few of its replicas are in sync: try again when more brokers are up`;
+  return { code: 'COORDINATOR_NOT_AVAILABLE', message };
 }
 
 function unconfirmedRefusal({ name }: HeldPartition): CallRefusal {
