@@ -138,9 +138,12 @@ test('while too few replicas are in sync, changes are refused and reads are answ
     world.fence(2, 3);
     await world.world.until('one is in sync', () => world.state('orders').isr.length === 1, 5000);
     await world.world.sleep(10);
+    expect(await world.ask(1, { kind: 'get', key: 'written' })).toBe('nothing');
     expect(await world.ask(1, { kind: 'set', values: { a: '2' } })).toBe(
       'COORDINATOR_NOT_AVAILABLE',
     );
+    // Its answer could depend on the refused change (swarm, seed 34285).
+    expect(await world.ask(1, { kind: 'get', key: 'written' })).toBe('COORDINATOR_NOT_AVAILABLE');
     expect(await world.ask(1, { kind: 'get', key: 'a' })).toBe('1');
     await world.coordinate(2, 3);
     await world.world.until('all are in sync', () => world.state('orders').isr.length === 3, 5000);

@@ -52,6 +52,7 @@ class TableShard implements Shard<Asked, string, string> {
   }
 
   needsLatest = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'latest';
+  needsAllWritten = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'written';
 
   #woken(values: Readonly<Record<string, string>>): Reply<string>[] {
     return [...this.#waiting].flatMap(([to, key]) => {
