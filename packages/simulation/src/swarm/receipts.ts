@@ -15,7 +15,7 @@ const RECEIPTS_TOPIC = 'signed';
 const REPLICAS = 3;
 const PAUSE_MS = 100;
 const ANSWER_MS = 300;
-/** So many of the latest receipts are verified during the faults. */
+/** The number of recent receipts that each check during the faults verifies. */
 const LATEST = 3;
 const OF_TRUE: readonly ReceiptVerdict[] = ['verified', 'degraded', 'pending', 'unknown'];
 const OF_FALSE: readonly ReceiptVerdict[] = ['lost', 'unknown'];
