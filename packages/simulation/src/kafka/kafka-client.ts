@@ -53,6 +53,7 @@ export interface Leader {
 interface KnownTopic {
   /** ZERO_UUID: the version of Metadata has none. */
   readonly id: string;
+  readonly partitions: readonly number[];
   readonly leaders: ReadonlyMap<number, Leader>;
 }
 
@@ -91,6 +92,11 @@ export class KafkaClient {
 
   topicId(topic: string): string {
     return this.#topics.get(topic)?.id ?? ZERO_UUID;
+  }
+
+  /** All partitions of a topic, in order. Empty if the last metadata had an error for the topic. */
+  partitions(topic: string): readonly number[] {
+    return this.#topics.get(topic)?.partitions ?? [];
   }
 
   /** The partitions of a topic that have a leader, as last heard. */
@@ -172,7 +178,8 @@ export class KafkaClient {
         else if (leaderId >= 0) leaders.set(partitionIndex, { node: leaderId, epoch: leaderEpoch });
       }
       const id = version >= TOPIC_IDS_FROM ? topicId : ZERO_UUID;
-      this.#topics.set(name ?? '', { id, leaders });
+      const numbers = partitions.map((each) => each.partitionIndex).toSorted((a, b) => a - b);
+      this.#topics.set(name ?? '', { id, partitions: numbers, leaders });
     }
   }
 

@@ -137,7 +137,7 @@ export class KafkaGroup {
     this.#memberId = joined.memberId;
     this.#generation = joined.generationId;
     // The last metadata had an error for the topic. With that, a leader would assign nothing.
-    if (joined.leader === joined.memberId && this.#client.leaders(topic).size === 0) {
+    if (joined.leader === joined.memberId && this.#client.partitions(topic).length === 0) {
       await this.#client.refresh([topic]);
       return undefined;
     }
@@ -233,11 +233,11 @@ export class KafkaGroup {
     return { groupId, generationId: this.#generation, memberId: this.#memberId };
   }
 
-  /** If this member leads the group: neighbouring partitions for each member. */
+  /** If this member leads the group: neighbouring partitions for each member, also those without a leader. */
   #assign({ leader, memberId, members, skipAssignment }: JoinGroupResponse) {
     if (leader !== memberId || skipAssignment) return [];
     const { topic } = this.#options;
-    const partitions = [...this.#client.leaders(topic).keys()].toSorted((a, b) => a - b);
+    const partitions = this.#client.partitions(topic);
     const ids = members.map((member) => member.memberId).toSorted();
     return ids.map((id, at) => {
       const from = Math.ceil((at * partitions.length) / ids.length);
