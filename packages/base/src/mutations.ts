@@ -18,6 +18,7 @@ export type Mutation =
   | 'clean-mark-stays'
   | 'compacted-ends-dropped'
   | 'compacted-file-unsynced'
+  | 'cut-follower-leaves'
   | 'cut-log-leads'
   | 'damage-is-torn-tail'
   | 'damage-reads-as-end'
@@ -147,6 +148,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'compacted-ends-dropped':
     'compaction removes the last batch of a segment if its records are gone',
   'compacted-file-unsynced': 'compaction replaces a segment before the new file is synced',
+  'cut-follower-leaves':
+    'a follower with a truncated log leaves the in-sync sets although it has all committed records',
   'cut-log-leads':
     'a replica whose log was truncated by recovery leads, though another in-sync replica may have more',
   'damage-is-torn-tail': 'recovery truncates a log at any invalid batch',

@@ -33,12 +33,24 @@ import type { EpochEnd, EpochHistory, StatedPosition } from './divergence.ts';
 export type FollowerPhase =
   'detached' | 'preparing' | 'subscribing' | 'following' | 'truncating' | 'refused' | 'stopped';
 
+/**
+ * How the durable log compares with the leader's at the time of its answer.
+ *
+ *     unanswered   the leader has not accepted a subscription, or it has ended
+ *     lacking      committed records are missing, or the leader is too old to say where its log ends
+ *     copying      only uncommitted records are missing
+ *     caughtUp     nothing is missing
+ */
+export type FollowerProgress = 'unanswered' | 'lacking' | 'copying' | 'caughtUp';
+
 /** What one message of the leader says about the partition. */
 export interface LeaderStatement {
   readonly leaderEpoch: LeaderEpoch;
   readonly error: ErrorCode;
   readonly highWatermark: Offset;
   readonly logStartOffset: Offset;
+  /** Only in the answer to a subscription, and not from older brokers. */
+  readonly logEndOffset?: Offset | undefined;
   readonly diverging: EpochEnd | undefined;
   readonly hasBatches: boolean;
   /**
@@ -105,6 +117,8 @@ export class FollowerReplica {
   #refusals = 0;
   /** This leader has, or will have, a marker for each transaction that is open in our log. */
   #getsAllMarkers = false;
+  /** From the leader's answer to the last subscription. */
+  #answer: { readonly highWatermark: Offset; readonly logEndOffset: Offset } | undefined;
 
   constructor(start: FollowerStart) {
     this.leaderEpoch = start.leaderEpoch;
@@ -117,6 +131,12 @@ export class FollowerReplica {
   /** The leader has answered in this epoch: its log is open, and the positions match. */
   get hasAnswer(): boolean {
     return this.#phase === 'following';
+  }
+  get progress(): FollowerProgress {
+    if (!this.hasAnswer) return 'unanswered';
+    const answer = this.#answer;
+    if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
+    return this.#syncedEnd < answer.logEndOffset ? 'copying' : 'caughtUp';
   }
   get phase(): FollowerPhase {
     return this.#phase;
@@ -177,7 +197,7 @@ export class FollowerReplica {
     this.#getsAllMarkers ||= said.hasBatches;
     // If there are batches, they must be appended first.
     if (!said.hasBatches) this.#refusals = 0;
-    if (this.#phase === 'subscribing') this.#enter('following');
+    if (this.#phase === 'subscribing') this.#follow(said);
     if (said.highWatermark > this.#leaderHighWatermark) {
       this.#leaderHighWatermark = said.highWatermark;
       this.#advance();
@@ -229,6 +249,11 @@ export class FollowerReplica {
   #prepare(): FollowerEffect {
     this.#enter('preparing');
     return SYNC;
+  }
+
+  #follow({ highWatermark, logEndOffset }: LeaderStatement): void {
+    this.#answer = logEndOffset === undefined ? undefined : { highWatermark, logEndOffset };
+    this.#enter('following');
   }
 
   #diverged(from: EpochEnd, log: EpochHistory & StatedPosition): FollowerEffect {

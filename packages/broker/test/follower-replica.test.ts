@@ -63,6 +63,28 @@ describe('a follower', () => {
     expect(replica.phase).toBe('following');
   });
 
+  test('has caught up when it has synced what the leader had at its answer', () => {
+    const log = logOf(1, 1);
+    const replica = subscribed(log);
+    expect(replica.progress).toBe('unanswered');
+    replica.receive(statement({ highWatermark: at(3), logEndOffset: at(5) }), log, 1);
+    expect(replica.progress).toBe('lacking');
+    replica.synced(at(3));
+    expect(replica.progress).toBe('copying');
+    replica.receive(statement({ highWatermark: at(9), hasBatches: true }), log, 2);
+    replica.synced(at(5));
+    expect(replica.progress).toBe('caughtUp');
+    replica.detach();
+    expect(replica.progress).toBe('unanswered');
+  });
+
+  test('has never caught up with a leader that does not say where its log ends', () => {
+    const log = logOf(1, 1);
+    const replica = subscribed(log);
+    replica.receive(statement(), log, 1);
+    expect(replica.progress).toBe('lacking');
+  });
+
   test('counts records as committed if the leader says so and they are on its own disk', () => {
     const log = logOf(1, 1, 1);
     const replica = subscribed(log);

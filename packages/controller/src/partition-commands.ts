@@ -18,8 +18,9 @@
  * power cut and a disk that loses sectors look the same. While another member may be intact, the
  * cut replica is `offline` but keeps its place, in case the other one is damaged. When another
  * replica leads, or all others are offline too, its broker reports it as usable again. In the first
- * case, it leaves the sets and catches up like any follower. In the second case, no replica is sure
- * to have more, and it leads with what it has.
+ * case, it keeps its place if it has caught up. If it lacks committed records (`mayLack`), it leaves
+ * the sets and catches up like any follower. In the second case, no replica is sure to have more,
+ * and it leads with what it has.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';

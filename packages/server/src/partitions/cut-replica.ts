@@ -5,8 +5,10 @@
  * in-sync set may have those records, and must not truncate to this replica.
  *
  *     not in the ISR or ELR, or alone in them     continues: nobody is known to have more, or it catches up anyway
- *     another leads and has answered              leaves the sets, catches up and joins again
  *     another leads and has not answered          follows and waits for the answer: the leader's log may be damaged
+ *     it lacks what that leader has committed     leaves the sets, catches up and joins again
+ *     it lacks only uncommitted records           keeps its place and copies them: the leader may still lose its disk
+ *     it has copied them                          continues
  *     another member is known to have more        holds back
  *     another member is known to have less        continues: only one of the two disks can have lost synced records
  *     it holds back, all others are offline       reports itself available (`leaves`); the controller keeps it in the sets
@@ -19,14 +21,16 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { FollowerProgress } from '@relevo/broker/follower-replica';
 import type { PartitionImage } from '@relevo/controller/image';
 
 export type CutStep = 'continues' | 'holdsBack' | 'leaves' | 'waits';
 
 export interface CutReplica {
   readonly localId: BrokerId;
-  /** The leader in the image has answered this follower. */
-  readonly followsLeader: boolean;
+  /** As a follower of the leader in the image. */
+  readonly progress: FollowerProgress;
   /** unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
   /** A member of the in-sync set that has more records than this replica. */
@@ -35,14 +39,24 @@ export interface CutReplica {
   readonly shorter?: BrokerId | undefined;
 }
 
+const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, CutStep>> = {
+  unanswered: 'waits',
+  lacking: 'leaves',
+  copying: 'waits',
+  caughtUp: 'continues',
+};
+
 export function stepOfCut(
   { isr, elr, offline, leader }: PartitionImage,
-  { localId, followsLeader, uncleanAllowed, longer, shorter }: CutReplica,
+  { localId, progress, uncleanAllowed, longer, shorter }: CutReplica,
 ): CutStep {
   const members = [...isr, ...elr];
   const others = members.filter((id) => id !== localId);
   if (others.length === members.length || others.length === 0) return 'continues';
-  if (leader !== localId && leader !== NO_BROKER) return followsLeader ? 'leaves' : 'waits';
+  if (leader !== localId && leader !== NO_BROKER) {
+    if (isMutated('cut-follower-leaves') && progress !== 'unanswered') return 'leaves';
+    return STEPS_OF_FOLLOWER[progress];
+  }
   const isHeldBack = offline.includes(localId);
   const isShorter = longer !== undefined && others.includes(longer);
   if (!isShorter && shorter !== undefined && others.includes(shorter)) return 'continues';

@@ -392,6 +392,7 @@ export class LeaderLink {
         error: errorCodeOf(part.error),
         highWatermark: part.highWatermark as Offset,
         logStartOffset: part.logStartOffset as Offset,
+        logEndOffset: part.logEndOffset as Offset | undefined,
         diverging: part.diverging as EpochEnd | undefined,
         hasBatches: part.batches.length > 0,
         mayLackMarkers: mayLackMarkers(partition.log, part),

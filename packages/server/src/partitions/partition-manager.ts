@@ -433,6 +433,7 @@ export class PartitionManager implements PartitionIo {
         this.#reports.review(partition);
       },
       heldBack: (partition) => this.#reports.review(partition),
+      caughtUp: (partition) => this.#reconciler.review(partition),
       repairs: (partition, damage) => this.#repairs.take(partition, damage),
       isNeeded: (partition) => this.#needOf(partition) !== 'none',
       keptInUse: (partition, damage) => {

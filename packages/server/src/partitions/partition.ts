@@ -74,6 +74,8 @@ export interface PartitionEvents {
   roleChanged(partition: Partition): void;
   /** The log was truncated by a recovery, and the controller may have to be told. */
   heldBack(partition: Partition): void;
+  /** The log was truncated by a recovery, and has caught up with its leader. */
+  caughtUp(partition: Partition): void;
   /** Begins or continues a repair, see `repairs.ts`. False: the log cannot be repaired. */
   repairs(partition: Partition, damage: LogError): boolean;
   /** Whether the damaged replica must stay in use, see `needed-replica.ts`. */
@@ -516,6 +518,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#isConfirmed = true;
     this.#longer = undefined;
     this.#shorter = undefined;
+    if (this.#isCut && role.replica.progress === 'caughtUp') this.#deps.events.caughtUp(this);
   }
 
   // --------------------------------------------------------------------------------- both roles

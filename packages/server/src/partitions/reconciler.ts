@@ -163,6 +163,11 @@ export class Reconciler {
     if (found !== undefined) this.#recoveries.prioritize(found);
   }
 
+  /** Compares a replica with the image again, although the image has not changed. */
+  review({ topicId, number }: Partition): void {
+    this.#add(topicId, number);
+  }
+
   /** Creates a replica again after its log was set aside. */
   reopen(partition: Partition): void {
     this.#deps.table.remove(partition);
@@ -183,13 +188,11 @@ export class Reconciler {
     const known = topic?.partitions[number];
     if (topic === undefined || known === undefined) return 'waits';
     const followsLeader =
-      follower?.leaderId === known.leader &&
-      follower.replica.leaderEpoch === known.leaderEpoch &&
-      follower.replica.hasAnswer;
+      follower?.leaderId === known.leader && follower.replica.leaderEpoch === known.leaderEpoch;
     const { uncleanLeaderElectionEnable } = this.settingsOf(topic);
     return stepOfCut(known, {
       localId,
-      followsLeader,
+      progress: followsLeader ? follower.replica.progress : 'unanswered',
       uncleanAllowed: uncleanLeaderElectionEnable,
       longer,
       shorter,

@@ -235,6 +235,7 @@ export class ReplicationSession {
   #queue(subscription: Subscription, batches: Uint8Array, gapsBelow = NO_GAPS): void {
     const { partition, handle, leaderEpoch } = subscription;
     const { highWatermark, logStartOffset } = partition;
+    const isFirst = subscription.watermarkSent < 0;
     subscription.watermarkSent = highWatermark;
     subscription.startSent = logStartOffset;
     this.#watermarks.delete(subscription);
@@ -250,6 +251,7 @@ export class ReplicationSession {
         gapsBelow,
         markersRemovedBelow: Math.min(gapsBelow, partition.log.compaction.markersRemovedBelow),
         hasLess: false,
+        logEndOffset: isFirst ? partition.logEndOffset : undefined,
         batches,
       },
       batches.length,

@@ -1,5 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
+import type { FollowerProgress } from '@relevo/broker/follower-replica';
 import { batchesOf } from '@relevo/record/validate';
 import { stepOfCut } from '@relevo/server/partitions/cut-replica';
 import type { CutStep } from '@relevo/server/partitions/cut-replica';
@@ -15,7 +16,7 @@ interface Case {
   readonly offline?: readonly number[];
   /** -1: none. */
   readonly leader: number;
-  readonly followsLeader?: boolean;
+  readonly progress?: FollowerProgress;
   readonly uncleanAllowed?: boolean;
   readonly longer?: number;
   readonly shorter?: number;
@@ -31,8 +32,10 @@ const CASES: readonly Case[] = [
   { isr: [], elr: [1], leader: -1, step: 'continues' },
   // Another leads.
   { isr: [1, 2], leader: 2, step: 'waits' },
-  { isr: [1, 2], offline: [1], leader: 2, followsLeader: true, step: 'leaves' },
-  { isr: [2], elr: [1], leader: 2, followsLeader: true, step: 'leaves' },
+  { isr: [1, 2], offline: [1], leader: 2, progress: 'lacking', step: 'leaves' },
+  { isr: [2], elr: [1], leader: 2, progress: 'lacking', step: 'leaves' },
+  { isr: [2], elr: [1], leader: 2, progress: 'copying', step: 'waits' },
+  { isr: [2], elr: [1], offline: [1], leader: 2, progress: 'caughtUp', step: 'continues' },
   // No other replica leads, but one may later.
   { isr: [1, 2, 3], leader: 1, step: 'holdsBack' },
   { isr: [1, 2, 3], leader: -1, step: 'holdsBack' },
@@ -66,10 +69,10 @@ test.each(CASES)(
       partitionEpoch: 3 as PartitionEpoch,
       uncleanEpoch: -1 as LeaderEpoch,
     };
-    const { followsLeader = false, uncleanAllowed = false } = more;
+    const { progress = 'unanswered', uncleanAllowed = false } = more;
     const longer = more.longer === undefined ? undefined : brokerId(more.longer);
     const shorter = more.shorter === undefined ? undefined : brokerId(more.shorter);
-    const replica = { localId: brokerId(1), followsLeader, uncleanAllowed, longer, shorter };
+    const replica = { localId: brokerId(1), progress, uncleanAllowed, longer, shorter };
     expect(stepOfCut(partition, replica)).toBe(step);
   },
 );
@@ -123,6 +126,23 @@ describe('after a restart of all brokers, some of which have lost the end of the
       await world.converge('orders', 0, ALL);
       for (const id of ALL) expect(world.partition(id, 'orders').logEndOffset).toBe(100);
       expect(world.state('orders').uncleanEpoch).toBe(-1);
+    });
+  });
+
+  test('a follower that has lost nothing stays in sync, and leads after the leader', async () => {
+    const world = new PartitionWorld();
+    await world.run(async () => {
+      await replicated(world, 5, 20);
+      await world.kill(2, 'keep');
+      const { visible } = world.process(2).disk.file(LOG);
+      // A torn write.
+      visible.write(Uint8Array.of(1, 2, 3), visible.size);
+      await world.boot(2);
+      await world.world.sleep(2000);
+      expect(world.state('orders')).toMatchObject({ isr: ALL, partitionEpoch: 0 });
+      await world.kill(1, 'keep');
+      world.fence(1);
+      await leading(world, 2);
     });
   });
 

@@ -3,6 +3,7 @@
  * checks that the leader is not fenced (K6), and that each in-sync replica has all acknowledged records on disk (P6).
  */
 import { defined } from '@relevo/base/assert';
+import { brokerId } from '@relevo/base/ids';
 import type { Producer } from '@relevo/client/producer/producer';
 import type { Relevo } from '@relevo/client/relevo';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -48,6 +49,8 @@ export class Drill {
   readonly prng: Prng;
   readonly #script: DrillScript;
   readonly #parts = new Map<number, BrokerParts>();
+  /** Broker epochs whose disks are gone. The controller learns that at the next registration. */
+  readonly #wiped = new Set<number>();
   #client: Relevo | undefined;
   #producer: Producer | undefined;
   #acknowledgedEnd = 0;
@@ -96,6 +99,13 @@ export class Drill {
     return defined(this.#parts.get(id), `broker ${id}`);
   }
 
+  /** Whether the broker acts as the leader of the partition, in its newest epoch. */
+  leads(id: number): boolean {
+    const topicId = this.#image().topicsByName.get(TOPIC)?.id;
+    const led = topicId && this.parts(id).partitions.led({ topicId, partition: 0 });
+    return led?.leaderEpoch === this.partition.leaderEpoch;
+  }
+
   quorum(id: number): QuorumView {
     return defined(this.cluster.node(id)?.quorum(), `the quorum of node ${id}`);
   }
@@ -134,6 +144,13 @@ export class Drill {
   hangDisk(id: number): void {
     this.world.note('fault', hostOf(id), 'the disk hangs');
     this.cluster.process(id).disk.hang();
+  }
+
+  /** The broker must be down. */
+  wipeDisk(id: number): void {
+    this.world.note('fault', hostOf(id), 'the disk is wiped');
+    this.cluster.process(id).disk.wipe();
+    this.#wiped.add(defined(this.#image().brokers.get(brokerId(id)), `broker ${id}`).epoch);
   }
 
   /** Creates the topic, and sends a few records. The first replica leads. */
@@ -213,10 +230,9 @@ export class Drill {
   async #watch(): Promise<never> {
     for (;;) {
       const { leader, isr } = this.partition;
-      for (const { id, fenced } of this.#image().brokers.values()) {
+      for (const { id, epoch, fenced } of this.#image().brokers.values()) {
         check(id !== leader || !fenced, `K6: broker ${id} leads, but is fenced`);
-      }
-      for (const id of this.#mayLoseRecords ? [] : isr) {
+        if (!isr.includes(id) || this.#mayLoseRecords || this.#wiped.has(epoch)) continue;
         check(this.hasAll(id), `P6: broker ${id} is in sync, but lacks acknowledged records`);
       }
       await this.world.sleep(CHECK_EVERY_MS);

@@ -21,6 +21,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
     run: lateProposal,
   },
   'all-replicas-down': { hasOneVoter: true, run: allReplicasDown },
+  'gave-way': { hasOneVoter: true, run: gaveWay },
   'hand-back': {
     hasOneVoter: true,
     settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
@@ -89,7 +90,7 @@ async function pendingShrink(drill: Drill): Promise<void> {
 
 /** A follower catches up, and loses its disk while the proposal to add it is on its way (KIP-903). */
 async function lateProposal(drill: Drill): Promise<void> {
-  const { world, cluster } = drill;
+  const { world } = drill;
   await drill.createTopic([1, 2], { 'min.insync.replicas': 1 });
   let mendFollower = drill.cut(1, 2);
   await drill.send();
@@ -99,8 +100,7 @@ async function lateProposal(drill: Drill): Promise<void> {
   await world.sleep(200);
   mendFollower = drill.cut(1, 2);
   await drill.kill(2);
-  world.note('fault', 'broker-2', 'the disk is wiped');
-  cluster.process(2).disk.wipe();
+  drill.wipeDisk(2);
   await drill.boot(2);
   mendController();
   await world.sleep(2_000);
@@ -116,6 +116,33 @@ async function allReplicasDown(drill: Drill): Promise<void> {
   await drill.kill(1);
   await drill.untilLedBy(-1);
   await drill.boot(1, 2);
+  await drill.untilWhole();
+}
+
+/** A replica gives way to one with a longer log, which loses its disk before the first is in sync again. */
+async function gaveWay(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  await drill.createTopic([1, 2]);
+  let mend = drill.cut(1, 2);
+  const sent = drill.send();
+  await world.sleep(200);
+  await drill.kill(2);
+  await drill.kill(1);
+  mend();
+  await drill.boot(2);
+  await drill.untilInSync(1);
+  await drill.untilLedBy(2);
+  cluster.boot(1);
+  await drill.until('the longer log leads', () => drill.leads(1));
+  // It cannot add the other replica to the in-sync set any more.
+  mend = drill.cut(1, 0);
+  await world.sleep(500);
+  await drill.kill(1);
+  mend();
+  drill.wipeDisk(1);
+  await drill.boot(1);
+  check(drill.partition.leader !== -1, 'liveness: the only intact replica does not lead');
+  await sent;
   await drill.untilWhole();
 }
 

@@ -584,6 +584,10 @@ export interface LeaderPart {
   /** With gaps_below: compaction may have removed markers of transactions below this offset. */
   readonly markersRemovedBelow: number;
   /**
+   * Where the leader's log ends. Only in the first answer that accepts a subscription, and not from older brokers.
+   */
+  readonly logEndOffset: number | undefined;
+  /**
    * Whole batches, the first of which begins where the follower's log ends, or after a gap there.
    */
   readonly batches: Uint8Array;
@@ -601,6 +605,7 @@ export const leaderPart = (init: Partial<LeaderPart> = {}): LeaderPart => ({
   gapsBelow: init.gapsBelow ?? 0,
   hasLess: init.hasLess ?? false,
   markersRemovedBelow: init.markersRemovedBelow ?? 0,
+  logEndOffset: init.logEndOffset,
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -623,6 +628,7 @@ function sizeLeaderPart(message: LeaderPart, encoder: Encoder): number {
   if (message.gapsBelow !== 0) size += 1 + int64Size(message.gapsBelow);
   if (message.hasLess) size += 1 + 1;
   if (message.markersRemovedBelow !== 0) size += 1 + int64Size(message.markersRemovedBelow);
+  if (message.logEndOffset !== undefined) size += 1 + int64Size(message.logEndOffset);
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -669,6 +675,10 @@ function writeLeaderPart(message: LeaderPart, encoder: Encoder): void {
     encoder.byte(80);
     encoder.int64(message.markersRemovedBelow);
   }
+  if (message.logEndOffset !== undefined) {
+    encoder.byte(88);
+    encoder.int64(message.logEndOffset);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -686,6 +696,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
   let gapsBelow: number = 0;
   let hasLess: boolean = false;
   let markersRemovedBelow: number = 0;
+  let logEndOffset: number | undefined = undefined;
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -720,6 +731,9 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
       case 80:
         markersRemovedBelow = decoder.int64();
         break;
+      case 88:
+        logEndOffset = decoder.int64();
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -739,6 +753,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
     gapsBelow,
     hasLess,
     markersRemovedBelow,
+    logEndOffset,
     batches,
   };
 }
