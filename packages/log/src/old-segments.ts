@@ -63,11 +63,15 @@ export class OldSegments {
   async #removeWhenKnown(start: Offset, beginsAt: (start: Offset) => Promise<void>): Promise<void> {
     const { directory, logger, health, generation } = this.#deps;
     const before = generation();
+    // A later segment may not be durable yet. Without the ones before it, a power cut could leave none.
+    const durable = this.#deps.segments.active.baseOffset;
     this.#isWaiting = true;
     try {
       await this.#deps.makeDurable();
       await beginsAt(start);
-      if (health.state === 'online' && generation() === before) this.#remove(start);
+      if (health.state === 'online' && generation() === before) {
+        this.#remove(Math.min(start, durable) as Offset);
+      }
     } catch (error) {
       // The next pass tries again. A LogError was already reported.
       const facts = { directory, why: messageOf(error) };

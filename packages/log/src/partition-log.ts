@@ -213,7 +213,7 @@ export class PartitionLog {
     this.#oldSegments = new OldSegments({
       ...{ directory, logger: deps.logger },
       segments: this.#segments,
-      makeDurable: async () => void (this.#durability.hasWork && (await this.#commit.request())),
+      makeDurable: () => this.#commit.request(),
       syncedSegment: this.#syncedSegment,
       health: this.#health,
       beginsAt: deps.beginsAt,

@@ -226,6 +226,33 @@ test('the log start from an older version’s checkpoint is used but proves noth
   expect(outcome(disk)).toBe(`${bases[1]} to 10`);
 });
 
+test.each(['before', 'after'])(
+  'the last durable segment stays until its successor is durable, which was begun %s the retention pass',
+  async (when) => {
+    const { disk, broker, bases } = await filled();
+    const { log } = broker;
+    const isKept = (): boolean => disk.port().exists(segmentPath(bases.at(-1) ?? 0));
+    const roll = (): Promise<void> => {
+      disk.hang(/orders-0/);
+      appendValues(log, ['x'.repeat(SEGMENT_BYTES / 2)]);
+      expect(log.segments.at(-1)?.baseOffset).toBe(10);
+      return log.sync();
+    };
+    log.deleteRecordsBefore(at(10));
+    const early = when === 'before' ? roll() : undefined;
+    log.applyRetention(NOW_MS, at(10));
+    const synced = early ?? roll();
+    await new Promise(setImmediate);
+    expect(isKept()).toBe(true);
+    disk.unhang();
+    await synced;
+    await new Promise(setImmediate);
+    log.applyRetention(NOW_MS, at(10));
+    await new Promise(setImmediate);
+    expect(isKept()).toBe(false);
+  },
+);
+
 describe('after a power cut that keeps any subset of the unsynced renames', () => {
   /**
    * Runs `act` on a new disk and cuts the power, once for each subset of name changes that may
