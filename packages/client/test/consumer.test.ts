@@ -500,6 +500,23 @@ describe('a changing cluster', () => {
       ]);
     }),
   );
+
+  test(
+    'a consumer does not go back if the next leader has deleted fewer records',
+    scenario(async ({ cluster, client }) => {
+      fill(cluster, 100);
+      const log = cluster.partition('orders', 0);
+      log.startOffset = 40;
+      cluster.faults.beforeListOffsets = () => void (log.startOffset = 10);
+      const gaps: Gap[] = [];
+      const consumer = client.consumer({
+        ...{ topics: ['orders'], from: { offset: 20 }, onOutOfRange: 'earliest' },
+        onGap: (gap) => gaps.push(gap),
+      });
+      expect(await take(consumer, 2)).toEqual(['v20', 'v21']);
+      expect(gaps).toEqual([]);
+    }),
+  );
 });
 
 describe('before the first read', () => {

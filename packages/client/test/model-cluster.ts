@@ -37,6 +37,8 @@ export interface Faults {
   refuse?: (request: ProduceRequest) => ErrorCode | undefined;
   /** Append, but do not answer. */
   loseAnswer?: (request: ProduceRequest) => boolean;
+  /** Called before offsets are looked up. */
+  beforeListOffsets?: () => void;
   /** Do not answer anything. */
   mute?: boolean;
 }
@@ -322,9 +324,10 @@ export class ModelBroker {
         Promise.resolve({ producerId: this.#cluster.nextProducerId(), producerEpoch: 0 }),
       ),
       route(FetchService.stream, (stream) => this.#fetchStream(stream)),
-      route(FetchService.listOffsets, ({ partitions }) =>
-        Promise.resolve({ partitions: partitions.map((query) => this.#listOffset(query)) }),
-      ),
+      route(FetchService.listOffsets, ({ partitions }) => {
+        this.#cluster.faults.beforeListOffsets?.();
+        return Promise.resolve({ partitions: partitions.map((query) => this.#listOffset(query)) });
+      }),
       route(AdminService.createTopic, (request) => {
         if (this.#cluster.topics.has(request.name)) {
           const more = { code: 'TOPIC_ALREADY_EXISTS' } as const;

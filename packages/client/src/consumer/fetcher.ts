@@ -250,6 +250,7 @@ export class Fetcher {
       const message =
         `${reader.name}: offset ${reader.fetchOffset} is not in the log, which goes from ${logStartOffset} ` +
         `to ${highWatermark}; seek to an offset in this range, or set onOutOfRange`;
+      reader.loseFetchOffset(logStartOffset);
       this.#events.onOutOfRange(reader, new RelevoError(code, message));
     } else if (ERRORS[code].retriable) {
       this.#onRetriable(reader, code, answer);

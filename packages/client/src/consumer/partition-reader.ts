@@ -102,6 +102,8 @@ export class PartitionReader {
   #epochs: EpochStart[] = [];
   /** The fetch offset that was out of range. */
   #lostAt: number | undefined;
+  /** `#lostAt` was below the start of the log. */
+  #wasDeleted = false;
   /** Position of the last corrupt batch, and how often it was fetched again. */
   #damage: { readonly position: number; readonly times: number } | undefined;
   #mustTellDamage = false;
@@ -223,9 +225,10 @@ export class PartitionReader {
    * The fetch offset is not in the log. Records fetched before it can still be read. Fetching stops until
    * `resumeFetch` or `moveTo`.
    */
-  loseFetchOffset(): void {
+  loseFetchOffset(logStartOffset: number): void {
     this.abandonFetch();
     this.#lostAt = this.fetchOffset;
+    this.#wasDeleted = (this.fetchOffset ?? Infinity) < logStartOffset;
     this.fetchOffset = undefined;
   }
 
@@ -233,6 +236,12 @@ export class PartitionReader {
   resumeFetch(offset: number): { readonly from: number; readonly to: number } | undefined {
     const from = this.#lostAt;
     this.#lostAt = undefined;
+    // Each replica deletes old records by itself, so a new leader may still have them.
+    if (from !== undefined && this.#wasDeleted && offset <= from) {
+      this.fetchOffset = from;
+      this.start = undefined;
+      return undefined;
+    }
     // Starting, or going back: drop the fetched records.
     if (from === undefined || offset < from) this.moveTo(offset);
     else {

@@ -426,7 +426,6 @@ export class PartitionSet<Key, Value> {
 
   #onOutOfRange(reader: PartitionReader, error: RelevoError): void {
     const policy = this.#settings.onOutOfRange;
-    reader.loseFetchOffset();
     if (policy === 'error') {
       this.#fail(error, reader);
       return;
