@@ -175,6 +175,7 @@ export function checkLogDirsQuery(options: LogDirsQuery): void {
 }
 
 export const checkBroker = (id: number): number => wholeWithin('broker', id, 0, INT32_MAX);
+export const checkNode = (id: number): number => wholeWithin('node', id, 0, INT32_MAX);
 
 /** Only the type; the cluster itself checks which names are valid. */
 export function checkTopic(topic: string): void {

@@ -23,6 +23,7 @@ import {
   checkElection,
   checkLogDirsQuery,
   checkNewTopic,
+  checkNode,
   checkOffsetsQuery,
   checkRecordsDeletion,
   checkTopic,
@@ -318,6 +319,24 @@ export class Admin {
     const what = `removing broker ${broker}`;
     const request = { brokerId: broker };
     await this.#change(unregisterBroker, request, what, options, 'BROKER_ID_NOT_REGISTERED');
+  }
+
+  /**
+   * Removes a controller from the quorum (KIP-853). Rejects with INVALID_REQUEST while it is running, and with
+   * VOTER_NOT_FOUND if it is not a voter. If it starts again as a controller, it is added again, unless it is no longer in
+   * `controller.quorum.voters` of the others.
+   */
+  async removeVoter(node: number, options: AdminCallOptions = {}): Promise<void> {
+    checkNode(node);
+    checkCall('call of removeVoter', options);
+    const what = `removing voter ${node}`;
+    await this.#change(
+      AdminService.removeVoter,
+      { nodeId: node },
+      what,
+      options,
+      'VOTER_NOT_FOUND',
+    );
   }
 
   /** Sorted by name. */

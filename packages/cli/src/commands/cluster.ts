@@ -1,4 +1,4 @@
-/** `relevo cluster`: shows the status, moves leadership, removes brokers. */
+/** `relevo cluster`: shows the status, moves leadership, removes brokers and voters. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Command, Option } from 'commander';
 import { messageOf } from '@relevo/base/errors';
@@ -24,7 +24,7 @@ const WATCH_EVERY_MS = 500;
 
 export function clusterCommand(host: Host): Command {
   const cluster = new Command('cluster').description(
-    'Show the cluster, move leadership, remove brokers.',
+    'Show the cluster, move leadership, remove brokers and voters.',
   );
   withClusterOptions(
     cluster
@@ -57,6 +57,13 @@ export function clusterCommand(host: Host): Command {
         'forget a stopped broker without replicas; if it starts again, it registers again',
       )
       .action(action(host, removeBroker)),
+  );
+  withClusterOptions(
+    cluster
+      .command('remove-voter')
+      .argument('<id>', 'the id that "relevo cluster status" shows', integerBetween(0, 2 ** 31 - 1))
+      .description('remove a stopped controller from the quorum')
+      .action(action(host, removeVoter)),
   );
   return cluster;
 }
@@ -143,4 +150,13 @@ async function removeBroker(context: CommandContext, broker: number): Promise<vo
   const { admin } = await context.connect();
   await admin.unregisterBroker(broker);
   context.out.result({ removed: broker }, () => `broker ${broker} is removed`);
+}
+
+async function removeVoter(context: CommandContext, voter: number): Promise<void> {
+  const { admin } = await context.connect();
+  await admin.removeVoter(voter);
+  context.out.result(
+    { removed: voter },
+    () => `voter ${voter} is removed; now delete it from controller.quorum.voters on every node`,
+  );
 }

@@ -114,6 +114,10 @@ export class ControllerAdminClient {
     await this.#call(methods.unregisterBroker, unregisterBrokerRequest({ brokerId: id }));
   }
 
+  async removeVoter(nodeId: BrokerId): Promise<void> {
+    await this.#call(methods.removeVoter, { nodeId });
+  }
+
   /** The index in the metadata log up to which everything was committed before the call. */
   async committedIndex(deadlineMs: number): Promise<number> {
     const options = { deadlineMs };
@@ -141,6 +145,7 @@ const MAY_BE_OWN_DOING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'TOPIC_ALREADY_EXISTS',
   'INVALID_PARTITIONS',
   'BROKER_ID_NOT_REGISTERED',
+  'VOTER_NOT_FOUND',
 ]);
 
 function unsure(error: unknown): unknown {

@@ -14,6 +14,7 @@ import {
   deleteTopicResponse,
   describeClusterResponse,
   electPreferredLeadersResponse,
+  removeVoterResponse,
   unregisterBrokerResponse,
   type AlterTopicConfigRequest,
   type AlterTopicConfigResponse,
@@ -45,6 +46,8 @@ export interface ControllerAdminDeps {
   readonly random: Random;
   readonly execute: Execute;
   readonly removeBroker: ControllerService['removeBroker'];
+  /** See `voter-removal.ts`. */
+  readonly removeVoter: (id: BrokerId) => Promise<void>;
   /**
    * Resolves when a majority has confirmed, since the call, that this node is the active
    * controller. Rejects with NOT_CONTROLLER.
@@ -85,6 +88,11 @@ export class ControllerAdmin {
       route(methods.unregisterBroker, async ({ brokerId: id }) => {
         await this.#deps.removeBroker(brokerId(id));
         return unregisterBrokerResponse();
+      }),
+      route(methods.removeVoter, async ({ nodeId }) => {
+        await this.#deps.confirmed();
+        await this.#deps.removeVoter(brokerId(nodeId));
+        return removeVoterResponse();
       }),
     ];
   }

@@ -12,6 +12,7 @@ import { flawOfData, flawOfSnapshot } from '../metadata/record-codec.ts';
 import type { StartOptions } from '../node-types.ts';
 import { RaftDriver } from '../quorum/raft-driver.ts';
 import { quorumView } from '../quorum/quorum-view.ts';
+import { removeVoter } from '../quorum/voter-removal.ts';
 import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { ControllerService } from './controller-service.ts';
@@ -90,6 +91,10 @@ export function createController(
     ...deps,
     execute: controller.execute.bind(controller),
     removeBroker: (id) => controller.removeBroker(id),
+    removeVoter: async (id) => {
+      await removeVoter(quorum, id);
+      deps.logger.info('a voter was removed on request', { peer: id });
+    },
     confirmed: () => controller.confirmed(),
     image: () => publisher.image(),
     quorum: () => quorumView(quorum),

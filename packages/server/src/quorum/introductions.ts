@@ -186,6 +186,10 @@ export class Introductions {
     if (peer !== undefined && peer.timer === undefined && !this.#closed) this.#askAfter(peer, 0);
   }
 
+  askAll(): void {
+    for (const { id } of this.#peers) this.ask(id);
+  }
+
   close(): void {
     this.#closed = true;
     this.#complaint?.cancel();

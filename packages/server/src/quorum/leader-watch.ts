@@ -16,13 +16,16 @@ const START_OVER =
 
 export class LeaderWatch {
   readonly #logger: Logger;
+  readonly #onLeaderless: () => void;
   #leaderId: BrokerId | undefined;
   #term = 0;
   #complainAtMs: number | undefined;
   #toldOfTerms = false;
 
-  constructor(logger: Logger) {
+  /** `onLeaderless` is called with each warning that there is no leader. */
+  constructor(logger: Logger, onLeaderless: () => void) {
     this.#logger = logger;
+    this.#onLeaderless = onLeaderless;
   }
 
   observe({ leaderId, term }: SoftState, nowMs: number): void {
@@ -64,6 +67,7 @@ export class LeaderWatch {
       );
       return;
     }
+    this.#onLeaderless();
     const others = configuration().voters.filter(({ id }) => id !== self);
     const missing = others.filter(({ id }) => !reachable(id));
     const facts = { reachable: others.filter(({ id }) => reachable(id)).map(({ id }) => id) };

@@ -103,6 +103,8 @@ export interface QuorumStatus {
   readonly appliedIndex: LogIndex;
   readonly lastIndex: LogIndex;
   readonly configuration: Configuration;
+  /** `configuration` is not committed yet. */
+  readonly isChangePending: boolean;
   /** Empty unless this node leads. */
   readonly peers: readonly QuorumPeer[];
 }

@@ -95,7 +95,8 @@ export class RaftDriver {
     this.#options = options;
     this.#raft = raftOptions(options);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
-    this.#watch = new LeaderWatch(deps.logger);
+    // It may have been removed while it was cut off. Then the leader adds it again.
+    this.#watch = new LeaderWatch(deps.logger, () => this.#introductions.askAll());
     this.#growth = new TermGrowth(deps, (peer) => this.#introductions.ask(peer));
     this.#peers = new Peers(deps, {
       nodeId: options.nodeId,
@@ -289,15 +290,16 @@ export class RaftDriver {
   }
 
   /**
-   * Resolves when the change is committed. Rejects with NOT_CONTROLLER, or with INVALID_REQUEST and
-   * the reason if the change is not possible now.
+   * Resolves when the change is committed. Rejects with NOT_CONTROLLER if a retry may succeed, or
+   * with INVALID_REQUEST and the reason.
    */
   async changeMembership(change: MembershipChange): Promise<void> {
     const core = this.#running();
     const result = core.changeMembership(change, this.#nowMs());
     if (!result.ok) {
-      if ('problem' in result) throw new ApiError('INVALID_REQUEST', result.problem);
-      throw this.#refusal(result.reason);
+      if (!('problem' in result)) throw this.#refusal(result.reason);
+      const code = result.reason === 'invalid' ? 'INVALID_REQUEST' : 'NOT_CONTROLLER';
+      throw new ApiError(code, result.problem);
     }
     const done = this.#calls.forProposal(result.index, core.status().term);
     this.#schedulePump();
@@ -320,6 +322,7 @@ export class RaftDriver {
       appliedIndex: this.#appliedIndex,
       lastIndex: status?.lastIndex ?? logIndex(0),
       configuration: shownMembers(status?.configuration, this.#options, (id) => this.addressOf(id)),
+      isChangePending: status?.changePending ?? false,
       peers: (status?.peers ?? []).map((peer) => ({
         ...peer,
         silentForMs: nowMs - peer.lastContactMs,

@@ -5,7 +5,7 @@
  *
  *     found in DATA                     result
  *     nothing                           a new voter, with the id of the data directory
- *     only partitions                   the log and the note of the voter were deleted: as if damaged
+ *     only partitions                   a broker that becomes a voter, or log and note were deleted: it rejoins
  *     DATA/quorum, intact               the same voter as before
  *     DATA/quorum, damaged              set aside as DATA/quorum.damaged; a voter with a new id that rejoins
  *     only DATA/quorum-voter            the log was lost or moved away: a voter with a new id that rejoins
@@ -129,6 +129,15 @@ export class VoterDirectory {
 
   #rejoin(error: LogError): Promise<OpenedVoter> {
     const setAside = this.#setAside();
+    if (setAside === undefined && !this.#isNoted) {
+      this.#deps.logger.warn(
+        'this node has partitions but no quorum log: it joins as a new voter',
+        {
+          do: 'nothing, if it has just got the role controller; otherwise find out what has deleted the log',
+        },
+      );
+      return this.#open({ rejoins: true });
+    }
     this.#deps.logger.error('this voter has lost its quorum log and has stopped voting', {
       reason: messageOf(error),
       setAside,

@@ -5,6 +5,8 @@
  *
  *     old disk a member ──remove──▶ no member ──addLearner──▶ learner ──promote, caught up──▶ voter
  *
+ * A configured node that never was a member begins at the second step.
+ *
  * Each step only depends on the current members, so a new leader continues where the last one
  * stopped. The leader waits a little before the first step, because the directory may just not have
  * been mounted, and never takes it while the old disk answers.
@@ -32,7 +34,7 @@ const DEFAULT_DELAY_MS = 3000;
  * A voter that is silent for this long is down; one without a leader introduces itself about once a
  * second.
  */
-const SILENT_MS = 2500;
+export const SILENT_MS = 2500;
 /** The interval between checks, also after a failed step. */
 const PACE_MS = 200;
 
@@ -42,6 +44,9 @@ interface Newcomer {
   readonly sinceMs: number;
   lastMs: number;
 }
+
+const answers = ({ peers }: RaftStatus, id: BrokerId, nowMs: number): boolean =>
+  nowMs - (peers.find((peer) => peer.id === id)?.lastContactMs ?? -Infinity) < SILENT_MS;
 
 export class VoterReplacement {
   readonly #logger: Logger;
@@ -68,9 +73,13 @@ export class VoterReplacement {
     if (address === undefined || from.directoryId === UNPINNED) return;
     const member = { id: from.id, directoryId: from.directoryId, address };
     this.#newcomers.set(from.id, { member, sinceMs: nowMs, lastMs: nowMs });
+    if (present === undefined) {
+      this.#logger.info('a controller is not a voter yet: adding it', { peer: from.id });
+      return;
+    }
     this.#logger.warn('a controller is back with another disk: replacing the old voter with it', {
       peer: from.id,
-      voter: present?.directoryId,
+      voter: present.directoryId,
       found: from.directoryId,
     });
   }
@@ -89,7 +98,9 @@ export class VoterReplacement {
 
   #nextStep(status: RaftStatus, nowMs: number): MembershipChange | undefined {
     const { learners } = status.configuration;
-    const learner = learners.find(({ id }) => this.#options.voters.some((one) => one.id === id));
+    const learner = learners.find(
+      ({ id }) => this.#options.voters.some((one) => one.id === id) && answers(status, id, nowMs),
+    );
     if (learner !== undefined && !this.#isLost(learner)) {
       this.#newcomers.delete(learner.id);
       return { kind: 'promote', id: learner.id };
@@ -117,11 +128,10 @@ export class VoterReplacement {
       this.#newcomers.delete(member.id);
       return undefined;
     }
-    const lastAnswerMs =
-      status.peers.find(({ id }) => id === member.id)?.lastContactMs ?? -Infinity;
-    const oldAnswers = nowMs - lastAnswerMs < SILENT_MS;
     const isDue = nowMs - sinceMs >= (this.#options.delayMs ?? DEFAULT_DELAY_MS);
-    return isDue && !oldAnswers ? { kind: 'remove', id: member.id } : undefined;
+    return isDue && !answers(status, member.id, nowMs)
+      ? { kind: 'remove', id: member.id }
+      : undefined;
   }
 
   async #make(change: MembershipChange): Promise<void> {

@@ -233,6 +233,12 @@ export class Admin {
     await this.untilImage((image) => !image.brokers.has(brokerId(id)));
   }
 
+  /** Removes a controller from the quorum. Refused while it runs. */
+  async removeVoter(id: number): Promise<void> {
+    if (id < 0) throw new ApiError('INVALID_REQUEST', `${id} is not a node id`);
+    await this.#deps.controller.removeVoter(brokerId(id));
+  }
+
   /**
    * After a cluster restart, brokers register one by one. If there are fewer than `wanted`, this
    * waits for them and retries, instead of failing at once.

@@ -2158,6 +2158,79 @@ function readUnregisterBrokerResponse(decoder: Decoder, end: number): Unregister
   return {};
 }
 
+export interface RemoveVoterRequest {
+  readonly nodeId: number;
+}
+
+/** Creates a RemoveVoterRequest. Missing fields get proto3's default. */
+export const removeVoterRequest = (init: Partial<RemoveVoterRequest> = {}): RemoveVoterRequest => ({
+  nodeId: init.nodeId ?? 0,
+});
+
+export const RemoveVoterRequestCodec: MessageCodec<RemoveVoterRequest> = messageCodec(
+  sizeRemoveVoterRequest,
+  writeRemoveVoterRequest,
+  readRemoveVoterRequest,
+);
+
+function sizeRemoveVoterRequest(message: RemoveVoterRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  return size;
+}
+
+function writeRemoveVoterRequest(message: RemoveVoterRequest, encoder: Encoder): void {
+  if (message.nodeId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.nodeId);
+  }
+}
+
+function readRemoveVoterRequest(decoder: Decoder, end: number): RemoveVoterRequest {
+  let nodeId: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        nodeId = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { nodeId };
+}
+
+export interface RemoveVoterResponse {}
+
+/** Creates a RemoveVoterResponse. Missing fields get proto3's default. */
+export const removeVoterResponse = (): RemoveVoterResponse => ({});
+
+export const RemoveVoterResponseCodec: MessageCodec<RemoveVoterResponse> = messageCodec(
+  sizeRemoveVoterResponse,
+  writeRemoveVoterResponse,
+  readRemoveVoterResponse,
+);
+
+function sizeRemoveVoterResponse(_message: RemoveVoterResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeRemoveVoterResponse(_message: RemoveVoterResponse, _encoder: Encoder): void {}
+
+function readRemoveVoterResponse(decoder: Decoder, end: number): RemoveVoterResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
 export interface VerifyReceiptsRequest {
   /**
    * Up to 1,000 tokens of receipts. Sort them by partition and offset, so that each batch is read once.
@@ -2394,6 +2467,10 @@ export interface AdminService {
    * Forgets a broker that was registered by mistake or is gone for good. Refused while it runs or has replicas.
    */
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
+  /**
+   * Removes a controller from the quorum. Fails with INVALID_REQUEST while it runs, and with VOTER_NOT_FOUND.
+   */
+  readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
 }
 export const AdminService: AdminService = {
   createTopic: {
@@ -2465,5 +2542,12 @@ export const AdminService: AdminService = {
     audience: 'client',
     request: fromClients(UnregisterBrokerRequestCodec),
     response: UnregisterBrokerResponseCodec,
+  },
+  removeVoter: {
+    path: '/relevo.client.v1.Admin/RemoveVoter',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(RemoveVoterRequestCodec),
+    response: RemoveVoterResponseCodec,
   },
 };

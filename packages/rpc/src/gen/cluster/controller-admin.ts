@@ -40,6 +40,10 @@ import {
   ElectPreferredLeadersRequestCodec,
   type ElectPreferredLeadersResponse,
   ElectPreferredLeadersResponseCodec,
+  type RemoveVoterRequest,
+  RemoveVoterRequestCodec,
+  type RemoveVoterResponse,
+  RemoveVoterResponseCodec,
   type UnregisterBrokerRequest,
   UnregisterBrokerRequestCodec,
   type UnregisterBrokerResponse,
@@ -356,6 +360,7 @@ export interface ControllerAdminService {
     'unary'
   >;
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
+  readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
   /** For a broker that is to say what does not exist: it may not have heard of it yet. */
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;
 }
@@ -415,6 +420,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: UnregisterBrokerRequestCodec,
     response: UnregisterBrokerResponseCodec,
+  },
+  removeVoter: {
+    path: '/relevo.cluster.v1.ControllerAdmin/RemoveVoter',
+    kind: 'unary',
+    audience: 'cluster',
+    request: RemoveVoterRequestCodec,
+    response: RemoveVoterResponseCodec,
   },
   getCommittedIndex: {
     path: '/relevo.cluster.v1.ControllerAdmin/GetCommittedIndex',

@@ -17,6 +17,7 @@ import {
   describeTopicsResponse,
   electPreferredLeadersResponse,
   topicLogs,
+  removeVoterResponse,
   unregisterBrokerResponse,
 } from '@relevo/rpc/gen/client/admin';
 import { addressOn } from '../../metadata/broker-address.ts';
@@ -113,6 +114,10 @@ export class AdminDoor {
       route(methods.unregisterBroker, async ({ brokerId }) => {
         await admin.unregisterBroker(brokerId);
         return unregisterBrokerResponse();
+      }),
+      route(methods.removeVoter, async ({ nodeId }) => {
+        await admin.removeVoter(nodeId);
+        return removeVoterResponse();
       }),
     ];
   }
