@@ -46,13 +46,14 @@ export const CLUSTER_SECRET = 'the secret of the simulated cluster';
 interface Broker {
   readonly id: number;
   readonly process: SimulatedProcess;
-  readonly config: NodeConfig;
+  config: NodeConfig;
   node: Node | undefined;
   stopping: boolean;
 }
 
 export class SimulatedCluster {
   readonly #brokers: readonly Broker[];
+  readonly #configOf: (id: number) => NodeConfig;
   readonly #secrets: (id: number) => readonly string[];
   readonly #network: World['network'];
   readonly #onEnded: (id: number, reason: unknown) => void;
@@ -72,10 +73,8 @@ export class SimulatedCluster {
     this.#onEnded = options.onEnded ?? ((_, reason): void => world.fail(reason));
     const ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
     const voters = ids.map((id) => `${id}@${addressOf(id)}`).join(',');
-    this.#brokers = ids.map((id) => ({
-      id,
-      process: world.process(hostOf(id)),
-      config: resolveConfig({
+    this.#configOf = (id) =>
+      resolveConfig({
         flags: {
           'cluster.id': 'simulated',
           'node.id': String(id),
@@ -86,7 +85,11 @@ export class SimulatedCluster {
           'cluster.secret.file': 'given',
           ...options.settings?.(id),
         },
-      }),
+      });
+    this.#brokers = ids.map((id) => ({
+      id,
+      process: world.process(hostOf(id)),
+      config: this.#configOf(id),
       node: undefined,
       stopping: false,
     }));
@@ -118,6 +121,11 @@ export class SimulatedCluster {
       disk,
       dataDir: DATA_DIR,
     }));
+  }
+
+  /** Reads the option `settings` again, for the next start of the broker. */
+  reconfigure(id: number): void {
+    this.#broker(id).config = this.#configOf(id);
   }
 
   /** Starts a broker that is not running, on its existing disk. */

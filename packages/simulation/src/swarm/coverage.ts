@@ -1,9 +1,16 @@
 /** What many seeds of the profile `mixed` must reach. */
 import { PROFILES } from './profiles.ts';
-import { LAYOUTS, TRIGGERS, WORKLOADS, categoryOf, describeLayout } from './swarm-plan.ts';
+import {
+  LAYOUTS,
+  TRIGGERS,
+  VOTER_CHANGES,
+  WORKLOADS,
+  categoryOf,
+  describeLayout,
+} from './swarm-plan.ts';
 
 export const EXPECTED_COVERAGE: readonly string[] = [
-  ...PROFILES.mixed.kinds.map((kind) => `${categoryOf(kind)}: ${kind}`),
+  ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES].map((kind) => `${categoryOf(kind)}: ${kind}`),
   ...TRIGGERS.map((trigger) => `trigger: ${trigger}`),
   ...WORKLOADS.map((workload) => `workload: ${workload}`),
   ...LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),

@@ -4,7 +4,7 @@ import { drawTopic } from '../scenarios/hostile-plan.ts';
 import type { LoadPlan, TopicPlan } from '../scenarios/hostile-plan.ts';
 import { PROFILES } from './profiles.ts';
 import type { ProfileName } from './profiles.ts';
-import { LAYOUTS, WORKLOADS, categoryOf, isDamage } from './swarm-plan.ts';
+import { LAYOUTS, VOTER_CHANGES, WORKLOADS, categoryOf, isDamage } from './swarm-plan.ts';
 import type { Step, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-plan.ts';
 
 const HOUR_MS = 3_600_000;
@@ -12,6 +12,8 @@ const DAY_MS = 24 * HOUR_MS;
 const KIB = 1024;
 /** Only records below a checkpoint are compacted, and the first checkpoint comes after 5 s. */
 const COMPACTION_MS = 6_000;
+/** About what a change of the voters takes, with its rolling restart. */
+const VOTER_CHANGE_MS = 4_000;
 /** Faults that take effect at once, and so can hit a short moment. */
 const SUDDEN: readonly StepKind[] = [
   'kill',
@@ -52,6 +54,11 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     (workloads.includes('compaction') ? COMPACTION_MS : prng.pick([1_000, 2_000, 3_000]));
   const steps =
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
+  const voters = prng.split('voters');
+  if (voters.chance(profile.voterChanges ?? 0)) {
+    steps.push(...drawVoterChanges(voters, steps));
+    steps.sort((one, other) => one.atMs - other.atMs);
+  }
   const layout = prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
   const isWild = prng.chance(0.3);
   return {
@@ -128,6 +135,29 @@ function drawSteps(
     trigger,
   }));
   return [...timed, ...aimed].sort((one, other) => one.atMs - other.atMs);
+}
+
+/** One or two changes, which take seconds. Some of the other faults are repeated later, or aimed at a change. */
+function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
+  const copy = (step: Step): Step => ({ ...step, seed: prng.uint32() });
+  const changes = [0, VOTER_CHANGE_MS].slice(0, prng.integer(1, 2)).map((afterMs): Step => {
+    const atMs = afterMs + prng.integer(0, 500);
+    const node = prng.pick<Step['node']>(['controller', prng.integer(0, 6)]);
+    return { kind: prng.pick(VOTER_CHANGES), atMs, lastsMs: 0, node, seed: prng.uint32() };
+  });
+  const faults = others.filter(
+    ({ kind, trigger }) => categoryOf(kind) === 'fault' && trigger === undefined,
+  );
+  const sudden = faults.filter(({ kind }) => SUDDEN.includes(kind));
+  return [
+    ...changes,
+    ...faults
+      .filter(() => prng.chance(0.4))
+      .map((step) => ({ ...copy(step), atMs: prng.integer(0, VOTER_CHANGE_MS * changes.length) })),
+    ...sudden.slice(0, 2).map((step): Step => {
+      return { ...copy(step), atMs: prng.integer(0, VOTER_CHANGE_MS), trigger: 'voterChange' };
+    }),
+  ];
 }
 
 function drawSettings(prng: Prng): Record<string, string> {

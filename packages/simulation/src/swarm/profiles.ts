@@ -6,6 +6,7 @@ export type ProfileName =
   | 'mixed'
   | 'replication'
   | 'quorum'
+  | 'voters'
   | 'disks'
   | 'power-cuts'
   | 'admin'
@@ -22,6 +23,8 @@ export interface Profile {
   readonly kinds: readonly StepKind[];
   /** The chance that a run has each workload. */
   readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
+  /** The chance that voters are added or removed in a run. Default: 0. */
+  readonly voterChanges?: number;
   /** Default: a few seconds. */
   readonly durationMs?: number;
 }
@@ -43,6 +46,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       queues: 0.1,
       receipts: 0.1,
     },
+    voterChanges: 0.05,
   },
   replication: {
     description: 'records, while processes and the network fail',
@@ -53,6 +57,12 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'changes of the metadata, while voters fail and are replaced',
     kinds: [...OUTAGES, 'wipedDisk', 'olderDisk', 'slowDisk', 'create', 'recreate', 'alter'],
     workloads: { sdk: 0.3, outsider: 0.2 },
+  },
+  voters: {
+    description: 'voters are added and removed, under all faults',
+    kinds: ALL,
+    workloads: { sdk: 0.5, probes: 0.5 },
+    voterChanges: 1,
   },
   disks: {
     description: 'records on slow, full, failing and damaged disks',

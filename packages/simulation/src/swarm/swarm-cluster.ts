@@ -11,6 +11,7 @@ import type { SimulatedCluster } from '../simulated-cluster.ts';
 import { ObservedCluster } from '../stage/observed-cluster.ts';
 import type { World } from '../world.ts';
 import { Monitor } from './checkers/monitor.ts';
+import { isVoterChange } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 
 /** The bound of all liveness checks, in virtual time. */
@@ -28,11 +29,14 @@ export class SwarmCluster {
   readonly cluster: SimulatedCluster;
   readonly monitor: Monitor;
   readonly lines: HostileLines;
-  readonly voters: readonly number[];
+  /** What `controller.quorum.voters` is, or is to become. */
+  voters: readonly number[];
   /** Where clients connect first. */
   readonly addresses: readonly string[];
   /** A broker that runs only after it was added. */
   readonly spare: number;
+  /** A node that runs only after it was added as a voter. It exists if the plan changes the voters. */
+  readonly spareVoter: number;
   /** The nodes that start as an older version. */
   readonly outdated: Set<number>;
   /** The nodes whose disks are full, or return errors, at the moment. */
@@ -51,10 +55,11 @@ export class SwarmCluster {
     this.voters = ids.slice(-plan.voters);
     this.addresses = ids.slice(0, plan.brokers).map(addressOf);
     this.spare = plan.nodes;
+    this.spareVoter = plan.nodes + 1;
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
     this.lines = new HostileLines((text) => world.fail(new Error(`L4: ${text}`)));
     this.observed = new ObservedCluster(world, {
-      brokers: plan.nodes + 1,
+      brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
       secrets: () => [CLUSTER_SECRET],
       snapshotEntries: plan.snapshotEntries,
       settings: (id) => this.#settings(plan, id),
@@ -66,8 +71,8 @@ export class SwarmCluster {
       onEnded: (id, reason) => void this.#onEnded(id, messageOf(reason)),
     });
     this.cluster = this.observed.cluster;
-    this.observed.absent.add(this.spare);
-    this.monitor = new Monitor(world, this.observed, this.voters, count);
+    this.observed.absent.add(this.spare).add(this.spareVoter);
+    this.monitor = new Monitor(world, this.observed, count);
   }
 
   get members(): number[] {
@@ -168,7 +173,8 @@ export class SwarmCluster {
       ...QUEUE_SETTINGS,
       'deleted.topic.directory.retention.ms': '200',
       ...plan.settings,
-      'process.roles': roles.join(),
+      // A node without a role does not run.
+      'process.roles': roles.join() || 'broker',
       'controller.quorum.voters': this.voters.map((each) => `${each}@${addressOf(each)}`).join(),
     };
   }

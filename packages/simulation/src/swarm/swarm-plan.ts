@@ -53,6 +53,8 @@ export const OPERATIONS = [
   'rollingRestart',
   'rollingUpgrade',
 ] as const;
+/** Admin operations too, but with a chance of their own: see `Profile.voterChanges`. */
+export const VOTER_CHANGES = ['addVoter', 'removeVoter'] as const;
 /** The moments that a fault can wait for. */
 export const TRIGGERS = [
   'truncation',
@@ -85,7 +87,8 @@ export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number];
 export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number];
 export type Operation = (typeof OPERATIONS)[number];
-export type StepKind = ProcessFault | NetworkFault | DiskFault | Operation;
+export type VoterChange = (typeof VOTER_CHANGES)[number];
+export type StepKind = ProcessFault | NetworkFault | DiskFault | Operation | VoterChange;
 export type Trigger = (typeof TRIGGERS)[number];
 export type WorkloadName = (typeof WORKLOADS)[number];
 
@@ -103,7 +106,7 @@ export interface Step {
   readonly seed: number;
 }
 
-/** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers. */
+/** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers at the start. */
 export interface Layout {
   readonly nodes: number;
   readonly brokers: number;
@@ -142,8 +145,11 @@ export const LAYOUTS: readonly Layout[] = [
 
 export const isDamage = (kind: StepKind): boolean => DAMAGE.some((each) => each === kind);
 
+export const isVoterChange = (kind: StepKind): boolean =>
+  VOTER_CHANGES.some((each) => each === kind);
+
 export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
-  OPERATIONS.some((each) => each === kind) ? 'admin' : 'fault';
+  OPERATIONS.some((each) => each === kind) || isVoterChange(kind) ? 'admin' : 'fault';
 
 /** The same plan on fewer nodes, smallest first. */
 export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>

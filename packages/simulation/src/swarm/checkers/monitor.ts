@@ -22,21 +22,13 @@ export class Monitor {
   readonly #observed: ObservedCluster;
   #hasTruncated = false;
 
-  constructor(
-    world: World,
-    observed: ObservedCluster,
-    voters: readonly number[],
-    count: (what: string) => void,
-  ) {
+  constructor(world: World, observed: ObservedCluster, count: (what: string) => void) {
     const replicas = observed.cluster.replicas();
     const ids = new Map(observed.cluster.ids.map((id) => [hostOf(id), id]));
     this.#world = world;
     this.#observed = observed;
     this.damage = new Damage(observed.injured);
-    this.quorum = new QuorumChecker(
-      replicas.filter(({ broker }) => voters.includes(broker)),
-      this.damage,
-    );
+    this.quorum = new QuorumChecker(replicas, this.damage);
     this.partitions = new PartitionChecker({
       replicas,
       count,

@@ -12,10 +12,17 @@ interface StoredVote {
   readonly vote: { readonly id: number } | null;
 }
 
+interface Committed {
+  readonly index: number;
+  readonly voters: readonly number[];
+  readonly bytes?: Uint8Array | undefined;
+}
+
 export class QuorumChecker {
   /** The highest term that had a leader, and that leader. */
   latest: { readonly term: number; readonly leader: number } = { term: 0, leader: 0 };
-  readonly #voters: readonly ReplicaOnDisk[];
+  /** By node. */
+  readonly #disks: readonly ReplicaOnDisk[];
   readonly #damage: Damage;
   /** By term. */
   readonly #leaders = new Map<number, number>();
@@ -23,11 +30,18 @@ export class QuorumChecker {
   readonly #views = new Map<number, QuorumView>();
   /** By node, across its starts. */
   readonly #votes = new Map<number, StoredVote>();
-  #committed: { readonly index: number; readonly bytes?: Uint8Array | undefined } = { index: 0 };
+  /** By node and term: the voters that the node knew when it entered the term. A candidate needs a majority of them. */
+  readonly #electorates = new Map<string, readonly number[]>();
+  #committed: Committed = { index: 0, voters: [] };
 
-  constructor(voters: readonly ReplicaOnDisk[], damage: Damage) {
-    this.#voters = voters;
+  constructor(disks: readonly ReplicaOnDisk[], damage: Damage) {
+    this.#disks = disks;
     this.#damage = damage;
+  }
+
+  /** The voters when the last entry was committed. */
+  get voters(): readonly number[] {
+    return this.#committed.voters;
   }
 
   booted(node: number): void {
@@ -37,8 +51,11 @@ export class QuorumChecker {
   /** After each event of a voter. */
   *viewed(node: number, view: QuorumView): Generator<string> {
     const { term, controllerId: leader, committedIndex } = view;
-    const before = this.#views.get(node) ?? view;
+    const known = this.#views.get(node);
+    const before = known ?? view;
     this.#views.set(node, view);
+    if (term !== known?.term && !this.#electorates.has(`${node}/${term}`))
+      this.#electorates.set(`${node}/${term}`, votersOf(view));
     // A damaged voter starts again with a new identity. One that has stopped reports term 0.
     if (node !== this.#damage.node && term > 0) {
       if (term < before.term)
@@ -55,14 +72,14 @@ export class QuorumChecker {
       yield `K5: node ${node} has changed several voters at once`;
     if (committedIndex > this.#committed.index) {
       yield* this.checkDisks();
-      this.#committed = { index: committedIndex };
+      this.#committed = { index: committedIndex, voters: votersOf(view) };
       yield* this.#checkCommitted();
     }
   }
 
   /** Votes must stand, and a majority must still have the last committed entry. */
   *checkDisks(): Generator<string> {
-    for (const voter of this.#intact()) {
+    for (const voter of this.#intact(this.voters)) {
       const now = storedVote(voter);
       const was = this.#votes.get(voter.broker) ?? now;
       this.#votes.set(voter.broker, now);
@@ -80,42 +97,49 @@ export class QuorumChecker {
     if (other !== undefined) yield `K1: term ${term} has the leaders ${other} and ${leader}`;
     this.#leaders.set(term, leader);
     if (term > this.latest.term) this.latest = { term, leader };
-    const votes = this.#intact()
+    const voters = this.#electorates.get(`${leader}/${term}`) ?? [];
+    const votes = this.#intact(voters)
       .map(storedVote)
       .filter(
         (stored) => stored.term > term || (stored.term === term && stored.vote?.id === leader),
       );
-    if (!this.#isMajority(votes.length))
+    if (!this.#isMajority(votes.length, voters))
       yield `K1: node ${leader} leads term ${term} with ${votes.length} fsynced votes`;
   }
 
   *#checkCommitted(): Generator<string> {
-    const { index, bytes: known } = this.#committed;
+    const { index, voters, bytes: known } = this.#committed;
     if (index === 0) return;
-    const stored = this.#intact().map((voter) => storedEntry(voter, index));
+    const stored = this.#intact(voters).map((voter) => storedEntry(voter, index));
     const entries = stored.filter((entry) => entry instanceof Uint8Array);
     const snapshots = stored.filter((entry) => entry === 'snapshot').length;
-    if (this.#isMajority(snapshots)) return;
+    if (this.#isMajority(snapshots, voters)) return;
     const possible = (known === undefined ? entries : [known]).filter((one) =>
-      this.#isMajority(snapshots + entries.filter((other) => bytesEqual(one, other)).length),
+      this.#isMajority(
+        snapshots + entries.filter((other) => bytesEqual(one, other)).length,
+        voters,
+      ),
     );
     const [first] = possible;
     if (first === undefined)
       yield `K2: entry ${index} is committed, but no majority has it on disk`;
     else if (possible.every((other) => bytesEqual(first, other)))
-      this.#committed = { index, bytes: first.slice() };
+      this.#committed = { index, voters, bytes: first.slice() };
   }
 
-  #intact(): ReplicaOnDisk[] {
-    return this.#voters.filter(({ broker }) => broker !== this.#damage.node);
+  #intact(voters: readonly number[]): ReplicaOnDisk[] {
+    return this.#disks.filter(
+      ({ broker }) => voters.includes(broker) && broker !== this.#damage.node,
+    );
   }
 
   /** The damaged voter may have been part of the majority. */
-  #isMajority(intact: number): boolean {
-    const { length } = this.#voters;
-    return intact + length - this.#intact().length > length / 2;
+  #isMajority(intact: number, voters: readonly number[]): boolean {
+    return intact + voters.length - this.#intact(voters).length > voters.length / 2;
   }
 }
+
+const votersOf = ({ voters }: QuorumView): number[] => voters.map(({ id }) => id);
 
 function storedVote({ disk, dataDir }: ReplicaOnDisk): StoredVote {
   const file = durableFiles(disk, `${dataDir}/${QUORUM_DIRECTORY}`, /^quorum-state$/)[0]?.[1];

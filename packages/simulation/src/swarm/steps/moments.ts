@@ -14,6 +14,7 @@ const LINES = new Map<string, readonly [Trigger, string]>([
   ['became the active controller', ['controllerElection', 'node']],
   ['in-sync set grown', ['isrGrown', 'node']],
   ['members of the quorum changed', ['voterChange', 'node']],
+  ['a voter was removed on request', ['voterChange', 'node']],
   ['truncated to follow the leader', ['truncation', 'node']],
 ]);
 const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [

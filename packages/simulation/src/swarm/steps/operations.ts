@@ -35,7 +35,7 @@ export const OPERATION_ACTIONS: Readonly<Record<Operation, Action>> = {
   ),
 };
 
-function mayFail(action: Action): Action {
+export function mayFail(action: Action): Action {
   return (context) =>
     action(context).catch((error: unknown) => {
       if (!(error instanceof RelevoError)) throw error;
@@ -59,7 +59,7 @@ async function recreate({ client, prng }: StepContext): Promise<void> {
   await createAndWrite('second');
 }
 
-async function awaitService({ world, nodes }: StepContext, id: number): Promise<void> {
+export async function awaitService({ world, nodes }: StepContext, id: number): Promise<void> {
   const endMs = world.nowMs + PATIENCE_MS;
   await nodes.until(() =>
     nodes.observed.serves(id) || world.nowMs > endMs ? [] : [`node ${id} starts`],
@@ -87,9 +87,14 @@ async function removeBroker(context: StepContext): Promise<'skipped' | void> {
   return observed.absent.has(spare) ? undefined : 'skipped';
 }
 
-async function roll(context: StepContext, change: (id: number) => unknown): Promise<void> {
+/** Restarts the nodes one by one. `change` takes effect at the next start of a node. */
+export async function roll(
+  context: StepContext,
+  change: (id: number) => unknown,
+  ids: readonly number[] = context.nodes.members,
+): Promise<void> {
   const { nodes } = context;
-  for (const id of nodes.members) {
+  for (const id of ids) {
     change(id);
     await nodes.keepDown(id, () => nodes.stop(id));
     await awaitService(context, id);

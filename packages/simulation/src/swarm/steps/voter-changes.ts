@@ -1,0 +1,63 @@
+/** An operator adds and removes controllers, as `deploy/README.md` describes it. */
+import type { VoterChange } from '../swarm-plan.ts';
+import { awaitService, mayFail, roll } from './operations.ts';
+import { exclusive } from './step-context.ts';
+import type { Action, StepContext } from './step-context.ts';
+
+/** With fewer voters, one damaged disk would end the quorum. */
+const VOTERS_MIN = 3;
+const ATTEMPTS = 5;
+const PAUSE_MS = 500;
+
+export const VOTER_ACTIONS: Readonly<Record<VoterChange, Action>> = {
+  addVoter: exclusive('members', 'cluster', addVoter),
+  removeVoter: exclusive('members', 'cluster', removeVoter),
+};
+
+/** A broker or a new node becomes a voter. Nodes restart in any order, so it may lead before all know it. */
+async function addVoter(context: StepContext): Promise<'skipped' | void> {
+  const { nodes, plan, prng } = context;
+  const ids = Array.from({ length: plan.nodes }, (_, id) => id);
+  const others = [...ids, nodes.spareVoter].filter((id) => !nodes.voters.includes(id));
+  if (others.length === 0) return 'skipped';
+  const added = prng.pick(others);
+  nodes.voters = [...nodes.voters, added];
+  nodes.cluster.reconfigure(added);
+  nodes.observed.absent.delete(added);
+  await roll(context, (id) => nodes.cluster.reconfigure(id), prng.shuffled(nodes.members));
+}
+
+/** Adds a voter first if too few would remain. If the removal fails, the node becomes a voter again. */
+async function removeVoter(context: StepContext): Promise<'skipped' | void> {
+  const { nodes, plan, client, prng } = context;
+  if (nodes.voters.length <= VOTERS_MIN) await addVoter(context);
+  const before = nodes.voters;
+  const areAllVoters: Action = () =>
+    Promise.resolve(nodes.monitor.quorum.voters.length === before.length ? undefined : 'skipped');
+  if (before.length <= VOTERS_MIN || !(await succeeds(context, areAllVoters))) return 'skipped';
+  const removed = before.includes(context.id) ? context.id : prng.pick(before);
+  const change = async (voters: readonly number[]): Promise<void> => {
+    await nodes.keepDown(removed, async () => {
+      await nodes.stop(removed);
+      nodes.voters = voters;
+      if (voters.includes(removed) || removed < plan.brokers) {
+        nodes.observed.absent.delete(removed);
+        nodes.cluster.reconfigure(removed);
+      } else nodes.observed.absent.add(removed);
+    });
+    await awaitService(context, removed);
+  };
+  await change(before.filter((id) => id !== removed));
+  if (await succeeds(context, () => client.admin.removeVoter(removed, { timeoutMs: 3_000 })))
+    return roll(context, (id) => nodes.cluster.reconfigure(id));
+  await change(before);
+  return 'skipped';
+}
+
+async function succeeds(context: StepContext, action: Action): Promise<boolean> {
+  for (let left = ATTEMPTS; left > 0; left--) {
+    if ((await mayFail(action)(context)) !== 'skipped') return true;
+    await context.world.sleep(PAUSE_MS);
+  }
+  return false;
+}
