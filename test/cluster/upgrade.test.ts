@@ -1,16 +1,15 @@
 /** This version opens the data directories of earlier ones, and goes on from there. */
-import { appendFileSync, readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { appendFileSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from '../upgrade/delivery.ts';
-import { readRecorded, unpackRecorded } from '../upgrade/recorded-cluster.ts';
+import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 
-const FOLDER = join(import.meta.dirname, '../upgrade');
-const recorded = readdirSync(FOLDER).filter((name) => name.endsWith('.json.gz'));
+const recorded = recordingsIn(join(import.meta.dirname, '../upgrade'));
 const RECORD_TOPICS = ['orders', 'single'];
 /** The recorded records and offsets are older than the default retention. */
 const KEEP_FOREVER = { 'log.retention.ms': -1, 'offsets.retention.minutes': 2 ** 31 - 1 };
@@ -39,8 +38,8 @@ test('there are recorded clusters', () => {
   expect(recorded).not.toEqual([]);
 });
 
-test.each(recorded)('%s', async (name) => {
-  const earlier = readRecorded(join(FOLDER, name));
+test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) => {
+  const earlier = readRecorded(path);
   const cluster = await TestCluster.create({ settings: KEEP_FOREVER });
   try {
     unpackRecorded(earlier, cluster.directory);

@@ -3,6 +3,8 @@ import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
 import type { Job, Outcome, RunJob } from '@relevo/simulation/tools/job';
+import { readRecorded, recordingsIn } from '../upgrade/recorded-cluster.ts';
+import type { RecordedCluster } from '../upgrade/recorded-cluster.ts';
 
 export const WORKER_ARGUMENT = '--worker';
 /** A seed takes seconds. One that takes this long is in an endless loop. */
@@ -10,8 +12,14 @@ const JOB_MINUTES_MAX = 10;
 
 /** The program of a worker. */
 export function serveJobs(): void {
+  let loaded: RecordedCluster[] | undefined;
+  const recordings = (): RecordedCluster[] =>
+    (loaded ??= recordingsIn('test/upgrade').map(readRecorded));
   process.on('disconnect', () => process.exit());
-  process.on('message', (job: Job) => void runJob(job).then((outcome) => process.send?.(outcome)));
+  process.on(
+    'message',
+    (job: Job) => void runJob(job, { recordings }).then((outcome) => process.send?.(outcome)),
+  );
 }
 
 /** Gives `body` a worker for one job at a time. `node`: the path of its Node.js binary. */

@@ -1,6 +1,7 @@
 /**
  * `npm run record` writes `test/upgrade/DATE.json.gz`: the data directories of three brokers as this commit leaves
- * them. Run it when a change of the formats on disk is complete; `test/cluster/upgrade.test.ts` opens all of them.
+ * them. Run it when a change of the formats on disk is complete; `test/cluster/upgrade.test.ts` and the swarm's
+ * profile `upgrades` open all of them.
  */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';

@@ -54,6 +54,13 @@ export function writeRecorded(path: string, cluster: RecordedCluster): void {
 export const readRecorded = (path: string): RecordedCluster =>
   JSON.parse(gunzipSync(readFileSync(path)).toString()) as RecordedCluster;
 
+/** The paths of the recordings in a folder, oldest first. */
+export const recordingsIn = (folder: string): string[] =>
+  readdirSync(folder)
+    .filter((name) => name.endsWith('.json.gz'))
+    .toSorted()
+    .map((name) => join(folder, name));
+
 /** Writes the recorded files below `root`. */
 export function unpackRecorded({ files }: RecordedCluster, root: string): void {
   for (const [path, content] of Object.entries(files)) {

@@ -93,6 +93,7 @@ export type Mutation =
   | 'reserve-used-up'
   | 'scrub-finds-nothing'
   | 'segments-go-before-known'
+  | 'segments-go-before-successor'
   | 'send-numbers-ignored'
   | 'sequences-reset-in-flight'
   | 'session-forgets-epoch'
@@ -262,6 +263,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'scrub-finds-nothing': 'the scrubber ignores damage',
   'segments-go-before-known':
     'retention removes segments before the new log start offset is durable',
+  'segments-go-before-successor': 'retention deletes segments before the next one is durable',
   'send-numbers-ignored': 'calls numbered by the client are appended again when they are repeated',
   'sequences-reset-in-flight': 'a producer numbers its batches anew though they may be in the log',
   'session-forgets-epoch': 'a fetch session forgets the leader epoch after its first response',

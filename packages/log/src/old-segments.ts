@@ -67,7 +67,7 @@ export class OldSegments {
     const durable = this.#deps.segments.active.baseOffset;
     this.#isWaiting = true;
     try {
-      await this.#deps.makeDurable();
+      if (!isMutated('segments-go-before-successor')) await this.#deps.makeDurable();
       await beginsAt(start);
       if (health.state === 'online' && generation() === before) {
         this.#remove(Math.min(start, durable) as Offset);

@@ -19,6 +19,7 @@ import type { Injury } from './injuries.ts';
 import type { Prng } from './prng.ts';
 import { compareReplicas, durableEnd } from './replica-checker.ts';
 import { CLUSTER_SECRET, SimulatedCluster, hostOf } from './simulated-cluster.ts';
+import type { Recording } from './swarm/recording-format.ts';
 import type { SwarmPlan } from './swarm/swarm-plan.ts';
 import { ConsumerLoop, ProducerLoop, TOPIC, connectClient } from './workload.ts';
 import type { OpenSender } from './workload.ts';
@@ -74,6 +75,8 @@ export interface RunOptions {
   readonly plan?: Plan;
   /** The same for the scenario `swarm`. */
   readonly swarmPlan?: SwarmPlan | undefined;
+  /** Loads the data directories of earlier versions, for the swarm's profile `upgrades`. */
+  readonly recordings?: (() => readonly Recording[]) | undefined;
   /** Clients of the Kafka protocol write and read beside those of the SDK. Default: false. */
   readonly speaksKafka?: boolean;
   /** These clients see one broker instead of all (`kafka.proxy`). Default: false. */

@@ -30,6 +30,11 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
   // With a secret, a deaf broker could not even open a new session.
   'deaf-leader': { hasOneVoter: true, secrets: [], run: deafLeader },
   'hung-disk': { hasOneVoter: true, run: hungDisk },
+  'last-segment': {
+    hasOneVoter: true,
+    settings: { 'log.retention.check.interval.ms': '100' },
+    run: lastSegment,
+  },
   'full-disk': {
     hasOneVoter: true,
     settings: { 'log.disk.reserve.bytes': String(RESERVE_BYTES) },
@@ -181,6 +186,23 @@ async function hungDisk(drill: Drill): Promise<void> {
   await drill.send();
   drill.cluster.process(1).disk.unhang();
   await drill.untilWhole();
+}
+
+/** Retention wants to delete the only durable segment while the first sync of the next one hangs. Then the power fails. */
+async function lastSegment(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  await drill.createTopic([1], { 'retention.ms': 1_500, 'segment.ms': 500 });
+  await world.sleep(700);
+  world.note('fault', 'broker-1', 'the syncs of the log hang');
+  cluster.process(1).disk.hang(new RegExp(TOPIC));
+  // Its receipt cannot be checked: the record may have expired by then.
+  const sent = drill.client.producer().send({ topic: TOPIC, value: 'begins a segment' });
+  await world.sleep(1_200);
+  await cluster.process(1).kill({ unsynced: 'lose' });
+  cluster.process(1).disk.unhang();
+  await drill.boot(1);
+  await drill.within('the record is acknowledged', sent);
+  await drill.send();
 }
 
 /** A producer fills a disk. The broker must keep room for a restart. */

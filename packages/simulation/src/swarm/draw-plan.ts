@@ -4,7 +4,14 @@ import { drawTopic } from '../scenarios/hostile-plan.ts';
 import type { LoadPlan, TopicPlan } from '../scenarios/hostile-plan.ts';
 import { PROFILES } from './profiles.ts';
 import type { ProfileName } from './profiles.ts';
-import { LAYOUTS, VOTER_CHANGES, WORKLOADS, categoryOf, isDamage } from './swarm-plan.ts';
+import {
+  LAYOUTS,
+  RECORDED_LAYOUT,
+  VOTER_CHANGES,
+  WORKLOADS,
+  categoryOf,
+  isDamage,
+} from './swarm-plan.ts';
 import type { Step, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-plan.ts';
 
 const HOUR_MS = 3_600_000;
@@ -55,11 +62,13 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const steps =
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
   const voters = prng.split('voters');
-  if (voters.chance(profile.voterChanges ?? 0)) {
-    steps.push(...drawVoterChanges(voters, steps));
-    steps.sort((one, other) => one.atMs - other.atMs);
-  }
-  const layout = prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
+  if (voters.chance(profile.voterChanges ?? 0)) steps.push(...drawVoterChanges(voters, steps));
+  const { isUpgrade = false } = profile;
+  if (isUpgrade) steps.unshift({ kind: 'rollingUpgrade', atMs: 0, lastsMs: 0, node: 0, seed: 0 });
+  steps.sort((one, other) => one.atMs - other.atMs);
+  const layout = isUpgrade
+    ? RECORDED_LAYOUT
+    : prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
   const isWild = prng.chance(0.3);
   return {
     ...layout,
@@ -86,6 +95,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     ),
     workloads,
     steps,
+    ...(isUpgrade && { recording: prng.uint32() }),
   };
 }
 

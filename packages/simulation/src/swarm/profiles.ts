@@ -10,6 +10,7 @@ export type ProfileName =
   | 'disks'
   | 'power-cuts'
   | 'admin'
+  | 'upgrades'
   | 'compaction'
   | 'groups'
   | 'transactions'
@@ -25,6 +26,8 @@ export interface Profile {
   readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
   /** The chance that voters are added or removed in a run. Default: 0. */
   readonly voterChanges?: number;
+  /** Whether the nodes start on recorded data directories, and are upgraded. Default: false. */
+  readonly isUpgrade?: boolean;
   /** Default: a few seconds. */
   readonly durationMs?: number;
 }
@@ -78,6 +81,14 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'admin operations, while nodes fail',
     kinds: [...OPERATIONS, 'powerCut', 'pause', 'isolate'],
     workloads: RECORDS,
+  },
+  upgrades: {
+    description:
+      'a rolling upgrade from the data directories of an earlier version, while nodes fail',
+    // Nothing is damaged, because one recorded topic has a single replica.
+    kinds: [...OUTAGES, ...DISK_FAULTS, ...OPERATIONS],
+    workloads: RECORDS,
+    isUpgrade: true,
   },
   compaction: {
     description: 'a compacted topic under all faults',

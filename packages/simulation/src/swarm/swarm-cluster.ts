@@ -21,6 +21,12 @@ const RESTART_MS = 300;
 /** After this many failed starts on a damaged disk that works, an operator gives the node an empty one. */
 const STARTS_MAX = 3;
 const OLD_FEATURES = new Map([[METADATA_VERSION, { min: 0, max: TRANSACTIONS_LEVEL - 1 }]]);
+/** Nothing of a recorded cluster may expire. */
+const RECORDED_SETTINGS = {
+  'cluster.id': 'test-cluster',
+  'log.retention.ms': '-1',
+  'offsets.retention.minutes': String(2 ** 31 - 1),
+};
 /** The topics of the other workloads are not recorded. */
 const RECORDED = /^(?!topic-|prices|events|again|signed)/;
 
@@ -172,6 +178,7 @@ export class SwarmCluster {
     return {
       ...QUEUE_SETTINGS,
       'deleted.topic.directory.retention.ms': '200',
+      ...(plan.recording !== undefined && RECORDED_SETTINGS),
       ...plan.settings,
       // A node without a role does not run.
       'process.roles': roles.join() || 'broker',

@@ -130,6 +130,8 @@ export interface SwarmPlan extends Layout {
   /** At most one of `transactions` and `queues`: the checkers of each expect only their own transactions. */
   readonly workloads: readonly WorkloadName[];
   readonly steps: readonly Step[];
+  /** The nodes start on recorded data directories: which ones, modulo their number. Needs `RECORDED_LAYOUT`. */
+  readonly recording?: number;
 }
 
 /** Smallest first. */
@@ -143,6 +145,9 @@ export const LAYOUTS: readonly Layout[] = [
   { nodes: 7, brokers: 7, voters: 7 },
 ];
 
+/** The recordings are from the nodes 1 to 3. */
+export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
+
 export const isDamage = (kind: StepKind): boolean => DAMAGE.some((each) => each === kind);
 
 export const isVoterChange = (kind: StepKind): boolean =>
@@ -153,7 +158,9 @@ export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
 
 /** The same plan on fewer nodes, smallest first. */
 export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>
-  LAYOUTS.filter(({ nodes }) => nodes < plan.nodes).map((layout) => ({ ...plan, ...layout }));
+  LAYOUTS.filter(({ nodes }) => nodes < plan.nodes && plan.recording === undefined).map(
+    (layout) => ({ ...plan, ...layout }),
+  );
 
 export const describeLayout = ({ nodes, brokers, voters }: Layout): string =>
   `${nodes} nodes (${brokers} brokers, ${voters} voters)`;

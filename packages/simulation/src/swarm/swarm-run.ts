@@ -1,4 +1,5 @@
 /** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
+import { defined } from '@relevo/base/assert';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
 import type { WorkloadFigures } from '../stage/staged-run.ts';
 import { connectClient } from '../workload.ts';
@@ -6,6 +7,8 @@ import { World } from '../world.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { profileNamed } from './profiles.ts';
+import { checkRecording, disturbFirstStart, unpack } from './recording.ts';
+import type { Recording } from './recording-format.ts';
 import { startRecords, topicsOf } from './records.ts';
 import { Cuts } from './steps/cuts.ts';
 import { Moments } from './steps/moments.ts';
@@ -13,6 +16,7 @@ import { runSteps } from './steps/run-steps.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { SwarmCluster, WITHIN_MS } from './swarm-cluster.ts';
 import { describeLayout } from './swarm-plan.ts';
+import type { SwarmPlan } from './swarm-plan.ts';
 import { STARTERS } from './workloads.ts';
 
 /** Rejects with a SimulationFailure that says what went wrong. */
@@ -37,21 +41,24 @@ export async function swarmRun(
   });
   const nodes = new SwarmCluster(world, plan, count);
   const moments = new Moments(world, nodes.cluster.replicas());
+  const recording = recordingOf(plan, options);
   const { results, wholeMs } = await world.run(async () => {
+    if (recording !== undefined) unpack(world, recording, nodes);
     for (const id of nodes.members) nodes.boot(id);
+    if (recording !== undefined) await disturbFirstStart(world, nodes);
     await nodes.untilWhole();
     const client = await connectClient(world, 'client', nodes.addresses);
     const parts = { world, plan, nodes, client, count };
-    return run(
-      {
-        ...parts,
-        topics: topicsOf(parts),
-        cuts: new Cuts(world),
-        clientFaults: [],
-        claimed: new Set(),
-      },
-      moments,
-    );
+    const swarm: Swarm = {
+      ...parts,
+      topics: topicsOf(parts),
+      cuts: new Cuts(world),
+      clientFaults: [],
+      claimed: new Set(),
+    };
+    const outcome = await run(swarm, moments);
+    if (recording !== undefined) await checkRecording(swarm, recording);
+    return outcome;
   });
   const sum = (key: 'acknowledged' | 'unknown' | 'failed'): number =>
     results.reduce((all, each) => all + each[key], 0);
@@ -70,6 +77,12 @@ export async function swarmRun(
     ]),
     fingerprint: `${world.trace.hash}-${world.prng.recorder.last}`,
   };
+}
+
+function recordingOf({ recording }: SwarmPlan, { recordings }: RunOptions): Recording | undefined {
+  if (recording === undefined) return undefined;
+  const all = recordings?.() ?? [];
+  return defined(all[recording % all.length], 'the option `recordings` of this plan');
 }
 
 async function run(

@@ -2,7 +2,7 @@
 import { messageOf } from '@relevo/base/errors';
 import { withMutation } from '@relevo/base/mutations';
 import type { Mutation } from '@relevo/base/mutations';
-import type { RunFigures } from '../failover-run.ts';
+import type { RunFigures, RunOptions } from '../failover-run.ts';
 import { withObserver } from '../observer.ts';
 import type { Observer } from '../observer.ts';
 import { SCENARIOS } from '../scenarios.ts';
@@ -37,7 +37,10 @@ export interface Outcome {
 export type RunJob = (job: Job) => Promise<Outcome>;
 
 /** Runs the job in this process. Never rejects. */
-export async function runJob(job: Job): Promise<Outcome> {
+export async function runJob(
+  job: Job,
+  { recordings }: Pick<RunOptions, 'recordings'> = {},
+): Promise<Outcome> {
   const { scenario, seed, profile, mutation, plan } = job;
   const transcript = new Transcript(job.transcript === 'full');
   const coverage = job.hasCoverage === true ? new RunCoverage() : undefined;
@@ -45,7 +48,7 @@ export async function runJob(job: Job): Promise<Outcome> {
     note: (timeMs, kind, target, text) => transcript.add({ timeMs, kind, target, text }),
     received: (message) => coverage?.received(message),
   };
-  const options = { profile, onLog: (line: LogLine) => coverage?.logged(line) };
+  const options = { profile, recordings, onLog: (line: LogLine) => coverage?.logged(line) };
   const run = (): Promise<RunFigures> =>
     plan === undefined
       ? SCENARIOS[scenario](seed, options)

@@ -51,6 +51,8 @@ export class PartitionChecker {
   readonly #brokers = new Map<number, PartitionIo>();
   /** By broker, partition and offset: the batch that it has last written there. */
   readonly #written = new Map<string, Uint8Array>();
+  /** Partition and offset of the batches of an earlier version, which had other rules for producer ids. */
+  #inherited = new Set<string | undefined>();
 
   constructor(deps: PartitionCheckerDeps) {
     this.#deps = deps;
@@ -80,6 +82,11 @@ export class PartitionChecker {
       else if (broker !== this.#deps.damage.node)
         yield `L5: broker ${broker} has copied the damaged batch ${place}`;
     }
+  }
+
+  /** Everything that was written so far is from an earlier version. */
+  inherit(): void {
+    this.#inherited = new Set([...this.#written.keys()].map((key) => key.split(' ')[1]));
   }
 
   isCommitted({ topicId, partition }: PartitionAddress, offset: number): boolean {
@@ -160,7 +167,8 @@ export class PartitionChecker {
     this.#deps.count('checked: committed batches');
     if (ledger.lastHeader !== undefined && partitionLeaderEpoch < leaderEpochAt(ledger.lastHeader))
       yield `L1: the leader epoch falls at ${place}`;
-    if (producerId >= 0 && !isProducerIdIssued(this.#deps.image(), producerId))
+    const needsId = producerId >= 0 && !this.#inherited.has(place);
+    if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
       yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
     // A log may forget the producers of deleted records.
     if (!ledger.isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });

@@ -1,0 +1,18 @@
+/** A cluster as an earlier version has left it on disk. */
+export interface Place {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number | undefined;
+}
+
+/** What the swarm needs of a file in `test/upgrade`. */
+export interface Recording {
+  readonly commit: string;
+  /** `broker-1/orders-0/…` → content in base64. */
+  readonly files: Readonly<Record<string, string>>;
+  readonly records: readonly (Place & { readonly value: string | null })[];
+  /** The offsets of the group `readers`. */
+  readonly committed?: readonly Place[];
+  /** It uses transactions, so nodes of the previous feature level would refuse it. */
+  readonly hasDelivery?: boolean;
+}

@@ -1,0 +1,73 @@
+/**
+ * Starts a run on the data directories that an earlier version has written. Nodes 1 to 3 get them, and node 0 is a new
+ * broker. The power may fail during the first start, which converts the files.
+ */
+import { Buffer } from 'node:buffer';
+import { parentOf } from '@relevo/log/checkpoint-file';
+import type { World } from '../world.ts';
+import type { Place, Recording } from './recording-format.ts';
+import { crash } from './steps/process-faults.ts';
+import type { Swarm } from './steps/step-context.ts';
+import { WITHIN_MS } from './swarm-cluster.ts';
+import type { SwarmCluster } from './swarm-cluster.ts';
+
+const GROUP = 'readers';
+
+/** Puts the files on the disks, durably. The checkers see these writes, and so know the recorded batches. */
+export function unpack(world: World, recording: Recording, nodes: SwarmCluster): void {
+  const { commit, files, hasDelivery } = recording;
+  world.note('phase', 'scenario', `the data directories are from commit ${commit}`);
+  if (hasDelivery === true) nodes.outdated.clear();
+  for (const [name, content] of Object.entries(files)) {
+    const [node = '', ...below] = name.split('/');
+    const { disk, dataDir } = nodes.replica(Number(node.replace('broker-', '')));
+    const path = [dataDir, ...below].join('/');
+    const bytes = Buffer.from(content, 'base64');
+    const port = disk.port();
+    port.makeDirectory(parentOf(path));
+    const file = port.open(path, 'create');
+    file.write(bytes, 0);
+    file.datasyncNow();
+    file.close();
+    for (let at = path; at !== ''; at = parentOf(at)) port.syncDirectoryNow(parentOf(at) || '/');
+  }
+  nodes.monitor.partitions.inherit();
+}
+
+/** Cuts the power of some nodes, up to twice, in the first moments after their start. */
+export async function disturbFirstStart(world: World, nodes: SwarmCluster): Promise<void> {
+  const cuts = nodes.voters.map(async (id) => {
+    const prng = world.prng.split(`first start/${id}`);
+    const wait = (): Promise<void> => world.sleep(prng.exponential(50));
+    for (let left = prng.integer(0, 2); left > 0; left--) {
+      await world.sleep(prng.exponential(prng.pick([1, 20, 300])));
+      await crash({ nodes, id, wait }, { unsynced: 'lose' });
+    }
+  });
+  await Promise.all(cuts);
+}
+
+/** Rejects unless the cluster returns the recorded records and offsets. */
+export async function checkRecording(
+  { world, client }: Swarm,
+  recording: Recording,
+): Promise<void> {
+  const missing = new Map(recording.records.map((record) => [placeOf(record), record.value]));
+  const topics = [...new Set(recording.records.map(({ topic }) => topic))];
+  const read = async (): Promise<void> => {
+    for await (const record of client.consumer({ topics, from: 'earliest' })) {
+      const place = placeOf(record);
+      if (missing.get(place) !== (record.value?.toString() ?? null))
+        throw new Error(`upgrade: ${place} is not the recorded record`);
+      missing.delete(place);
+      if (missing.size === 0) return;
+    }
+  };
+  await world.within('upgrade: all recorded records are read', WITHIN_MS, read());
+  if (recording.committed === undefined) return;
+  const found = (await client.admin.describeGroup(GROUP)).partitions.map(placeOf);
+  if (found.join() !== recording.committed.map(placeOf).join())
+    throw new Error(`upgrade: the group ${GROUP} has other offsets now: ${found.join(', ')}`);
+}
+
+const placeOf = ({ topic, partition, offset }: Place): string => `${topic}-${partition}@${offset}`;
