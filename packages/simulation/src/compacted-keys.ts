@@ -23,6 +23,7 @@ const VALUE_BYTES_MAX = 8_000;
 interface Latest {
   readonly offset: number;
   readonly value: string | null;
+  readonly token?: string | undefined;
 }
 
 export class CompactedKeys {
@@ -30,6 +31,8 @@ export class CompactedKeys {
   readonly #prng: Prng;
   /** The latest acknowledged record of each key. */
   readonly #expected = new Map<string, Latest>();
+  /** Of all acknowledged records, if the producer has the option `receiptTokens`. */
+  readonly tokens: string[] = [];
   sent = 0;
   /** How often a checked replica had gaps. */
   compacted = 0;
@@ -37,6 +40,13 @@ export class CompactedKeys {
   constructor(world: World, prng: Prng) {
     this.#world = world;
     this.#prng = prng;
+  }
+
+  /** The tokens of the records that compaction must keep, as long as nothing more is written. */
+  get latestTokens(): string[] {
+    return [...this.#expected.values()].flatMap(({ value, token }) =>
+      value === null || token === undefined ? [] : [token],
+    );
   }
 
   /** Until all brokers are known to support compaction, it is refused. */
@@ -76,10 +86,11 @@ export class CompactedKeys {
       this.sent++;
       const done = producer
         .send({ topic: COMPACTED_TOPIC, partition: 0, key, value })
-        .then(({ offset }) => {
+        .then(({ offset, token }) => {
+          if (token !== undefined) this.tokens.push(token);
           const known = this.#expected.get(key);
           if (known === undefined || offset > known.offset)
-            this.#expected.set(key, { offset, value });
+            this.#expected.set(key, { offset, value, token });
         });
       sent.push(done);
       if (prng.chance(0.3)) await this.#world.sleep(prng.integer(0, 50));

@@ -106,7 +106,11 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     workloads: { transactions: 1 },
   },
   queues: { description: 'a queue under all faults', kinds: ALL, workloads: { queues: 1 } },
-  receipts: { description: 'receipts under all faults', kinds: ALL, workloads: { receipts: 1 } },
+  receipts: {
+    description: 'receipts under all faults',
+    kinds: ALL,
+    workloads: { receipts: 1, compaction: 0.5 },
+  },
   idle: {
     description: 'five minutes without load or faults',
     kinds: [],

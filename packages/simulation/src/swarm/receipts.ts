@@ -1,7 +1,7 @@
 /**
  * The workload `receipts`: writes records, and verifies their receipts during the faults. A true receipt is never
  * called lost, and a false one is never confirmed. After the faults every replica must have every record,
- * and the false receipt must be called lost.
+ * and the false receipt must be called lost. With the workload `compaction`, its receipts are verified too.
  */
 import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client/errors';
@@ -18,7 +18,11 @@ const ANSWER_MS = 300;
 /** The number of recent receipts that each check during the faults verifies. */
 const LATEST = 3;
 const OF_TRUE: readonly ReceiptVerdict[] = ['verified', 'degraded', 'pending', 'unknown'];
-const OF_FALSE: readonly ReceiptVerdict[] = ['lost', 'unknown'];
+const ALLOWED: Readonly<Record<'true' | 'replaced' | 'false', readonly ReceiptVerdict[]>> = {
+  true: OF_TRUE,
+  replaced: [...OF_TRUE, 'removed'],
+  false: ['lost', 'unknown'],
+};
 
 export class Receipts {
   readonly #swarm: Swarm;
@@ -52,49 +56,70 @@ export class Receipts {
   }
 
   async verifyLatest(): Promise<void> {
-    await this.#verify(this.#tokens.slice(-LATEST));
+    await verify(this.#swarm, { kept: this.#tokens.slice(-LATEST) });
     await this.#swarm.world.sleep(PAUSE_MS);
   }
 
-  /** The verification may find damage, which must then be repaired. */
-  async verifyAll(): Promise<void> {
-    const { world } = this.#swarm;
-    const endMs = world.nowMs + WITHIN_MS;
-    for (;;) {
-      const checks = await this.#verify(this.#tokens);
-      const open = checks?.find((check, index) =>
-        index < this.#tokens.length ? !isOnAllReplicas(check) : check.verdict !== 'lost',
-      );
-      if (checks !== undefined && open === undefined) return;
-      if (world.nowMs > endMs) throw new Error(`receipts: not confirmed: ${JSON.stringify(open)}`);
-      await world.sleep(5 * PAUSE_MS);
-    }
-  }
-
-  /** Returns the results for the true receipts and then for a false one; undefined: no broker has answered. */
-  async #verify(tokens: readonly string[]): Promise<readonly ReceiptCheck[] | undefined> {
-    const { client, count } = this.#swarm;
-    const all = [...tokens, ...tokens.slice(-1).map(forged)];
-    let checks: readonly ReceiptCheck[];
-    try {
-      checks = await client.admin.verifyReceipts(all, { timeoutMs: ANSWER_MS });
-    } catch (error) {
-      if (error instanceof RelevoError && error.retriable) return undefined;
-      throw error;
-    }
-    for (const [index, check] of checks.entries()) {
-      const [kind, allowed] = index < tokens.length ? ['true', OF_TRUE] : ['false', OF_FALSE];
-      count(`a ${kind} receipt is ${check.verdict}`);
-      if (allowed.includes(check.verdict)) continue;
-      throw new Error(`receipts: a ${kind} receipt is ${check.verdict}: ${JSON.stringify(check)}`);
-    }
-    return checks;
+  verifyAll(): Promise<void> {
+    return verifyAtEnd(this.#swarm, { kept: this.#tokens });
   }
 }
 
-const isOnAllReplicas = ({ verdict, replicas }: ReceiptCheck): boolean =>
+interface Tokens {
+  /** Of records that must be in the log. */
+  readonly kept: readonly string[];
+  /** Of records that compaction may have removed. Undefined: the topic is not compacted. */
+  readonly replaced?: readonly string[];
+}
+
+/** Returns the first result that is not final yet, and throws if one is wrong. */
+export async function verify(
+  { client, count }: Swarm,
+  { kept, replaced }: Tokens,
+): Promise<ReceiptCheck | 'no answer' | undefined> {
+  const claims = [
+    ...kept.map((token) => ({ token, kind: 'true' as const })),
+    ...(replaced ?? []).map((token) => ({ token, kind: 'replaced' as const })),
+    ...kept.slice(-1).map((token) => ({ token: forged(token), kind: 'false' as const })),
+  ];
+  let checks: readonly ReceiptCheck[];
+  try {
+    const tokens = claims.map(({ token }) => token);
+    checks = await client.admin.verifyReceipts(tokens, { timeoutMs: ANSWER_MS });
+  } catch (error) {
+    if (error instanceof RelevoError && error.retriable) return 'no answer';
+    throw error;
+  }
+  const open = claims.flatMap(({ kind }, index) => {
+    const check = defined(checks[index], 'a result for each receipt');
+    const { verdict, replicas } = check;
+    count(`a ${kind} receipt is ${verdict}`);
+    if (replicas.some(({ state }) => state === 'equal')) count('a receipt of a rewritten batch');
+    if (!ALLOWED[kind].includes(verdict))
+      throw new Error(`receipts: a ${kind} receipt is ${verdict}: ${JSON.stringify(check)}`);
+    const isFinal =
+      verdict === 'lost' || verdict === 'removed' || isOnAllReplicas(check, replaced !== undefined);
+    return isFinal ? [] : [check];
+  });
+  return open[0];
+}
+
+/** The verification may find damage, which must then be repaired. */
+export async function verifyAtEnd(swarm: Swarm, tokens: Tokens): Promise<void> {
+  const { world } = swarm;
+  const endMs = world.nowMs + WITHIN_MS;
+  for (;;) {
+    const open = await verify(swarm, tokens);
+    if (open === undefined) return;
+    if (world.nowMs > endMs) throw new Error(`receipts: not confirmed: ${JSON.stringify(open)}`);
+    await world.sleep(5 * PAUSE_MS);
+  }
+}
+
+const isOnAllReplicas = ({ verdict, replicas }: ReceiptCheck, isCompacted: boolean): boolean =>
   verdict === 'verified' &&
-  replicas.filter(({ state }) => state === 'identical').length === REPLICAS;
+  replicas.filter(({ state }) => state === 'identical' || (isCompacted && state === 'equal'))
+    .length === REPLICAS;
 
 /** A receipt for another record at the same offset. */
 function forged(token: string): string {

@@ -5,12 +5,14 @@ import { QueueWorkload } from '../queues/queue-workload.ts';
 import { startOutsider } from '../scenarios/forging-outsider.ts';
 import type { WorkloadFigures } from '../stage/staged-run.ts';
 import { TransactionWorkload } from '../transactions/transaction-workload.ts';
-import { Receipts } from './receipts.ts';
+import { Receipts, verify, verifyAtEnd } from './receipts.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { WITHIN_MS } from './swarm-cluster.ts';
 import type { WorkloadName } from './swarm-plan.ts';
 
 const PROBE_MS = 50;
+/** The number of old receipts of the compacted topic that are verified during the faults. */
+const OLDEST = 8;
 
 /** Called when the faults are over. Stops the workload, and rejects if it finds an anomaly. */
 export type Finish = () => Promise<WorkloadFigures | void>;
@@ -36,14 +38,23 @@ export const STARTERS: Readonly<
     return () => outsider.stop();
   },
 
-  compaction: async ({ world, nodes, client }) => {
+  compaction: async (swarm) => {
+    const { world, plan, nodes, client } = swarm;
+    const receiptTokens = plan.workloads.includes('receipts');
     const keys = new CompactedKeys(world, world.prng.split('compaction'));
     // A clock jump must not make the leader refuse a record.
     await keys.createTopic(client, { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER });
-    const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS });
-    const stop = repeat(() => keys.write(producer, 4).then(() => world.sleep(200)));
+    const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS, receiptTokens });
+    const stop = repeat(async () => {
+      await keys.write(producer, 4);
+      if (receiptTokens)
+        await verify(swarm, { kept: keys.latestTokens, replaced: keys.tokens.slice(0, OLDEST) });
+      await world.sleep(200);
+    });
     return async () => {
       await stop();
+      if (receiptTokens)
+        await verifyAtEnd(swarm, { kept: keys.latestTokens, replaced: keys.tokens });
       const end = await keys.checkConsumer(client);
       for (const replica of nodes.observed.intactReplicas(COMPACTED_PARTITION))
         await keys.checkReplica(replica, end);
