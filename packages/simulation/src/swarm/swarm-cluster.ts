@@ -187,7 +187,8 @@ export class SwarmCluster {
   }
 
   async #onEnded(id: number, reason: string): Promise<void> {
-    const isFailing = this.failing.has(id);
+    // The node may exit a moment after its disk has got room again.
+    const isFailing = this.failing.has(id) || reason.includes('no room for');
     if (!isFailing && this.monitor.damage.node !== id)
       throw new Error(`node-failed: node ${id} has failed, but its disk is intact: ${reason}`);
     this.#world.note('ended', hostOf(id), reason);
