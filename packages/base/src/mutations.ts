@@ -14,10 +14,12 @@ export type Mutation =
   | 'answers-overtake'
   | 'any-proof-is-taken'
   | 'any-replica-calls-lost'
+  | 'assignment-unwritten'
   | 'callers-prove-nothing'
   | 'clean-mark-stays'
   | 'compacted-ends-dropped'
   | 'compacted-file-unsynced'
+  | 'controllers-only-from-settings'
   | 'cut-follower-leaves'
   | 'cut-log-leads'
   | 'damage-is-torn-tail'
@@ -49,6 +51,7 @@ export type Mutation =
   | 'keys-cut-short'
   | 'late-end-ends-next'
   | 'late-marker-ends-next'
+  | 'late-timers-stay-late'
   | 'leads-before-first-commit'
   | 'learner-refuses-vote'
   | 'lease-has-no-end'
@@ -90,7 +93,9 @@ export type Mutation =
   | 'registration-leaves-isr'
   | 'repair-mixes-any-logs'
   | 'repeat-gets-new-epoch'
+  | 'replaced-coordinator-answers'
   | 'reserve-used-up'
+  | 'reset-goes-back'
   | 'scrub-finds-nothing'
   | 'segments-go-before-known'
   | 'segments-go-before-successor'
@@ -118,6 +123,8 @@ export type Mutation =
   | 'tombstones-wait-for-nobody'
   | 'truncated-to-watermark'
   | 'truncation-untold'
+  | 'unconfirmed-leader-appends'
+  | 'unconfirmed-leader-confirms'
   | 'unfenced-unaware'
   | 'unfinished-records-committed'
   | 'unknown-fields-dropped'
@@ -144,11 +151,14 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a connection of the Kafka protocol sends responses as they come, not in the order of the requests',
   'any-proof-is-taken': 'a proof of cluster membership is not checked against the secret',
   'any-replica-calls-lost': 'a replica calls a receipt lost though it is not the current leader',
+  'assignment-unwritten': 'a classic member gets an assignment whose record was refused',
   'callers-prove-nothing': 'cluster services answer callers that have not authenticated',
   'clean-mark-stays': 'the clean-shutdown file is still there when the logs are open',
   'compacted-ends-dropped':
     'compaction removes the last batch of a segment if its records are gone',
   'compacted-file-unsynced': 'compaction replaces a segment before the new file is synced',
+  'controllers-only-from-settings':
+    'a broker does not find the active controller if its own settings do not list it',
   'cut-follower-leaves':
     'a follower with a truncated log leaves the in-sync sets although it has all committed records',
   'cut-log-leads':
@@ -194,6 +204,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'late-end-ends-next': 'a late request to end a transaction ends the next one (mistake 28)',
   'late-marker-ends-next':
     'a marker of an earlier epoch clears the open transaction of its producer (mistake 29)',
+  'late-timers-stay-late':
+    'after a time without a lease, the timers of classic groups never fall due',
   'leads-before-first-commit':
     'a leader of the quorum answers before it has committed an entry of its term',
   'learner-refuses-vote': 'a new voter does not vote until it has heard of its promotion',
@@ -259,7 +271,11 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a repair mixes two compacted logs though one relies on a tombstone that the other has removed',
   'repeat-gets-new-epoch':
     'the receipt of a repeated batch has the epoch of the leader that answers',
+  'replaced-coordinator-answers':
+    'a coordinator returns offsets although another one may have been elected',
   'reserve-used-up': 'appends may fill the disk to its last byte',
+  'reset-goes-back':
+    'a consumer whose offset was deleted goes back to the earlier log start of a new leader',
   'scrub-finds-nothing': 'the scrubber ignores damage',
   'segments-go-before-known':
     'retention removes segments before the new log start offset is durable',
@@ -300,6 +316,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'truncated-to-watermark':
     'a follower truncates its log to its high watermark before it subscribes',
   'truncation-untold': 'a consumer is not told that records it has read are no longer in the log',
+  'unconfirmed-leader-appends':
+    'a restarted leader appends before it has compared its log with the in-sync replicas',
+  'unconfirmed-leader-confirms':
+    'a follower trusts its log because it equals that of a leader that has lost records too',
   'unfenced-unaware': 'a broker is unfenced before it knows that it was fenced',
   'unfinished-records-committed': 'a consumer commits records that are still being processed',
   'unknown-fields-dropped': 'a producer drops unknown fields of a record and sends the rest',

@@ -51,6 +51,8 @@ export interface LeaderStatement {
   readonly logStartOffset: Offset;
   /** Only in the answer to a subscription, and not from older brokers. */
   readonly logEndOffset?: Offset | undefined;
+  /** The leader may still find out that it has lost records. Default: false. */
+  readonly isUnconfirmed?: boolean;
   readonly diverging: EpochEnd | undefined;
   readonly hasBatches: boolean;
   /**
@@ -119,6 +121,7 @@ export class FollowerReplica {
   #getsAllMarkers = false;
   /** From the leader's answer to the last subscription. */
   #answer: { readonly highWatermark: Offset; readonly logEndOffset: Offset } | undefined;
+  #isLeaderConfirmed = false;
 
   constructor(start: FollowerStart) {
     this.leaderEpoch = start.leaderEpoch;
@@ -137,6 +140,10 @@ export class FollowerReplica {
     const answer = this.#answer;
     if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
     return this.#syncedEnd < answer.logEndOffset ? 'copying' : 'caughtUp';
+  }
+  /** This log has caught up with a leader that is known to have all acknowledged records. */
+  get isConfirmed(): boolean {
+    return this.#isLeaderConfirmed && this.progress === 'caughtUp';
   }
   get phase(): FollowerPhase {
     return this.#phase;
@@ -195,6 +202,7 @@ export class FollowerReplica {
     if (said.mayLackMarkers === true && !this.#getsAllMarkers)
       return this.#restartAt(said.logStartOffset);
     this.#getsAllMarkers ||= said.hasBatches;
+    this.#isLeaderConfirmed = said.isUnconfirmed !== true;
     // If there are batches, they must be appended first.
     if (!said.hasBatches) this.#refusals = 0;
     if (this.#phase === 'subscribing') this.#follow(said);

@@ -245,6 +245,11 @@ export class LeaderReplica {
     return this.peers.every((id) => this.followerEnd(id) !== undefined);
   }
 
+  /** The same for the in-sync ones. The others may be away for long. */
+  get hasHeardInSync(): boolean {
+    return this.#followers.every(({ inSync, syncedEnd }) => !inSync || syncedEnd !== NO_REPORT);
+  }
+
   /** A replica that could be elected may still have uncommitted records of an earlier leader, which this log lacks. */
   get mayLackRecords(): boolean {
     const hasCommitted = this.#highWatermark > this.epochStartOffset;

@@ -370,11 +370,13 @@ export class Appends {
   #checkInSync(partition: Partition, { acks, goesOn }: AppendOptions, header: BatchHeader): void {
     const { name, log } = partition;
     const { replica } = roleOf(partition);
-    if (acks !== -1 || replica.hasEnoughInSync || !log.producers.isNew(header)) return;
+    const isTooFew = acks === -1 && !replica.hasEnoughInSync;
+    if (!(isTooFew || partition.awaitsPeers) || !log.producers.isNew(header)) return;
     if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#returning.refused(name, replica.leaderEpoch, header, nowMs);
     }
+    if (!isTooFew) throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     const { isr, minIsr } = replica;
     const message =
       `${name} has ${isr.length} in-sync replicas, acks=all needs ${minIsr} ` +
@@ -398,8 +400,7 @@ export class Appends {
         error.kind === 'outOfOrderSequence' &&
         partition?.leader?.replica.mayLackRecords === true
       ) {
-        const message = `the new leader of ${name} has not heard from all in-sync replicas yet: try again shortly`;
-        return notWritten('NOT_ENOUGH_REPLICAS', message);
+        return notWritten('NOT_ENOUGH_REPLICAS', notHeard(name));
       }
       return notWritten(error.code, `${name}: ${error.message}`);
     }
@@ -411,6 +412,9 @@ export class Appends {
     return undefined;
   }
 }
+
+const notHeard = (name: string): string =>
+  `the new leader of ${name} has not heard from all in-sync replicas yet: try again shortly`;
 
 const notWritten = (code: ErrorCode, message: string): AppendRefusal => ({
   kind: 'refused',

@@ -393,6 +393,7 @@ export class LeaderLink {
         highWatermark: part.highWatermark as Offset,
         logStartOffset: part.logStartOffset as Offset,
         logEndOffset: part.logEndOffset as Offset | undefined,
+        isUnconfirmed: part.isUnconfirmed,
         diverging: part.diverging as EpochEnd | undefined,
         hasBatches: part.batches.length > 0,
         mayLackMarkers: mayLackMarkers(partition.log, part),

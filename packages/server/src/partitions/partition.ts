@@ -165,7 +165,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   #isCut = false;
   #longer: { readonly broker: BrokerId; readonly untilMs: number } | undefined;
   #shorter: BrokerId | undefined;
-  /** This replica has followed a leader, or committed records as one, since its log was opened. */
   #isConfirmed = false;
   #isKeptInUse = false;
   /** Followers that need damaged records, and for which this was logged. */
@@ -224,6 +223,13 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** The last leader, if it has stopped leading because it had fewer records than this replica. */
   get shorter(): BrokerId | undefined {
     return this.#shorter;
+  }
+  /**
+   * The log is known not to have lost acknowledged records before it was opened: as a leader it was compared with all
+   * peers, or it has caught up with such a leader.
+   */
+  get isConfirmed(): boolean {
+    return this.#isConfirmed;
   }
   get isOpen(): boolean {
     return this.#log !== undefined;
@@ -303,8 +309,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const later = log.epochEntries.find(({ epoch }) => epoch > state.leaderEpoch);
     if (later !== undefined && !this.#removeDamagedEpoch(later, state.leaderEpoch)) return;
     // Nobody had records before the first epoch.
-    const isSure = this.#isConfirmed || log.acceptsLoss || state.leaderEpoch === 0;
-    const unconfirmed = isSure ? undefined : endOfRecords(log);
+    this.#isConfirmed ||= log.acceptsLoss || state.leaderEpoch === 0;
+    const unconfirmed = this.#isConfirmed ? undefined : endOfRecords(log);
     log.beginEpoch(state.leaderEpoch);
     const replica = new LeaderReplica(
       this.#deps.leaderOptions,
@@ -321,6 +327,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     if (log.logEndOffset > this.#highWatermark) {
       this.#leader.uncommitted.add(log.logEndOffset, Infinity, UNKNOWN_BYTES);
     }
+    this.reviewPeers();
     this.#watermarkMoved(this.#leader);
     if (log.syncedEndOffset < log.logEndOffset) this.sync();
     this.#deps.events.roleChanged(this);
@@ -430,7 +437,24 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get knowsLatest(): boolean {
     const role = this.#leader;
     if (role?.replica.knowsLatest !== true || role.resignedMs !== undefined) return false;
-    return role.unconfirmed === undefined || this.#isConfirmed || role.replica.hasHeardAll;
+    return this.#isConfirmed;
+  }
+
+  /**
+   * Whether appends must wait for the in-sync replicas to subscribe. A follower that copied them would seem to have the
+   * newest log, also if both had lost records.
+   */
+  get awaitsPeers(): boolean {
+    const isWaiting = !this.#isConfirmed && this.#leader?.replica.hasHeardInSync === false;
+    return isWaiting && !isMutated('unconfirmed-leader-appends');
+  }
+
+  /** A follower has subscribed, or the peers have changed. */
+  reviewPeers(): void {
+    const role = this.#leader;
+    if (this.#isConfirmed || role?.replica.hasHeardAll !== true) return;
+    this.#isConfirmed = true;
+    for (const subscriber of role.subscribers) subscriber.boundsMoved();
   }
 
   /**
@@ -490,6 +514,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       this.#watermarkMoved(role);
     }
     this.#noteIsr(before, role.replica.isr);
+    this.reviewPeers();
     this.#deps.events.reviewIsr(this);
   }
 
@@ -504,6 +529,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const before = replica.isr;
     const moved = replica.isrOutcome(proposal, outcome, this.#deps.clock.monotonicMs());
     this.#noteIsr(before, replica.isr);
+    this.reviewPeers();
     if (moved) this.#watermarkMoved(role);
   }
 
@@ -515,7 +541,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#highWatermark = role.replica.highWatermark;
     this.log.transactions.noteHighWatermark(this.#highWatermark);
     if (!role.replica.hasAnswer) return;
-    this.#isConfirmed = true;
+    this.#isConfirmed ||= role.replica.isConfirmed || isMutated('unconfirmed-leader-confirms');
     this.#longer = undefined;
     this.#shorter = undefined;
     if (this.#isCut && role.replica.progress === 'caughtUp') this.#deps.events.caughtUp(this);

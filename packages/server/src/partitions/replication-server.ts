@@ -350,6 +350,7 @@ export class ReplicationServer {
       case 'prefix':
         session.add(handle, partition, role, end);
         this.#report(session, partition, role, end);
+        partition.reviewPeers();
         this.#deps.deletions.followerStarts(
           partition,
           session.brokerId,

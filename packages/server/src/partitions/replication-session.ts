@@ -66,6 +66,7 @@ export class Subscription implements Subscriber {
   isBehind = false;
   watermarkSent = -1;
   startSent = -1;
+  confirmedSent = false;
   hasEnded = false;
 
   constructor(
@@ -234,10 +235,11 @@ export class ReplicationSession {
   /** `gapsBelow`: see `LeaderPart`. */
   #queue(subscription: Subscription, batches: Uint8Array, gapsBelow = NO_GAPS): void {
     const { partition, handle, leaderEpoch } = subscription;
-    const { highWatermark, logStartOffset } = partition;
+    const { highWatermark, logStartOffset, isConfirmed } = partition;
     const isFirst = subscription.watermarkSent < 0;
     subscription.watermarkSent = highWatermark;
     subscription.startSent = logStartOffset;
+    subscription.confirmedSent = isConfirmed;
     this.#watermarks.delete(subscription);
     this.#put(
       {
@@ -251,6 +253,7 @@ export class ReplicationSession {
         gapsBelow,
         markersRemovedBelow: Math.min(gapsBelow, partition.log.compaction.markersRemovedBelow),
         hasLess: false,
+        isUnconfirmed: !isConfirmed,
         logEndOffset: isFirst ? partition.logEndOffset : undefined,
         batches,
       },
@@ -365,10 +368,10 @@ export class ReplicationSession {
   readonly #sendWatermarks = (): void => {
     this.#watermarkTimer = undefined;
     for (const subscription of this.#watermarks) {
-      const { watermarkSent, startSent, partition } = subscription;
-      if (watermarkSent < partition.highWatermark || startSent < partition.logStartOffset) {
-        this.#queue(subscription, NOTHING);
-      }
+      const { watermarkSent, startSent, confirmedSent, partition } = subscription;
+      const hasMoved =
+        watermarkSent < partition.highWatermark || startSent < partition.logStartOffset;
+      if (hasMoved || confirmedSent !== partition.isConfirmed) this.#queue(subscription, NOTHING);
     }
     this.#watermarks.clear();
   };

@@ -184,6 +184,47 @@ describe('after a restart of all brokers, some of which have lost the end of the
     },
   );
 
+  test.each(['batches', 'sectors'])(
+    'three of five replicas keep their records if the leader has lost batches and the next one %s',
+    async (what) => {
+      const five = [1, 2, 3, 4, 5];
+      const world = new PartitionWorld();
+      await world.run(async () => {
+        await world.boot(...five);
+        world.createTopic('orders', [five], { 'min.insync.replicas': '3' });
+        await leading(world, 1);
+        const client = await world.client();
+        for (let at = 0; at < 5; at++) await client.produce(1, 'orders', values(20));
+        for (const id of five) await world.kill(id, 'keep');
+        world.fence(...five);
+        keepBatches(world, 1, 2);
+        if (what === 'batches') keepBatches(world, 2, 1);
+        else lose(world, 2);
+        await world.boot(1);
+        await leading(world, 1);
+        await world.boot(2);
+        await world.world.sleep(300);
+        await world.boot(3, 4, 5);
+        await world.world.sleep(15_000);
+        const ends = five.map((id) => world.partition(id, 'orders').logEndOffset);
+        expect(ends).toEqual(five.map(() => 100));
+      });
+    },
+  );
+
+  test('followers of an idle partition learn that their logs are whole', async () => {
+    const world = new PartitionWorld();
+    await world.run(async () => {
+      await stop(world);
+      await world.boot(1, 2);
+      await world.world.sleep(300);
+      expect([1, 2].map((id) => world.partition(id, 'orders').isConfirmed)).toEqual([false, false]);
+      await world.boot(3);
+      await world.world.sleep(300);
+      expect(ALL.every((id) => world.partition(id, 'orders').isConfirmed)).toBe(true);
+    });
+  });
+
   test('a leader that has given way still trusts its log after a restart', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {

@@ -588,6 +588,10 @@ export interface LeaderPart {
    */
   readonly logEndOffset: number | undefined;
   /**
+   * The leader has restarted, and has not compared its log with those of all other electable replicas yet.
+   */
+  readonly isUnconfirmed: boolean;
+  /**
    * Whole batches, the first of which begins where the follower's log ends, or after a gap there.
    */
   readonly batches: Uint8Array;
@@ -606,6 +610,7 @@ export const leaderPart = (init: Partial<LeaderPart> = {}): LeaderPart => ({
   hasLess: init.hasLess ?? false,
   markersRemovedBelow: init.markersRemovedBelow ?? 0,
   logEndOffset: init.logEndOffset,
+  isUnconfirmed: init.isUnconfirmed ?? false,
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -629,6 +634,7 @@ function sizeLeaderPart(message: LeaderPart, encoder: Encoder): number {
   if (message.hasLess) size += 1 + 1;
   if (message.markersRemovedBelow !== 0) size += 1 + int64Size(message.markersRemovedBelow);
   if (message.logEndOffset !== undefined) size += 1 + int64Size(message.logEndOffset);
+  if (message.isUnconfirmed) size += 1 + 1;
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -679,6 +685,10 @@ function writeLeaderPart(message: LeaderPart, encoder: Encoder): void {
     encoder.byte(88);
     encoder.int64(message.logEndOffset);
   }
+  if (message.isUnconfirmed) {
+    encoder.byte(96);
+    encoder.bool(message.isUnconfirmed);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -697,6 +707,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
   let hasLess: boolean = false;
   let markersRemovedBelow: number = 0;
   let logEndOffset: number | undefined = undefined;
+  let isUnconfirmed: boolean = false;
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -734,6 +745,9 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
       case 88:
         logEndOffset = decoder.int64();
         break;
+      case 96:
+        isUnconfirmed = decoder.bool();
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -754,6 +768,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
     hasLess,
     markersRemovedBelow,
     logEndOffset,
+    isUnconfirmed,
     batches,
   };
 }
