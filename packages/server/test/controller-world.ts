@@ -247,9 +247,8 @@ export class ControllerWorld {
               topic: TOPIC_DEFAULTS,
             },
             supported: options.supported ?? SUPPORTED_FEATURES,
-            controllers: new Map(
-              this.#controllers.map((other) => [brokerId(other), `node-${other}:1`]),
-            ),
+            controllers: () =>
+              new Map(this.#controllers.map((other) => [brokerId(other), `node-${other}:1`])),
           },
         )
       : undefined;

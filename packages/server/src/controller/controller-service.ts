@@ -111,8 +111,8 @@ export interface ControllerServiceOptions {
   readonly isForcedCluster?: boolean;
   /** What this node supports. */
   readonly supported: SupportedFeatures;
-  /** host:port of all controllers. */
-  readonly controllers: ReadonlyMap<BrokerId, string>;
+  /** host:port of all controllers: the configured ones, and the members of the quorum. */
+  readonly controllers: () => ReadonlyMap<BrokerId, string>;
 }
 
 /**
@@ -178,7 +178,7 @@ export class ControllerService {
         ...deps,
         proposals: this.#proposals,
         image: () => publisher.image(),
-        otherControllers: () => options.controllers,
+        otherControllers: options.controllers,
       },
       options,
     );
@@ -222,7 +222,7 @@ export class ControllerService {
   onLeadership(leadership: Leadership): void {
     const { leaderId, term, isLeader } = leadership;
     this.#leadership = leadership;
-    const address = leaderId === undefined ? undefined : this.#options.controllers.get(leaderId);
+    const address = leaderId === undefined ? undefined : this.#options.controllers().get(leaderId);
     const known = leaderId !== undefined && address !== undefined;
     this.#deps.publisher.setController(known ? { id: leaderId, address, term } : undefined);
     if (this.#state.name !== 'standby' && (!isLeader || this.#state.term !== term)) {

@@ -1,5 +1,6 @@
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
@@ -55,7 +56,12 @@ export function createController(
       defaults,
       isForcedCluster: forceNewCluster,
       supported: deps.supported,
-      controllers: new Map(voters.map(({ id, address }) => [brokerId(id), address])),
+      controllers: () => {
+        const members = isMutated('controllers-only-from-settings')
+          ? []
+          : quorum.status().configuration.voters;
+        return new Map([...members, ...voters].map(({ id, address }) => [brokerId(id), address]));
+      },
     },
   );
   const quorum: RaftDriver = new RaftDriver(
@@ -66,7 +72,16 @@ export function createController(
       takeSnapshot: () => controller.takeSnapshot(),
       flawOfData,
       flawOfSnapshot,
-      onLeadership: (leadership) => controller.onLeadership(leadership),
+      onLeadership: (leadership) => {
+        const { leaderId } = leadership;
+        if (leaderId !== undefined && !voters.some(({ id }) => id === leaderId)) {
+          deps.logger.warn('the leader of the quorum is not in controller.quorum.voters here', {
+            leader: leaderId,
+            do: 'add it to the setting, or stop it and run "relevo cluster remove-voter"',
+          });
+        }
+        controller.onLeadership(leadership);
+      },
       onFailure: (error) => onFatal(quorumFailure(error)),
     },
     {

@@ -10,7 +10,7 @@ import { SILENT_MS } from './voter-replacement.ts';
 
 /**
  * Also removes a learner. Confirm the leadership first.
- * Rejects with VOTER_NOT_FOUND, with INVALID_REQUEST if the voter runs, or with NOT_CONTROLLER.
+ * Rejects with VOTER_NOT_FOUND, with INVALID_REQUEST if the voter runs or is one of the last two, or with NOT_CONTROLLER.
  */
 export async function removeVoter(quorum: RaftDriver, id: BrokerId): Promise<void> {
   const { configuration, peers, nodeId, isChangePending } = quorum.status();
@@ -21,6 +21,12 @@ export async function removeVoter(quorum: RaftDriver, id: BrokerId): Promise<voi
   if (found === undefined) {
     const voters = configuration.voters.map((voter) => voter.id).join(', ');
     throw new ApiError('VOTER_NOT_FOUND', `node ${id} is not a voter (voters: ${voters})`);
+  }
+  if (found.voter && configuration.voters.length <= 2) {
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `voter ${id} cannot be removed: the quorum has no majority while it is stopped. Add voters first, so that there are at least three`,
+    );
   }
   const peer = peers.find((each) => each.id === id);
   if (id === nodeId || (peer?.responsive === true && peer.silentForMs < SILENT_MS)) {

@@ -283,7 +283,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
         this.#goOnUnproved();
         return;
       }
-      this.#events.onEnd(this.#unproved('it does not support authentication'));
+      this.#events.onEnd(this.#unserved());
     } else {
       this.#events.onEnd(error ?? this.#unproved('it ended the call'));
     }
@@ -334,6 +334,19 @@ class MemberStream<Out, In> implements MessageStream<Out> {
       `${address} has not proved that it holds the cluster's secret: ${why}; check ` +
         'cluster.secret.file on that node',
     );
+  }
+
+  /** A node that is not a controller answers calls to controllers like a node without a secret. */
+  #unserved(): RpcError {
+    const { address } = this.#channel;
+    const why =
+      'either it lacks the role for this call (process.roles), or it has no cluster.secret.file';
+    this.#deps.refusals.warn('a node does not serve a call between members of the cluster', {
+      address,
+      call: this.#method.path,
+      why,
+    });
+    return new RpcError('UNAVAILABLE', `${address} does not serve this call: ${why}`);
   }
 
   #drop(): void {

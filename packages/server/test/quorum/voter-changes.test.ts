@@ -69,6 +69,9 @@ test('only a stopped voter is removed; it is added again when it starts', async 
     const both = await Promise.all([outcome(follower.id), outcome(follower.id)]);
     expect(both).toMatchObject([undefined, { code: 'NOT_CONTROLLER' }]);
     expect(votersOf(leader)).not.toContain(follower.id);
+    expect(await outcome(leader.id)).toMatchObject({
+      message: expect.stringContaining('at least three'),
+    });
     await it.boot(follower.id);
     await it.until('it votes again', () => votersOf(leader).includes(follower.id));
   });
