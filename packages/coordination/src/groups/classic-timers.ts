@@ -1,4 +1,5 @@
 /** What classic groups wait for. */
+import { isMutated } from '@relevo/base/mutations';
 import { DeadlineQueue } from '../deadline-queue.ts';
 
 /** If a deadline is noticed this late, the process was paused and could hear nobody. */
@@ -38,7 +39,7 @@ export class ClassicTimers {
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
       // A deadline that is only put off would still look late at the next call.
-      this.#deadlines.clear();
+      if (!isMutated('late-timers-stay-late')) this.#deadlines.clear();
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;
     }

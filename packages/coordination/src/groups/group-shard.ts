@@ -6,6 +6,7 @@
  *            ├─ ShareGroups      the members of queues
  *            └─ GroupOffsets     up to where
  */
+import { isMutated } from '@relevo/base/mutations';
 import { ApiError } from '@relevo/base/errors';
 import { recordType } from '@relevo/kafka/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
@@ -282,12 +283,13 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   /** A member that got old offsets would process records again, and the new coordinator would accept its commit. */
   needsLatest({ kind }: GroupRequest): boolean {
+    if (isMutated('replaced-coordinator-answers')) return false;
     return kind === 'fetchOffsets' || kind === 'describeGroup';
   }
 
   /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */
   needsAllWritten({ kind }: GroupRequest): boolean {
-    return kind === 'syncGroup';
+    return kind === 'syncGroup' && !isMutated('assignment-unwritten');
   }
 
   tick(now: Now): GroupDecision {

@@ -21,6 +21,11 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'silent-member': { settings: { 'offsets.topic.num.partitions': '1' }, run: silentMember },
   'lost-answer': { hasOneVoter: true, run: lostAnswer },
   'deleted-offsets': { hasOneVoter: true, run: deletedOffsets },
+  'earlier-log-start': {
+    hasOneVoter: true,
+    settings: { 'log.retention.check.interval.ms': '100' },
+    run: earlierLogStart,
+  },
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
 };
 
@@ -121,6 +126,36 @@ async function deletedOffsets(drill: Drill): Promise<void> {
     }
   };
   await Promise.all([sent, drill.within('the consumer gets a record', read())]);
+}
+
+/** The leader refuses a deleted offset, and dies. Its successor still has older records. The consumer must not go back (C2). */
+async function earlierLogStart(drill: Drill): Promise<void> {
+  const { world, client, prng } = drill;
+  drill.reconfigure(2, { 'log.retention.check.interval.ms': '60000' });
+  await drill.kill(2);
+  await drill.boot(2);
+  await drill.createTopic([1, 2, 0]);
+  await drill.send();
+  await world.sleep(100);
+  // The successor hears nothing of the deletion.
+  drill.cut(1, 2);
+  await client.admin.alterTopicConfig({ topic: TOPIC, set: { 'retention.ms': 100 } });
+  await world.sleep(300);
+  await client.admin.alterTopicConfig({ topic: TOPIC, unset: ['retention.ms'] });
+  const consumer = client.consumer({
+    partitions: [{ topic: TOPIC, partition: 0, from: { offset: 1 } }],
+    onOutOfRange: 'earliest',
+  });
+  const read = async (): Promise<void> => {
+    for await (const { offset } of consumer)
+      return check(offset > 0, 'nonmonotonic-poll: got offset 0, but 1 was next');
+  };
+  const failOver = async (): Promise<void> => {
+    await world.sleep(prng.between(0, 100));
+    await drill.kill(1);
+    await drill.send();
+  };
+  await Promise.all([failOver(), drill.within('the consumer gets a record', read())]);
 }
 
 /** A record must not get a receipt if a part of it is not written. */

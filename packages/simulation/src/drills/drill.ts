@@ -51,6 +51,7 @@ export class Drill {
   readonly #parts = new Map<number, BrokerParts>();
   /** Broker epochs whose disks are gone. The controller learns that at the next registration. */
   readonly #wiped = new Set<number>();
+  readonly #changedSettings = new Map<number, Readonly<Record<string, string>>>();
   #client: Relevo | undefined;
   #producer: Producer | undefined;
   #acknowledgedEnd = 0;
@@ -71,6 +72,7 @@ export class Drill {
           'process.roles': id === 0 ? 'broker,controller' : 'broker',
         }),
         ...script.settings,
+        ...this.#changedSettings.get(id),
       }),
       components: (id, _, parts) => {
         this.#parts.set(id, parts);
@@ -92,7 +94,12 @@ export class Drill {
 
   /** In the newest metadata that any node has. */
   get partition(): PartitionState {
-    return this.#image().topicsByName.get(TOPIC)?.partitions[0] ?? NO_PARTITION;
+    return this.partitionOf(TOPIC);
+  }
+
+  /** The same for the first partition of any topic. */
+  partitionOf(topic: string): PartitionState {
+    return this.#image().topicsByName.get(topic)?.partitions[0] ?? NO_PARTITION;
   }
 
   parts(id: number): BrokerParts {
@@ -127,6 +134,12 @@ export class Drill {
     );
   }
 
+  /** Takes effect at the next start of the broker. */
+  reconfigure(id: number, settings: Readonly<Record<string, string>>): void {
+    this.#changedSettings.set(id, settings);
+    this.cluster.reconfigure(id);
+  }
+
   kill(id: number): Promise<void> {
     return this.cluster.process(id).kill({ unsynced: this.prng.pick(['keep', 'lose']) });
   }
@@ -151,6 +164,15 @@ export class Drill {
     this.world.note('fault', hostOf(id), 'the disk is wiped');
     this.cluster.process(id).disk.wipe();
     this.#wiped.add(defined(this.#image().brokers.get(brokerId(id)), `broker ${id}`).epoch);
+  }
+
+  /** The disk of a broker that is down loses all but the first batch, without a trace. P6 is not watched any more. */
+  shortenLog(id: number): void {
+    this.world.note('fault', hostOf(id), 'the log loses all but its first batch');
+    this.#mayLoseRecords = true;
+    const { disk, dataDir } = defined(this.cluster.replicas()[id], `broker ${id}`);
+    const { file, bytes } = defined(storedBatches(disk, dataDir, `${TOPIC}-0`)[0], 'a batch');
+    disk.shorten(`${dataDir}/${TOPIC}-0/${file}`, bytes.length);
   }
 
   /** Creates the topic, and sends a few records. The first replica leads. */

@@ -9,6 +9,7 @@ import { World } from '../world.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
+import { GROUP_DRILLS } from './group-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 
@@ -16,6 +17,7 @@ export const DRILLS: Readonly<Record<string, DrillScript>> = {
   ...REPLICATION_DRILLS,
   ...QUORUM_DRILLS,
   ...CLIENT_DRILLS,
+  ...GROUP_DRILLS,
 };
 
 /** Slower than `World.until` polls, so that a script can act while a message is on its way. */

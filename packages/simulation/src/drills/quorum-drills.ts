@@ -1,6 +1,7 @@
 /** Drills of the controllers' quorum. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { addressOf } from '../simulated-cluster.ts';
 import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -13,6 +14,7 @@ export const QUORUM_DRILLS: Readonly<Record<string, DrillScript>> = {
   'frozen-controller': { run: frozenController },
   'slow-first-commit': { run: slowFirstCommit },
   'unaware-voter': { run: unawareVoter },
+  'unlisted-leader': { run: unlistedLeader },
   'unsynced-majority': { run: unsyncedMajority },
   'snapshot-restart': { snapshotEntries: 4, run: snapshotRestart },
   'early-internal-topic': { hasOneVoter: true, booted: [0, 1], run: earlyInternalTopic },
@@ -41,6 +43,20 @@ async function deafVoter(drill: Drill): Promise<void> {
   mend();
   await drill.world.sleep(CUT_MS);
   check(drill.quorum(leader).term === term, `needless-election: node ${deaf} ended term ${term}`);
+}
+
+/** An operator has deleted a voter from the settings of the others, but it still votes. It becomes the leader. */
+async function unlistedLeader(drill: Drill): Promise<void> {
+  await drill.createTopic([0, 1, 2]);
+  const [leader, ...others] = drill.roles();
+  const voters = others.map((id) => `${id}@${addressOf(id)}`).join();
+  for (const id of others) {
+    drill.reconfigure(id, { 'controller.quorum.voters': voters });
+    await drill.kill(id);
+    await drill.boot(id);
+  }
+  drill.world.note('phase', 'scenario', `node ${leader} is not listed any more`);
+  await drill.untilWhole();
 }
 
 /** The leader goes silent, so the others need a timeout and a pre-vote to replace it. */

@@ -22,6 +22,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
   },
   'all-replicas-down': { hasOneVoter: true, run: allReplicasDown },
   'gave-way': { hasOneVoter: true, run: gaveWay },
+  'two-short-logs': { run: twoShortLogs },
   'hand-back': {
     hasOneVoter: true,
     settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
@@ -148,6 +149,30 @@ async function gaveWay(drill: Drill): Promise<void> {
   await drill.boot(1);
   check(drill.partition.leader !== -1, 'liveness: the only intact replica does not lead');
   await sent;
+  await drill.untilWhole();
+}
+
+/** After a restart of all brokers, the two that have lost records meet first. A producer is waiting. */
+async function twoShortLogs(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  await drill.createTopic([1, 2, 0]);
+  await drill.send(3);
+  const { acknowledged } = drill;
+  for (const id of cluster.ids) await drill.kill(id);
+  for (const id of [1, 2]) drill.shortenLog(id);
+  // Without a sequence number, which the short logs would refuse.
+  const sent = drill.client.producer({ idempotent: false }).send({ topic: TOPIC, value: 'new' });
+  const outcome = sent.then(
+    ({ offset }) => offset,
+    () => Infinity,
+  );
+  await drill.boot(1, 2);
+  await world.sleep(200);
+  await drill.boot(0);
+  const offset = await drill.within('the record has an outcome', outcome);
+  await world.sleep(2_000);
+  const isKept = offset >= acknowledged && cluster.ids.every((id) => drill.hasAll(id));
+  check(isKept, 'lost-write: the intact replica has followed those with short logs');
   await drill.untilWhole();
 }
 

@@ -1,0 +1,89 @@
+/** Drills of group coordinators, with members of the classic protocol. */
+import { KAFKA_SETTINGS, KafkaClients } from '../kafka/kafka-clients.ts';
+import { KafkaGroup } from '../kafka/kafka-group.ts';
+import { TOPIC } from '../workload.ts';
+import { check } from './drill.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+const OFFSETS = '__consumer_offsets';
+const SETTINGS = {
+  ...KAFKA_SETTINGS,
+  'offsets.topic.num.partitions': '1',
+  'group.initial.rebalance.delay.ms': '500',
+};
+
+export const GROUP_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'unaware-coordinator': { settings: SETTINGS, run: unawareCoordinator },
+  'late-rebalance': {
+    settings: {
+      ...SETTINGS,
+      'broker.session.timeout.ms': '1000',
+      'group.initial.rebalance.delay.ms': '1500',
+    },
+    run: lateRebalance,
+  },
+  'unwritten-assignment': {
+    settings: { ...SETTINGS, 'min.insync.replicas': '3' },
+    run: unwrittenAssignment,
+  },
+};
+
+/** Two clients of one group that know its coordinator. The group has committed offset 1. */
+async function connectTwo(drill: Drill): Promise<readonly [KafkaGroup, KafkaGroup]> {
+  await drill.createTopic([0, 1, 2]);
+  const clients = await KafkaClients.start(drill.world);
+  const connect = async (name: string): Promise<KafkaGroup> => {
+    const timeouts = { sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 10_000 };
+    const client = clients.connect(name, { requestTimeoutsMs: [5_000] });
+    const group = new KafkaGroup(client, { group: 'billing', topic: TOPIC, ...timeouts });
+    await commit(drill, group, 1);
+    return group;
+  };
+  return [await connect('one'), await connect('other')];
+}
+
+function commit(drill: Drill, group: KafkaGroup, offset: number): Promise<void> {
+  const repeat = async (): Promise<void> => {
+    while ((await group.commit(new Map([[0, offset]]))).length === 0) await drill.world.sleep(100);
+  };
+  return drill.within(`offset ${offset} is committed`, repeat());
+}
+
+/** A coordinator with a full disk resigns, and cannot store the metadata that names its successor (P7). */
+async function unawareCoordinator(drill: Drill): Promise<void> {
+  const [one, other] = await connectTwo(drill);
+  const old = drill.partitionOf(OFFSETS).leader;
+  const { disk } = drill.cluster.process(old);
+  drill.world.note('fault', `broker-${old}`, 'the disk is full');
+  disk.capacityBytes = disk.usedBytes;
+  await commit(drill, other, 2);
+  const offsets = await one.committed([0]);
+  check(offsets?.get(0) !== 1, 'P7: a replaced coordinator has returned an old offset');
+}
+
+/** The coordinator has no lease until long after the deadline of a rebalance. The rebalance must still end. */
+async function lateRebalance(drill: Drill): Promise<void> {
+  const [member] = await connectTwo(drill);
+  const join = async (): Promise<void> => {
+    while ((await member.join()) === undefined) await drill.world.sleep(10);
+  };
+  const joined = join();
+  await drill.world.sleep(200);
+  // Without a quorum, nobody replaces the coordinator.
+  const cuts = drill.cluster.ids.map((id) => drill.cut(id, (id + 1) % 3));
+  await drill.world.sleep(4_000);
+  for (const mend of cuts) mend();
+  await drill.within('the rebalance ends', joined);
+}
+
+/** The coordinator cannot write. Its successor would not know an assignment that it hands out now (G1). */
+async function unwrittenAssignment(drill: Drill): Promise<void> {
+  const members = await connectTwo(drill);
+  await drill.kill((drill.partitionOf(OFFSETS).leader + 1) % 3);
+  await drill.until('it is out of sync', () => drill.partitionOf(OFFSETS).isr.length < 3);
+  const join = async (member: KafkaGroup): Promise<void> => {
+    for (let attempt = 0; attempt < 3; attempt++)
+      check((await member.join()) === undefined, 'G1: a member got an unwritten assignment');
+  };
+  await Promise.all(members.map(join));
+}
