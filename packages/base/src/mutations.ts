@@ -123,8 +123,10 @@ export type Mutation =
   | 'tombstones-wait-for-nobody'
   | 'truncated-to-watermark'
   | 'truncation-untold'
+  | 'unconfirmed-leader-admits'
   | 'unconfirmed-leader-appends'
   | 'unconfirmed-leader-confirms'
+  | 'unconfirmed-leader-diverges'
   | 'unfenced-unaware'
   | 'unfinished-records-committed'
   | 'unknown-fields-dropped'
@@ -316,10 +318,14 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'truncated-to-watermark':
     'a follower truncates its log to its high watermark before it subscribes',
   'truncation-untold': 'a consumer is not told that records it has read are no longer in the log',
+  'unconfirmed-leader-admits':
+    'a restarted leader that has lost records adds an outdated follower to the in-sync set',
   'unconfirmed-leader-appends':
     'a restarted leader appends before it has compared its log with the in-sync replicas',
   'unconfirmed-leader-confirms':
     'a follower trusts its log because it equals that of a leader that has lost records too',
+  'unconfirmed-leader-diverges':
+    'a restarted leader that has lost records tells a consumer that they are gone',
   'unfenced-unaware': 'a broker is unfenced before it knows that it was fenced',
   'unfinished-records-committed': 'a consumer commits records that are still being processed',
   'unknown-fields-dropped': 'a producer drops unknown fields of a record and sends the rest',

@@ -342,9 +342,13 @@ export class LeaderReplica {
 
   /**
    * The in-sync set change that is needed now, if any and if none is pending. The result is pending
-   * from this call on, until `isrOutcome` or `applyState` ends it.
+   * from this call on, until `isrOutcome` or `applyState` ends it. `admits`: who may join; default: any replica.
    */
-  proposeIsr(brokers: BrokerViews, nowMs: number): IsrProposal | undefined {
+  proposeIsr(
+    brokers: BrokerViews,
+    nowMs: number,
+    admits: 'any' | 'peers' = 'any',
+  ): IsrProposal | undefined {
     if (this.#pending !== undefined || nowMs < this.#proposeNotBeforeMs) return undefined;
     const joining: BrokerId[] = [];
     const leaving: BrokerId[] = [];
@@ -352,7 +356,8 @@ export class LeaderReplica {
       if (follower.inSync) {
         if (this.#isLagging(follower, brokers, nowMs)) leaving.push(follower.brokerId);
       } else if (this.#mayJoin(follower, brokers)) {
-        joining.push(follower.brokerId);
+        if (admits === 'any' || this.#elr.includes(follower.brokerId))
+          joining.push(follower.brokerId);
       }
     }
     // Proposing the same set increments the partition epoch, so older proposals can no longer be

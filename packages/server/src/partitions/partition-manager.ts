@@ -476,7 +476,11 @@ export class PartitionManager implements PartitionIo {
   #reviewIsr(partition: Partition): void {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#closed) return;
-    const proposal = replica.proposeIsr(this.#brokerView, this.#deps.clock.monotonicMs());
+    const proposal = replica.proposeIsr(
+      this.#brokerView,
+      this.#deps.clock.monotonicMs(),
+      partition.admits,
+    );
     if (proposal !== undefined) this.#proposals.propose(partition, replica, proposal);
   }
 

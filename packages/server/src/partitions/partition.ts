@@ -103,10 +103,11 @@ export interface PartitionDeps {
 export class LeaderRole {
   readonly replica: LeaderReplica;
   /**
-   * Where the log ended when the leadership began, if no leader has confirmed it since the broker
-   * started. A disk may have lost the end without a trace.
+   * Where the log ended when the leadership began, if it was not confirmed then (`Partition.isConfirmed`).
+   * A disk may have lost the end without a trace.
    */
   readonly unconfirmed: StatedPosition | undefined;
+  readonly sinceMs: number;
   /** acks=all: waiting for the high watermark. */
   readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
   /** acks=1 and 0: waiting for the local sync. */
@@ -122,8 +123,9 @@ export class LeaderRole {
   /** When it last asked to resign, if that may still take effect. */
   resignedMs?: number | undefined;
 
-  constructor(replica: LeaderReplica, unconfirmed: StatedPosition | undefined) {
+  constructor(replica: LeaderReplica, unconfirmed: StatedPosition | undefined, sinceMs: number) {
     this.replica = replica;
+    this.sinceMs = sinceMs;
     this.unconfirmed = unconfirmed;
   }
 }
@@ -142,6 +144,8 @@ export interface PartitionIdentity {
 const ZERO = 0 as Offset;
 /** How long a replica with a shorter log waits for the longer one to lead. */
 const TAKE_OVER_MS = 10_000;
+/** How long an unconfirmed leader waits for its peers before other replicas may replace them. */
+const PEERS_MS = 10_000;
 /**
  * Stands for the unknown size of the records between high watermark and log end when a leader
  * starts.
@@ -323,7 +327,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       },
       this.#deps.clock.monotonicMs(),
     );
-    this.#leader = new LeaderRole(replica, unconfirmed);
+    this.#leader = new LeaderRole(replica, unconfirmed, this.#deps.clock.monotonicMs());
     if (log.logEndOffset > this.#highWatermark) {
       this.#leader.uncommitted.add(log.logEndOffset, Infinity, UNKNOWN_BYTES);
     }
@@ -447,6 +451,17 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get awaitsPeers(): boolean {
     const isWaiting = !this.#isConfirmed && this.#leader?.replica.hasHeardInSync === false;
     return isWaiting && !isMutated('unconfirmed-leader-appends');
+  }
+
+  /**
+   * Who may join the in-sync set. An outdated follower that has caught up with a short log would displace the peers
+   * that have the rest. But they may never come back, so the wait is limited.
+   */
+  get admits(): 'any' | 'peers' {
+    if (this.#isConfirmed || isMutated('unconfirmed-leader-admits')) return 'any';
+    return this.#deps.clock.monotonicMs() < (this.#leader?.sinceMs ?? 0) + PEERS_MS
+      ? 'peers'
+      : 'any';
   }
 
   /** A follower has subscribed, or the peers have changed. */

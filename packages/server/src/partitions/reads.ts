@@ -104,6 +104,9 @@ export class Reads {
       const from = this.#divergence(partition, options);
       if (from !== undefined) {
         this.#assertCertain(partition);
+        // It may be this log that has lost the records.
+        if (!partition.isConfirmed && !isMutated('unconfirmed-leader-diverges'))
+          assertKnowsLatest(partition);
         return {
           kind: 'diverging',
           from,
