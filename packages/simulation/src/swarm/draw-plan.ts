@@ -5,6 +5,7 @@ import type { LoadPlan, TopicPlan } from '../scenarios/hostile-plan.ts';
 import { PROFILES } from './profiles.ts';
 import type { ProfileName } from './profiles.ts';
 import {
+  FIVE_NODES,
   LAYOUTS,
   RECORDED_LAYOUT,
   VOTER_CHANGES,
@@ -63,15 +64,19 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
   const voters = prng.split('voters');
   if (voters.chance(profile.voterChanges ?? 0)) steps.push(...drawVoterChanges(voters, steps));
-  const { isUpgrade = false } = profile;
-  if (isUpgrade) steps.unshift({ kind: 'rollingUpgrade', atMs: 0, lastsMs: 0, node: 0, seed: 0 });
+  const { isUpgrade = false, damagesTwo = false } = profile;
+  const added = { atMs: 0, lastsMs: 50, node: 0, seed: 0 };
+  if (isUpgrade) steps.unshift({ ...added, kind: 'rollingUpgrade' });
+  if (damagesTwo && prng.chance(0.5))
+    steps.push({ ...added, kind: 'damagedRestart', atMs: prng.integer(0, durationMs) });
   steps.sort((one, other) => one.atMs - other.atMs);
-  const layout = isUpgrade
-    ? RECORDED_LAYOUT
-    : prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
+  const drawnLayout = prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
+  const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
+  const damage = damagesTwo ? { damagedMax: 2 } : {};
   const isWild = prng.chance(0.3);
   return {
     ...layout,
+    ...damage,
     durationMs,
     network: {
       minMs: 0.05,
@@ -91,7 +96,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     settings: drawSettings(prng.split('settings')),
     load: drawLoad(prng.split('load')),
     topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
-      drawReplicatedTopic(prng, { ...layout, steps }),
+      drawReplicatedTopic(prng, { ...layout, ...damage, steps }),
     ),
     workloads,
     steps,
@@ -99,11 +104,16 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   };
 }
 
-/** If the plan destroys data, each acknowledged record must have two copies. */
+/** If the plan destroys data, each acknowledged record must have a copy on a node that is not damaged. */
 export function drawReplicatedTopic(
   prng: Prng,
-  { brokers, steps }: Pick<SwarmPlan, 'brokers' | 'steps'>,
+  { brokers, steps, damagedMax = 1 }: Pick<SwarmPlan, 'brokers' | 'steps' | 'damagedMax'>,
 ): TopicPlan {
+  if (damagedMax > 1) {
+    const topic = drawTopic(prng);
+    const config = { ...topic.config, 'min.insync.replicas': damagedMax + 1 };
+    return { partitions: topic.partitions, replicationFactor: 2 * damagedMax + 1, config };
+  }
   const copiesMin = steps.some(({ kind }) => isDamage(kind)) ? 2 : 1;
   const replicationFactor = Math.min(brokers, prng.integer(copiesMin, 5));
   const minInSync = Math.min(replicationFactor, prng.pick([copiesMin, 2, 2, 3]));

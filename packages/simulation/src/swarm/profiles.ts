@@ -8,6 +8,7 @@ export type ProfileName =
   | 'quorum'
   | 'voters'
   | 'disks'
+  | 'minority'
   | 'power-cuts'
   | 'admin'
   | 'upgrades'
@@ -28,6 +29,8 @@ export interface Profile {
   readonly voterChanges?: number;
   /** Whether the nodes start on recorded data directories, and are upgraded. Default: false. */
   readonly isUpgrade?: boolean;
+  /** Whether two of five nodes may be damaged, instead of one. All topics then have five replicas. Default: false. */
+  readonly damagesTwo?: boolean;
   /** Default: a few seconds. */
   readonly durationMs?: number;
 }
@@ -71,6 +74,12 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'records on slow, full, failing and damaged disks',
     kinds: [...DISK_FAULTS, ...DAMAGE, 'powerCut', 'powerCutAll'],
     workloads: RECORDS,
+  },
+  minority: {
+    description: 'records with five replicas, while two nodes are damaged',
+    kinds: [...DAMAGE, 'damagedRestart', 'kill', 'powerCut', 'powerCutAll', 'isolate', 'slowDisk'],
+    workloads: RECORDS,
+    damagesTwo: true,
   },
   'power-cuts': {
     description: 'records, while the whole cluster loses power',

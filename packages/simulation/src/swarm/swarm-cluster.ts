@@ -51,7 +51,7 @@ export class SwarmCluster {
   readonly #count: (what: string) => void;
   /** By node: how many steps keep it down. */
   readonly #holds = new Map<number, number>();
-  #failedStarts = 0;
+  readonly #failedStarts = new Map<number, number>();
 
   constructor(world: World, plan: SwarmPlan, count: (what: string) => void) {
     const ids = Array.from({ length: plan.nodes }, (_, id) => id);
@@ -78,7 +78,7 @@ export class SwarmCluster {
     });
     this.cluster = this.observed.cluster;
     this.observed.absent.add(this.spare).add(this.spareVoter);
-    this.monitor = new Monitor(world, this.observed, count);
+    this.monitor = new Monitor(world, this.observed, plan.damagedMax ?? 1, count);
   }
 
   get members(): number[] {
@@ -189,15 +189,16 @@ export class SwarmCluster {
   async #onEnded(id: number, reason: string): Promise<void> {
     // The node may exit a moment after its disk has got room again.
     const isFailing = this.failing.has(id) || reason.includes('no room for');
-    if (!isFailing && this.monitor.damage.node !== id)
+    if (!isFailing && !this.monitor.damage.has(id))
       throw new Error(`node-failed: node ${id} has failed, but its disk is intact: ${reason}`);
     this.#world.note('ended', hostOf(id), reason);
     await this.keepDown(id, async () => {
       await this.cluster.process(id).kill({ unsynced: 'keep' });
       await this.#world.sleep(RESTART_MS);
-      if (!reason.includes('older copy') && (isFailing || ++this.#failedStarts < STARTS_MAX))
-        return;
-      this.#failedStarts = 0;
+      const starts = (this.#failedStarts.get(id) ?? 0) + (isFailing ? 0 : 1);
+      this.#failedStarts.set(id, starts);
+      if (!reason.includes('older copy') && starts < STARTS_MAX) return;
+      this.#failedStarts.delete(id);
       this.#count(`operator wipes a disk: ${shortened(reason)}`);
       this.wipe(id);
     });

@@ -26,7 +26,7 @@ export const NETWORK_FAULTS = [
   'brokenConnections',
 ] as const;
 export const DISK_FAULTS = ['slowDisk', 'hungDisk', 'fullDisk'] as const;
-/** These destroy data. In one run they all hit the same node, so an intact copy always remains. */
+/** These destroy data. In one run they hit at most `damagedMax` nodes, so an intact copy always remains. */
 export const DAMAGE = [
   'bitFlip',
   'zeroedSector',
@@ -85,7 +85,7 @@ export const WORKLOADS = [
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number];
-export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number];
+export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart';
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
 export type StepKind = ProcessFault | NetworkFault | DiskFault | Operation | VoterChange;
@@ -130,6 +130,8 @@ export interface SwarmPlan extends Layout {
   /** At most one of `transactions` and `queues`: the checkers of each expect only their own transactions. */
   readonly workloads: readonly WorkloadName[];
   readonly steps: readonly Step[];
+  /** How many nodes the faults may damage. Default: 1. */
+  readonly damagedMax?: number;
   /** The nodes start on recorded data directories: which ones, modulo their number. Needs `RECORDED_LAYOUT`. */
   readonly recording?: number;
 }
@@ -145,10 +147,13 @@ export const LAYOUTS: readonly Layout[] = [
   { nodes: 7, brokers: 7, voters: 7 },
 ];
 
+/** Any two of these nodes are a minority. */
+export const FIVE_NODES: Layout = { nodes: 5, brokers: 5, voters: 5 };
 /** The recordings are from the nodes 1 to 3. */
 export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
 
-export const isDamage = (kind: StepKind): boolean => DAMAGE.some((each) => each === kind);
+export const isDamage = (kind: StepKind): boolean =>
+  kind === 'damagedRestart' || DAMAGE.some((each) => each === kind);
 
 export const isVoterChange = (kind: StepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
@@ -158,9 +163,10 @@ export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
 
 /** The same plan on fewer nodes, smallest first. */
 export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>
-  LAYOUTS.filter(({ nodes }) => nodes < plan.nodes && plan.recording === undefined).map(
-    (layout) => ({ ...plan, ...layout }),
-  );
+  LAYOUTS.filter(
+    ({ nodes }) =>
+      nodes < plan.nodes && plan.recording === undefined && plan.damagedMax === undefined,
+  ).map((layout) => ({ ...plan, ...layout }));
 
 export const describeLayout = ({ nodes, brokers, voters }: Layout): string =>
   `${nodes} nodes (${brokers} brokers, ${voters} voters)`;

@@ -22,12 +22,17 @@ export class Monitor {
   readonly #observed: ObservedCluster;
   #hasTruncated = false;
 
-  constructor(world: World, observed: ObservedCluster, count: (what: string) => void) {
+  constructor(
+    world: World,
+    observed: ObservedCluster,
+    damagedMax: number,
+    count: (what: string) => void,
+  ) {
     const replicas = observed.cluster.replicas();
     const ids = new Map(observed.cluster.ids.map((id) => [hostOf(id), id]));
     this.#world = world;
     this.#observed = observed;
-    this.damage = new Damage(observed.injured);
+    this.damage = new Damage(observed.injured, damagedMax);
     this.quorum = new QuorumChecker(replicas, this.damage);
     this.partitions = new PartitionChecker({
       replicas,
@@ -72,7 +77,7 @@ export class Monitor {
   #afterEvent(id: number): void {
     const view = this.#observed.cluster.node(id)?.quorum();
     if (view !== undefined) this.#report(this.quorum.viewed(id, view));
-    if (this.damage.isOlderCopy && id === this.damage.node && this.#observed.serves(id))
+    if (this.damage.olderCopies.has(id) && this.#observed.serves(id))
       this.#report([`L6: broker ${id} serves with an older copy of its data directory`]);
     if (!this.#hasTruncated) return;
     this.#hasTruncated = false;

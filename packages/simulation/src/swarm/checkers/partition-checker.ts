@@ -79,7 +79,7 @@ export class PartitionChecker {
           `${broker} ${place}`,
           new Uint8Array(bytes.subarray(at, at + sizeInBytes)),
         );
-      else if (broker !== this.#deps.damage.node)
+      else if (!this.#deps.damage.has(broker))
         yield `L5: broker ${broker} has copied the damaged batch ${place}`;
     }
   }

@@ -57,7 +57,7 @@ export class QuorumChecker {
     if (term !== known?.term && !this.#electorates.has(`${node}/${term}`))
       this.#electorates.set(`${node}/${term}`, votersOf(view));
     // A damaged voter starts again with a new identity. One that has stopped reports term 0.
-    if (node !== this.#damage.node && term > 0) {
+    if (!this.#damage.has(node) && term > 0) {
       if (term < before.term)
         yield `K1: the term of node ${node} fell from ${before.term} to ${term}`;
       if (committedIndex < before.committedIndex)
@@ -128,12 +128,10 @@ export class QuorumChecker {
   }
 
   #intact(voters: readonly number[]): ReplicaOnDisk[] {
-    return this.#disks.filter(
-      ({ broker }) => voters.includes(broker) && broker !== this.#damage.node,
-    );
+    return this.#disks.filter(({ broker }) => voters.includes(broker) && !this.#damage.has(broker));
   }
 
-  /** The damaged voter may have been part of the majority. */
+  /** The damaged voters may have been part of the majority. */
   #isMajority(intact: number, voters: readonly number[]): boolean {
     return intact + voters.length - this.#intact(voters).length > voters.length / 2;
   }

@@ -1,4 +1,6 @@
 /** Slow, hung and full disks, and the faults that destroy data. */
+import { partitionName } from '@relevo/base/ids';
+import { directoryOf, storedBatches } from '../../replica-checker.ts';
 import { drawSync, injureFile, loseDirectory } from '../../scenarios/hostile-disk.ts';
 import type { FileInjury } from '../../scenarios/hostile-disk.ts';
 import { hostOf } from '../../simulated-cluster.ts';
@@ -45,6 +47,7 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
   // The quorum removes a wiped voter, and adds it again with its new identity.
   wipedDisk: damage((context) => atRest(context, () => context.nodes.wipe(context.id))),
   olderDisk: damage(restoreOlderDisk),
+  damagedRestart: exclusive('restart', 'cluster', damagedRestart),
   failingSync: errors((disk, { prng }) => disk.fail({ operation: 'datasync', ...drawSync(prng) })),
   failingReads: errors((disk, { prng }) => (disk.errorRates.read = prng.pick([0.02, 0.5]))),
   failingWrites: errors((disk, { prng }) => (disk.errorRates.write = prng.pick([0.02, 0.5]))),
@@ -53,8 +56,8 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
 function damage(action: Action): Action {
   return exclusive('disk', 'node', async (context) => {
     const { monitor, lines } = context.nodes;
-    if (monitor.damage.isOlderCopy) return 'skipped';
-    monitor.damage.node = context.id;
+    if (monitor.damage.olderCopies.has(context.id)) return 'skipped';
+    monitor.damage.add(context.id);
     lines.damaged(hostOf(context.id));
     return action(context);
   });
@@ -106,6 +109,42 @@ async function whileFailing({ nodes, id, wait }: StepContext): Promise<void> {
   nodes.failing.delete(id);
 }
 
+/** All nodes lose power. The first replicas of one partition lose the end of their log, and tend to start first. */
+async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
+  const { world, nodes, plan, topics, prng } = context;
+  if (topics.live.length === 0) return 'skipped';
+  const { name: topic } = prng.pick(topics.live);
+  const name = partitionName(topic, 0);
+  const { damage: damaged, images } = nodes.monitor;
+  const replicas = images.newest.topicsByName.get(topic)?.partitions[0]?.replicas ?? [];
+  const victims = replicas.slice(0, plan.damagedMax ?? 1).map((wanted) => {
+    const id = damaged.target(wanted);
+    damaged.add(id);
+    nodes.lines.damaged(hostOf(id));
+    return id;
+  });
+  const shorten = (id: number): void => {
+    const { disk, dataDir } = nodes.replica(id);
+    if (disk.lookup(directoryOf(dataDir, name)) === undefined) return;
+    const batches = storedBatches(disk, dataDir, name);
+    const last = batches.filter(({ file }) => file === batches.at(-1)?.file);
+    if (last.length === 0) return;
+    const { file, position, baseOffset } = prng.pick(last);
+    // A cut between two batches leaves no trace.
+    disk.shorten(`${directoryOf(dataDir, name)}/${file}`, position + prng.pick([0, 0, 20]));
+    injured({ ...context, id }, `${name} has lost the offsets from ${baseOffset} on`);
+  };
+  const restart = (id: number): Promise<void> => {
+    const wait = async (): Promise<void> => {
+      await context.wait();
+      if (victims.includes(id)) shorten(id);
+      await world.sleep(prng.exponential(victims.includes(id) ? 30 : 300));
+    };
+    return crash({ nodes, id, wait }, { unsynced: 'lose' });
+  };
+  await Promise.all(nodes.members.map(restart));
+}
+
 /** An older copy can only be recognised if the broker has registered again since. */
 async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
   const { world, nodes, plan, id } = context;
@@ -119,6 +158,6 @@ async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void>
   return atRest(context, () => {
     disk.restore(older);
     injured(context, 'the disk was replaced by an older copy');
-    nodes.monitor.damage.isOlderCopy = true;
+    nodes.monitor.damage.olderCopies.add(id);
   });
 }

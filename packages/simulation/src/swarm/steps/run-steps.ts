@@ -52,7 +52,7 @@ async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void
     count(`trigger: ${trigger}`);
     if (prng.chance(0.5)) await world.sleep(prng.exponential(3));
   }
-  const id = isDamage(kind) ? (nodes.monitor.damage.node ?? aim) : aim;
+  const id = isDamage(kind) ? nodes.monitor.damage.target(aim) : aim;
   const category = categoryOf(kind);
   const target = category === 'admin' ? 'scenario' : hostOf(id);
   world.note(category, target, trigger === undefined ? kind : `${kind} at ${trigger}`);
@@ -83,7 +83,7 @@ async function outlastCut({ world, nodes, cuts }: Swarm): Promise<void> {
     if (term !== since.term || following.length < voters.length / 2)
       since = { term, ms: world.nowMs };
     const isDone =
-      world.nowMs - since.ms >= STABLE_MS || voters.some((id) => id === monitor.damage.node);
+      world.nowMs - since.ms >= STABLE_MS || voters.some((id) => monitor.damage.has(id));
     return isDone ? [] : [`the quorum has no stable leader during a one-way cut (term ${term})`];
   });
   world.note('undo', 'network', 'the permanent cut ends');
