@@ -127,6 +127,7 @@ export type Mutation =
   | 'unconfirmed-leader-appends'
   | 'unconfirmed-leader-confirms'
   | 'unconfirmed-leader-diverges'
+  | 'unconfirmed-leader-truncates'
   | 'unfenced-unaware'
   | 'unfinished-records-committed'
   | 'unknown-fields-dropped'
@@ -326,6 +327,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a follower trusts its log because it equals that of a leader that has lost records too',
   'unconfirmed-leader-diverges':
     'a restarted leader that has lost records tells a consumer that they are gone',
+  'unconfirmed-leader-truncates':
+    'a restarted leader that has lost records truncates a follower outside the in-sync sets that has them',
   'unfenced-unaware': 'a broker is unfenced before it knows that it was fenced',
   'unfinished-records-committed': 'a consumer commits records that are still being processed',
   'unknown-fields-dropped': 'a producer drops unknown fields of a record and sends the rest',

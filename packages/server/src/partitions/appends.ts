@@ -371,7 +371,8 @@ export class Appends {
     const { name, log } = partition;
     const { replica } = roleOf(partition);
     const isTooFew = acks === -1 && !replica.hasEnoughInSync;
-    if (!(isTooFew || partition.awaitsPeers) || !log.producers.isNew(header)) return;
+    const mustWait = partition.awaitsPeers && !isMutated('unconfirmed-leader-appends');
+    if (!(isTooFew || mustWait) || !log.producers.isNew(header)) return;
     if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#returning.refused(name, replica.leaderEpoch, header, nowMs);
@@ -414,7 +415,7 @@ export class Appends {
 }
 
 const notHeard = (name: string): string =>
-  `the new leader of ${name} has not heard from all in-sync replicas yet: try again shortly`;
+  `the new leader of ${name} has not heard from all replicas that may have more records yet: try again shortly`;
 
 const notWritten = (code: ErrorCode, message: string): AppendRefusal => ({
   kind: 'refused',

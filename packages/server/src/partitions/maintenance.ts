@@ -17,6 +17,8 @@ import type { PartitionTable } from './partition-table.ts';
 import type { RecordDeletions } from './record-deletions.ts';
 import type { Reconciler } from './reconciler.ts';
 import type { Repairs } from './repairs.ts';
+import { warnOfWait } from './peer-wait.ts';
+import type { WaitNews } from './peer-wait.ts';
 import type { ReplicaReports } from './replica-reports.ts';
 import type { Retention } from './retention.ts';
 import { TurnPace } from './turn-pace.ts';
@@ -129,6 +131,7 @@ export class Maintenance {
       damaged: 0,
     };
     let lag = 0;
+    const waits: Record<WaitNews, string[]> = { extended: [], over: [] };
     for (const partition of table.values()) {
       counts.partitions += 1;
       partition.reviewDamage();
@@ -144,6 +147,8 @@ export class Maintenance {
       if (role === undefined) continue;
       const { replica } = role;
       counts.leaders += 1;
+      const news = partition.peerWait?.takeNews();
+      if (news !== undefined) waits[news].push(partition.name);
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;
       if (isSmall) counts.underReplicated += 1;
@@ -160,6 +165,8 @@ export class Maintenance {
       if (nowMs > (role.resignedMs ?? Infinity) + RESIGNATION_MS) role.resignedMs = undefined;
       if (isSmall || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
     }
+    for (const news of ['extended', 'over'] as const)
+      warnOfWait(this.#deps.logger, news, waits[news]);
     metrics.partitions.set(counts.partitions);
     metrics.leaders.set(counts.leaders);
     metrics.underReplicated.set(counts.underReplicated);

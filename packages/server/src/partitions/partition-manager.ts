@@ -7,6 +7,7 @@
  *       replication server <───────┘    └─────── replication client
  *     (pushes to followers)                     (copies from leaders)
  */
+import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
 import type { BrokerView } from '@relevo/broker/leader-replica';
@@ -193,7 +194,16 @@ export class PartitionManager implements PartitionIo {
       prioritize: (topicId, number) => this.#reconciler.prioritize(topicId, number),
     });
     this.#reads = new Reads(shared);
-    this.#server = new ReplicationServer({ ...shared, brokerEpoch });
+    this.#server = new ReplicationServer({
+      ...shared,
+      brokerEpoch,
+      isUncleanAllowed: ({ topicId }) => {
+        const topic = deps.image().topicsById.get(topicId);
+        return (
+          topic !== undefined && this.#reconciler.settingsOf(topic).uncleanLeaderElectionEnable
+        );
+      },
+    });
     this.#client = new ReplicationClient({ ...shared, brokerEpoch });
     this.#proposals = new IsrProposals(shared);
     this.#reports = new ReplicaReports({
@@ -476,11 +486,9 @@ export class PartitionManager implements PartitionIo {
   #reviewIsr(partition: Partition): void {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#closed) return;
-    const proposal = replica.proposeIsr(
-      this.#brokerView,
-      this.#deps.clock.monotonicMs(),
-      partition.admits,
-    );
+    const admits =
+      partition.awaitsPeers && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
+    const proposal = replica.proposeIsr(this.#brokerView, this.#deps.clock.monotonicMs(), admits);
     if (proposal !== undefined) this.#proposals.propose(partition, replica, proposal);
   }
 

@@ -31,6 +31,7 @@ import type { AppendOutcome, HeldPartition } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import { endOfRecords, isAhead } from './log-ends.ts';
 import type { LoopTurn } from './loop-turn.ts';
+import { PeerWait } from './peer-wait.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
@@ -102,12 +103,8 @@ export interface PartitionDeps {
 
 export class LeaderRole {
   readonly replica: LeaderReplica;
-  /**
-   * Where the log ended when the leadership began, if it was not confirmed then (`Partition.isConfirmed`).
-   * A disk may have lost the end without a trace.
-   */
-  readonly unconfirmed: StatedPosition | undefined;
-  readonly sinceMs: number;
+  /** Undefined: the log was confirmed when the leadership began. */
+  readonly peerWait: PeerWait | undefined;
   /** acks=all: waiting for the high watermark. */
   readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
   /** acks=1 and 0: waiting for the local sync. */
@@ -123,10 +120,9 @@ export class LeaderRole {
   /** When it last asked to resign, if that may still take effect. */
   resignedMs?: number | undefined;
 
-  constructor(replica: LeaderReplica, unconfirmed: StatedPosition | undefined, sinceMs: number) {
+  constructor(replica: LeaderReplica, peerWait: PeerWait | undefined) {
     this.replica = replica;
-    this.sinceMs = sinceMs;
-    this.unconfirmed = unconfirmed;
+    this.peerWait = peerWait;
   }
 }
 
@@ -144,8 +140,6 @@ export interface PartitionIdentity {
 const ZERO = 0 as Offset;
 /** How long a replica with a shorter log waits for the longer one to lead. */
 const TAKE_OVER_MS = 10_000;
-/** How long an unconfirmed leader waits for its peers before other replicas may replace them. */
-const PEERS_MS = 10_000;
 /**
  * Stands for the unknown size of the records between high watermark and log end when a leader
  * starts.
@@ -327,7 +321,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       },
       this.#deps.clock.monotonicMs(),
     );
-    this.#leader = new LeaderRole(replica, unconfirmed, this.#deps.clock.monotonicMs());
+    this.#leader = new LeaderRole(
+      replica,
+      unconfirmed && new PeerWait(this.#deps.clock, replica, unconfirmed),
+    );
     if (log.logEndOffset > this.#highWatermark) {
       this.#leader.uncommitted.add(log.logEndOffset, Infinity, UNKNOWN_BYTES);
     }
@@ -444,24 +441,13 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return this.#isConfirmed;
   }
 
-  /**
-   * Whether appends must wait for the in-sync replicas to subscribe. A follower that copied them would seem to have the
-   * newest log, also if both had lost records.
-   */
-  get awaitsPeers(): boolean {
-    const isWaiting = !this.#isConfirmed && this.#leader?.replica.hasHeardInSync === false;
-    return isWaiting && !isMutated('unconfirmed-leader-appends');
+  /** Undefined unless this replica leads and is unconfirmed. */
+  get peerWait(): PeerWait | undefined {
+    return this.#isConfirmed ? undefined : this.#leader?.peerWait;
   }
 
-  /**
-   * Who may join the in-sync set. An outdated follower that has caught up with a short log would displace the peers
-   * that have the rest. But they may never come back, so the wait is limited.
-   */
-  get admits(): 'any' | 'peers' {
-    if (this.#isConfirmed || isMutated('unconfirmed-leader-admits')) return 'any';
-    return this.#deps.clock.monotonicMs() < (this.#leader?.sinceMs ?? 0) + PEERS_MS
-      ? 'peers'
-      : 'any';
+  get awaitsPeers(): boolean {
+    return this.peerWait?.isOn === true;
   }
 
   /** A follower has subscribed, or the peers have changed. */
@@ -480,10 +466,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    */
   giveWayTo(follower: BrokerId, position: StatedPosition): boolean {
     const role = defined(this.#leader, `leadership of ${this.name}`);
-    const { replica, unconfirmed } = role;
+    const { replica } = role;
+    const unconfirmed = this.peerWait?.end;
     const peers = isMutated('longer-logs-out-of-sync') ? replica.isr : replica.peers;
     if (unconfirmed === undefined || !peers.includes(follower)) return false;
-    if (this.#isConfirmed || !isAhead(position, unconfirmed)) return false;
+    if (!isAhead(position, unconfirmed)) return false;
     // The cluster never had such an epoch there: the follower's log is damaged.
     if (position.lastEpoch >= replica.leaderEpoch) return false;
     if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return false;

@@ -56,6 +56,8 @@ export interface ReplicationServerDeps {
   readonly image: () => ClusterImage;
   readonly brokerEpoch: () => BrokerEpoch;
   readonly reviewIsr: (partition: Partition) => void;
+  /** unclean.leader.election.enable. */
+  readonly isUncleanAllowed: (partition: Partition) => boolean;
   readonly checks: DamageChecks;
   readonly deletions: RecordDeletions;
 }
@@ -339,7 +341,15 @@ export class ReplicationServer {
       session.giveWay(handle, leaderEpoch);
       return;
     }
-    const verdict = judgeFollower(partition, stated, role.replica.peers.includes(session.brokerId));
+    const isPeer = role.replica.peers.includes(session.brokerId);
+    if (
+      !isPeer &&
+      partition.peerWait?.spares(stated, this.#deps.isUncleanAllowed(partition)) === true
+    ) {
+      session.refuse(handle, leaderEpoch, 'LEADER_NOT_AVAILABLE');
+      return;
+    }
+    const verdict = judgeFollower(partition, stated, isPeer);
     switch (verdict.kind) {
       case 'outOfRange':
         session.restartFollower(handle, leaderEpoch, partition);

@@ -55,6 +55,11 @@ const NOBODY: Configuration = makeConfiguration([]);
 
 type State = 'new' | 'running' | 'stopped';
 
+const CLOSED_BECAUSE: Readonly<Partial<Record<State, string>>> = {
+  new: 'the node is starting',
+  stopped: 'the controller on this node has stopped',
+};
+
 export class RaftDriver {
   readonly #deps: RaftDriverDeps;
   readonly #options: RaftDriverOptions;
@@ -112,7 +117,7 @@ export class RaftDriver {
     });
     this.#introductions = new Introductions(deps, options);
     this.#service = new PeerService(options, deps, {
-      closedBecause: () => this.#closedBecause(),
+      closedBecause: () => CLOSED_BECAUSE[this.#state],
       isKnown: (id) => this.addressOf(id) !== undefined,
       problemWith: (message) => this.#problemWith(message),
       onCall: (from) => this.#peers.called(from),
@@ -574,21 +579,10 @@ export class RaftDriver {
     return this.#state === 'stopped';
   }
 
-  #closedBecause(): string | undefined {
-    switch (this.#state) {
-      case 'running':
-        return undefined;
-      case 'new':
-        return 'the node is starting';
-      case 'stopped':
-        return 'the controller on this node has stopped';
-    }
-  }
-
   #running(): RaftNode {
     const core = this.#core;
     if (core !== undefined && this.#state === 'running') return core;
-    throw new ApiError('NOT_CONTROLLER', this.#closedBecause() ?? 'the node is starting');
+    throw new ApiError('NOT_CONTROLLER', CLOSED_BECAUSE[this.#state] ?? 'the node is starting');
   }
 
   #refusal(reason: Refusal): ApiError {

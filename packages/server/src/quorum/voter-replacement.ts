@@ -98,10 +98,12 @@ export class VoterReplacement {
 
   #nextStep(status: RaftStatus, nowMs: number): MembershipChange | undefined {
     const { learners } = status.configuration;
-    const learner = learners.find(
-      ({ id }) => this.#options.voters.some((one) => one.id === id) && answers(status, id, nowMs),
-    );
-    if (learner !== undefined && !this.#isLost(learner)) {
+    // A silent learner may be down, or back with yet another disk. It must not block the next steps.
+    const isReady = ({ id }: Member): boolean =>
+      this.#options.voters.some((one) => one.id === id) &&
+      (answers(status, id, nowMs) || isMutated('lost-learner-stays'));
+    const learner = learners.find(isReady);
+    if (learner !== undefined) {
       this.#newcomers.delete(learner.id);
       return { kind: 'promote', id: learner.id };
     }
@@ -110,13 +112,6 @@ export class VoterReplacement {
       if (step !== undefined) return step;
     }
     return undefined;
-  }
-
-  /** It is back with yet another disk before it ever voted, so it must be replaced too. */
-  #isLost(learner: Member): boolean {
-    const newcomer = this.#newcomers.get(learner.id);
-    if (newcomer === undefined || isMutated('lost-learner-stays')) return false;
-    return !isReplica(learner, newcomer.member);
   }
 
   #stepFor(newcomer: Newcomer, status: RaftStatus, nowMs: number): MembershipChange | undefined {

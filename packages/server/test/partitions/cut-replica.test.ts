@@ -1,3 +1,4 @@
+import { ERRORS } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
 import type { FollowerProgress } from '@relevo/broker/follower-replica';
@@ -208,6 +209,55 @@ describe('after a restart of all brokers, some of which have lost the end of the
         await world.world.sleep(15_000);
         const ends = five.map((id) => world.partition(id, 'orders').logEndOffset);
         expect(ends).toEqual(five.map(() => 100));
+      });
+    },
+  );
+
+  test('a leader that waits for eligible leaders refuses acks=1, until it gives up on them', async () => {
+    const world = new PartitionWorld();
+    await world.run(async () => {
+      const client = await replicated(world, 5, 20);
+      for (const id of ALL) await world.kill(id, 'keep');
+      world.fence(...ALL);
+      await world.boot(1);
+      await inSync(world, [1]);
+      const send = async (): Promise<number> =>
+        (await client.produce(1, 'orders', ['x'], { acks: 1 })).error;
+      expect(await send()).toBe(ERRORS.NOT_ENOUGH_REPLICAS.number);
+      await world.world.sleep(10_500);
+      expect(await send()).toBe(0);
+      const warnings = events(world, 1).filter((event) => event.startsWith('leading without'));
+      expect(warnings).toHaveLength(1);
+    });
+  });
+
+  test.each([
+    { config: {}, end: 100 },
+    { config: { 'unclean.leader.election.enable': 'true' }, end: 20 },
+  ])(
+    'a follower outside the sets has more, and the eligible leader is away for long: $config',
+    async ({ config, end }) => {
+      const world = new PartitionWorld();
+      await world.run(async () => {
+        await world.boot(...ALL);
+        world.createTopic('orders', [[...ALL]], config);
+        await leading(world, 1);
+        const client = await world.client();
+        for (let at = 0; at < 5; at++) await client.produce(1, 'orders', values(20));
+        for (const id of ALL) await world.kill(id, 'keep');
+        world.fence(3);
+        world.fence(1, 2);
+        keepBatches(world, 1, 1);
+        await world.boot(1);
+        await leading(world, 1);
+        await world.boot(3);
+        await world.world.sleep(30_000);
+        expect(events(world, 1).some((event) => event.startsWith('refusing writes'))).toBe(
+          end === 100,
+        );
+        await world.boot(2);
+        await whole(world);
+        for (const id of ALL) expect(world.partition(id, 'orders').logEndOffset).toBe(end);
       });
     },
   );

@@ -557,8 +557,8 @@ export interface LeaderPart {
   readonly leaderEpoch: number;
   /**
    * NONE, or why the subscription was refused or has ended: NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH,
-   * UNKNOWN_LEADER_EPOCH (retry shortly), UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE (copy again from
-   * log_start_offset), STALE_BROKER_EPOCH, STORAGE_ERROR.
+   * UNKNOWN_LEADER_EPOCH and LEADER_NOT_AVAILABLE (retry shortly), UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE (copy
+   * again from log_start_offset), STALE_BROKER_EPOCH, STORAGE_ERROR.
    */
   readonly error: number;
   readonly highWatermark: number;
