@@ -23,6 +23,10 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
   'all-replicas-down': { hasOneVoter: true, run: allReplicasDown },
   'gave-way': { hasOneVoter: true, run: gaveWay },
   'two-short-logs': { run: twoShortLogs },
+  'longer-outsider': { run: (drill) => withOutsider(drill, { shortened: [1], awayMs: 15_000 }) },
+  'outdated-outsider': {
+    run: (drill) => withOutsider(drill, { shortened: [0, 1], awayMs: 4_000 }),
+  },
   'hand-back': {
     hasOneVoter: true,
     settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
@@ -173,6 +177,27 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   await world.sleep(2_000);
   const isKept = offset >= acknowledged && cluster.ids.every((id) => drill.hasAll(id));
   check(isKept, 'lost-write: the intact replica has followed those with short logs');
+  await drill.untilWhole();
+}
+
+/** Leader 1 has lost records, and the eligible leader 2 is away. Follower 0 is outside the sets, with or without them. */
+async function withOutsider(
+  drill: Drill,
+  { shortened, awayMs }: { readonly shortened: readonly number[]; readonly awayMs: number },
+): Promise<void> {
+  const { world, cluster } = drill;
+  await drill.createTopic([1, 2, 0]);
+  await drill.send(3);
+  await drill.kill(0);
+  await drill.untilInSync(2);
+  for (const id of [1, 2]) await drill.kill(id);
+  for (const id of shortened) drill.shortenLog(id);
+  await drill.boot(0, 1);
+  await world.sleep(awayMs);
+  await drill.boot(2);
+  await drill.untilInSync(3);
+  const isKept = cluster.ids.every((id) => drill.hasAll(id));
+  check(isKept, 'lost-write: the intact replicas have followed the one with a short log');
   await drill.untilWhole();
 }
 

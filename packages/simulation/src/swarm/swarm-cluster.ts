@@ -45,8 +45,8 @@ export class SwarmCluster {
   readonly spareVoter: number;
   /** The nodes that start as an older version. */
   readonly outdated: Set<number>;
-  /** The nodes whose disks are full, or return errors, at the moment. */
-  readonly failing: Set<number> = new Set();
+  /** By node: until when it may exit because its disk was full or returned errors. */
+  readonly failingUntilMs: Map<number, number> = new Map();
   readonly #world: World;
   readonly #count: (what: string) => void;
   /** By node: how many steps keep it down. */
@@ -187,8 +187,7 @@ export class SwarmCluster {
   }
 
   async #onEnded(id: number, reason: string): Promise<void> {
-    // The node may exit a moment after its disk has got room again.
-    const isFailing = this.failing.has(id) || reason.includes('no room for');
+    const isFailing = this.#world.nowMs <= (this.failingUntilMs.get(id) ?? -1);
     if (!isFailing && !this.monitor.damage.has(id))
       throw new Error(`node-failed: node ${id} has failed, but its disk is intact: ${reason}`);
     this.#world.note('ended', hostOf(id), reason);

@@ -11,6 +11,8 @@ import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';
 
 const REGISTRATION_MS = 1_500;
+/** A node that has met an error closes its files before it exits. */
+const EXIT_MS = 500;
 
 export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
   slowDisk: exclusive('latency', 'node', async ({ nodes, plan, id, prng, wait }) => {
@@ -103,10 +105,10 @@ function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): 
   });
 }
 
-async function whileFailing({ nodes, id, wait }: StepContext): Promise<void> {
-  nodes.failing.add(id);
+async function whileFailing({ world, nodes, id, wait }: StepContext): Promise<void> {
+  nodes.failingUntilMs.set(id, Infinity);
   await wait();
-  nodes.failing.delete(id);
+  nodes.failingUntilMs.set(id, world.nowMs + EXIT_MS);
 }
 
 /** All nodes lose power. The first replicas of one partition lose the end of their log, and tend to start first. */
