@@ -17,6 +17,7 @@ export type Mutation =
   | 'assignment-unwritten'
   | 'callers-prove-nothing'
   | 'clean-mark-stays'
+  | 'commit-has-old-epoch'
   | 'compacted-ends-dropped'
   | 'compacted-file-unsynced'
   | 'controllers-only-from-settings'
@@ -157,6 +158,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'assignment-unwritten': 'a classic member gets an assignment whose record was refused',
   'callers-prove-nothing': 'cluster services answer callers that have not authenticated',
   'clean-mark-stays': 'the clean-shutdown file is still there when the logs are open',
+  'commit-has-old-epoch':
+    'a committed offset has the epoch of an earlier record, although markers of a later epoch lie between',
   'compacted-ends-dropped':
     'compaction removes the last batch of a segment if its records are gone',
   'compacted-file-unsynced': 'compaction replaces a segment before the new file is synced',

@@ -134,8 +134,12 @@ export class PartitionReader {
 
   /** The leader epoch of the last returned record; undefined: none. */
   get positionEpoch(): number | undefined {
-    const { position = 0 } = this;
-    return this.#epochs.findLast(({ offset }) => offset < position)?.epoch;
+    return this.epochBefore(this.position ?? 0);
+  }
+
+  /** The leader epoch of the offset before this one, also if that is a marker or was skipped; undefined: unknown. */
+  epochBefore(offset: number): number | undefined {
+    return this.#epochs.findLast((start) => start.offset < offset)?.epoch;
   }
 
   /**
@@ -276,7 +280,8 @@ export class PartitionReader {
         if (!complete) break;
         const header = readBatchHeader(bytes, at);
         const { nextOffset, baseOffset, partitionLeaderEpoch } = header;
-        this.#noteEpoch(partitionLeaderEpoch, baseOffset);
+        // A gap that compaction has left has the epoch of the batch after it.
+        this.#noteEpoch(partitionLeaderEpoch, Math.min(baseOffset, next));
         next = Math.max(next, nextOffset);
         // A corrupt batch may only look like a marker. `load` must get to it.
         if (filter.isVisible(header) || !this.#isIntact(bytes, slice)) this.#visibleEnd = next;

@@ -1,4 +1,5 @@
 /** A partition that belongs to this consumer, from the time it is taken until it is given up or lost. */
+import { isMutated } from '@relevo/base/mutations';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred } from '../waiting.ts';
@@ -79,11 +80,13 @@ export class Claim implements AssignedPartition {
   }
 
   /** These records were taken from the reader, and are or will be processed. */
-  open(offset: number, leaderEpoch: number): OpenRecords {
+  open(offset: number): OpenRecords {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
     this.hasNewRecords = true;
-    this.#progress ??= new Progress(this.reader.positionEpoch);
-    return this.#progress.open(offset, leaderEpoch);
+    this.#progress ??= new Progress();
+    // Not the epoch of the last record: markers of later epochs may lie between that one and this.
+    const at = isMutated('commit-has-old-epoch') ? this.#firstReturned + 1 : offset;
+    return this.#progress.open(offset, this.reader.epochBefore(at) ?? -1);
   }
 
   finish(records: OpenRecords): void {

@@ -108,7 +108,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
     return this.#iterate(new LastReturned(), (last) =>
       this.#partitions.take((record, reader) => {
-        last.add(this.#assignments.claimOf(reader), record.offset, record.leaderEpoch);
+        last.add(this.#assignments.claimOf(reader), record.offset);
         return record;
       }),
     );
@@ -120,7 +120,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       let first: PartitionReader | undefined;
       const records = this.#partitions.takeBatch((record, reader) => {
         if (first === undefined) {
-          last.add(this.#assignments.claimOf(reader), record.offset, record.leaderEpoch);
+          last.add(this.#assignments.claimOf(reader), record.offset);
         }
         first = reader;
         return record;
@@ -140,7 +140,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     const last = new LastReturned();
     const records = this.#iterate(last, () =>
       this.#partitions.take((record, reader) => {
-        last.add(this.#assignments.claimOf(reader), record.offset, record.leaderEpoch);
+        last.add(this.#assignments.claimOf(reader), record.offset);
         return record;
       }),
     );

@@ -16,11 +16,11 @@ export class LastReturned {
   #items: Returned[] = [];
   #isOver = false;
 
-  add(claim: Claim, offset: number, leaderEpoch: number): void {
+  add(claim: Claim, offset: number): void {
     if (this.#isOver) this.#items = [];
     this.#isOver = false;
     claim.enter();
-    const open = claim.open(offset, leaderEpoch);
+    const open = claim.open(offset);
     this.#items.push({ claim, open, lastOffset: offset });
   }
 

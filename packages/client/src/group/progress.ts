@@ -9,8 +9,8 @@ import { Fifo } from '../fifo.ts';
 export interface OpenRecords {
   /** The offset of the first record. */
   readonly offset: number;
-  /** Leader epoch of the last record. */
-  readonly leaderEpoch: number;
+  /** Leader epoch of the offset before it; -1: unknown. */
+  readonly epochBefore: number;
   isFinished: boolean;
   /** Reading continues elsewhere, so these records must not be processed any more. */
   isDropped: boolean;
@@ -26,29 +26,20 @@ export interface Reached {
 export class Progress {
   /** In the order of their offsets. */
   readonly #open = new Fifo<OpenRecords>();
-  #lastEpoch: number;
-
-  /** `leaderEpoch`: of the last record before the first one that will be opened. */
-  constructor(leaderEpoch = -1) {
-    this.#lastEpoch = leaderEpoch;
-  }
 
   get openCount(): number {
     return this.#open.size;
   }
 
-  open(offset: number, leaderEpoch: number): OpenRecords {
-    const records = { offset, leaderEpoch, isFinished: false, isDropped: false };
+  open(offset: number, epochBefore: number): OpenRecords {
+    const records = { offset, epochBefore, isFinished: false, isDropped: false };
     this.#open.push(records);
     return records;
   }
 
   finish(records: OpenRecords): void {
     records.isFinished = true;
-    for (let first = this.#open.peek(); first?.isFinished === true; first = this.#open.peek()) {
-      this.#lastEpoch = first.leaderEpoch;
-      this.#open.shift();
-    }
+    while (this.#open.peek()?.isFinished === true) this.#open.shift();
   }
 
   /** What is open will not be processed. */
@@ -60,6 +51,6 @@ export class Progress {
   reached(position: Reached): Reached {
     const first = this.#open.peek();
     if (first === undefined || isMutated('unfinished-records-committed')) return position;
-    return { offset: first.offset, leaderEpoch: this.#lastEpoch };
+    return { offset: first.offset, leaderEpoch: first.epochBefore };
   }
 }

@@ -147,7 +147,7 @@ export class Runner<Key, Value> {
     const tasks = this.#host.partitions.takeBatch(
       (record, reader, view): Task<Key, Value> => {
         const claim = this.#host.claimOf(reader);
-        const open = claim.open(record.offset, record.leaderEpoch);
+        const open = claim.open(record.offset);
         // Views into a Buffer are Buffers.
         const { key, value } = view as { key: Buffer | null; value: Buffer | null };
         return { claim, open, record, key, value };

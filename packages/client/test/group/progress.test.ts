@@ -29,10 +29,10 @@ describe('the offset to commit', () => {
   });
 
   test('has the leader epoch of the record before it', () => {
-    const progress = new Progress(3);
+    const progress = new Progress();
     const first = progress.open(10, 3);
-    const second = progress.open(11, 4);
-    progress.open(12, 5);
+    const second = progress.open(11, 3);
+    progress.open(12, 4);
     const end = { offset: 13, leaderEpoch: 5 };
     expect(progress.reached(end)).toEqual({ offset: 10, leaderEpoch: 3 });
     progress.finish(second);

@@ -26,6 +26,10 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
     settings: { 'log.retention.check.interval.ms': '100' },
     run: earlierLogStart,
   },
+  'commit-after-markers': {
+    settings: { 'offsets.topic.num.partitions': '1', 'transaction.state.log.num.partitions': '1' },
+    run: commitAfterMarkers,
+  },
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
 };
 
@@ -156,6 +160,29 @@ async function earlierLogStart(drill: Drill): Promise<void> {
     await drill.send();
   };
   await Promise.all([failOver(), drill.within('the consumer gets a record', read())]);
+}
+
+/** A new leader begins with an aborted transaction. A group commits the offset after it, and must be able to go on there (C2). */
+async function commitAfterMarkers(drill: Drill): Promise<void> {
+  const { client } = drill;
+  await drill.createTopic([1, 2, 0]);
+  await drill.kill(1);
+  await drill.boot(1);
+  const aborted = client.producer({ transactionalId: 'one' }).transaction(async (tx) => {
+    await tx.send({ topic: TOPIC, value: 'aborted' });
+    throw new Error('aborted on purpose');
+  });
+  await drill.within('the transaction ends', Promise.allSettled([aborted]));
+  const last = `v${drill.acknowledged}`;
+  await drill.send();
+  // Leaving the loop commits everything before the last record.
+  const readToLast = async (): Promise<void> => {
+    const options = { group: 'billing', topics: [TOPIC], from: 'earliest' } as const;
+    for await (const { value } of client.consumer({ ...options, onTruncation: 'error' }))
+      if (String(value) === last) return;
+  };
+  await drill.within('a member reads all records', readToLast());
+  await drill.within('the next member gets the last one again', readToLast());
 }
 
 /** A record must not get a receipt if a part of it is not written. */
