@@ -650,7 +650,11 @@ export class PartitionLog {
     const known = producers.length === 0 ? [] : decodeSnapshot(producers, this.#deps.crc32c);
     if (known !== undefined && known.length > 0) {
       this.#producers.restore(known);
-      this.#checkpoints.writeSnapshot();
+      try {
+        this.#checkpoints.writeSnapshot();
+      } catch (error) {
+        throw this.#health.fail('could not write the producer snapshot', error);
+      }
     }
     this.#recent.truncateTo(ZERO);
     this.#deps.logger.info('emptied a log', facts);
