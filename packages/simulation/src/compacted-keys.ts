@@ -31,7 +31,7 @@ export class CompactedKeys {
   readonly #prng: Prng;
   /** The latest acknowledged record of each key. */
   readonly #expected = new Map<string, Latest>();
-  /** Of all acknowledged records, if the producer has the option `receiptTokens`. */
+  /** The tokens of all acknowledged records, if the producer has the option `receiptTokens`. */
   readonly tokens: string[] = [];
   sent = 0;
   /** How often a checked replica had gaps. */

@@ -66,9 +66,9 @@ export class Receipts {
 }
 
 interface Tokens {
-  /** Of records that must be in the log. */
+  /** These records must be in the log. */
   readonly kept: readonly string[];
-  /** Of records that compaction may have removed. Undefined: the topic is not compacted. */
+  /** Compaction may have removed these records. Undefined: the topic is not compacted. */
   readonly replaced?: readonly string[];
 }
 
