@@ -29,6 +29,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  *   segments.
  * - 4: callers can choose the replicas of new partitions of an existing topic.
  * - 5: transactions; share groups; settings of groups; repairs of damaged segments.
+ * - 6: batches above 8 MiB. Older brokers cannot replicate them.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -52,9 +53,12 @@ export const SHARE_GROUPS_LEVEL = 5;
 /** From this level on, a damaged replica asks the others for single batches. */
 export const REPAIR_LEVEL = 5;
 
+/** From this level on, batches may be larger than 8 MiB. */
+export const LARGE_BATCHES_LEVEL = 6;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 5 }],
+  [METADATA_VERSION, { min: 0, max: 6 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
