@@ -100,6 +100,7 @@ function validBy(check: typeof checkTopicSetting, name: string): string {
 const shortened = (valid: string): string =>
   valid
     .replace('a whole number from ', '')
+    .replace(String(Number.MIN_SAFE_INTEGER), '1 - 2^53')
     .replace(String(Number.MAX_SAFE_INTEGER), '2^53 - 1')
     .replace(String(2 ** 31 - 1), '2^31 - 1')
     .replace(': put it in quotes', '');

@@ -29,7 +29,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  *   segments.
  * - 4: callers can choose the replicas of new partitions of an existing topic.
  * - 5: transactions; share groups; settings of groups; repairs of damaged segments.
- * - 6: batches above 8 MiB. Older brokers cannot replicate them.
+ * - 6: batches above 8 MiB. Older brokers cannot replicate them. All of Kafka's values of topic settings.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -55,6 +55,9 @@ export const REPAIR_LEVEL = 5;
 
 /** From this level on, batches may be larger than 8 MiB. */
 export const LARGE_BATCHES_LEVEL = 6;
+
+/** From this level on, `cleanup.policy` may be empty or in any order, and values of topic settings may be long. */
+export const ALL_SETTINGS_LEVEL = 6;
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([

@@ -10,22 +10,24 @@ export type SettingKind =
       readonly max: number;
       /** Smaller values are allowed, and mean this one. */
       readonly least?: number;
+      /** Larger values are allowed, and mean this one. */
+      readonly most?: number;
     }
   | { readonly type: 'fraction'; readonly min: number; readonly max: number }
   | { readonly type: 'oneOf'; readonly values: readonly string[] }
+  /** Items with commas between them, perhaps none. Without `values`, any items. */
+  | { readonly type: 'list'; readonly values?: readonly string[] }
   | { readonly type: 'text' };
 
-/** Java writes small numbers with an exponent: 1.0E-4. */
-const FRACTION = /^(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
-/** Older nodes read no more decimals than these, and no exponent. */
-const STORED_DECIMALS = 6;
-const INTEGER = /^-?\d{1,19}$/;
-/** Kafka's largest numbers, 2^63 - 1, mean "no limit", as this one does here. */
+/** Numbers as Java reads them: +5, 007, 1.0E-4, 0.5d. */
+const INTEGER = /^[+-]?0*\d{1,19}$/;
+const FRACTION = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?[df]?$/i;
+/** Kafka's largest numbers, up to 2^63 - 1, mean "no limit", as this one does here. */
 const NO_LIMIT = Number.MAX_SAFE_INTEGER;
 
 /**
- * The text to store for a value that a user has given. It may have spaces around it, TRUE instead of true, policies in
- * another order, and numbers up to 2^63 - 1, as in Kafka. Throws INVALID_CONFIG.
+ * The text to store for a value that a user has given. It may have spaces around it, TRUE instead of true, repeated
+ * items, and numbers up to 2^63 - 1, as in Kafka. Throws INVALID_CONFIG.
  */
 export function storedValue(name: string, kind: SettingKind, given: string): string {
   const value = given.trim();
@@ -33,15 +35,19 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
     throw invalidValue(name, given, `a value of up to ${TEXT_BYTES_MAX} bytes`);
   }
   if (kind.type === 'text') return value;
+  if (kind.type === 'list') {
+    const list = [...new Set(itemsOf(value))].join(',');
+    if (meaningOf(kind, list) !== undefined) return list;
+    throw invalidValue(name, given, `${kind.values?.join(' or ')}, or a list of them`);
+  }
   if (kind.type === 'oneOf') {
-    const meant = normalized(value, kind.values);
-    const found = kind.values.find((one) => normalized(one, kind.values) === meant);
-    if (found !== undefined) return found;
+    const meant = isSwitch(kind.values) ? value.toLowerCase() : value;
+    if (kind.values.includes(meant)) return meant;
     throw invalidValue(name, given, kind.values.join(' or '));
   }
   const number = numberOf(kind, value) ?? Number.NaN;
   if (number >= kind.min && number <= kind.max) {
-    return String(Number(number.toFixed(STORED_DECIMALS)));
+    return String(kind.type === 'integer' ? BigInt(value) : number);
   }
   const what = kind.type === 'integer' ? 'a whole number' : 'a number';
   throw invalidValue(name, given, `${what} from ${kind.min} to ${kind.max}`);
@@ -50,38 +56,39 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
 /** What a stored value means; undefined: this version does not know it. */
 export function meaningOf(kind: SettingKind, value: string): string | number | boolean | undefined {
   if (kind.type === 'text') return value;
+  if (kind.type === 'list') {
+    const items = itemsOf(value);
+    const isKnown = items.every((item) => kind.values?.includes(item) ?? true);
+    return isKnown ? items.toSorted().join(',') : undefined;
+  }
   if (kind.type === 'oneOf') {
     if (!kind.values.includes(value)) return undefined;
     return isSwitch(kind.values) ? value === 'true' : value;
   }
   const number = numberOf(kind, value);
   if (number === undefined) return undefined;
-  const least = kind.type === 'integer' ? (kind.least ?? kind.min) : kind.min;
+  const { least = kind.min, most = kind.max } = kind.type === 'integer' ? kind : {};
   // The allowed range may be smaller now than when the value was set.
-  return Math.min(Math.max(number, least), kind.max);
+  return Math.min(Math.max(number, least), most);
 }
 
-export function typeOfKind(kind: SettingKind): 'boolean' | 'int' | 'long' | 'double' | 'text' {
+export type SettingType = 'boolean' | 'int' | 'long' | 'double' | 'list' | 'text';
+
+export function typeOfKind(kind: SettingKind): SettingType {
   if (kind.type === 'integer') return kind.max >= 2 ** 31 ? 'long' : 'int';
   if (kind.type === 'fraction') return 'double';
+  if (kind.type === 'list') return 'list';
   return kind.type === 'oneOf' && isSwitch(kind.values) ? 'boolean' : 'text';
 }
 
 const isSwitch = (values: readonly string[]): boolean => values.includes('true');
 
-const normalized = (value: string, values: readonly string[]): string =>
-  isSwitch(values)
-    ? value.toLowerCase()
-    : value
-        .split(',')
-        .map((part) => part.trim())
-        .toSorted()
-        .join(',');
+const itemsOf = (list: string): string[] => (list === '' ? [] : list.split(/\s*,\s*/));
 
 function numberOf(kind: SettingKind & { readonly max: number }, value: string): number | undefined {
-  const isNumber = value !== '' && (kind.type === 'integer' ? INTEGER : FRACTION).test(value);
-  if (!isNumber) return undefined;
-  return kind.max === NO_LIMIT ? Math.min(Number(value), NO_LIMIT) : Number(value);
+  if (!(kind.type === 'integer' ? INTEGER : FRACTION).test(value)) return undefined;
+  const number = Number.parseFloat(value);
+  return kind.max === NO_LIMIT ? Math.max(-NO_LIMIT, Math.min(number, NO_LIMIT)) : number;
 }
 
 export function invalidValue(name: string, value: string, valid: string): ApiError {

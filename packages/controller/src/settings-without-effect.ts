@@ -31,7 +31,7 @@ const oneOf = (
   why: string,
 ): SettingWithoutEffect => ({ kind: { type: 'oneOf', values }, byDefault, why });
 const replicaList = (why: string): SettingWithoutEffect => ({
-  kind: { type: 'text' },
+  kind: { type: 'list' },
   byDefault: '',
   why,
 });
@@ -53,6 +53,7 @@ export const SETTINGS_WITHOUT_EFFECT: ReadonlyMap<string, SettingWithoutEffect> 
   ['flush.messages', integer(1, LONG_MAX, FLUSHED)],
   ['flush.ms', integer(0, LONG_MAX, FLUSHED)],
   ['follower.replication.throttled.replicas', replicaList(NO_THROTTLE)],
+  ['internal.segment.bytes', integer(-INT_MAX - 1, -1, 'It is for the tests of Kafka.', INT_MAX)],
   ['leader.replication.throttled.replicas', replicaList(NO_THROTTLE)],
   ['local.retention.bytes', integer(-2, -2, LOCAL_ONLY)],
   ['local.retention.ms', integer(-2, -2, LOCAL_ONLY)],

@@ -25,7 +25,7 @@ import type {
 } from './commands.ts';
 import { changePartition, conditionsOf, electLeader, rulesOf } from './elections.ts';
 import type { ElectionRules } from './elections.ts';
-import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import { ALL_SETTINGS_LEVEL, COMPACTION_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
 import { placeReplicas } from './placement.ts';
@@ -34,7 +34,6 @@ import type { MetadataRecord } from './records.ts';
 import { topicNamed } from './refusals.ts';
 import {
   CLEANUP_POLICY,
-  MIN_INSYNC_REPLICAS,
   checkTopicSetting,
   checkTopicSettingName,
   topicSettings,
@@ -45,6 +44,9 @@ import { checkTopicName } from './topic-names.ts';
 /** A topic is created in one log entry, which must not exceed a few MiB. */
 export const PARTITIONS_PER_TOPIC_MAX = 10_000;
 export const REPLICATION_FACTOR_MAX = 50;
+
+/** Nodes below `ALL_SETTINGS_LEVEL` refuse a metadata record with a longer value. */
+const OLDER_VALUE_MAX = 8192;
 
 /** Names that Kafka's tools and clients use for internal topics, and names reserved for Relevo. */
 const RESERVED_NAMES: ReadonlySet<string> = new Set([
@@ -70,15 +72,13 @@ export function decideCreateTopic(
   if (existing !== undefined) {
     throw new ApiError('TOPIC_ALREADY_EXISTS', `topic "${name}" already exists`);
   }
-  const config = checkedSettings(command.config);
-  checkCompaction(image, config);
+  const config = checkedSettings(image, command.config);
   checkCompactionLags(topicSettings(config, defaults.topic));
   const assignment =
     command.assignment.length > 0
       ? checkedAssignment(image, command)
       : chosenAssignment(image, command, defaults);
   const replicationFactor = assignment[0]?.length ?? 0;
-  checkMinInSync(config.get(MIN_INSYNC_REPLICAS), replicationFactor);
   const response = { topicId, partitions: assignment.length, replicationFactor };
   if (command.validateOnly) return { records: [], atomic: true, response };
   const settings = [...config].map(([setting, value]): MetadataRecord => ({
@@ -334,34 +334,41 @@ function newPartition(
   };
 }
 
-const checkedSettings = (given: ReadonlyMap<string, string>): ReadonlyMap<string, string> =>
-  new Map([...given].map(([name, value]) => [name, checkTopicSetting(name, value)]));
+/** The texts to store, which all nodes must understand. */
+function checkedSettings(
+  image: ClusterImage,
+  given: ReadonlyMap<string, string>,
+): ReadonlyMap<string, string> {
+  const level = levelOf(image.features, METADATA_VERSION);
+  return new Map(
+    [...given].map(([name, text]) => {
+      const checked = checkTopicSetting(name, text);
+      // Older brokers know the two policies in one order only.
+      const isReordered = level < ALL_SETTINGS_LEVEL && checked === 'delete,compact';
+      const value = isReordered ? 'compact,delete' : checked;
+      const needed = levelNeeded(name, value);
+      if (level >= needed) return [name, value];
+      throw new ApiError(
+        'UNSUPPORTED_VERSION',
+        `${name}=${value.slice(0, 100)} needs ${METADATA_VERSION} ${needed}: it is possible when all nodes run a ` +
+          'version that supports it',
+      );
+    }),
+  );
+}
+
+function levelNeeded(name: string, value: string): number {
+  if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;
+  if (name !== CLEANUP_POLICY || value === 'delete') return 0;
+  // A broker that does not know the policy would delete old segments.
+  return value === '' ? ALL_SETTINGS_LEVEL : COMPACTION_LEVEL;
+}
 
 function checkCompactionLags({ minCompactionLagMs, maxCompactionLagMs }: TopicSettings): void {
   if (minCompactionLagMs <= maxCompactionLagMs) return;
   throw new ApiError(
     'INVALID_CONFIG',
     `min.compaction.lag.ms (${minCompactionLagMs}) cannot be above max.compaction.lag.ms (${maxCompactionLagMs}): change one of them`,
-  );
-}
-
-/** A broker that does not know the policy would delete old segments. */
-function checkCompaction(image: ClusterImage, config: ReadonlyMap<string, string>): void {
-  const policy = config.get(CLEANUP_POLICY) ?? 'delete';
-  if (policy === 'delete' || levelOf(image.features, METADATA_VERSION) >= COMPACTION_LEVEL) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `${CLEANUP_POLICY}=${policy} needs ${METADATA_VERSION} ${COMPACTION_LEVEL}: it is possible when all nodes run a ` +
-      'version that supports it',
-  );
-}
-
-function checkMinInSync(setting: string | undefined, replicationFactor: number): void {
-  if (setting === undefined || Number(setting) <= replicationFactor) return;
-  throw new ApiError(
-    'INVALID_CONFIG',
-    `${MIN_INSYNC_REPLICAS}=${setting} is not possible with ${replicationFactor} replica(s): ` +
-      `use at most ${replicationFactor}`,
   );
 }
 
@@ -439,17 +446,14 @@ export function decideAlterTopicConfig(
 ): Decision<Nothing> {
   const topic = topicNamed(image, command.topic);
   const { unset } = command;
-  const set = checkedSettings(command.set);
+  const set = checkedSettings(image, command.set);
   if (topic.internal) checkKeepsState(topic.name, [...set.keys(), ...unset]);
-  checkCompaction(image, set);
   for (const name of unset) {
     checkTopicSettingName(name);
     if (set.has(name)) {
       throw new ApiError('INVALID_REQUEST', `${name} cannot be both set and reset in one request`);
     }
   }
-  const replicationFactor = topic.partitions[0]?.replicas.length ?? 1;
-  checkMinInSync(set.get(MIN_INSYNC_REPLICAS), replicationFactor);
   const config = new Map(topic.config);
   const records: MetadataRecord[] = [];
   const change = (name: string, value: string | undefined): void => {

@@ -1,5 +1,5 @@
 /**
- * Topic settings: Kafka's names, with our own ranges and defaults. Values set on a topic are stored
+ * Topic settings: Kafka's names, and every value that Kafka accepts. Values set on a topic are stored
  * as text. A missing setting uses the default, which each node's configuration can change
  * (`TopicDefaults`).
  */
@@ -7,10 +7,10 @@ import { ApiError } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { nearest } from '@relevo/base/nearest';
 import { meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
-import type { SettingKind } from './setting-kinds.ts';
+import type { SettingKind, SettingType } from './setting-kinds.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
 
-export type CleanupPolicy = 'delete' | 'compact' | 'compact,delete';
+export type CleanupPolicy = '' | 'delete' | 'compact' | 'compact,delete';
 export type FlushMode = 'sync' | 'os';
 export type TimestampType = 'CreateTime' | 'LogAppendTime';
 
@@ -18,7 +18,7 @@ export type TimestampType = 'CreateTime' | 'LogAppendTime';
 export interface TopicSettings {
   /**
    * `delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key.
-   * `compact,delete`: both. Default: delete.
+   * `compact,delete`: both. Empty: neither, so all records are kept. Default: delete.
    */
   readonly cleanupPolicy: CleanupPolicy;
   /**
@@ -132,11 +132,16 @@ const integer = (
   field: keyof TopicSettings,
   min: number,
   max: number,
-  least: number = min,
-): Setting => ({ field, kind: { type: 'integer', min, max, least } });
+  meant: { readonly least?: number; readonly most?: number } = {},
+): Setting => ({ field, kind: { type: 'integer', min, max, ...meant } });
 const oneOf = (field: keyof TopicSettings, ...values: string[]): Setting => ({
   field,
   kind: { type: 'oneOf', values },
+});
+
+const listOf = (field: keyof TopicSettings, ...values: string[]): Setting => ({
+  field,
+  kind: { type: 'list', values },
 });
 
 /** From 0 to 1. */
@@ -150,7 +155,7 @@ const INT32_MAX = 2 ** 31 - 1;
 
 /** All settings that have an effect, by their user-visible names. */
 const SETTINGS: ReadonlyMap<string, Setting> = new Map([
-  ['cleanup.policy', oneOf('cleanupPolicy', 'delete', 'compact', 'compact,delete')],
+  ['cleanup.policy', listOf('cleanupPolicy', 'delete', 'compact')],
   ['delete.retention.ms', integer('deleteRetentionMs', 0, SAFE_MAX)],
   ['flush.mode', oneOf('flushMode', 'sync', 'os')],
   ['group.protects.retention', oneOf('groupProtectsRetention', 'true', 'false')],
@@ -158,29 +163,32 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['group.protects.retention.ms', integer('groupProtectsRetentionMs', -1, SAFE_MAX)],
   ['index.interval.bytes', integer('indexIntervalBytes', 0, INT32_MAX)],
   ['max.compaction.lag.ms', integer('maxCompactionLagMs', 1, SAFE_MAX)],
-  ['max.message.bytes', integer('maxMessageBytes', 1 * KIB, BATCH_BYTES_MAX)],
+  ['max.message.bytes', integer('maxMessageBytes', 0, INT32_MAX, { most: BATCH_BYTES_MAX })],
   ['message.timestamp.after.max.ms', integer('messageTimestampAfterMaxMs', 0, SAFE_MAX)],
   ['message.timestamp.before.max.ms', integer('messageTimestampBeforeMaxMs', 0, SAFE_MAX)],
   ['message.timestamp.type', oneOf('messageTimestampType', 'CreateTime', 'LogAppendTime')],
   ['min.cleanable.dirty.ratio', fraction('minCleanableDirtyRatio')],
   ['min.compaction.lag.ms', integer('minCompactionLagMs', 0, SAFE_MAX)],
-  ['min.insync.replicas', integer('minInsyncReplicas', 1, 32_767)],
-  ['retention.bytes', integer('retentionBytes', -1, SAFE_MAX)],
+  ['min.insync.replicas', integer('minInsyncReplicas', 1, INT32_MAX)],
+  ['retention.bytes', integer('retentionBytes', -SAFE_MAX, SAFE_MAX, { least: -1 })],
   ['retention.ms', integer('retentionMs', -1, SAFE_MAX)],
   ['segment.bytes', integer('segmentBytes', 64 * KIB, INT32_MAX)],
-  ['segment.ms', integer('segmentMs', 1, SAFE_MAX, 1000)],
+  ['segment.ms', integer('segmentMs', 1, SAFE_MAX, { least: 1000 })],
   ['unclean.leader.election.enable', oneOf('uncleanLeaderElectionEnable', 'true', 'false')],
 ]);
 
 /** Those that have an effect. */
 export const TOPIC_SETTING_NAMES: readonly string[] = [...SETTINGS.keys()];
 
-export const MIN_INSYNC_REPLICAS = 'min.insync.replicas';
 export const CLEANUP_POLICY = 'cleanup.policy';
 
 /** The topic keeps the latest record of each key. */
 export const isCompacted = (settings: Pick<TopicSettings, 'cleanupPolicy'>): boolean =>
-  settings.cleanupPolicy !== 'delete';
+  settings.cleanupPolicy.includes('compact');
+
+/** `retention.ms` and `retention.bytes` apply. */
+export const hasRetention = (settings: Pick<TopicSettings, 'cleanupPolicy'>): boolean =>
+  settings.cleanupPolicy.includes('delete');
 
 const kindOf = (name: string): SettingKind | undefined =>
   SETTINGS.get(name)?.kind ?? SETTINGS_WITHOUT_EFFECT.get(name)?.kind;
@@ -228,8 +236,6 @@ export function topicSettings(
  */
 export type SettingSource = 'topic' | 'broker' | 'default';
 
-export type SettingType = 'boolean' | 'int' | 'long' | 'double' | 'list' | 'text';
-
 export interface DescribedSetting {
   readonly name: string;
   readonly value: string;
@@ -257,7 +263,7 @@ export function describeTopicSettings(
     const own = config.get(name);
     const { value, source } =
       own === undefined ? inherited : ({ value: own, source: 'topic' } as const);
-    const type = isListSetting(name) ? 'list' : typeOfKind(kind);
+    const type = typeOfKind(kind);
     return { name, value, isDefault: own === undefined, source, inherited, type, note };
   };
   return [
@@ -272,13 +278,11 @@ export function describeTopicSettings(
 }
 
 /** Settings with several values, separated by commas. */
-export const isListSetting = (name: string): boolean =>
-  name === CLEANUP_POLICY || name.endsWith('.throttled.replicas');
+export const isListSetting = (name: string): boolean => kindOf(name)?.type === 'list';
 
 /**
  * Number of in-sync replicas that acks=all needs: min.insync.replicas, but at most the replication
- * factor. So the default of 2 does not make topics with a single replica read-only. Setting a value
- * above the replication factor on a topic is refused.
+ * factor, as in Kafka. So the default of 2 does not make topics with a single replica read-only.
  */
 export const minInSync = (settings: TopicSettings, replicationFactor: number): number =>
   Math.min(settings.minInsyncReplicas, replicationFactor);

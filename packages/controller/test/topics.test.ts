@@ -8,6 +8,8 @@ import {
   TOPIC_DEFAULTS,
   TOPIC_SETTING_NAMES,
   describeTopicSettings,
+  hasRetention,
+  isCompacted,
   minInSync,
   checkTopicSetting,
   topicSettings,
@@ -87,12 +89,6 @@ describe('creating a topic', () => {
     ['an unknown policy', set('cleanup.policy', 'keep'), 'INVALID_CONFIG', /delete or compact/],
     ['not a share', set('min.cleanable.dirty.ratio', '1.5'), 'INVALID_CONFIG', /from 0 to 1/],
     ['compaction of an old cluster', set('cleanup.policy', 'compact'), 'UNSUPPORTED_VERSION', /3/],
-    [
-      'more in-sync replicas than replicas',
-      set('min.insync.replicas', '4'),
-      'INVALID_CONFIG',
-      /at most 3/,
-    ],
     ['a duplicate broker', { assignment: [ids(1, 1)] }, 'INVALID_REPLICA_ASSIGNMENT', /duplicate/],
     ['an unknown broker', { assignment: [ids(9)] }, 'INVALID_REPLICA_ASSIGNMENT', /broker 9/],
     ['no replica', { assignment: [[]] }, 'INVALID_REPLICA_ASSIGNMENT', /no replica/],
@@ -230,9 +226,6 @@ describe('a topic that exists', () => {
     expect(
       cluster.refusal({ ...alter, set: new Map([['flush.mode', 'os']]), unset: ['flush.mode'] }),
     ).toBe('INVALID_REQUEST');
-    expect(cluster.refusal({ ...alter, set: new Map([['min.insync.replicas', '4']]) })).toBe(
-      'INVALID_CONFIG',
-    );
     const entries = cluster.log.length;
     cluster.run({ ...alter, set: new Map([['flush.mode', 'os']]) });
     expect(cluster.log.length).toBe(entries);
@@ -251,13 +244,19 @@ describe('settings', () => {
   });
 
   test.each([
-    ['cleanup.policy', ' delete, compact', 'compact,delete'],
+    ['cleanup.policy', ' delete, compact', 'delete,compact'],
+    ['cleanup.policy', 'compact,compact', 'compact'],
+    ['cleanup.policy', ' ', ''],
+    ['max.message.bytes', '2147483647', '2147483647'],
+    ['max.message.bytes', '0', '0'],
+    ['min.insync.replicas', '+040000', '40000'],
+    ['retention.bytes', '-2', '-2'],
     ['unclean.leader.election.enable', 'TRUE', 'true'],
-    ['retention.ms', '9223372036854775807', '9007199254740991'],
+    ['retention.ms', '9223372036854775807', '9223372036854775807'],
     ['min.cleanable.dirty.ratio', '.50', '0.5'],
     ['min.cleanable.dirty.ratio', '1.0E-4', '0.0001'],
-    ['min.cleanable.dirty.ratio', '1e-9', '0'],
-    ['min.cleanable.dirty.ratio', '0.3333333333333333', '0.333333'],
+    ['min.cleanable.dirty.ratio', '1e-9d', '1e-9'],
+    ['min.cleanable.dirty.ratio', '0.3333333333333333', '0.3333333333333333'],
     ['flush.messages', '1', '1'],
     ['compression.type', 'zstd', 'zstd'],
     ['leader.replication.throttled.replicas', '0:1,1:2', '0:1,1:2'],
@@ -280,14 +279,46 @@ describe('settings', () => {
     expect(described).toMatchObject({ value: '100', inherited: { value: '604800000' } });
   });
 
-  test('max.message.bytes cannot exceed the wire limit, also if it was set earlier', () => {
-    const name = 'max.message.bytes';
-    expect(() => checkTopicSetting(name, String(BATCH_BYTES_MAX))).not.toThrow();
-    expect(() => checkTopicSetting(name, String(BATCH_BYTES_MAX + 1))).toThrow(
-      `set it to a whole number from 1024 to ${BATCH_BYTES_MAX}`,
-    );
-    const before = new Map([[name, String(64 * 1024 * 1024)]]);
-    expect(topicSettings(before).maxMessageBytes).toBe(BATCH_BYTES_MAX);
+  test('a max.message.bytes above the largest batch is kept, but counts as that', () => {
+    const cluster = three();
+    cluster.create('orders', set('max.message.bytes', '1000000000'));
+    const { config } = cluster.topic('orders');
+    expect(config.get('max.message.bytes')).toBe('1000000000');
+    expect(topicSettings(config).maxMessageBytes).toBe(BATCH_BYTES_MAX);
+  });
+
+  test('min.insync.replicas may be above the replication factor', () => {
+    const cluster = three();
+    cluster.create('orders', set('min.insync.replicas', '4'));
+    expect(minInSync(topicSettings(cluster.topic('orders').config), 3)).toBe(3);
+  });
+
+  test('values that older nodes would misread wait for metadata.version 6', () => {
+    const cluster = three();
+    const brokers = [1, 2, 3].map((broker) => cluster.named(broker));
+    const raise = (level: number): unknown =>
+      cluster.run({
+        kind: 'finalizeFeatures',
+        levels: new Map([['metadata.version', level]]),
+        brokers,
+      });
+    const replicas = Array.from({ length: 2000 }, (_, partition) => `${partition}:1`).join(',');
+    const neither = set('cleanup.policy', '');
+    const long = set('leader.replication.throttled.replicas', replicas);
+    const both = set('cleanup.policy', 'delete,compact');
+    raise(5);
+    expect(cluster.refusal(creation('neither', 1, neither))).toBe('UNSUPPORTED_VERSION');
+    expect(cluster.refusal(creation('long', 1, long))).toBe('UNSUPPORTED_VERSION');
+    cluster.create('early', both);
+    expect(cluster.topic('early').config.get('cleanup.policy')).toBe('compact,delete');
+    raise(6);
+    for (const [name, options] of Object.entries({ neither, long, both })) {
+      cluster.create(name, options);
+      expect(cluster.topic(name).config).toEqual(options.config);
+    }
+    expect(topicSettings(cluster.topic('both').config).cleanupPolicy).toBe('compact,delete');
+    const kept = topicSettings(cluster.topic('neither').config);
+    expect([isCompacted(kept), hasRetention(kept)]).toEqual([false, false]);
   });
 
   test('topic settings override those of the node', () => {

@@ -3,6 +3,7 @@ import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
 import { checkTopicName } from '../topic-names.ts';
 import { flawOfText } from './limits.ts';
@@ -10,8 +11,6 @@ import { sortedByKey } from './part.ts';
 import type { FieldDefinitions, RecordDefinitions } from './part.ts';
 import { partitionRecords } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
-
-const VALUE_MAX = 8192;
 
 export interface TopicsState {
   readonly topicsById: ReadonlyMap<Uuid, TopicImage>;
@@ -102,7 +101,7 @@ export const TOPIC_RECORDS: RecordDefinitions<TopicRecord, { readonly topics: To
     parse: (fields) => ({ kind: 'topicSetting', ...fields, topicId: uuid(fields.topicId) }),
     flaw: (record) =>
       flawOfText('the setting', record.name, 1) ??
-      flawOfText('its value', record.value ?? '', 0, VALUE_MAX),
+      flawOfText('its value', record.value ?? '', 0, TEXT_BYTES_MAX),
     replay(record, { topics }) {
       const topic = topics.edit(record.topicId);
       const config = new Map(topic.config);

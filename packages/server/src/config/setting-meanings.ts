@@ -157,7 +157,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
 };
 export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'cleanup.policy':
-    '`delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key. `compact,delete`: both.',
+    '`delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key. `compact,delete`: both. Empty: neither, so all records are kept.',
   'delete.retention.ms':
     'Compaction keeps tombstones (records without a value) for this long, so that consumers learn of the deletion.',
   'flush.mode':

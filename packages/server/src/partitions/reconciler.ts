@@ -32,7 +32,12 @@ import type { Clock, Disk, Logger, Timers } from '@relevo/base/ports';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { isCompacted, minInSync, topicSettings } from '@relevo/controller/topic-config';
+import {
+  hasRetention,
+  isCompacted,
+  minInSync,
+  topicSettings,
+} from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogConfig } from '@relevo/log/log-config';
 import type { LogDirectory } from '@relevo/log/log-directory';
@@ -558,8 +563,8 @@ const logConfigOf = (settings: TopicSettings, deps: ReconcilerDeps): Required<Lo
     ? Math.min(settings.segmentMs, settings.maxCompactionLagMs)
     : settings.segmentMs,
   indexIntervalBytes: settings.indexIntervalBytes,
-  retentionMs: settings.cleanupPolicy === 'compact' ? -1 : settings.retentionMs,
-  retentionBytes: settings.cleanupPolicy === 'compact' ? -1 : settings.retentionBytes,
+  retentionMs: hasRetention(settings) ? settings.retentionMs : -1,
+  retentionBytes: hasRetention(settings) ? settings.retentionBytes : -1,
   maxMessageBytes: settings.maxMessageBytes,
   timestampType: settings.messageTimestampType,
   timestampAfterMaxMs: settings.messageTimestampAfterMaxMs,

@@ -72,8 +72,11 @@ export class AdminDoor {
         return describeTopicsResponse({
           topics: described.map(({ topic, config }) => ({
             topic: viewTopic(topic),
-            // Settings without an effect matter only to those who have set them.
-            config: config.filter(({ note, isDefault }) => note === '' || !isDefault),
+            // Settings without an effect matter only to those who have set them. But programs rely on `compression.type`.
+            config: config.filter(
+              ({ name, note, isDefault }) =>
+                note === '' || !isDefault || name === 'compression.type',
+            ),
           })),
         });
       }),
