@@ -3,17 +3,18 @@
  * be stored, replicated and sent to consumers.
  */
 
-/**
- * The largest record batch in bytes, including its header: the upper bound of `max.message.bytes`
- * and `message.max.bytes`.
- */
-export const BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
+/** The largest record batch in bytes, including its header, however high `max.message.bytes` is. */
+export const BATCH_BYTES_MAX: number = 32 * 1024 * 1024;
 
 /**
  * The largest message on the wire, in bytes. It fits the largest batch plus the response fields of
  * all other partitions.
  */
-export const RPC_MESSAGE_BYTES_MAX: number = 2 * BATCH_BYTES_MAX;
+export const RPC_MESSAGE_BYTES_MAX: number = BATCH_BYTES_MAX + 8 * 1024 * 1024;
+
+/** The same two limits in versions before metadata.version 6. */
+export const EARLIER_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
+export const EARLIER_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** The longest text that all versions of the Kafka protocol can carry. No client may store a longer one. */
 export const TEXT_BYTES_MAX = 32_767;

@@ -198,6 +198,8 @@ export interface MessageStream<Out> {
   send(message: Out): boolean;
   /** Bytes from `send` that the transport has not passed on yet. */
   queuedBytes(): number;
+  /** Bytes that have not arrived yet of a message that has begun to. Only clients of a real network know. */
+  missingBytes?(): number;
   /** No more messages will be sent. On the server it ends the call with OK. */
   end(): void;
   /**

@@ -19,7 +19,7 @@ const PRODUCER: readonly Wrong[] = [
   [{ retries: 3 }, /^a producer has no option "retries".* \(valid names: acks, idempotent, /],
   [{ lingerMs: '5' }, /^lingerMs must be a number from 0 to 60000, not '5'$/],
   [{ lingerMs: NaN }, /^lingerMs must be/],
-  [{ batchBytes: 1 }, /^batchBytes must be a whole number from 1024 to 8388608, not 1$/],
+  [{ batchBytes: 1 }, /^batchBytes must be a whole number from 1024 to 33554432, not 1$/],
   [{ maxRecordBytes: 2_000_000.5 }, /^maxRecordBytes must be a whole number/],
   [{ bufferBytes: 1024 }, /^bufferBytes must be a whole number from 65536/],
   [{ deliveryTimeoutMs: 0 }, /^deliveryTimeoutMs must be/],

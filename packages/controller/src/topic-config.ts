@@ -56,7 +56,7 @@ export interface TopicSettings {
    * 9,007,199,254,740,991.
    */
   readonly maxCompactionLagMs: number;
-  /** Maximum size of a batch of records, after compression. Default: 1 MiB. */
+  /** Maximum size of a batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1 MiB. */
   readonly maxMessageBytes: number;
   /**
    * Batches are refused if one of their timestamps is further ahead of the leader's clock than

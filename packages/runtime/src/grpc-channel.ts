@@ -23,7 +23,7 @@ import {
   WRITES_AHEAD,
 } from './grpc-options.ts';
 import { Frame } from './grpc-frame.ts';
-import { withoutRetryBuffer } from './grpc-internals.ts';
+import { decodingOf, withoutRetryBuffer } from './grpc-internals.ts';
 import { fromGrpcStatus } from './grpc-status.ts';
 import { GrpcStream, tooLarge } from './grpc-stream.ts';
 
@@ -208,6 +208,10 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   refuse(events: StreamEvents<In>, error: RpcError): void {
     this.finish(error);
     this.attach(events);
+  }
+
+  missingBytes(): number {
+    return (this.#call && decodingOf(this.#call)?.readMessageRemaining) ?? 0;
   }
 
   protected override requestRead(): void {

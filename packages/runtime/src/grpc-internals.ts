@@ -2,7 +2,7 @@
  * Access to private fields of @grpc/grpc-js that have no public option. They are asserted before use, so that
  * an incompatible version fails in the first test and not in production.
  */
-import type { Http2Server, ServerHttp2Session, ServerOptions } from 'node:http2';
+import type { Http2Server, ServerHttp2Session, ServerHttp2Stream, ServerOptions } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Channel, Server, ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { assert } from '@relevo/base/assert';
@@ -51,6 +51,37 @@ export function withoutHeaders(call: ServerInterceptingCallInterface): void {
   const internal = call as unknown as { serializeMessage?: (message: Buffer) => Buffer };
   assert(typeof internal.serializeMessage === 'function', SAME_LAYOUT);
   internal.serializeMessage = (message) => message;
+}
+
+/** The state of grpc-js's reader of messages. */
+export interface Decoding {
+  /** The size of the message that is arriving, or has arrived last. */
+  readonly readMessageSize: number;
+  /** How much of it has not arrived yet. */
+  readonly readMessageRemaining: number;
+}
+
+/**
+ * Lets a call receive messages of `bytesMax`. The server's own limit still applies to what a compressed message
+ * expands to. Returns the stream of the call, and the state of its reader.
+ */
+export function receiveUpTo(
+  call: ServerInterceptingCallInterface,
+  bytesMax: number,
+): { readonly stream: ServerHttp2Stream; readonly decoder: Decoding } {
+  const { stream, decoder } = call as unknown as {
+    stream?: ServerHttp2Stream;
+    decoder?: Decoding & { maxReadMessageLength?: number };
+  };
+  assert(stream !== undefined && decoder?.maxReadMessageLength !== undefined, SAME_LAYOUT);
+  decoder.maxReadMessageLength = bytesMax;
+  return { stream, decoder };
+}
+
+/** The reader of a client's call; undefined: the call is not connected yet. */
+export function decodingOf(call: object): Decoding | undefined {
+  const { decoder, child } = call as { decoder?: Decoding; child?: object | null };
+  return decoder ?? (child ? decodingOf(child) : undefined);
 }
 
 /** Calls `onSession` and `onSocket` for each new connection of a bound server. */

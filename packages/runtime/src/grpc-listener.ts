@@ -21,10 +21,24 @@ import type {
 } from '@relevo/base/ports';
 import type { ClientBook } from './client-limits.ts';
 import type { Frame } from './grpc-frame.ts';
-import { watchConnections, widenStreamWindows, withoutHeaders } from './grpc-internals.ts';
-import { CANCEL_FLUSH_MS, SERVER_OPTIONS, WINDOW_BYTES, WRITES_AHEAD } from './grpc-options.ts';
+import {
+  receiveUpTo,
+  watchConnections,
+  widenStreamWindows,
+  withoutHeaders,
+} from './grpc-internals.ts';
+import {
+  CANCEL_FLUSH_MS,
+  LARGE_MESSAGE_BYTES,
+  MESSAGE_BYTES_MAX,
+  SERVER_OPTIONS,
+  WINDOW_BYTES,
+  WRITES_AHEAD,
+} from './grpc-options.ts';
 import { isExpected, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
+import { LargeArrivals } from './large-arrivals.ts';
+import type { LargeMessage } from './large-arrivals.ts';
 import { cannotListen } from './listen-error.ts';
 import type { SharedPort } from './shared-port.ts';
 
@@ -54,6 +68,8 @@ export class GrpcListener implements Listener {
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
   readonly #calls: Set<ServerCall> = new Set();
+  /** Clients may wait for other nodes, so these never wait for clients. */
+  readonly #arrivals = { client: new LargeArrivals(), cluster: new LargeArrivals() };
   readonly #shared: SharedPort | undefined;
   #address: string;
   /** Closes the port for new connections, if others serve it too. */
@@ -169,7 +185,7 @@ export class GrpcListener implements Listener {
         this.#clients.release(address, audience);
       });
       this.#calls.add(taken);
-      taken.start();
+      taken.start(this.#arrivals[audience]);
     });
   }
 
@@ -237,6 +253,8 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #requested = false;
   /** Whatever the caller calls itself. */
   #userAgent: string | undefined;
+  /** Set while a large message has its turn, or waits for it. */
+  #endTurn: (() => void) | undefined;
 
   constructor(
     route: Route,
@@ -253,8 +271,9 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#onReleased = onReleased;
   }
 
-  start(): void {
+  start(arrivals: LargeArrivals): void {
     withoutHeaders(this.#call);
+    this.#takeTurns(arrivals);
     this.#call.start({
       onReceiveMetadata: (metadata) => {
         this.#userAgent = metadata.get('user-agent')[0]?.toString();
@@ -267,6 +286,33 @@ class ServerCall extends GrpcStream<unknown, unknown> {
         this.finish(new RpcError('CANCELLED', what));
       },
     });
+  }
+
+  #takeTurns(arrivals: LargeArrivals): void {
+    const { stream, decoder } = receiveUpTo(this.#call, MESSAGE_BYTES_MAX);
+    stream.on('data', () => {
+      const bytes = decoder.readMessageSize;
+      if (bytes <= LARGE_MESSAGE_BYTES || decoder.readMessageRemaining === 0) return;
+      // Paused: an earlier message is not delivered yet.
+      if (this.#endTurn !== undefined || this.finished || stream.isPaused()) return;
+      const message: LargeMessage = {
+        bytes,
+        missingBytes: () => (stream.isPaused() ? 0 : decoder.readMessageRemaining),
+        onTurn: () => stream.resume(),
+        onTooSlow: () => {
+          const what = `a message of ${bytes} bytes takes too long, while others wait: send it again`;
+          this.cancel(new RpcError('UNAVAILABLE', what));
+        },
+      };
+      this.#endTurn = () => arrivals.remove(message);
+      stream.pause();
+      arrivals.add(message);
+    });
+  }
+
+  protected override delivering(): void {
+    this.#endTurn?.();
+    this.#endTurn = undefined;
   }
 
   #attachHandler(): void {
@@ -376,6 +422,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   protected override released(): void {
+    this.#endTurn?.();
     this.#onReleased();
   }
 }

@@ -1,9 +1,11 @@
 /** The limits of the gRPC transport, and the matching options for @grpc/grpc-js. */
 import type { ChannelOptions } from '@grpc/grpc-js';
-import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { EARLIER_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 
 /** Maximum size of a message. */
 export const MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
+/** A server receives messages above this size in turns: see `large-arrivals.ts`. */
+export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
 export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
 /** HTTP/2 flow-control window, per stream and per connection. */
@@ -23,7 +25,6 @@ export const KEEPALIVE_TIMEOUT_MS = 5000;
 export const CANCEL_FLUSH_MS = 250;
 
 const COMMON: ChannelOptions = {
-  'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
   'grpc.max_send_message_length': -1,
   'grpc.keepalive_time_ms': KEEPALIVE_INTERVAL_MS,
   'grpc.keepalive_timeout_ms': KEEPALIVE_TIMEOUT_MS,
@@ -33,6 +34,7 @@ const COMMON: ChannelOptions = {
 
 export const CHANNEL_OPTIONS: ChannelOptions = {
   ...COMMON,
+  'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
   'grpc-node.flow_control_window': WINDOW_BYTES,
   // One connection per channel, without a proxy or service-config lookups.
   'grpc.use_local_subchannel_pool': 1,
@@ -49,5 +51,7 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
 
 export const SERVER_OPTIONS: ChannelOptions = {
   ...COMMON,
+  // For messages that gRPC itself compresses: their size is not known before. The listener allows others more.
+  'grpc.max_receive_message_length': EARLIER_RPC_MESSAGE_BYTES_MAX,
   'grpc.max_concurrent_streams': CONCURRENT_CALLS_MAX,
 };

@@ -12,6 +12,8 @@ const DETAIL_TRAILER = 'relevo-error-bin';
 const CODE_TRAILER = 'relevo-error';
 /** HTTP/2 peers reject trailers that are too long. */
 const MESSAGE_LENGTH_MAX = 2000;
+/** How grpc-js refuses a message because of its size. */
+const TOO_LARGE = /^Received message larger than max/;
 
 /** Whether this is an expected failure. Anything else that a handler throws is a bug. */
 export const isExpected = (thrown: unknown): boolean =>
@@ -62,6 +64,9 @@ export function fromGrpcStatus(
   if (detail instanceof Buffer) {
     const relevoCode = typeof named === 'string' ? codeNamed(named) : codeWithin(detail);
     return new RpcError(nameOf(code), details, { code: relevoCode, detail });
+  }
+  if (code === grpcStatus.RESOURCE_EXHAUSTED && TOO_LARGE.test(details)) {
+    return new RpcError(nameOf(code), plain(details, address), { code: 'MESSAGE_TOO_LARGE' });
   }
   const status = isBroken(code, details) ? 'UNAVAILABLE' : nameOf(code);
   return new RpcError(status, plain(details, address));

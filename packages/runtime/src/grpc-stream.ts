@@ -72,6 +72,8 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract handlerFailed(thrown: unknown): void;
   /** How many messages may be passed to gRPC before the first one has been written. */
   protected abstract writesAhead(): number;
+  /** A received message is passed to the handler. */
+  protected delivering(): void {}
   /** Called once, after the stream has finished. */
   protected abstract released(): void;
 
@@ -212,6 +214,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 
   #deliverOne(bytes: Buffer): void {
+    this.delivering();
     let message: In;
     try {
       message = this.#decoder.decode(bytes);

@@ -6,6 +6,10 @@ const REUSED_BYTES_MIN = 32 * 1024;
 const FREE_BYTES_MAX = 32 * 1024 * 1024;
 const KEPT_FREE_MS = 5_000;
 
+/** A larger block would displace all others. */
+const isReused = (length: number): boolean =>
+  length >= REUSED_BYTES_MIN && length <= FREE_BYTES_MAX / 2;
+
 /**
  * Not zeroed. An ordinary array and not a Buffer, whose `slice` would not copy. Large ones have an
  * ArrayBuffer of their own.
@@ -27,7 +31,7 @@ export class NodeMemory implements Memory {
   #emptying: NodeJS.Timeout | undefined;
 
   take(length: number): Uint8Array {
-    if (length < REUSED_BYTES_MIN) return newBytes(length);
+    if (!isReused(length)) return newBytes(length);
     // With few different sizes, a free block usually fits.
     const size = 2 ** Math.ceil(Math.log2(length));
     const at = this.#free.findLastIndex((block) => block.byteLength === size);
@@ -38,7 +42,7 @@ export class NodeMemory implements Memory {
   }
 
   give({ buffer, length }: Uint8Array): void {
-    if (length < REUSED_BYTES_MIN || !(buffer instanceof ArrayBuffer)) return;
+    if (!isReused(length) || !(buffer instanceof ArrayBuffer)) return;
     this.#free.push(buffer);
     this.#freeBytes += buffer.byteLength;
     while (this.#freeBytes > FREE_BYTES_MAX) {

@@ -28,7 +28,7 @@ export interface NetworkOptions {
   readonly windowBytes?: number;
   /** With more queued bytes than this, `send` returns false. Default: 1 MiB. */
   readonly bufferBytesMax?: number;
-  /** The largest message. Default: 8 MiB and 64 KiB, as with gRPC. */
+  /** The largest message. Default: as with gRPC. */
   readonly messageBytesMax?: number;
   /** Time limit of an unanswered dial. `keepaliveMs` is the limit of a silent connection. */
   readonly connectTimeoutMs?: number;

@@ -4,6 +4,7 @@ import type { Readable } from 'node:stream';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
 import { messageOf } from '@relevo/base/errors';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import {
   action,
   integerBetween,
@@ -148,6 +149,8 @@ async function produce(
     acks: options.acks,
     compression: options.compression,
     lingerMs: options.linger,
+    // The topic's limit decides.
+    maxRecordBytes: BATCH_BYTES_MAX,
     receiptTokens: receipts !== undefined,
     onDelivery: (delivery) => {
       tally.settle(delivery);

@@ -4,6 +4,7 @@
  * request for a partition is sent as soon as the buffer has room for the answer. So busy partitions get
  * their own requests. The wait times are chosen so that requests merge again when there is less traffic.
  */
+import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
@@ -42,6 +43,7 @@ export class FetchChannel {
   readonly #events: FetchChannelEvents;
   readonly #maxWaitMs: number;
   readonly #sent = new Map<number, SentFetch>();
+  readonly #arrival = new ArrivalWatch();
   #stream: MessageStream<FetchRequest> | undefined;
   #nextCorrelationId = 1;
   #reopenTimer: TimerHandle | undefined;
@@ -157,8 +159,8 @@ export class FetchChannel {
       if (oldest === undefined) return;
       const limitMs = this.#maxWaitMs + GRACE_MS;
       const ageMs = this.#ports.clock.monotonicMs() - oldest.sentMs;
-      if (ageMs < limitMs) {
-        this.#watchdog = this.#watchFor(limitMs - ageMs);
+      if (ageMs < limitMs || this.#arrival.isMoving(this.#stream)) {
+        this.#watchdog = this.#watchFor(ageMs < limitMs ? limitMs - ageMs : GRACE_MS);
         return;
       }
       const error = new RpcError('DEADLINE_EXCEEDED', `no answer for ${Math.round(ageMs)} ms`);

@@ -5,6 +5,7 @@
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
@@ -171,6 +172,7 @@ export class Fetcher {
       isolation: wireIsolation(this.#settings.isolation),
       minBytes: 1,
       maxBytes,
+      receiveBytesMax: RPC_MESSAGE_BYTES_MAX,
       partitions: group.map(({ reader, view, offset }) => ({
         topicId: reader.topicId,
         partition: reader.partition,

@@ -3,10 +3,11 @@
  * by correlation id. When the stream breaks, the writers of all in-flight batches are told. It is opened
  * again on its next use, after a backoff.
  */
+import { ERRORS } from '@relevo/base/errors';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
-import { ProduceService } from '@relevo/rpc/gen/client/produce';
+import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { Attempt } from '@relevo/producer/partition-producer';
 import type { ClientPorts } from '../client-ports.ts';
@@ -36,6 +37,7 @@ interface SentBatch {
   readonly user: ChannelUser;
   readonly attempt: BatchAttempt;
   readonly sentMs: number;
+  readonly bytes: number;
 }
 
 export interface ChannelOptions {
@@ -100,7 +102,8 @@ export class ProduceChannel {
     const stream = this.#stream ?? this.#open();
     const correlationId = this.#nextCorrelationId++;
     if (this.#options.answered) {
-      this.#sent.set(correlationId, { user, attempt, sentMs: this.#ports.clock.monotonicMs() });
+      const sentMs = this.#ports.clock.monotonicMs();
+      this.#sent.set(correlationId, { user, attempt, sentMs, bytes: request.batch.length });
       this.#watchdog ??= this.#watchFor(LATE_MS);
     }
     if (!stream.send({ ...request, correlationId })) this.#isFull = true;
@@ -169,7 +172,13 @@ export class ProduceChannel {
       this.#wake();
     });
     if (attempt > 0) this.#options.onTrouble();
-    for (const { user, attempt } of broken) user.onBroken(attempt);
+    // A broker of an earlier version ends the stream at a message that is too large for it.
+    const isRefused = error?.code === 'MESSAGE_TOO_LARGE';
+    const [largest] = isRefused ? broken.toSorted((a, b) => b.bytes - a.bytes) : [];
+    for (const sent of broken) {
+      if (sent === largest) sent.user.onAnswer(sent.attempt, tooLargeFor(address, sent.bytes));
+      else sent.user.onBroken(sent.attempt);
+    }
   }
 
   #wake(): void {
@@ -197,3 +206,10 @@ export class ProduceChannel {
     });
   }
 }
+
+const tooLargeFor = (address: string, bytes: number): ProduceResponse =>
+  produceResponse({
+    error: ERRORS.MESSAGE_TOO_LARGE.number,
+    message: `the batch has ${bytes} bytes, which is too much for the broker at ${address}: upgrade all nodes, or send smaller batches`,
+    notWritten: true,
+  });

@@ -87,11 +87,11 @@ export interface ProducerOptions<Key, Value> {
   /** How long a batch waits for more records, ms, 0 to 60,000. Default: 5; in transactions 0. */
   readonly lingerMs?: number;
   /**
-   * A batch is sent when it reaches this size, in bytes, 1 KiB to 8 MiB. While it waits for earlier batches it
+   * A batch is sent when it reaches this size, in bytes, 1 KiB to 32 MiB. While it waits for earlier batches it
    * can grow to four times that size, unless compression is on. Default: 64 KiB.
    */
   readonly batchBytes?: number;
-  /** Maximum size of a record including the batch header, like the broker's message.max.bytes. Default: 1 MiB. */
+  /** Maximum size of a record including the batch header, like the broker's message.max.bytes, up to 32 MiB. Default: 1 MiB. */
   readonly maxRecordBytes?: number;
   /** Maximum size of unacknowledged records, in bytes. `send` waits while it is reached. Default: 32 MiB. */
   readonly bufferBytes?: number;

@@ -11,6 +11,7 @@
  * message and is shorter, so a worker that is cut off stops before another one gets its jobs.
  */
 import { ERRORS } from '@relevo/base/errors';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
 import { QueuesService, leaderWorkRequest } from '../gen/client/queues.ts';
@@ -44,7 +45,7 @@ const LINGER_MS = 60;
 
 export interface LinkOptions {
   readonly address: string;
-  readonly open: Omit<OpenLeaderWork, 'resumes'>;
+  readonly open: Omit<OpenLeaderWork, 'resumes' | 'receiveBytesMax'>;
   readonly isPrioritized: boolean;
 }
 
@@ -206,7 +207,8 @@ export class LeaderLink implements JobOrigin {
     this.#stream = stream;
     const resumes = this.#state !== 'active';
     this.#heartbeatMs = this.#deps.clock.monotonicMs();
-    this.#send({ open: { ...this.#open, resumes }, stop: resumes });
+    const open = { ...this.#open, resumes, receiveBytesMax: RPC_MESSAGE_BYTES_MAX };
+    this.#send({ open, stop: resumes });
   }
 
   #onResponse(response: LeaderWorkResponse): void {

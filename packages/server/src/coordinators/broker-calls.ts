@@ -8,7 +8,9 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Channel, MessageStream, Ports, Route, TimerHandle } from '@relevo/base/ports';
+import type { FeatureLevels } from '@relevo/controller/features';
 import type { BrokerImage } from '@relevo/controller/image';
+import { sizeLimits } from '@relevo/controller/size-limits';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import type { Component } from '../component.ts';
@@ -32,6 +34,7 @@ export type BrokerCall<Request, Response> = (
 
 export interface BrokerCallsDeps extends Pick<Ports, 'timers' | 'logger' | 'transport'> {
   readonly image: () => {
+    readonly features: FeatureLevels;
     readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
   };
 }
@@ -83,7 +86,7 @@ export class BrokerCalls implements Component {
   routes(): Route[] {
     return [
       route(CoordinatorsService.calls, (stream) => {
-        const outbox = new CallOutbox(stream, this.#deps.timers);
+        const outbox = this.#outboxOf(stream);
         return {
           onMessage: ({ parts }) => {
             for (const part of parts) void this.#serve(part, outbox);
@@ -130,7 +133,7 @@ export class BrokerCalls implements Component {
   }
 
   #open(broker: BrokerId): Link {
-    const { image, transport, timers } = this.#deps;
+    const { image, transport } = this.#deps;
     if (this.#isStopped) throw noAnswer(broker, 'this broker is stopping');
     const address = image().brokers.get(broker)?.peerAddress;
     if (address === undefined) throw noAnswer(broker, 'its address is not known here yet');
@@ -142,7 +145,7 @@ export class BrokerCalls implements Component {
       },
       onEnd: (error) => this.#drop(broker, link, error?.message ?? 'it has ended the stream'),
     });
-    const outbox = new CallOutbox(stream, timers);
+    const outbox = this.#outboxOf(stream);
     const link: Link = { channel, stream, outbox, waiting: new Map(), received: 0 };
     this.#links.set(broker, link);
     return link;
@@ -158,6 +161,11 @@ export class BrokerCalls implements Component {
       reject(noAnswer(broker, reason));
     }
     link.waiting.clear();
+  }
+
+  #outboxOf(stream: MessageStream<CallBatch>): CallOutbox {
+    const { timers, image } = this.#deps;
+    return new CallOutbox(stream, timers, () => sizeLimits(image().features).messageBytes);
   }
 
   async #serve(part: CallPart, outbox: CallOutbox): Promise<void> {

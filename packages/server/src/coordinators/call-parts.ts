@@ -1,6 +1,5 @@
 /** Calls between brokers and their answers on the wire: see `proto/relevo/cluster/v1/coordinators.proto`. */
 import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
-import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { MessageStream, Timers } from '@relevo/base/ports';
 import { callPart } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
@@ -46,12 +45,14 @@ function detach(value: unknown, attachments: Uint8Array[]): unknown {
 export class CallOutbox {
   readonly #stream: MessageStream<CallBatch>;
   readonly #timers: Timers;
+  readonly #messageBytesMax: () => number;
   #parts: CallPart[] = [];
   #bytes = 0;
 
-  constructor(stream: MessageStream<CallBatch>, timers: Timers) {
+  constructor(stream: MessageStream<CallBatch>, timers: Timers, messageBytesMax: () => number) {
     this.#stream = stream;
     this.#timers = timers;
+    this.#messageBytesMax = messageBytesMax;
   }
 
   /** Throws an ApiError if the part does not fit into a message. */
@@ -59,8 +60,9 @@ export class CallOutbox {
     // A character needs up to three bytes.
     let bytes = PART_OVERHEAD_BYTES + 3 * part.json.length;
     for (const attachment of part.attachments) bytes += 8 + attachment.length;
-    if (bytes > RPC_MESSAGE_BYTES_MAX) {
-      const message = `a message between brokers would need more than ${RPC_MESSAGE_BYTES_MAX} bytes: ask for less at a time`;
+    const bytesMax = this.#messageBytesMax();
+    if (bytes > bytesMax) {
+      const message = `a message between brokers would need more than ${bytesMax} bytes: ask for less at a time`;
       throw new ApiError('MESSAGE_TOO_LARGE', message);
     }
     if (this.#bytes + bytes > BATCH_BYTES) this.#send();

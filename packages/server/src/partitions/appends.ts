@@ -20,6 +20,7 @@ import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
 import { LogError } from '@relevo/log/log-error';
@@ -117,7 +118,7 @@ export class Appends {
       const partition = this.#led(at, options);
       if (options.origin === 'client') this.#checkNotInternal(partition);
       const limits: BatchLimits = {
-        maxBytes: options.maxBytes ?? partition.log.config.maxMessageBytes,
+        maxBytes: options.maxBytes ?? this.#checkSize(partition, batch),
         records: 'whole',
         needsKeys: partition.log.config.isCompacted,
         wallMs: this.#deps.clock.wallMs(),
@@ -259,6 +260,13 @@ export class Appends {
     const topic = partition && image().topicsById.get(partition.topicId);
     if (topic === undefined || settingsOf(topic).uncleanLeaderElectionEnable) return false;
     return lease.isValidOrExtended();
+  }
+
+  /** Returns the limit. */
+  #checkSize({ name, log }: Partition, { length }: Uint8Array): number {
+    const limit = batchLimit(this.#deps.image().features, log.config.maxMessageBytes);
+    if (length <= limit.bytes) return limit.bytes;
+    throw new ApiError('MESSAGE_TOO_LARGE', `${name}: ${batchTooLarge(length, limit)}`);
   }
 
   #checkNotInternal({ topicId, topic }: Partition): void {

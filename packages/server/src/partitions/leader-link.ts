@@ -8,6 +8,7 @@
  * durable: one message for all partitions of a turn. An idle stream carries only the leader's
  * keep-alives.
  */
+import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -100,6 +101,7 @@ export class LeaderLink {
   readonly #deps: LeaderLinkDeps;
   readonly #followed = new Map<Partition, Followed>();
   readonly #byHandle = new Map<number, Followed>();
+  readonly #arrival = new ArrivalWatch();
   #brokerEpoch: BrokerEpoch;
   #channel: Channel | undefined;
   #stream: MessageStream<FollowerMessage> | undefined;
@@ -303,7 +305,8 @@ export class LeaderLink {
   #watchSilence(): void {
     this.#watch = this.#deps.timers.after(SILENCE_MAX_MS, () => {
       const { clock } = this.#deps;
-      if (clock.monotonicMs() - this.#lastMessageMs < SILENCE_MAX_MS) {
+      const isHeard = clock.monotonicMs() - this.#lastMessageMs < SILENCE_MAX_MS;
+      if (isHeard || this.#arrival.isMoving(this.#stream)) {
         this.#watchSilence();
         return;
       }

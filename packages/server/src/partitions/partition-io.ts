@@ -41,7 +41,7 @@ export interface LedPartition {
   readonly isr: readonly BrokerId[];
   /** False: appends with acks -1 are refused, because too few replicas are in sync. */
   readonly hasEnoughInSync: boolean;
-  /** `max.message.bytes`. */
+  /** `max.message.bytes`, as far as the cluster can carry it. */
   readonly batchBytesMax: number;
 }
 
@@ -83,7 +83,7 @@ export interface AppendOptions {
   readonly goesOn?: boolean;
   /** The producer's epoch and sequences continue after a marker (transaction.version 1). Default: false. */
   readonly keepsEpoch?: boolean;
-  /** The size limit of the batch, up to `BATCH_BYTES_MAX`. Default: `max.message.bytes` of the topic. */
+  /** The size limit of the batch, within `sizeLimits`. Default: `max.message.bytes` of the topic. */
   readonly maxBytes?: number | undefined;
   /**
    * From `verify`. A client's batch that begins a transaction in this partition needs it. Without a

@@ -12,6 +12,7 @@ import type { Clock, Timers } from '@relevo/base/ports';
 import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
+import { batchLimit } from '@relevo/controller/size-limits';
 import { LogError } from '@relevo/log/log-error';
 import { rangesText } from '@relevo/log/offset-ranges';
 import { NONE_ABORTED } from '@relevo/record/batch-filter';
@@ -86,7 +87,7 @@ export class Reads {
       logEndOffset,
       isr: replica.isr,
       hasEnoughInSync: replica.hasEnoughInSync,
-      batchBytesMax: held.log.config.maxMessageBytes,
+      batchBytesMax: batchLimit(this.#deps.image().features, held.log.config.maxMessageBytes).bytes,
     };
   }
 

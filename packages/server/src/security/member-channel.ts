@@ -182,6 +182,10 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     return this.#waitingBytes + this.#inner.queuedBytes();
   }
 
+  missingBytes(): number {
+    return this.#inner.missingBytes?.() ?? 0;
+  }
+
   end(): void {
     if (this.#greeting) this.#ending = true;
     else this.#inner.end();

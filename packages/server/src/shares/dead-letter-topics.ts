@@ -1,7 +1,6 @@
 /** Appends dead letters on whichever broker leads their partition. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import {
   DEAD_LETTER_HEADERS,
   DEAD_LETTER_HEADER_PREFIX,
@@ -9,6 +8,7 @@ import {
 } from '@relevo/base/queue-headers';
 import type { DeadLetterReason } from '@relevo/base/queue-headers';
 import type { ClusterImage } from '@relevo/controller/image';
+import { sizeLimits } from '@relevo/controller/size-limits';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
@@ -36,8 +36,8 @@ export class DeadLetterTopics {
     const appendHere = (request: Append): Promise<null> =>
       new Promise((resolve, reject) => {
         // A letter has more headers than its job and is not compressed, so a single one may exceed `max.message.bytes`.
-        const maxBytes =
-          readBatchHeader(request.batch).recordCount === 1 ? BATCH_BYTES_MAX : undefined;
+        const { bytes } = sizeLimits(image().features).deadLetter;
+        const maxBytes = readBatchHeader(request.batch).recordCount === 1 ? bytes : undefined;
         partitions.append(request, request.batch, { ...APPEND, maxBytes }, (outcome) => {
           if (outcome.kind === 'appended') resolve(null);
           else reject(new ApiError(outcome.code, outcome.message));

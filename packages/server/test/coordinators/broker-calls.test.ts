@@ -19,7 +19,7 @@ async function withTwoBrokers(
 ): Promise<void> {
   const world = new World({ seed: 1, limitMs: 600_000 });
   const other = { peerAddress: 'broker-2:1', fenced: false };
-  const known = { brokers: new Map([[OTHER, other]]) };
+  const known = { features: new Map(), brokers: new Map([[OTHER, other]]) };
   const boot = (id: number): Promise<BrokerCalls> =>
     new Promise((resolve) => {
       world.process(`broker-${id}`).boot((ports) => {

@@ -48,6 +48,11 @@ export interface FetchRequest {
    * Default: READ_UNCOMMITTED. With READ_COMMITTED the caller must skip the batches that `aborted` names.
    */
   readonly isolation: number;
+  /**
+   * The largest message that the caller can receive. A batch that does not fit is answered with MESSAGE_TOO_LARGE.
+   * Batches have up to 32 MiB, and 40 MiB is always enough. 0: 16 MiB, or 8 MiB and 64 KiB without `isolation`.
+   */
+  readonly receiveBytesMax: number;
 }
 
 /** Creates a FetchRequest. Missing fields get proto3's default. */
@@ -58,6 +63,7 @@ export const fetchRequest = (init: Partial<FetchRequest> = {}): FetchRequest => 
   maxBytes: init.maxBytes ?? 0,
   partitions: init.partitions ?? [],
   isolation: init.isolation ?? 0,
+  receiveBytesMax: init.receiveBytesMax ?? 0,
 });
 
 export const FetchRequestCodec: MessageCodec<FetchRequest> = messageCodec(
@@ -75,6 +81,7 @@ function sizeFetchRequest(message: FetchRequest, encoder: Encoder): number {
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeFetchPartition(item, encoder));
   if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
+  if (message.receiveBytesMax !== 0) size += 1 + uint32Size(message.receiveBytesMax);
   return size;
 }
 
@@ -104,6 +111,10 @@ function writeFetchRequest(message: FetchRequest, encoder: Encoder): void {
     encoder.byte(48);
     encoder.int32(message.isolation);
   }
+  if (message.receiveBytesMax !== 0) {
+    encoder.byte(56);
+    encoder.uint32(message.receiveBytesMax);
+  }
 }
 
 function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
@@ -113,6 +124,7 @@ function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
   let maxBytes: number = 0;
   const partitions: FetchPartition[] = [];
   let isolation: number = 0;
+  let receiveBytesMax: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -134,12 +146,15 @@ function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
       case 48:
         isolation = decoder.int32();
         break;
+      case 56:
+        receiveBytesMax = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { correlationId, maxWaitMs, minBytes, maxBytes, partitions, isolation };
+  return { correlationId, maxWaitMs, minBytes, maxBytes, partitions, isolation, receiveBytesMax };
 }
 
 export interface FetchPartition {

@@ -1059,6 +1059,11 @@ export interface OpenLeaderWork {
   readonly resumes: boolean;
   /** From Join. The broker sends no jobs before it has this metadata. */
   readonly metadataIndex: number;
+  /**
+   * The largest message that the caller can receive; 40 MiB is always enough. At a job that does not fit, the stream
+   * fails with MESSAGE_TOO_LARGE, and the job is left to other workers. 0: 16 MiB.
+   */
+  readonly receiveBytesMax: number;
 }
 
 /** Creates a OpenLeaderWork. Missing fields get proto3's default. */
@@ -1068,6 +1073,7 @@ export const openLeaderWork = (init: Partial<OpenLeaderWork> = {}): OpenLeaderWo
   holder: init.holder ?? '',
   resumes: init.resumes ?? false,
   metadataIndex: init.metadataIndex ?? 0,
+  receiveBytesMax: init.receiveBytesMax ?? 0,
 });
 
 export const OpenLeaderWorkCodec: MessageCodec<OpenLeaderWork> = messageCodec(
@@ -1083,6 +1089,7 @@ function sizeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): number {
   if (message.holder !== '') size += 1 + encoder.stringSize(message.holder);
   if (message.resumes) size += 1 + 1;
   if (message.metadataIndex !== 0) size += 1 + uint64Size(message.metadataIndex);
+  if (message.receiveBytesMax !== 0) size += 1 + uint32Size(message.receiveBytesMax);
   return size;
 }
 
@@ -1107,6 +1114,10 @@ function writeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): void {
     encoder.byte(40);
     encoder.uint64(message.metadataIndex);
   }
+  if (message.receiveBytesMax !== 0) {
+    encoder.byte(48);
+    encoder.uint32(message.receiveBytesMax);
+  }
 }
 
 function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
@@ -1115,6 +1126,7 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
   let holder: string = '';
   let resumes: boolean = false;
   let metadataIndex: number = 0;
+  let receiveBytesMax: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1133,12 +1145,15 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
       case 40:
         metadataIndex = decoder.uint64();
         break;
+      case 48:
+        receiveBytesMax = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topics, holder, resumes, metadataIndex };
+  return { group, topics, holder, resumes, metadataIndex, receiveBytesMax };
 }
 
 export interface TopicCredit {

@@ -32,6 +32,7 @@ import type { FetchReply, FetchedPart, Fetches } from '../../services/fetches.ts
 import { checkCount } from '../../services/request-limits.ts';
 import { leaderOn } from './current-leader.ts';
 import { readEndOf } from './isolation.ts';
+import { receivable } from './receive-limits.ts';
 
 /** Concurrent requests on a stream. At this limit the stream is paused. */
 export const FETCHES_PER_STREAM_MAX = 16;
@@ -118,7 +119,7 @@ export class FetchDoor {
           underWay.delete(request);
           cancels.delete(request);
           const partitions = parts.map((part) => this.#fetched(part, listener));
-          if (!stream.send({ correlationId, partitions })) outlet.block();
+          if (!stream.send(receivable(request, { correlationId, partitions }))) outlet.block();
           release();
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();

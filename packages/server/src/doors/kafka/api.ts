@@ -1,17 +1,20 @@
 /** What an API of the Kafka protocol is: a request with its response, and the code that answers it. */
 import { messageOf } from '@relevo/base/errors';
-import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { HostPort } from '@relevo/base/host-port';
 import type { Logger } from '@relevo/base/ports';
 import type { MessageCodec } from '@relevo/kafka/wire';
 import { wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
+/** Room for the other fields in a message that passes a request or a response on to another broker. */
+export const FORWARDING_BYTES: number = 64 * 1024;
+
 /**
  * The largest request, but for batches of producers, which `socket.request.max.bytes` limits. So each fits into a message
- * to another broker, with room for the other fields.
+ * to a broker of any version.
  */
-export const MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX - 64 * 1024;
+export const MESSAGE_BYTES_MAX: number = EARLIER_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
 
 /** Where clients find a broker. */
 export interface Endpoint extends HostPort {

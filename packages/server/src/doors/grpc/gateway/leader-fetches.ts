@@ -14,6 +14,7 @@
  * do not delay heartbeats and replication, and each gets more records at a time.
  */
 import { messageOf } from '@relevo/base/errors';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { Timers } from '@relevo/base/ports';
 import { fetchRequest } from '@relevo/rpc/gen/client/fetch';
@@ -153,6 +154,7 @@ export class LeaderFetches {
           minBytes: 1,
           isolation: isolationOf(lane.upTo),
           maxBytes: FETCH_BYTES,
+          receiveBytesMax: RPC_MESSAGE_BYTES_MAX,
           partitions: [...wants.values()].map(({ at }) => at),
         }),
       )

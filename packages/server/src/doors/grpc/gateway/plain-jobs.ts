@@ -2,6 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
 import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+import type { SizeLimit } from '@relevo/controller/size-limits';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import { whyBadDeliverAt } from '@relevo/record/deliver-at';
@@ -59,9 +60,8 @@ export interface Job {
 }
 
 /** Records that need a larger batch are refused; `topic` is for the message. */
-export interface BatchLimit {
+export interface BatchLimit extends SizeLimit {
   readonly topic: string;
-  readonly maxBytes: number;
 }
 
 /** Throws an ApiError if the record does not fit into any batch. */
@@ -88,10 +88,10 @@ export function jobRecord(
   const value = record.value ?? null;
   const headers = record.headers.map((header): HeaderInput => [header.key, header.value ?? null]);
   const alone = MEASURE.sizeAfter(key, value, headers, timestampMs);
-  if (alone > limit.maxBytes) {
+  if (alone > limit.bytes) {
     const message =
       `record ${index} of the call needs a batch of ${alone} bytes, but "${limit.topic}" accepts at most ` +
-      `${limit.maxBytes} (max.message.bytes): send smaller records, or raise the setting`;
+      `${limit.bytes}; ${limit.advice}`;
     throw new ApiError('MESSAGE_TOO_LARGE', message);
   }
   const bytes = alone - BATCH_OVERHEAD + NOT_FIRST_BYTES;

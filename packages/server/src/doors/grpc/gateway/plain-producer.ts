@@ -8,6 +8,7 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Random, Timers, Transport } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { batchLimit } from '@relevo/controller/size-limits';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -165,7 +166,10 @@ export class PlainProducer {
    */
   #portions(topic: TopicImage, records: readonly PlainRecord[]): Portion[] {
     const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
-    const limit = { topic: topic.name, maxBytes: maxMessageBytes };
+    const limit = {
+      topic: topic.name,
+      ...batchLimit(this.#deps.image().features, maxMessageBytes),
+    };
     const wallMs = this.#deps.clock.wallMs();
     const unkeyed = this.#turn++ % topic.partitions.length;
     const byPartition = new Map<number, JobRecord[]>();
@@ -177,10 +181,10 @@ export class PlainProducer {
       else others.push(own);
     });
     return [...byPartition].flatMap(([partition, own]) =>
-      runsOf(own, maxMessageBytes).map((run) => ({
+      runsOf(own, limit.bytes).map((run) => ({
         ...run,
         partition,
-        batchBytesMax: maxMessageBytes,
+        batchBytesMax: limit.bytes,
       })),
     );
   }

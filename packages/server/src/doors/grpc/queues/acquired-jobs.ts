@@ -1,4 +1,5 @@
 /** Turns acquired batches into plain jobs. */
+import { ApiError } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { AcknowledgeAction, Acknowledgement } from '@relevo/coordination/shares/share-types';
 import { BatchError } from '@relevo/record/batch-error';
@@ -11,10 +12,13 @@ import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import type { AcquiredRecords } from '../../../shares/share-io.ts';
 import { sizeOf } from '../gateway/consumed-messages.ts';
 import { plainRecord } from '../gateway/decoded-batches.ts';
+import { receiveAdvice } from '../receive-limits.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 
 /** Leaves room for the rest of a message. */
-const JOB_BYTES_MAX = RPC_MESSAGE_BYTES_MAX - 2 * JOBS_BYTES_AIM;
+const jobBytesIn = (messageBytes: number): number =>
+  Math.max(messageBytes - 2 * JOBS_BYTES_AIM, messageBytes / 2);
+const JOB_BYTES_MAX = jobBytesIn(RPC_MESSAGE_BYTES_MAX);
 
 export interface DecodedJobs {
   readonly runs: readonly {
@@ -24,12 +28,14 @@ export interface DecodedJobs {
   readonly bytes: number;
   /** What to do with the acquired records that are not in `runs`. */
   readonly rest: readonly Acknowledgement[];
+  /** The next job is too large for this worker, but not for others. */
+  readonly tooLarge?: ApiError;
 }
 
 /** Stops when the jobs have `bytesMax`, because compressed records can be much larger than their batch. */
 export async function decodeJobs(
   { at: { partition }, batches, ranges }: AcquiredRecords,
-  bytesMax: number,
+  { bytesMax, receiveBytesMax }: { readonly bytesMax: number; readonly receiveBytesMax: number },
   codecs: Pick<CompressionCodecs, 'decompress'>,
 ): Promise<DecodedJobs> {
   const runs: { attempt: number; records: ConsumedRecord[] }[] = [];
@@ -61,6 +67,11 @@ export async function decodeJobs(
         if (size > JOB_BYTES_MAX) {
           const reason = `the job has about ${size} bytes uncompressed, but workers can get at most ${JOB_BYTES_MAX}`;
           return stop({ type: 'reject', reason });
+        }
+        if (size > jobBytesIn(receiveBytesMax)) {
+          const job = `the job at offset ${next} of partition ${partition} has about ${size} bytes`;
+          const message = `${job}, but ${receiveAdvice(receiveBytesMax)}`;
+          return { ...stop(), tooLarge: new ApiError('MESSAGE_TOO_LARGE', message) };
         }
         bytes += size;
         const run = runs.at(-1);

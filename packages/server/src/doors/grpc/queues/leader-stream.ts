@@ -1,5 +1,6 @@
 /** `Queues.WorkAtLeader`: one worker's jobs from the partitions that this broker leads. */
 import { ApiError } from '@relevo/base/errors';
+import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import type {
@@ -131,14 +132,15 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     const holder = { group: open.group, member: open.holder };
     this.#holders.connect(holder, this.#call, open.resumes);
     this.#holder = holder;
-    const owner = this.#feedOwner(holder);
+    const owner = this.#feedOwner(holder, open.receiveBytesMax || EARLIER_RPC_MESSAGE_BYTES_MAX);
     this.#feeds = open.topics.map((name, index) => new TopicFeed(name, index, owner, this.#deps));
     return holder;
   }
 
-  #feedOwner(holder: ShareMember): FeedOwner {
+  #feedOwner(holder: ShareMember, receiveBytesMax: number): FeedOwner {
     return {
       holder,
+      receiveBytesMax,
       wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,
       isOpen: () => this.#state !== 'ended' && !this.#isSilent,
       workerClockMs: () => this.#workerClockMs(),

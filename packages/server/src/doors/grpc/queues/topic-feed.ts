@@ -22,6 +22,8 @@ const PAUSES_PER_WARNING = 100;
 
 export interface FeedOwner {
   readonly holder: ShareMember;
+  /** The largest message that the worker can receive. */
+  readonly receiveBytesMax: number;
   /** Call `review` after a change. */
   wantsJobs(): boolean;
   /** False: acquired jobs are given back instead of being sent. */
@@ -165,11 +167,18 @@ export class TopicFeed {
         continue;
       }
       const { at } = acquired;
-      const { runs, bytes, rest } = await decodeJobs(acquired, owner.isOpen() ? room : 0, codecs);
+      const limits = {
+        bytesMax: owner.isOpen() ? room : 0,
+        receiveBytesMax: owner.receiveBytesMax,
+      };
+      const { runs, bytes, rest, tooLarge } = await decodeJobs(acquired, limits, codecs);
       // If this fails, the locks expire.
       if (rest.length > 0)
         shares.acknowledge({ ...owner.holder, at, acknowledgements: rest }, () => undefined);
-      if (runs.length === 0) continue;
+      if (runs.length === 0) {
+        if (tooLarge !== undefined) owner.onFailed(tooLarge);
+        continue;
+      }
       room -= bytes;
       for (const { records } of runs) this.#credit -= records.length;
       this.#isDrained = false;

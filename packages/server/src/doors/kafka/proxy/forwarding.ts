@@ -7,6 +7,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Channel, Logger, MessageStream, Route, Transport } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import { sizeLimits } from '@relevo/controller/size-limits';
 import {
   KafkaForwardingService,
   forwardedRequest,
@@ -14,7 +15,7 @@ import {
 } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { Produces } from '../../../services/produces.ts';
-import { MESSAGE_BYTES_MAX } from '../api.ts';
+import { FORWARDING_BYTES } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
 
 export type Answer<Response> =
@@ -75,7 +76,7 @@ export class Forwarding {
   ): () => void {
     const message = api.request.encode(request, call.version);
     const link =
-      message.length > MESSAGE_BYTES_MAX ? undefined : this.#link(broker, api.isPipelined === true);
+      message.length > this.#bytesMax ? undefined : this.#link(broker, api.isPipelined === true);
     if (link === undefined) {
       let isWanted = true;
       queueMicrotask(() => {
@@ -108,6 +109,10 @@ export class Forwarding {
 
   close(): void {
     for (const { channel } of this.#links) channel.close();
+  }
+
+  get #bytesMax(): number {
+    return sizeLimits(this.#deps.image().features).messageBytes - FORWARDING_BYTES;
   }
 
   #nextId({ waiting }: Link): number {
@@ -210,7 +215,7 @@ export class Forwarding {
       api.serve(request, { client, clientId, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =
-          response !== undefined && api.response.sizeOf(response, version) > MESSAGE_BYTES_MAX;
+          response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;
         const bytes =
           response === undefined || isTooLarge ? undefined : api.response.encode(response, version);
         onSent?.();

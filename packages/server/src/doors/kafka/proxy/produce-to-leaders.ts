@@ -3,8 +3,8 @@
  * it also gets the next ones, even if another one leads by now. It refuses them, and the client repeats them in order.
  */
 import type { ErrorCode } from '@relevo/base/errors';
-import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { BrokerId } from '@relevo/base/ids';
+import { sizeLimits } from '@relevo/controller/size-limits';
 import type {
   PartitionProduceData,
   ProduceRequest,
@@ -27,6 +27,8 @@ import { leaderOf, splitTopics } from './leaders.ts';
 import type { LeadersDeps } from './leaders.ts';
 
 const PRODUCE = 0;
+/** Batches share a message to another broker up to this size. */
+const MESSAGE_BYTES_AIM = 8 * 1024 * 1024;
 
 /** Where the unanswered batches of a partition are. */
 interface Place {
@@ -94,12 +96,14 @@ class ProxiedProduce {
   /** No broker accepts a larger batch, and it may not fit into a message to one. */
   #withoutTooLarge(): readonly TopicProduceData[] {
     const { topicData } = this.#request;
+    const { bytes, advice } = sizeLimits(this.#context.deps.image().features).batch;
+    const isTooLarge = (one: PartitionProduceData): boolean => sizeOf(one) > bytes;
     if (!topicData.some(({ partitionData }) => partitionData.some(isTooLarge))) return topicData;
     this.#results.push(
       ...refused(
         topicData.map((topic) => withOnly(topic, isTooLarge)),
         'MESSAGE_TOO_LARGE',
-        `the batch has more than ${BATCH_BYTES_MAX} bytes: send smaller ones`,
+        `the batch has more than ${bytes} bytes; ${advice}`,
       ),
     );
     return topicData.map((topic) => withOnly(topic, (one) => !isTooLarge(one)));
@@ -172,7 +176,6 @@ const keyOf = ({ name, topicId }: TopicProduceData, index: number): string =>
   `${name}/${topicId}/${index}`;
 
 const sizeOf = ({ records }: PartitionProduceData): number => records?.length ?? 0;
-const isTooLarge = (one: PartitionProduceData): boolean => sizeOf(one) > BATCH_BYTES_MAX;
 
 const withOnly = (
   topic: TopicProduceData,
@@ -202,7 +205,7 @@ function inMessages(topics: readonly TopicProduceData[]): readonly (readonly Top
   for (const topic of topics) {
     const size = topic.partitionData.reduce((sum, one) => sum + sizeOf(one), 0);
     const parts =
-      size <= BATCH_BYTES_MAX
+      size <= MESSAGE_BYTES_AIM
         ? [topic]
         : topic.partitionData.map((one) => ({ ...topic, partitionData: [one] }));
     for (const part of parts) {
@@ -211,7 +214,7 @@ function inMessages(topics: readonly TopicProduceData[]): readonly (readonly Top
       const last = messages.at(-1);
       if (last === undefined || bytes > room) {
         messages.push([part]);
-        room = BATCH_BYTES_MAX - bytes;
+        room = MESSAGE_BYTES_AIM - bytes;
       } else {
         last.push(part);
         room -= bytes;

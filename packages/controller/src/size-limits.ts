@@ -1,0 +1,59 @@
+/** The size limits that all nodes of a cluster can work with. */
+import {
+  BATCH_BYTES_MAX,
+  EARLIER_BATCH_BYTES_MAX,
+  EARLIER_RPC_MESSAGE_BYTES_MAX,
+  RPC_MESSAGE_BYTES_MAX,
+} from '@relevo/base/limits';
+import { LARGE_BATCHES_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import type { FeatureLevels } from './features.ts';
+
+export interface SizeLimit {
+  readonly bytes: number;
+  /** Where the limit comes from, and what to do about it. */
+  readonly advice: string;
+}
+
+export interface SizeLimits {
+  /** Of a batch from a producer. */
+  readonly batch: SizeLimit;
+  /** Of a single dead letter: it has more headers than its job, and is not compressed. */
+  readonly deadLetter: SizeLimit;
+  /** Of a message between brokers. */
+  readonly messageBytes: number;
+}
+
+const NO_MORE = 'no topic takes more, whatever its max.message.bytes: send smaller batches';
+const DEAD_LETTER_HEADERS_BYTES = 64 * 1024;
+
+const CURRENT: SizeLimits = {
+  batch: { bytes: BATCH_BYTES_MAX, advice: NO_MORE },
+  deadLetter: { bytes: BATCH_BYTES_MAX + DEAD_LETTER_HEADERS_BYTES, advice: NO_MORE },
+  messageBytes: RPC_MESSAGE_BYTES_MAX,
+};
+
+const UNTIL_UPGRADE: SizeLimit = {
+  bytes: EARLIER_BATCH_BYTES_MAX,
+  advice: `larger batches need ${METADATA_VERSION} ${LARGE_BATCHES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
+};
+
+const EARLIER: SizeLimits = {
+  batch: UNTIL_UPGRADE,
+  deadLetter: UNTIL_UPGRADE,
+  messageBytes: EARLIER_RPC_MESSAGE_BYTES_MAX,
+};
+
+export const sizeLimits = (levels: FeatureLevels): SizeLimits =>
+  levelOf(levels, METADATA_VERSION) >= LARGE_BATCHES_LEVEL ? CURRENT : EARLIER;
+
+/** The limit for the batches of a topic with this `max.message.bytes`. */
+export function batchLimit(levels: FeatureLevels, maxMessageBytes: number): SizeLimit {
+  const { batch } = sizeLimits(levels);
+  if (maxMessageBytes >= batch.bytes) return batch;
+  const advice = "send smaller batches, or raise the topic's max.message.bytes";
+  return { bytes: maxMessageBytes, advice };
+}
+
+/** The message of MESSAGE_TOO_LARGE. */
+export const batchTooLarge = (bytes: number, limit: SizeLimit): string =>
+  `the batch has ${bytes} bytes, the limit is ${limit.bytes}; ${limit.advice}`;

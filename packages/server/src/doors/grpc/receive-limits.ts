@@ -1,0 +1,46 @@
+/**
+ * Keeps messages within what a caller can receive. A larger one would break its stream, and the SDKs that do not tell
+ * their limit would ask again for ever.
+ */
+import { ERRORS } from '@relevo/base/errors';
+import { EARLIER_BATCH_BYTES_MAX, EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import { FetchResponseCodec, Isolation } from '@relevo/rpc/gen/client/fetch';
+import type { FetchRequest, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
+import { FETCH_BYTES_MAX } from '../../services/fetches.ts';
+
+/** The limit of the first SDK, which knew no isolation. */
+const FIRST_SDK_BYTES_MAX = EARLIER_BATCH_BYTES_MAX + 64 * 1024;
+/** The tag and the length of `batches`, and the longer length of their partition. */
+const BATCHES_FIELD_BYTES = 16;
+const NO_BYTES = new Uint8Array(0);
+
+export const receiveAdvice = (bytesMax: number): string =>
+  `this client can only receive messages of ${bytesMax} bytes: upgrade the SDK, or raise receive_bytes_max`;
+
+/** The response, with an error in place of a batch that the caller cannot receive. */
+export function receivable(request: FetchRequest, response: FetchResponse): FetchResponse {
+  const isFirstSdk = request.isolation === Isolation.ISOLATION_UNSPECIFIED;
+  const bytesMax =
+    request.receiveBytesMax || (isFirstSdk ? FIRST_SDK_BYTES_MAX : EARLIER_RPC_MESSAGE_BYTES_MAX);
+  // Only a single batch can exceed the limits of a fetch, and then there is no other.
+  const askedBytes = Math.min(request.maxBytes || FETCH_BYTES_MAX, FETCH_BYTES_MAX);
+  const large = response.partitions.find(
+    ({ batches }) => batches.length > Math.max(askedBytes, bytesMax / 2),
+  );
+  if (large === undefined) return response;
+  const replaced = (fields: Partial<FetchedPartition>): FetchResponse => ({
+    ...response,
+    partitions: response.partitions.map((one) =>
+      one === large ? { ...one, batches: NO_BYTES, ...fields } : one,
+    ),
+  });
+  const { length } = large.batches;
+  const otherBytes = FetchResponseCodec.encode(replaced({})).length + BATCHES_FIELD_BYTES;
+  if (otherBytes + length <= bytesMax) return response;
+  const { baseOffset, nextOffset } = readBatchHeader(large.batches);
+  const message =
+    `the batch at offset ${baseOffset} has ${length} bytes, but ${receiveAdvice(bytesMax)}. ` +
+    `To skip the batch, start at offset ${nextOffset}`;
+  return replaced({ error: ERRORS.MESSAGE_TOO_LARGE.number, message, aborted: [] });
+}
