@@ -174,7 +174,7 @@ describe('batches', () => {
     const answer = await produceRaw(builder.build({}, crc32c));
     if (answer instanceof RpcError) throw answer;
     expect(errorCodeOf(answer.error)).toBe('MESSAGE_TOO_LARGE');
-    expect(answer.message).toContain('1048576');
+    expect(answer.message).toContain('1048588');
   });
 
   test('a gRPC message above the limit ends its own stream with RESOURCE_EXHAUSTED', async () => {

@@ -362,7 +362,7 @@ describe('topic', () => {
     await ok(['topic', 'create', 'settled', '-c', 'retention.ms=3600000']);
     const text = await ok(['topic', 'describe', 'settled']);
     expect(text).toMatch(/^retention\.ms +3600000 +topic$/m);
-    expect(text).toMatch(/^max\.message\.bytes +1048576 +default$/m);
+    expect(text).toMatch(/^max\.message\.bytes +1048588 +default$/m);
   });
 });
 

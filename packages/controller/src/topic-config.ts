@@ -56,7 +56,7 @@ export interface TopicSettings {
    * 9,007,199,254,740,991.
    */
   readonly maxCompactionLagMs: number;
-  /** Maximum size of a batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1 MiB. */
+  /** Maximum size of a batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1,048,588. */
   readonly maxMessageBytes: number;
   /**
    * Batches are refused if one of their timestamps is further ahead of the leader's clock than
@@ -109,7 +109,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   groupProtectsRetentionMs: -1,
   indexIntervalBytes: 4 * KIB,
   maxCompactionLagMs: Number.MAX_SAFE_INTEGER,
-  maxMessageBytes: MIB,
+  maxMessageBytes: MIB + 12,
   messageTimestampAfterMaxMs: HOUR_MS,
   messageTimestampBeforeMaxMs: Number.MAX_SAFE_INTEGER,
   messageTimestampType: 'CreateTime',

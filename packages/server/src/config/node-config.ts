@@ -119,7 +119,7 @@ const fields = {
   'max.connections': integer(1, 1_000_000).default(10_000),
   'max.calls': integer(1, 1_000_000).default(10_000),
   'max.calls.per.connection': integer(1, 1000).default(500),
-  'message.max.bytes': integer(0, 2 * GIB - 1).default(MIB),
+  'message.max.bytes': integer(0, 2 * GIB - 1).default(MIB + 12),
   'log.segment.bytes': integer(64 * KIB, 2 * GIB - 1).default(GIB),
   'log.roll.ms': integer(1000, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
   'log.index.interval.bytes': integer(0, 2 ** 31 - 1).default(4 * KIB),
@@ -259,7 +259,7 @@ export interface NodeConfig
   readonly 'max.calls': number;
   /** The maximum number of open calls and streams per connection. Default: 500. */
   readonly 'max.calls.per.connection': number;
-  /** The largest batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1 MiB. */
+  /** The largest batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1,048,588. */
   readonly 'message.max.bytes': number;
   /** A new segment file starts when the current one has this size. Default: 1 GiB. */
   readonly 'log.segment.bytes': number;

@@ -47,7 +47,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'The maximum number of open connections. Above it, the connection that has been idle the longest is closed.',
   'max.calls': 'The maximum number of open calls and streams of clients.',
   'max.calls.per.connection': 'The maximum number of open calls and streams per connection.',
-  'message.max.bytes': 'The largest batch of records, after compression.',
+  'message.max.bytes':
+    'The largest batch of records, after compression. More than 32 MiB means 32 MiB.',
   'log.segment.bytes': 'A new segment file starts when the current one has this size.',
   'log.roll.ms': 'A new segment file starts when the current one has this age.',
   'log.index.interval.bytes': 'Log bytes between two entries of the offset index.',
@@ -171,7 +172,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'index.interval.bytes': 'Log bytes between two entries of the offset index.',
   'max.compaction.lag.ms':
     'Records of a compacted topic are compacted at this age, even if only few are new.',
-  'max.message.bytes': 'Maximum size of a batch of records, after compression.',
+  'max.message.bytes':
+    'Maximum size of a batch of records, after compression. More than 32 MiB means 32 MiB.',
   'message.timestamp.after.max.ms':
     "Batches are refused if one of their timestamps is further ahead of the leader's clock than this, because `retention.ms` would keep them too long.",
   'message.timestamp.before.max.ms':
