@@ -64,8 +64,8 @@ export interface TopicSettings {
    */
   readonly messageTimestampAfterMaxMs: number;
   /**
-   * Batches are refused if their first timestamp is further behind the leader's clock than this.
-   * Default: 9,007,199,254,740,991.
+   * Batches are refused if one of their timestamps, other than -1, is further behind the leader's
+   * clock than this. Default: 9,007,199,254,740,991.
    */
   readonly messageTimestampBeforeMaxMs: number;
   /**

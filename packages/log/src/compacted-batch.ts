@@ -29,7 +29,7 @@ import {
   MAX_TIMESTAMP_AT,
   NO_TIMESTAMP,
   RECORD_COUNT_AT,
-  TIMESTAMP_MAX_MS,
+  TIMESTAMP_MIN_MS,
   writeCrc,
 } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -186,8 +186,9 @@ export function* compactMarker(
   return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
 }
 
+/** Its delta to any timestamp must be exact. */
 const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
-  Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MAX_MS);
+  Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MIN_MS + 2 ** 52);
 
 const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefined =>
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;
@@ -220,13 +221,15 @@ function copyRuns(from: Uint8Array, runs: readonly number[], to: Uint8Array): vo
 }
 
 /** Like `SomeRecords.batch`: the records of the runs, with timestamps relative to `baseTimestamp`. */
-function* withBaseTimestamp(
+export function* withBaseTimestamp(
   batch: OpenedBatch,
   runs: readonly number[],
   baseTimestamp: number,
 ): Work<Uint8Array> {
   const cursor = cursorOf(batch);
-  const writer = new ByteWriter(batch.bytes.length);
+  const writer = new ByteWriter(
+    BATCH_OVERHEAD + cursor.bytes.length + 10 * batch.header.recordCount,
+  );
   writer.reserve(BATCH_OVERHEAD);
   let run = 0;
   for (let read = 1; cursor.next(); read++) {

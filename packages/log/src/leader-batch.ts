@@ -11,6 +11,7 @@ import {
 } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { int16At } from '@relevo/record/ints';
+import type { BatchLimits } from '@relevo/record/validate';
 import { TIMESTAMP_AFTER_MAX_MS } from './log-config.ts';
 import type { LogConfig } from './log-config.ts';
 import { LogError } from './log-error.ts';
@@ -24,10 +25,24 @@ interface Place {
   readonly maxBytes: number | undefined;
 }
 
+/** What a log with this configuration takes from a producer now. */
+export const recordLimitsOf = (
+  config: LogConfig,
+  wallMs: number,
+  maxBytes: number,
+): BatchLimits => ({
+  maxBytes,
+  records: 'whole',
+  needsKeys: config.isCompacted,
+  wallMs,
+  earliestMs: wallMs - (config.timestampBeforeMaxMs ?? Infinity),
+  latestMs: wallMs + (config.timestampAfterMaxMs ?? TIMESTAMP_AFTER_MAX_MS),
+  logAppendTimeMs: config.timestampType === 'LogAppendTime' ? wallMs : undefined,
+});
+
 /**
  * Prepares a producer's batch for the log: sets base offset, leader epoch and, if the topic uses
- * it, the log append time in place. Throws a LogError: `oldLeaderEpoch`, `tooLarge`,
- * `badBatch`, `badTimestamp`.
+ * it, the log append time in place. Throws a LogError: `oldLeaderEpoch`, `tooLarge`, `badBatch`.
  */
 export function prepareBatch(
   batch: Uint8Array,
@@ -47,7 +62,7 @@ export function prepareBatch(
     throw new LogError('tooLarge', message);
   }
   try {
-    checkTimestamp(readBatchHeader(batch), nowMs, config);
+    readBatchHeader(batch);
     if (sizeInBytesAt(batch) !== batch.length) {
       throw new BatchError(
         'BAD_LENGTH',
@@ -60,26 +75,5 @@ export function prepareBatch(
   } catch (error) {
     if (!(error instanceof BatchError)) throw error;
     throw new LogError('badBatch', `invalid batch: ${error.message}`, { cause: error });
-  }
-}
-
-function checkTimestamp(header: BatchHeader, nowMs: number, config: LogConfig): void {
-  if (config.timestampType === 'LogAppendTime' || header.isControl) return;
-  if (header.timestampType !== 'createTime') {
-    throw new LogError(
-      'badTimestamp',
-      'the topic uses create times, but the batch has log append times',
-    );
-  }
-  const aheadMs = header.maxTimestamp - nowMs;
-  const aheadMaxMs = config.timestampAfterMaxMs ?? TIMESTAMP_AFTER_MAX_MS;
-  if (aheadMs > aheadMaxMs) {
-    const message = `a timestamp is ${aheadMs} ms ahead of the leader's clock, the limit is ${aheadMaxMs}`;
-    throw new LogError('badTimestamp', `${message} (message.timestamp.after.max.ms)`);
-  }
-  const behindMs = nowMs - header.baseTimestamp;
-  if (behindMs > (config.timestampBeforeMaxMs ?? Infinity)) {
-    const message = `a timestamp is ${behindMs} ms behind the leader's clock, the limit is ${config.timestampBeforeMaxMs}`;
-    throw new LogError('badTimestamp', `${message} (message.timestamp.before.max.ms)`);
   }
 }

@@ -44,7 +44,7 @@ export interface LogConfig {
    */
   readonly timestampAfterMaxMs?: number;
   /**
-   * `message.timestamp.before.max.ms`: batches whose first create time is further behind the leader's
+   * `message.timestamp.before.max.ms`: batches with a create time further behind the leader's
    * clock are rejected. Default: no limit.
    */
   readonly timestampBeforeMaxMs?: number;

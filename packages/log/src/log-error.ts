@@ -11,7 +11,6 @@ export type LogErrorKind =
   | 'outOfRange'
   | 'badBatch'
   | 'tooLarge'
-  | 'badTimestamp'
   | 'outOfOrderSequence'
   | 'duplicateSequence'
   | 'oldProducerEpoch'
@@ -44,10 +43,6 @@ export const LOG_ERRORS: Readonly<Record<LogErrorKind, LogErrorFacts>> = {
   outOfRange: facts('OFFSET_OUT_OF_RANGE', 'the offset is not in the log'),
   badBatch: facts('CORRUPT_MESSAGE', 'the batches are incomplete or do not match their checksum'),
   tooLarge: facts('MESSAGE_TOO_LARGE', 'the batch is above max.message.bytes'),
-  badTimestamp: facts(
-    'INVALID_TIMESTAMP',
-    'the timestamp is too far in the future or has the wrong type',
-  ),
   outOfOrderSequence: facts('OUT_OF_ORDER_SEQUENCE_NUMBER', 'a batch before this one is missing'),
   duplicateSequence: facts(
     'DUPLICATE_SEQUENCE_NUMBER',

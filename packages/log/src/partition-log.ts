@@ -396,7 +396,7 @@ export class PartitionLog {
   /**
    * Appends one batch that has passed `validateBatch`. Sets its base offset and epoch in place, and
    * with `LogAppendTime` its timestamps too. Throws a LogError and leaves the log unchanged:
-   * `oldLeaderEpoch`, `tooLarge`, `badBatch`, `badTimestamp`, `diskFull`, `offline`, or an error of
+   * `oldLeaderEpoch`, `tooLarge`, `badBatch`, `diskFull`, `offline`, or an error of
    * the producer's sequence or transaction. Check a marker with `producers.checkMarker` first.
    * `maxBytes` replaces `maxMessageBytes` for this batch.
    */

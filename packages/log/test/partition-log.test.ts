@@ -120,10 +120,8 @@ describe('appending and reading', () => {
     ['cut off', () => batch().subarray(0, 70), 'badBatch'],
     ['too long', () => Uint8Array.from([...batch(), 1]), 'badBatch'],
     ['empty', () => new Uint8Array(0), 'badBatch'],
-    ['an hour ahead', () => batch({ timestampMs: NOW_MS + 3_600_001 }), 'badTimestamp'],
-    ['too old', () => batch({ timestampMs: NOW_MS - 5001 }), 'badTimestamp'],
   ])('a batch that is %s is rejected and the log is unchanged', (_, make, kind) => {
-    const limits = { maxMessageBytes: 1000, timestampBeforeMaxMs: 5000 };
+    const limits = { maxMessageBytes: 1000 };
     const log = openLog(newDisk(), { config: config(limits) });
     appendValues(log, ['a']);
     expect(() => log.appendAsLeader(make(), epoch(0), NOW_MS)).toThrowError(

@@ -29,6 +29,7 @@ import {
   MAGIC_AT,
   MAX_TIMESTAMP_AT,
   NO_SEQUENCE,
+  NO_TIMESTAMP,
   PRODUCER_EPOCH_AT,
   PRODUCER_ID_AT,
   RECORD_COUNT_AT,
@@ -73,6 +74,9 @@ const NATIVE_COPY_FROM = 24;
 /** Size of the varint for a length (-1 or greater). */
 const lengthSize = (length: number): number =>
   length < 64 ? 1 : length < 8192 ? 2 : varintSize(length);
+
+/** A header cannot have a time before 1970. */
+const baseFor = (firstMs: number): number => (firstMs < NO_TIMESTAMP ? 0 : firstMs);
 
 export class BatchBuilder {
   readonly #allocate: (size: number) => Uint8Array;
@@ -148,7 +152,7 @@ export class BatchBuilder {
 
   /**
    * Appends the record, or returns false and does nothing if the batch would exceed `maxBytes`.
-   * `timestampMs` is an integer from -1 to `TIMESTAMP_MAX_MS`.
+   * `timestampMs` is an integer from `TIMESTAMP_MIN_MS` to `TIMESTAMP_MAX_MS`.
    */
   tryAppend(
     key: FieldInput,
@@ -169,7 +173,7 @@ export class BatchBuilder {
     if (this.#length + lengthSize(body) + body > maxBytes) return false;
     this.#reserve(body + RECORD_OVERHEAD_MAX);
     const bytes = this.#bytes;
-    const delta = this.#count === 0 ? 0 : timestampMs - this.#baseTimestamp;
+    const delta = timestampMs - (this.#count === 0 ? baseFor(timestampMs) : this.#baseTimestamp);
     let at = writeVarint(bytes, this.#length, body);
     bytes[at++] = 0;
     at = writeVarlong(bytes, at, delta);
@@ -232,7 +236,7 @@ export class BatchBuilder {
   }
 
   #bodySize(keyLength: number, valueLength: number, headers: number, timestampMs: number): number {
-    const delta = this.#count === 0 ? 0 : timestampMs - this.#baseTimestamp;
+    const delta = timestampMs - (this.#count === 0 ? baseFor(timestampMs) : this.#baseTimestamp);
     return (
       1 +
       (delta >= -64 && delta < 64 ? 1 : varlongSize(delta)) +
@@ -247,8 +251,8 @@ export class BatchBuilder {
 
   #commit(end: number, timestampMs: number): void {
     if (this.#count === 0) {
-      this.#baseTimestamp = timestampMs;
-      this.#maxTimestamp = timestampMs;
+      this.#baseTimestamp = baseFor(timestampMs);
+      this.#maxTimestamp = Math.max(timestampMs, NO_TIMESTAMP);
     } else if (timestampMs > this.#maxTimestamp) {
       this.#maxTimestamp = timestampMs;
     }

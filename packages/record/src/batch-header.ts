@@ -63,6 +63,8 @@ export const NO_SEQUENCE = -1;
 
 /** Latest valid timestamp, in the year 144,683. The delta between any two valid ones is exact. */
 export const TIMESTAMP_MAX_MS: number = 2 ** 52 - 1;
+/** Earliest valid timestamp of a record, 71,000 years ago. Those of a stored header start at -1. */
+export const TIMESTAMP_MIN_MS: number = -(2 ** 51);
 
 export type TimestampType = 'createTime' | 'logAppendTime';
 
@@ -104,6 +106,14 @@ export const sequenceAfter = (sequence: number, by: number): number =>
  * BatchError if there are fewer than 61 bytes or a field is invalid.
  */
 export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
+  const header = readSentHeader(bytes, at);
+  const { baseTimestamp, maxTimestamp } = header;
+  if (isHeaderTimestamp(baseTimestamp) && isHeaderTimestamp(maxTimestamp)) return header;
+  throw new BatchError('BAD_TIMESTAMP', `base ${baseTimestamp}, max ${maxTimestamp}`);
+}
+
+/** Like `readBatchHeader`, for a batch from a producer: its timestamps may have any value. */
+export function readSentHeader(bytes: Uint8Array, at = 0): BatchHeader {
   if (at < 0 || bytes.length - at < BATCH_OVERHEAD) {
     throw new BatchError(
       'TRUNCATED',
@@ -127,11 +137,6 @@ export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
   }
   const recordCount = int32At(bytes, at + RECORD_COUNT_AT);
   if (recordCount < 0) throw new BatchError('BAD_COUNT', `record count ${recordCount}`);
-  const baseTimestamp = int64At(bytes, at + BASE_TIMESTAMP_AT);
-  const maxTimestamp = int64At(bytes, at + MAX_TIMESTAMP_AT);
-  if (!isTimestamp(baseTimestamp) || !isTimestamp(maxTimestamp)) {
-    throw new BatchError('BAD_TIMESTAMP', `base ${baseTimestamp}, max ${maxTimestamp}`);
-  }
   const producerId = int64At(bytes, at + PRODUCER_ID_AT);
   const producerEpoch = int16At(bytes, at + PRODUCER_EPOCH_AT);
   const baseSequence = int32At(bytes, at + BASE_SEQUENCE_AT);
@@ -157,8 +162,8 @@ export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
     lastOffsetDelta,
     lastOffset: (nextOffset - 1) as Offset,
     nextOffset: nextOffset as Offset,
-    baseTimestamp,
-    maxTimestamp,
+    baseTimestamp: int64At(bytes, at + BASE_TIMESTAMP_AT),
+    maxTimestamp: int64At(bytes, at + MAX_TIMESTAMP_AT),
     producerId: producerId as ProducerId,
     producerEpoch: producerEpoch as ProducerEpoch,
     baseSequence,
@@ -174,7 +179,9 @@ export const tooSmall = (batchLength: number): BatchError =>
     `the length field is ${batchLength}, the minimum is ${BATCH_OVERHEAD - LOG_OVERHEAD}`,
   );
 
-const isTimestamp = (value: number): boolean => value >= NO_TIMESTAMP && value <= TIMESTAMP_MAX_MS;
+/** Released brokers and SDKs take a header with any other timestamp for damage. */
+export const isHeaderTimestamp = (value: number): boolean =>
+  value >= NO_TIMESTAMP && value <= TIMESTAMP_MAX_MS;
 
 // Single fields, for hot paths. Use them only on validated batches.
 
@@ -207,13 +214,14 @@ export function patchBatch(
   setInt32(bytes, at + LEADER_EPOCH_AT, fields.leaderEpoch);
 }
 
-/** Corrects the maximum timestamp, and updates the CRC. */
+/** Sets the maximum of the records' create times, and updates the CRC. */
 export function patchMaxTimestamp(
   bytes: Uint8Array,
   at: number,
   timestampMs: number,
   crc32c: Crc32c,
 ): void {
+  setInt16(bytes, at + ATTRIBUTES_AT, int16At(bytes, at + ATTRIBUTES_AT) & ~LOG_APPEND_TIME_BIT);
   setInt64(bytes, at + MAX_TIMESTAMP_AT, timestampMs);
   writeCrc(bytes, at, sizeInBytesAt(bytes, at), crc32c);
 }

@@ -189,7 +189,13 @@ export class RecordCursor implements RecordView {
       throw new BytesError(`its length ${length} is past the end of the batch`);
     }
     reader.skip(1);
-    const timestampDelta = reader.varlong();
+    if (header.timestampType === 'createTime') {
+      this.#timestamp = header.baseTimestamp + reader.varlong();
+    } else {
+      // The delta has no meaning, and may have any size.
+      while (reader.uint8() >= 0x80);
+      this.#timestamp = header.maxTimestamp;
+    }
     this.#offsetDeltaAt = reader.position;
     const offsetDelta = reader.varint();
     if (offsetDelta < 0 || offsetDelta > header.lastOffsetDelta) {
@@ -206,10 +212,6 @@ export class RecordCursor implements RecordView {
     this.#end = end;
     reader.position = end;
     this.#offset = header.baseOffset + offsetDelta;
-    this.#timestamp =
-      header.timestampType === 'logAppendTime'
-        ? header.maxTimestamp
-        : header.baseTimestamp + timestampDelta;
   };
 }
 

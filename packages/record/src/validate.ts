@@ -9,6 +9,7 @@ import { BatchError } from './batch-error.ts';
 import type { BatchErrorCode } from './batch-error.ts';
 import {
   ATTRIBUTES_AT,
+  BASE_TIMESTAMP_AT,
   BATCH_OVERHEAD,
   CRC_AT,
   DELETE_HORIZON_BIT,
@@ -16,16 +17,22 @@ import {
   MAGIC,
   MAGIC_AT,
   NO_SEQUENCE,
+  NO_TIMESTAMP,
+  TIMESTAMP_MAX_MS,
+  TIMESTAMP_MIN_MS,
   UNKNOWN_ATTRIBUTES_MASK,
+  isHeaderTimestamp,
   nextOffsetAt,
+  patchLogAppendTime,
   patchMaxTimestamp,
   readBatchHeader,
+  readSentHeader,
   sizeInBytesAt,
   tooSmall,
 } from './batch-header.ts';
 import type { BatchHeader } from './batch-header.ts';
 import { DELIVER_AT_NAME, whyBadDeliverAt } from './deliver-at.ts';
-import { int8At, uint32At } from './ints.ts';
+import { int8At, setInt64, uint32At } from './ints.ts';
 
 export interface BatchLimits {
   /** Largest batch, header included (`max.message.bytes`). */
@@ -39,6 +46,16 @@ export interface BatchLimits {
   readonly needsKeys?: boolean;
   /** The time now, to check `relevo-deliver-at` headers. Default: they are not checked. */
   readonly wallMs?: number;
+  /** The create times that a `whole` batch may have, besides -1. Default: all that can be stored. */
+  readonly earliestMs?: number;
+  readonly latestMs?: number;
+  /** Set if the leader's time replaces the create times. Then these may have any value. */
+  readonly logAppendTimeMs?: number | undefined;
+}
+
+export interface CheckedHeader extends BatchHeader {
+  /** The batch can only be stored after its records are written again with this base timestamp. */
+  readonly newBaseTimestamp?: number;
 }
 
 /** No size limit except the range of the length field. */
@@ -49,8 +66,8 @@ export const ANY_BATCH: BatchLimits = { maxBytes: 2 ** 31 - 1, records: 'thinned
  * uncompressed batches each record is checked too: lengths, counts, offset deltas and timestamps.
  * Compressed records are checked by DecompressedCheck. Throws a BatchError.
  *
- * Some producers write a later maximum into the header than any record has. In a `whole` batch that
- * is corrected.
+ * The maximum timestamp in the header of a `whole` batch is not trusted, but set from its records,
+ * as in Kafka: many producers send -1, or that of the last record.
  */
 export function validateBatch(
   bytes: Uint8Array,
@@ -58,7 +75,7 @@ export function validateBatch(
   end: number,
   crc32c: Crc32c,
   limits: BatchLimits,
-): BatchHeader {
+): CheckedHeader {
   checkFrame(bytes, at, end, limits.maxBytes);
   const size = sizeInBytesAt(bytes, at);
   if (!verifyCrc(bytes, at, size, crc32c)) {
@@ -67,14 +84,15 @@ export function validateBatch(
       `CRC mismatch in a batch of ${size} bytes; its header says ${uint32At(bytes, at + CRC_AT)}`,
     );
   }
-  const header = readBatchHeader(bytes, at);
+  const isSent = limits.records === 'whole';
+  const header = isSent ? readSentHeader(bytes, at) : readBatchHeader(bytes, at);
   checkHeader(header, limits);
   if (header.compression !== 'none') return header;
-  checkRecords(bytes, at, header, limits);
-  const latest = latestOf(header, maxTimestampDelta);
-  if (limits.records !== 'whole' || latest === header.maxTimestamp) return header;
-  patchMaxTimestamp(bytes, at, latest, crc32c);
-  return readBatchHeader(bytes, at);
+  const found = nothingFound();
+  place = at + BATCH_OVERHEAD;
+  walk(bytes, at + size, header, limits, found, header.recordCount);
+  checkWalked(at + size, header, limits, found);
+  return isSent ? correctHeader(bytes, at, header, limits, found, crc32c) : header;
 }
 
 /** Whether the batch of `size` bytes at `at` matches its CRC. */
@@ -140,29 +158,34 @@ function checkProducer(header: BatchHeader): void {
   }
 }
 
-// Module variables instead of an object, for speed: `walk` runs for every record.
+// A module variable instead of a field, for speed: it moves with every byte.
 let place = 0;
-let previousDelta = -1;
-let maxTimestampDelta = -Infinity;
-let withoutKey: number[] | undefined;
 
-/** The maximum number of records without a key that an error names. A small batch can contain very many. */
-const NAMED_MAX = 1000;
-
-function checkRecords(
-  bytes: Uint8Array,
-  at: number,
-  header: BatchHeader,
-  limits: BatchLimits,
-): void {
-  const end = at + header.sizeInBytes;
-  place = at + BATCH_OVERHEAD;
-  previousDelta = -1;
-  maxTimestampDelta = -Infinity;
-  withoutKey = undefined;
-  walk(bytes, end, header, limits, 0, header.recordCount);
-  checkWalked(end, header);
+/** What the records so far have shown. */
+interface Findings {
+  count: number;
+  previousDelta: number;
+  /** The latest create time. */
+  latestMs: number;
+  hasHugeDelta: boolean;
+  /** The records that the topic does not take, and why. A bad timestamp outranks a missing key. */
+  refused: number[] | undefined;
+  badTimestamp: string | undefined;
 }
+
+const nothingFound = (): Findings => ({
+  count: 0,
+  previousDelta: -1,
+  latestMs: NO_TIMESTAMP,
+  hasHugeDelta: false,
+  refused: undefined,
+  badTimestamp: undefined,
+});
+
+/** The maximum number of records that an error names. A small batch can contain very many. */
+const NAMED_MAX = 1000;
+/** Larger timestamp deltas cannot be decoded exactly. */
+const DELTA_MAX = 2 ** 52;
 
 /**
  * Checks the records of a compressed batch after decompression, as `validateBatch` does for
@@ -172,11 +195,8 @@ export class DecompressedCheck {
   readonly #records: Uint8Array;
   readonly #header: BatchHeader;
   readonly #limits: BatchLimits;
-  #index = 0;
+  readonly #found: Findings = nothingFound();
   #place = 0;
-  #previousDelta = -1;
-  #maxTimestampDelta = -Infinity;
-  #withoutKey: number[] | undefined;
 
   /** `records`: the decompressed records section. `header`: the header of its batch. */
   constructor(records: Uint8Array, header: BatchHeader, limits: BatchLimits) {
@@ -191,56 +211,62 @@ export class DecompressedCheck {
    */
   step(recordsMax: number): boolean {
     const { recordCount } = this.#header;
-    const to = Math.min(recordCount, this.#index + recordsMax);
+    const to = Math.min(recordCount, this.#found.count + recordsMax);
     place = this.#place;
-    previousDelta = this.#previousDelta;
-    maxTimestampDelta = this.#maxTimestampDelta;
-    withoutKey = this.#withoutKey;
-    walk(this.#records, this.#records.length, this.#header, this.#limits, this.#index, to);
-    this.#index = to;
+    walk(this.#records, this.#records.length, this.#header, this.#limits, this.#found, to);
     this.#place = place;
-    this.#previousDelta = previousDelta;
-    this.#maxTimestampDelta = maxTimestampDelta;
-    this.#withoutKey = withoutKey;
     if (to < recordCount) return false;
-    checkWalked(this.#records.length, this.#header);
+    checkWalked(this.#records.length, this.#header, this.#limits, this.#found);
     return true;
   }
 
-  /** When all are checked: the maximum timestamp that the header should have. */
-  get maxTimestamp(): number {
-    return latestOf(this.#header, this.#maxTimestampDelta);
+  /** When all are checked: corrects the header of the `whole` batch in place, and returns it. */
+  correctHeader(batch: Uint8Array, crc32c: Crc32c): CheckedHeader {
+    return correctHeader(batch, 0, this.#header, this.#limits, this.#found, crc32c);
   }
 }
 
-/** Checks the records with index `from` up to, but not including, `to`. */
+/** Checks the next records, up to but not including the one with index `to`. */
 function walk(
   bytes: Uint8Array,
   end: number,
-  { recordCount }: BatchHeader,
+  { recordCount, baseTimestamp }: BatchHeader,
   limits: BatchLimits,
-  from: number,
+  found: Findings,
   to: number,
 ): void {
   const whole = limits.records === 'whole';
   const needsKeys = limits.needsKeys === true;
-  for (let index = from; index < to; index++) {
+  const checksTimes = whole && limits.logAppendTimeMs === undefined;
+  const earliestMs = Math.max(limits.earliestMs ?? -Infinity, TIMESTAMP_MIN_MS);
+  const latestMs = Math.min(limits.latestMs ?? Infinity, TIMESTAMP_MAX_MS);
+  for (let index = found.count; index < to; index++) {
     if (place >= end) refuse('BAD_COUNT', index, `missing: the header says ${recordCount} records`);
     const length = readVarint(bytes, end, index);
     const recordEnd = place + length;
     if (length < 1 || recordEnd > end) refuse('BAD_LENGTH', index, `length ${length}`);
     if (bytes[place++] !== 0) refuse('BAD_RECORD', index, 'attributes are set');
     const timestampDelta = readVarlong(bytes, recordEnd, index);
-    if (timestampDelta > maxTimestampDelta) maxTimestampDelta = timestampDelta;
+    const timestamp = baseTimestamp + timestampDelta;
+    if (timestamp > found.latestMs) found.latestMs = timestamp;
+    if (Math.abs(timestampDelta) > DELTA_MAX) found.hasHugeDelta = true;
     const offsetDelta = readVarint(bytes, recordEnd, index);
-    if (whole ? offsetDelta !== index : offsetDelta <= previousDelta) {
-      refuse('BAD_OFFSET', index, `offset delta ${offsetDelta} after ${previousDelta}`);
+    if (whole ? offsetDelta !== index : offsetDelta <= found.previousDelta) {
+      refuse('BAD_OFFSET', index, `offset delta ${offsetDelta} after ${found.previousDelta}`);
     }
-    previousDelta = offsetDelta;
+    found.previousDelta = offsetDelta;
+    const isInTime = timestamp >= earliestMs && timestamp <= latestMs;
+    const isBadTime = checksTimes && !isInTime && timestamp !== NO_TIMESTAMP;
+    if (isBadTime) {
+      found.badTimestamp ??=
+        `record ${index} has the timestamp ${timestamp}, but the topic takes ${earliestMs} to ` +
+        `${latestMs} now: use ms since 1970, or raise ` +
+        `message.timestamp.${timestamp < earliestMs ? 'before' : 'after'}.max.ms`;
+    }
     // Bit 0 of the first byte of a negative length is set.
-    if (needsKeys && ((bytes[place] ?? 0) & 1) === 1) {
-      withoutKey ??= [];
-      if (withoutKey.length < NAMED_MAX) withoutKey.push(index);
+    if (isBadTime || (needsKeys && ((bytes[place] ?? 0) & 1) === 1)) {
+      found.refused ??= [];
+      if (found.refused.length < NAMED_MAX) found.refused.push(index);
     }
     skipField(bytes, recordEnd, index);
     skipField(bytes, recordEnd, index);
@@ -249,11 +275,13 @@ function walk(
       refuse('BAD_LENGTH', index, `${recordEnd - place} unexpected bytes at its end`);
     }
   }
+  found.count = to;
 }
 
 /** The checks that need all records. */
-function checkWalked(end: number, header: BatchHeader): void {
-  const { recordCount, lastOffsetDelta } = header;
+function checkWalked(end: number, header: BatchHeader, limits: BatchLimits, found: Findings): void {
+  const { recordCount, lastOffsetDelta, maxTimestamp } = header;
+  const { previousDelta, latestMs, refused, badTimestamp } = found;
   if (place !== end) {
     throw new BatchError(
       'BAD_COUNT',
@@ -267,28 +295,50 @@ function checkWalked(end: number, header: BatchHeader): void {
     );
   }
   // All of them, not only the first: the producer can then send the others again.
-  if (withoutKey !== undefined) {
-    const [first, ...others] = withoutKey;
+  if (refused !== undefined) {
+    if (badTimestamp !== undefined) {
+      throw new BatchError('BAD_TIMESTAMP', badTimestamp, { records: refused });
+    }
+    const [first, ...others] = refused;
     const which = others.length === 0 ? `record ${first} has` : `record ${first} and others have`;
     const message = `${which} no key, which a compacted topic needs`;
-    throw new BatchError('NO_KEY', message, { records: withoutKey });
+    throw new BatchError('NO_KEY', message, { records: refused });
   }
-  const latest = latestOf(header, maxTimestampDelta);
-  if (latest > header.maxTimestamp) {
+  if (found.hasHugeDelta && limits.logAppendTimeMs === undefined) {
+    throw new BatchError('BAD_TIMESTAMP', 'a timestamp delta is beyond 2^52');
+  }
+  if (limits.records === 'whole') return;
+  // With log append time the deltas are meaningless.
+  const hasCreateTimes =
+    header.timestampType === 'createTime' && (header.attributes & DELETE_HORIZON_BIT) === 0;
+  if (hasCreateTimes && latestMs > maxTimestamp) {
     throw new BatchError(
       'BAD_TIMESTAMP',
-      `the latest record timestamp is ${latest}, the header says ${header.maxTimestamp}`,
+      `the latest record timestamp is ${latestMs}, the header says ${maxTimestamp}`,
     );
   }
 }
 
-/** Only create times can be compared: with log append time the deltas are meaningless. */
-function latestOf(header: BatchHeader, maxDelta: number): number {
-  const { timestampType, recordCount, attributes, baseTimestamp, maxTimestamp } = header;
-  const isKnown = timestampType === 'createTime' && recordCount > 0;
-  return isKnown && (attributes & DELETE_HORIZON_BIT) === 0
-    ? baseTimestamp + maxDelta
-    : maxTimestamp;
+function correctHeader(
+  bytes: Uint8Array,
+  at: number,
+  header: BatchHeader,
+  { logAppendTimeMs }: BatchLimits,
+  { latestMs, hasHugeDelta }: Findings,
+  crc32c: Crc32c,
+): CheckedHeader {
+  const hasValidBase = isHeaderTimestamp(header.baseTimestamp);
+  const isStorable = hasValidBase && !hasHugeDelta && latestMs <= TIMESTAMP_MAX_MS;
+  if (!isStorable && logAppendTimeMs !== undefined) {
+    setInt64(bytes, at + BASE_TIMESTAMP_AT, logAppendTimeMs);
+    patchLogAppendTime(bytes, at, logAppendTimeMs, crc32c);
+    const stamped = readBatchHeader(bytes, at);
+    return hasHugeDelta ? { ...stamped, newBaseTimestamp: logAppendTimeMs } : stamped;
+  }
+  const isRight = latestMs === header.maxTimestamp && header.timestampType === 'createTime';
+  if (!isRight) patchMaxTimestamp(bytes, at, latestMs, crc32c);
+  const corrected = isRight ? header : readSentHeader(bytes, at);
+  return hasValidBase ? corrected : { ...corrected, newBaseTimestamp: 0 };
 }
 
 function refuse(code: BatchErrorCode, index: number, what: string): never {
@@ -338,6 +388,7 @@ function readVarint(bytes: Uint8Array, end: number, index: number): number {
   refuse('BAD_RECORD', index, 'a varint has more than five bytes');
 }
 
+/** Beyond 2^52 the result is only known to be that large. */
 function readVarlong(bytes: Uint8Array, end: number, index: number): number {
   let value = 0;
   let scale = 1;
@@ -345,13 +396,10 @@ function readVarlong(bytes: Uint8Array, end: number, index: number): number {
     if (place >= end) refuse('BAD_LENGTH', index, 'it ends in the middle of a field');
     const byte = bytes[place++] ?? 0;
     value += (byte & 0x7f) * scale;
-    if (byte < 0x80) {
-      if (value > 2 ** 53) break;
-      return value % 2 === 0 ? value / 2 : -(value + 1) / 2;
-    }
+    if (byte < 0x80) return value % 2 === 0 ? value / 2 : -(value + 1) / 2;
     scale *= 128;
   }
-  refuse('BAD_TIMESTAMP', index, 'the timestamp delta is beyond 2^52');
+  refuse('BAD_RECORD', index, 'a varlong has more than ten bytes');
 }
 
 /** Position of a batch in a sequence of batches. */

@@ -147,7 +147,7 @@ describe('changes in place', () => {
   test('log append time applies to every record', () => {
     const batch = batchOf([record('a', { timestamp: 5 }), record('b', { timestamp: 9 })]);
     patchLogAppendTime(batch, 0, 1234, crc32c);
-    const header = validateBatch(batch, 0, batch.length, crc32c, WHOLE);
+    const header = validateBatch(batch, 0, batch.length, crc32c, { ...WHOLE, records: 'thinned' });
     expect(header.timestampType).toBe('logAppendTime');
     expect(decodeRecords(batch).map((view) => view.timestamp)).toEqual([1234, 1234]);
   });

@@ -61,8 +61,7 @@ describe('rejected', () => {
     ['no records', 'BAD_COUNT', forge(THREE, (view) => count(view, 0))],
     ['an unsafe base offset', 'BAD_OFFSET', forge(THREE, (view) => view.setInt32(0, 2 ** 30))],
     ['an offset delta out of order', 'BAD_OFFSET', forge(THREE, (view) => view.setInt8(64, 2))],
-    ['a max timestamp below', 'BAD_TIMESTAMP', forge(THREE, (view) => view.setInt32(39, 1))],
-    ['a timestamp below -1', 'BAD_TIMESTAMP', forge(THREE, (view) => view.setInt32(27, -9))],
+    ['a time in nanoseconds', 'BAD_TIMESTAMP', forge(THREE, (view) => view.setInt32(27, 4e8))],
     ['a record that is too long', 'BAD_LENGTH', forge(THREE, (view) => view.setInt8(61, 126))],
     ['an empty record', 'BAD_LENGTH', forge(THREE, (view) => view.setInt8(61, 0))],
     ['a value beyond its record', 'BAD_LENGTH', forge(THREE, (view) => view.setInt8(66, 60))],
@@ -126,7 +125,7 @@ test('a changed batch with a valid checksum either gives a BatchError or decodes
       if (check(bytes) !== 'accepted') return;
       const header = validateBatch(bytes, 0, bytes.length, crc32c, WHOLE);
       if (header.compression !== 'none') return;
-      const decoded = decodeRecords(bytes);
+      const decoded = decodeRecords(bytes, 0, header);
       expect(decoded.length).toBe(header.recordCount);
       for (const view of decoded) expect(view.headers.length).toBeGreaterThanOrEqual(0);
     }),

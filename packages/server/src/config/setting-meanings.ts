@@ -177,7 +177,7 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'message.timestamp.after.max.ms':
     "Batches are refused if one of their timestamps is further ahead of the leader's clock than this, because `retention.ms` would keep them too long.",
   'message.timestamp.before.max.ms':
-    "Batches are refused if their first timestamp is further behind the leader's clock than this.",
+    "Batches are refused if one of their timestamps, other than -1, is further behind the leader's clock than this.",
   'message.timestamp.type':
     '`CreateTime`: records keep the timestamps of their producers. `LogAppendTime`: they get the time of the broker.',
   'min.cleanable.dirty.ratio':

@@ -17,12 +17,14 @@ import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset } from '@relevo/base/ids';
+import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
+import { recordLimitsOf } from '@relevo/log/leader-batch';
 import { LogError } from '@relevo/log/log-error';
 import type { AppendResult } from '@relevo/log/log-types';
 import { BatchError } from '@relevo/record/batch-error';
@@ -30,8 +32,7 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
-import type { BatchLimits } from '@relevo/record/validate';
-import { DecompressionLanes } from './decompression-lanes.ts';
+import { DecompressionLanes, needsWork } from './decompression-lanes.ts';
 import type { CheckedBatch } from './decompression-lanes.ts';
 import { outOfTouch } from './lease.ts';
 import type { Lease } from './lease.ts';
@@ -62,7 +63,7 @@ export interface AppendsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+  readonly codecs: CompressionCodecs;
   readonly crc32c: Crc32c;
   readonly table: PartitionTable;
   readonly metrics: PartitionMetrics;
@@ -117,12 +118,8 @@ export class Appends {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#led(at, options);
       if (options.origin === 'client') this.#checkNotInternal(partition);
-      const limits: BatchLimits = {
-        maxBytes: options.maxBytes ?? this.#checkSize(partition, batch),
-        records: 'whole',
-        needsKeys: partition.log.config.isCompacted,
-        wallMs: this.#deps.clock.wallMs(),
-      };
+      const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
+      const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkKind(header, options, this.#deps.image());
       this.#checkProducer(header);
@@ -130,7 +127,7 @@ export class Appends {
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-      const mayGoOn = header.compression === 'none' && partition.log.takes(batch.length);
+      const mayGoOn = !needsWork(header) && partition.log.takes(batch.length);
       if (mayGoOn && !this.#lanes.isBusy(partition)) {
         this.#checkReturning(partition, options, header);
         this.#append(partition, batch, header, options, deadlineMs, done);
@@ -197,7 +194,7 @@ export class Appends {
   /** The batch has been checked, and all earlier ones of the partition are done. */
   readonly #checked = (
     partition: Partition,
-    { at, bytes, header, options, deadlineMs, done }: CheckedAppend,
+    { at, bytes, header, limits, options, deadlineMs, done }: CheckedAppend,
     failure: Error | undefined,
   ): void => {
     try {
@@ -206,7 +203,9 @@ export class Appends {
       const led = this.#led(at, options);
       this.#checkInSync(led, options, header);
       this.#checkReturning(led, options, header);
-      this.#append(led, bytes, header, options, deadlineMs, done);
+      // What the leader has added to a batch does not count, as long as all brokers can take it.
+      const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
+      this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
       const refusal = this.#refusalFor(error, at);
       if (refusal !== undefined) {

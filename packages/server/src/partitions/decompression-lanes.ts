@@ -12,13 +12,15 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Crc32c, Timers } from '@relevo/base/ports';
-import { patchMaxTimestamp } from '@relevo/record/batch-header';
-import type { BatchHeader } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { RECORDS_PER_STEP, withBaseTimestamp, withRecords } from '@relevo/log/compacted-batch';
+import type { OpenedBatch } from '@relevo/log/compacted-batch';
+import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX, tooLarge } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import { setInt64 } from '@relevo/record/ints';
 import { recordsSection } from '@relevo/record/records';
 import { DecompressedCheck } from '@relevo/record/validate';
-import type { BatchLimits } from '@relevo/record/validate';
+import type { BatchLimits, CheckedHeader } from '@relevo/record/validate';
 import type { Partition } from './partition.ts';
 
 /** Codecs share a small thread pool with the logs' fsyncs, and must not occupy all of it. */
@@ -28,23 +30,27 @@ const RECORDS_PER_TURN = 10_000;
 
 export interface CheckedBatch {
   readonly bytes: Uint8Array;
-  readonly header: BatchHeader;
+  readonly header: CheckedHeader;
   readonly limits: BatchLimits;
   /** Monotonic time in ms. */
   readonly deadlineMs: number;
 }
 
+/** Whether a batch that `validateBatch` has accepted must go through a lane. */
+export const needsWork = ({ compression, newBaseTimestamp }: CheckedHeader): boolean =>
+  compression !== 'none' || newBaseTimestamp !== undefined;
+
 export interface DecompressionLanesDeps<Batch extends CheckedBatch> {
   readonly timers: Timers;
   readonly crc32c: Crc32c;
-  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+  readonly codecs: CompressionCodecs;
   /** Called when it is the batch's turn; `failure` is the error of its check. Must not throw. */
   readonly ready: (partition: Partition, batch: Batch, failure: Error | undefined) => void;
 }
 
 interface Entry<Batch> {
   readonly partition: Partition;
-  readonly batch: Batch;
+  batch: Batch;
   state: 'checking' | 'ready' | 'gone';
   failure: Error | undefined;
 }
@@ -66,7 +72,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
 
   /** Calls `ready` for the batch later, in the order of the `put` calls of this partition. */
   put(partition: Partition, batch: Batch): void {
-    const mustDecompress = batch.header.compression !== 'none';
+    const mustDecompress = needsWork(batch.header);
     const mustMakeFiles = !partition.log.takes(batch.bytes.length);
     const state = mustDecompress || mustMakeFiles ? 'checking' : 'ready';
     const entry: Entry<Batch> = { partition, batch, state, failure: undefined };
@@ -144,17 +150,50 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
   }
 
   async #decompress(entry: Entry<Batch>): Promise<void> {
-    const { bytes, header, limits } = entry.batch;
-    const compressed = recordsSection(bytes, 0, header);
-    const { codecs, timers } = this.#deps;
-    const records = await codecs.decompress(header.compression, compressed, DECOMPRESSED_BYTES_MAX);
-    const check = new DecompressedCheck(records, header, limits);
-    while (entry.state === 'checking' && !check.step(RECORDS_PER_TURN)) {
-      await new Promise<void>((resume) => timers.after(0, resume));
+    const { codecs, crc32c } = this.#deps;
+    const { limits } = entry.batch;
+    let { bytes, header } = entry.batch;
+    const section = recordsSection(bytes, 0, header);
+    const decompressed = await codecs.decompress(
+      header.compression,
+      section,
+      DECOMPRESSED_BYTES_MAX,
+    );
+    if (header.compression !== 'none') {
+      const check = new DecompressedCheck(decompressed, header, limits);
+      while (entry.state === 'checking' && !check.step(RECORDS_PER_TURN)) await this.#pause();
+      if (entry.state !== 'checking') return;
+      header = check.correctHeader(bytes, crc32c);
     }
-    if (entry.state !== 'checking' || check.maxTimestamp === header.maxTimestamp) return;
-    // See `validateBatch`.
-    patchMaxTimestamp(bytes, 0, check.maxTimestamp, this.#deps.crc32c);
+    if (header.newBaseTimestamp !== undefined) {
+      bytes = await this.#rebased({ bytes, header, decompressed }, header.newBaseTimestamp);
+    }
+    entry.batch = { ...entry.batch, bytes };
+  }
+
+  /** The same records and timestamps, as deltas to another base. */
+  async #rebased(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
+    const { codecs, crc32c } = this.#deps;
+    const { compression, recordCount: count, maxTimestamp } = batch.header;
+    const work = withBaseTimestamp(batch, [0, Infinity], baseTimestamp);
+    let next = work.next();
+    for (let done = RECORDS_PER_STEP; next.done !== true; done += RECORDS_PER_STEP) {
+      if (done % RECORDS_PER_TURN === 0) await this.#pause();
+      next = work.next();
+    }
+    const records = next.value.subarray(BATCH_OVERHEAD);
+    if (records.length > DECOMPRESSED_BYTES_MAX)
+      throw tooLarge(compression, DECOMPRESSED_BYTES_MAX);
+    const compressed =
+      compression === 'none' ? undefined : await codecs.compress(compression, records);
+    const head = Uint8Array.from(batch.bytes.subarray(0, BATCH_OVERHEAD));
+    setInt64(head, BASE_TIMESTAMP_AT, baseTimestamp);
+    const left = { batch: next.value, count, maxTimestamp, deleteHorizonMs: undefined };
+    return withRecords(head, { kind: 'some', ...left }, crc32c, compressed);
+  }
+
+  #pause(): Promise<void> {
+    return new Promise((resume) => this.#deps.timers.after(0, resume));
   }
 
   /** Passes on all ready batches from the front of the lane. */

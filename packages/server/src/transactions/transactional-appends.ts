@@ -14,7 +14,7 @@ import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
 import { BatchError } from '@relevo/record/batch-error';
-import { readBatchHeader } from '@relevo/record/batch-header';
+import { readSentHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type {
   AppendOptions,
@@ -189,7 +189,7 @@ const unconfirmed = (reason: string): Refusal => ({
 /** Undefined: the batch is malformed. */
 function headerOf(batch: Uint8Array): BatchHeader | undefined {
   try {
-    return readBatchHeader(batch);
+    return readSentHeader(batch);
   } catch (error) {
     if (error instanceof BatchError) return undefined;
     throw error;

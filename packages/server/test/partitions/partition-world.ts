@@ -275,7 +275,7 @@ export class PartitionWorld {
           // The tests inject faults into a log's own files, so there is no shared journal.
           youngBytesMax: 0,
         },
-        ports,
+        { ...ports, codecs: this.#codecs },
       );
       const manager = new PartitionManager(
         {

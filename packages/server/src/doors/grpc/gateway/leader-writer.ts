@@ -177,8 +177,8 @@ export class LeaderWriter {
     const { crc32c } = this.#deps;
     let records = parts.flatMap((part) => part.records);
     // A repeated call without timestamps got new ones here. The log has those of the first call.
-    const timestampMs = answer.logAppendTimeMs < 0 ? answer.repeatedTimestampMs : undefined;
-    if (timestampMs !== undefined && new Set(records.map((each) => each.timestampMs)).size === 1) {
+    const timestampMs = answer.logAppendTimeMs < 0 ? (answer.repeatedTimestampMs ?? -1) : -1;
+    if (timestampMs >= 0 && new Set(records.map((each) => each.timestampMs)).size === 1) {
       records = records.map((record) => ({ ...record, timestampMs }));
     }
     const bytes = buildBatch([{ records }], numbers, crc32c);

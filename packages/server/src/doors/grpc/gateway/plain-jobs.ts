@@ -4,7 +4,7 @@ import type { Crc32c } from '@relevo/base/ports';
 import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import type { SizeLimit } from '@relevo/controller/size-limits';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
-import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
+import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { whyBadDeliverAt } from '@relevo/record/deliver-at';
 import type { BatchNumbers } from '@relevo/producer/partition-producer';
 import type { PlainRecord, ProduceResponse } from '@relevo/rpc/gen/client/produce';
@@ -73,8 +73,8 @@ export function jobRecord(
 ): JobRecord {
   if (record === undefined) throw new RangeError('a record is missing');
   const timestampMs = record.timestampMs ?? wallMs;
-  if (!(timestampMs >= 0 && timestampMs <= TIMESTAMP_MAX_MS)) {
-    const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from 0 to ${TIMESTAMP_MAX_MS}`;
+  if (!(timestampMs >= TIMESTAMP_MIN_MS && timestampMs <= TIMESTAMP_MAX_MS)) {
+    const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
     throw new ApiError('INVALID_TIMESTAMP', message);
   }
   // The leader would refuse the whole batch, with the records of other calls.
