@@ -154,13 +154,16 @@ class Connection implements Socket {
     if (opening === 'unread') this.#first = new Uint8Array(0);
     else if (opening !== 'none') this.#tell(opening);
     const events = handler(this);
-    socket.on('data', (bytes: Buffer) => {
+    const arrived = (bytes: Buffer): void => {
       const rest = this.#first === undefined ? bytes : this.#withoutHeader(this.#first, bytes);
       if (rest.length > 0) events.onBytes(rest);
-    });
+    };
+    socket.on('data', arrived);
     socket.on('drain', () => events.onDrain?.());
-    // `close` follows.
-    socket.on('error', () => undefined);
+    // `close` follows. Node.js would drop what has arrived during a pause.
+    socket.on('error', () => {
+      for (let unread: unknown; Buffer.isBuffer((unread = socket.read()));) arrived(unread);
+    });
     socket.once('close', () => events.onEnd());
   }
 

@@ -1,8 +1,10 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
+import { setImmediate } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { NodeTimers } from '@relevo/runtime/clock';
 import { NodeSockets } from '@relevo/runtime/sockets';
+import { expect, test } from 'vitest';
 import { socketsContract } from '../../base/test/sockets-contract.ts';
 import type { SocketsWorld } from '../../base/test/sockets-contract.ts';
 import { unusedAddress } from './transport-peer.ts';
@@ -48,3 +50,23 @@ async function makeWorld(): Promise<SocketsWorld> {
 }
 
 socketsContract('sockets of Node.js', makeWorld);
+
+test('what has arrived during a pause is delivered, also if the peer resets the connection', async () => {
+  const events: string[] = [];
+  const listener = await new NodeSockets().listen('127.0.0.1:0', (socket) => {
+    socket.pause();
+    socket.send([Buffer.from('hello')]);
+    return {
+      onBytes: (bytes) => events.push(Buffer.from(bytes).toString()),
+      onEnd: () => events.push('end'),
+    };
+  });
+  const client = connect({ port: Number(listener.address.split(':')[1]), host: '127.0.0.1' });
+  client.write('last words');
+  await once(client, 'data');
+  // Both sides run on this event loop, so the listener reads before the reset.
+  for (let turn = 0; turn < 3; turn++) await setImmediate();
+  client.resetAndDestroy();
+  await listener.close(60_000);
+  expect(events).toEqual(['last words', 'end']);
+});

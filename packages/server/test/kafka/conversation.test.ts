@@ -143,6 +143,40 @@ describe('what cannot be read ends its connection, and no other', () => {
 });
 
 describe('the end of a connection', () => {
+  /** The bytes arrive, and the socket ends although it is paused. */
+  const lastWords = ({ connection }: DoorWorld, ...parts: Uint8Array[]): void => {
+    for (const part of parts) connection.onBytes(part);
+    connection.onEnd();
+  };
+
+  on('requests that have arrived before it still run, in their order', async (door, client) => {
+    const large = client.produce('d', { bytes: MIB });
+    const small = [client.produce('a'), client.heartbeat('b'), client.produce('c')];
+    lastWords(door, ...small, large.subarray(0, 100), large.subarray(100), client.produce('e'));
+    for (const name of ['a', 'b']) {
+      expect([door.names.at(-1), door.ended]).toEqual([name, 0]);
+      (await door.started(name)).answer();
+    }
+    expect([door.names, door.ended]).toEqual([['a', 'b', 'c', 'd', 'e'], 1]);
+  });
+
+  on('a request that waits for the client does not hold up later ones', async (door, client) => {
+    const events: string[] = [];
+    lastWords(door, client.heartbeat('waits'), client.produce('next'));
+    const waits = await door.started('waits');
+    waits.call.onGone(() => events.push('stopped'));
+    waits.answer({ onSent: () => events.push('sent') });
+    expect([events, door.names, door.ended]).toEqual([['stopped', 'sent'], ['waits', 'next'], 1]);
+  });
+
+  on('batches that are held back run when there is room again', async (door, client) => {
+    door.connection.hold();
+    lastWords(door, client.produce('a'), client.produce('b'));
+    expect([door.names, door.ended]).toEqual([[], 0]);
+    door.connection.release();
+    expect([door.names, door.ended]).toEqual([['a', 'b'], 1]);
+  });
+
   on('a request that ends in the middle is not served', async (door, client) => {
     client.send(client.produce('whole'), client.produce('half', { bytes: 1_000 }).slice(0, 500));
     await door.started('whole');

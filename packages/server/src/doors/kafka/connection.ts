@@ -11,6 +11,9 @@
  *     or the client does not read its responses           `SlowReaders`
  *     or there is no memory for its next request          `Arrivals`
  *     or producers have too many unanswered bytes here    `hold` … `release`
+ *
+ * What a client has sent before it closes the connection still runs, because it need not wait for a response (acks=0).
+ * Only requests that wait for something to tell it, such as Fetch, are stopped.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -95,6 +98,11 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   #isAdvancing = false;
   /** This side has closed the connection: nothing starts any more. */
   #isClosed = false;
+  /** The socket has ended: nothing is sent any more. */
+  #isGone = false;
+  /** The reader is handing out requests, and may have more. */
+  #isReading = false;
+  /** The socket has ended, and no request is left to start. */
   #hasEnded = false;
   #usedMs: number;
 
@@ -140,6 +148,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   close(): void {
     this.#isClosed = true;
     this.#socket.destroy();
+    this.#review();
   }
 
   // ------------------------------------------------------------------------------------ socket
@@ -160,13 +169,17 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   }
 
   onEnd(): void {
-    if (this.#hasEnded) return;
+    this.#isGone = true;
+    this.#review();
+    this.onDrain();
+  }
+
+  #end(): void {
     this.#hasEnded = true;
     for (const { isAnswered, stop, onSent } of this.#queue.splice(0)) {
       if (isAnswered) onSent?.();
       else stop?.();
     }
-    this.#deps.slowReaders.remove(this);
     this.#deps.onEnded();
     this.#deps.arrivals.release(this);
   }
@@ -207,11 +220,13 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   }
 
   #review(): void {
-    if (this.#isClosed || this.#hasEnded) return;
+    if (this.#hasEnded) return;
+    const isWaiting = this.#queue.length > this.#started;
+    const hasMore = isWaiting || this.#reader.isWaiting || this.#isReading;
+    if (this.#isGone && (this.#isClosed || !hasMore)) this.#end();
+    if (this.#isGone || this.#isClosed) return;
     const isBusy =
-      this.#queue.length > this.#started ||
-      this.#queue.length >= REQUESTS_MAX ||
-      this.#queuedBytes > REQUEST_BYTES_MAX;
+      isWaiting || this.#queue.length >= REQUESTS_MAX || this.#queuedBytes > REQUEST_BYTES_MAX;
     const isPaused =
       isBusy || this.isHeld || this.#reader.isWaiting || this.#blockedMs !== undefined;
     if (isPaused === this.#isPaused) return;
@@ -224,12 +239,13 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
 
   #read(read: () => void): void {
     if (this.#isClosed || this.#hasEnded) return;
+    this.#isReading = true;
     try {
       read();
     } catch (thrown) {
       this.#reject(thrown);
-      return;
     }
+    this.#isReading = false;
     if (this.#reader.isWaiting) this.#review();
   }
 
@@ -275,7 +291,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;
     this.#sendAnswered();
-    while (this.#startNext()) this.#sendAnswered();
+    while (this.#startNext() || this.#stopLast()) this.#sendAnswered();
     this.#isAdvancing = false;
     if (this.#reader.isWaiting && this.#queue.length === this.#started) this.onRoom();
     else this.#review();
@@ -296,6 +312,15 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     return true;
   }
 
+  /** After the client has gone, a request that waits for it does not hold up the next ones. */
+  #stopLast(): boolean {
+    const last = this.#isGone ? this.#queue[this.#started - 1] : undefined;
+    if (last?.stop === undefined || last.isAnswered) return false;
+    this.#answered(last, undefined, undefined);
+    last.stop();
+    return true;
+  }
+
   #start(pending: Pending): void {
     const { api, header, frame } = pending;
     const { version, clientId, correlationId, bodyAt } = header;
@@ -313,6 +338,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
       version,
       onGone: (stop) => {
         pending.stop = stop;
+        if (this.#isGone) this.#advance();
       },
     };
     try {
@@ -331,7 +357,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     const { memory } = pending;
     // At the end of the turn, batches are sent to other replicas.
     if (memory !== undefined) this.#deps.timers.soon(() => this.#deps.memory.give(memory));
-    if (this.#hasEnded) {
+    if (this.#hasEnded || pending.isAnswered) {
       onSent?.();
       return;
     }
@@ -369,7 +395,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
       this.#started -= 1;
       this.#queuedBytes -= next.bytes;
       const { response, onSent } = next;
-      if (response === undefined) onSent?.();
+      if (response === undefined || this.#isGone) onSent?.();
       else if (!this.#socket.send(response, onSent)) {
         this.#blockedMs ??= this.#deps.clock.monotonicMs();
         const bytes = response.reduce((sum, part) => sum + part.length, 0);
