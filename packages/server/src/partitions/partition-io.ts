@@ -163,6 +163,8 @@ export interface ReadOptions {
    * read_committed. Default: committed.
    */
   readonly upTo?: ReadEnd | 'logEnd';
+  /** Leaves out batches that compaction has emptied; see `empty-batches.ts`. Default: false. */
+  readonly skipsEmpty?: boolean | undefined;
   /** Returns the memory for the batches; it may be called more than once. Default: new memory. */
   readonly allocate?: Allocate;
 }

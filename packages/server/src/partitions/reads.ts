@@ -19,6 +19,8 @@ import { NONE_ABORTED } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { DamageChecks } from './damage-checks.ts';
+import { withoutEmpty } from './empty-batches.ts';
+import type { ReadFrom } from './empty-batches.ts';
 import { knownProducers } from './known-producers.ts';
 import { outOfTouch } from './lease.ts';
 import type { Lease } from './lease.ts';
@@ -122,9 +124,10 @@ export class Reads {
       const end = endOf(partition, readsAgain ? 'committed' : options.upTo);
       const isNothing = offset >= end || (options.maxBytes === 0 && !options.atLeastOne);
       const { maxBytes, atLeastOne, allocate } = options;
-      const batches = isNothing
-        ? NOTHING
-        : partition.log.read(offset, maxBytes, end, atLeastOne, allocate);
+      const read: ReadFrom = (from) =>
+        partition.log.read(from, maxBytes, end, atLeastOne, allocate);
+      let batches = isNothing ? NOTHING : read(offset);
+      if (options.skipsEmpty === true) batches = withoutEmpty(batches, end, read);
       if (batches instanceof Promise) {
         return batches.then(
           (bytes) => this.#records(at, options, partition, start, bytes),

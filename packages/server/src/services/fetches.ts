@@ -60,6 +60,8 @@ export interface FetchRequest {
   readonly maxBytes: number;
   /** Default: committed. */
   readonly upTo?: ReadEnd;
+  /** See `ReadOptions`. */
+  readonly skipsEmpty?: boolean;
 }
 
 export interface FetchedPart {
@@ -319,7 +321,7 @@ export class Fetches {
     target: FetchTarget,
     { bytes, abortedBytes, memory }: Gathered,
   ): ReadOutcome | Promise<ReadOutcome> {
-    const { upTo = 'committed' } = request;
+    const { upTo = 'committed', skipsEmpty } = request;
     const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
     // 0 means no preference.
     const left = Math.min(request.maxBytes || limit, limit) - bytes;
@@ -331,7 +333,16 @@ export class Fetches {
       return taken;
     };
     const atLeastOne = bytes === 0;
-    const options = { offset, leaderEpoch, lastEpoch, maxBytes, atLeastOne, upTo, allocate };
+    const options = {
+      offset,
+      leaderEpoch,
+      lastEpoch,
+      maxBytes,
+      atLeastOne,
+      upTo,
+      skipsEmpty,
+      allocate,
+    };
     return this.#deps.partitions.read(target, options);
   }
 

@@ -1,4 +1,4 @@
-/** Fetch: record batches for consumers, as they are on disk. See `fetch-sessions.ts` for sessions. */
+/** Fetch: record batches for consumers, as they are on disk, but for empty ones. See `fetch-sessions.ts` for sessions. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { FetchRequestCodec } from '@relevo/kafka/gen/fetch-request';
 import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';
@@ -45,7 +45,7 @@ export function fetch(deps: FetchDeps): KafkaApi {
       const maxWaitMs = minBytes > 0 ? request.maxWaitMs : 0;
       const upTo = readEndOf(request.isolationLevel);
       const cancel = deps.fetches.fetch(
-        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo },
+        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty: true },
         (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
       );
       call.onGone(cancel);

@@ -1,0 +1,36 @@
+/**
+ * Compaction leaves batches without records: the last one of a segment or of an epoch, and the last ones of a producer.
+ * Replicas need them, but some Kafka clients cannot read them. kafka-go goes back to offset 1 after a response that has
+ * nothing else, and misreads two in a row. So they are left out, and the read goes on until it finds records. If it
+ * finds none, the last empty batch stays, because it takes the consumer's position to the end.
+ */
+import { concatBytes } from '@relevo/base/bytes';
+import type { Offset } from '@relevo/base/ids';
+import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
+
+/** For one partition of a request. The consumer's next request goes on from there. */
+const READS_MAX = 256;
+
+type Batches = Uint8Array | Promise<Uint8Array>;
+export type ReadFrom = (offset: Offset) => Batches;
+
+/** `batches`: whole ones, as `read` returns them. It has nothing from `end` on. */
+export function withoutEmpty(batches: Batches, end: Offset, read: ReadFrom, reads = 1): Batches {
+  if (batches instanceof Promise) {
+    return batches.then((bytes) => withoutEmpty(bytes, end, read, reads));
+  }
+  const runs: Uint8Array[] = [];
+  /** Where the last empty batch starts, and where it ends. */
+  let [emptyAt, runAt] = [0, 0];
+  for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
+    if (recordCountAt(batches, at) > 0) continue;
+    if (at > runAt) runs.push(batches.subarray(runAt, at));
+    [emptyAt, runAt] = [at, at + sizeInBytesAt(batches, at)];
+  }
+  if (runAt === 0) return batches;
+  if (runAt < batches.length) runs.push(batches.subarray(runAt));
+  if (runs.length > 0) return concatBytes(runs);
+  const next = nextOffsetAt(batches, emptyAt);
+  if (next >= end || reads === READS_MAX) return batches.subarray(emptyAt);
+  return withoutEmpty(read(next), end, read, reads + 1);
+}
