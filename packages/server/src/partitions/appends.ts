@@ -122,7 +122,7 @@ export class Appends {
       const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkKind(header, options, this.#deps.image());
-      this.#checkProducer(header);
+      this.#checkProducer(header, options);
       this.#checkInSync(partition, options, header);
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
@@ -175,7 +175,7 @@ export class Appends {
       const batch = encodeMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
       checkKind(header, options, image());
-      this.#checkProducer(header);
+      this.#checkProducer(header, options);
       const { log } = partition;
       const { guards, replica } = roleOf(partition);
       const repeat = log.producers.checkMarker(marker);
@@ -276,9 +276,11 @@ export class Appends {
 
   /**
    * Refuses ids that were never issued. If such an id were accepted, the first batch of its later
-   * owner would look like a duplicate: acknowledged and lost (I0).
+   * owner would look like a duplicate: acknowledged and lost (I0). Kafka's clients never give up an id, not even one of
+   * a cluster that this one has replaced. They rely on the random bits of new ids, which make such a clash unlikely.
    */
-  #checkProducer({ producerId }: BatchHeader): void {
+  #checkProducer({ producerId }: BatchHeader, { goesOn }: AppendOptions): void {
+    if (goesOn === true && producerId >= 0) return;
     if (producerId === NO_PRODUCER_ID || isMutated('producer-id-to-come-taken')) return;
     const image = this.#deps.image();
     if (isProducerIdIssued(image, producerId)) return;
