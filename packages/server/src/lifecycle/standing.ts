@@ -39,7 +39,12 @@ export class Standing {
     this.#lifecycle = deps.lifecycle;
   }
 
-  /** Throws LEADER_NOT_AVAILABLE until this node has caught up with the cluster after its start. */
+  /** False until this node has caught up with the cluster after its start. */
+  get isInformed(): boolean {
+    return this.#caughtUp();
+  }
+
+  /** Throws LEADER_NOT_AVAILABLE unless `isInformed`. */
   assertInformed(): void {
     if (!this.#caughtUp()) throw this.#refusal();
   }

@@ -1,3 +1,4 @@
+import { ZERO_UUID } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { neverLed } from '@relevo/controller/parts/partitions';
@@ -27,10 +28,10 @@ test('a topic that a request repeats is in the response once', async () => {
     ...{ logger: SILENT, clusterId: 'test', brokerId: BROKER, image },
     ...{ controllerId: () => undefined, autoTopics: undefined },
     endpoints: new Endpoints({ image, brokerId: BROKER, usesDialedHost: () => false }),
-    standing: { assertInformed: () => undefined, untilCurrent: () => Promise.resolve() },
+    standing: { untilCurrent: () => Promise.resolve() },
   });
-  const orders = { name: 'orders', topicId: 'B'.repeat(21) + 'A' };
-  const asked = [orders, { ...orders, topicId: ID }, { ...orders, name: 'gone' }, orders];
+  const orders = { name: 'orders', topicId: ZERO_UUID };
+  const asked = [orders, { ...orders, name: 'gone' }, orders];
   const request = metadataRequest({ topics: asked });
   const { topics } = await ask<MetadataResponse>(api, 12, request);
   expect(topics.map(({ name, partitions }) => [name, partitions.length])).toEqual([

@@ -6,12 +6,14 @@ import type {
   Logger,
   Memory,
   Metrics,
+  Socket,
   Sockets,
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
 import { kafkaListenerName } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
 import type { Produces } from '../../services/produces.ts';
 import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
 import { Arrivals } from './arrivals.ts';
@@ -26,6 +28,9 @@ const REVIEW_EVERY_MS = 1_000;
 const BLOCKED_MAX_MS = 300_000;
 /** How long open requests may take to finish when the listeners close. */
 const GRACE_MS = 500;
+/** How long a client waits for a broker that is starting, before it must try another one. */
+const START_WAIT_MAX_MS = 5_000;
+const START_CHECK_EVERY_MS = 20;
 
 export interface KafkaListenersDeps {
   readonly clock: Clock;
@@ -34,6 +39,7 @@ export interface KafkaListenersDeps {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
+  readonly standing: Pick<Standing, 'isInformed'>;
   readonly produces: Produces;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   /** For clients of `kafka.proxy`. */
@@ -76,6 +82,7 @@ export class KafkaListeners {
         });
         const detach = produces.attach(connection);
         this.#connections.add(connection);
+        this.#admit(connection, socket, this.#deps.clock.monotonicMs() + START_WAIT_MAX_MS);
         return connection;
       });
       this.#listeners.push(listener);
@@ -87,6 +94,21 @@ export class KafkaListeners {
   async close(): Promise<void> {
     this.#review?.cancel();
     await Promise.all(this.#listeners.map((listener) => listener.close(GRACE_MS)));
+  }
+
+  /**
+   * Nothing is read before this broker knows the cluster, as in Kafka. Many responses cannot say "not yet": clients
+   * would take an empty list for the truth.
+   */
+  #admit(connection: Connection, socket: Socket, deadlineMs: number): void {
+    const { standing, clock, timers } = this.#deps;
+    if (!this.#connections.has(connection)) return;
+    if (standing.isInformed) socket.resume();
+    else if (clock.monotonicMs() >= deadlineMs) connection.close();
+    else {
+      socket.pause();
+      timers.after(START_CHECK_EVERY_MS, () => this.#admit(connection, socket, deadlineMs));
+    }
   }
 
   /** Undefined: clients of this listener connect to each broker. */

@@ -24,8 +24,6 @@ import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
 
-/** The version from which the response has an error of its own. */
-const ERROR_FROM = 13;
 /** The version from which clients say whether missing topics may be created. */
 const ASKS_TO_CREATE_FROM = 4;
 
@@ -37,7 +35,7 @@ export interface MetadataDeps {
   /** The id of the active controller; undefined: none is known. */
   readonly controllerId: () => number | undefined;
   readonly endpoints: Endpoints;
-  readonly standing: Pick<Standing, 'assertInformed' | 'untilCurrent'>;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
   /** Undefined: `auto.create.topics.enable` is false. */
   readonly autoTopics: AutoTopics | undefined;
 }
@@ -48,7 +46,6 @@ export const metadata = (deps: MetadataDeps): KafkaApi =>
     request: MetadataRequestCodec,
     response: MetadataResponseCodec,
     handle: async (request, call) => {
-      deps.standing.assertInformed();
       const topics = await topicsOf(deps, request, call);
       const brokers = deps.endpoints.all(call.client);
       return metadataResponse({
@@ -62,8 +59,8 @@ export const metadata = (deps: MetadataDeps): KafkaApi =>
       });
     },
     refuse: ({ errorCode }, { topics }, { version, client }) => {
-      // Nothing in the response could tell the client that it is wrong, and it would see an empty cluster.
-      if (version < ERROR_FROM && (topics ?? []).length === 0) client.close();
+      // Only topics have an error that all clients look at. Without one, they would see an empty cluster.
+      if ((topics ?? []).length === 0) client.close();
       return metadataResponse({
         errorCode,
         topics: (topics ?? []).map(({ name, topicId }) =>
@@ -90,7 +87,7 @@ async function topicsOf(
   { version, client }: KafkaCall,
 ): Promise<readonly MetadataResponseTopic[]> {
   const operations = request.includeTopicAuthorizedOperations ? TOPIC_OPERATIONS : NOT_ASKED;
-  const asked = request.topics && withoutRepeats(request.topics);
+  const asked = request.topics && wanted(request.topics);
   // In version 0 an empty list asks for all topics.
   const isAll = asked === null || (version === 0 && asked.length === 0);
   const find = ({ name, topicId }: MetadataRequestTopic): TopicImage | undefined => {
@@ -127,11 +124,16 @@ async function topicsOf(
   });
 }
 
-/** As in Kafka. A small request that repeats a large topic would have a response of any size. */
-function withoutRepeats(topics: readonly MetadataRequestTopic[]): readonly MetadataRequestTopic[] {
+/**
+ * As in Kafka, names do not count in a request that has an id: Java sends "" with it. Each topic is there once, or a
+ * small request that repeats a large topic would have a response of any size.
+ */
+function wanted(topics: readonly MetadataRequestTopic[]): readonly MetadataRequestTopic[] {
   checkCount('topics', topics.length);
-  const keyOf = ({ name, topicId }: MetadataRequestTopic): string => name ?? `id ${topicId}`;
-  return [...new Map(topics.map((one) => [keyOf(one), one])).values()];
+  const ids = new Set(topics.map(({ topicId }) => topicId));
+  ids.delete(ZERO_UUID);
+  if (ids.size > 0) return [...ids].map((topicId) => ({ name: null, topicId }));
+  return [...new Set(topics.map(({ name }) => name))].map((name) => ({ name, topicId: ZERO_UUID }));
 }
 
 /** Creates missing topics if the client and the broker allow it. Returns the errors of those that still are missing. */

@@ -18,7 +18,7 @@ const MISMATCHED_ENDPOINT_TYPE = 114;
 
 export type DescribeClusterDeps = Pick<
   MetadataDeps,
-  'clusterId' | 'brokerId' | 'controllerId' | 'endpoints' | 'standing'
+  'clusterId' | 'brokerId' | 'controllerId' | 'endpoints'
 > & { readonly logger: Logger };
 
 export const describeCluster = (deps: DescribeClusterDeps): KafkaApi =>
@@ -35,7 +35,6 @@ export const describeCluster = (deps: DescribeClusterDeps): KafkaApi =>
           ...{ errorCode: MISMATCHED_ENDPOINT_TYPE, errorMessage, endpointType },
         });
       }
-      deps.standing.assertInformed();
       const brokers = deps.endpoints.all(client);
       const shown = request.includeFencedBrokers ? deps.endpoints.registered(client) : brokers;
       return describeClusterResponse({

@@ -30,7 +30,7 @@ export interface DescribeTopicPartitionsDeps {
   readonly logger: Logger;
   readonly image: () => ClusterImage;
   readonly endpoints: Endpoints;
-  readonly standing: Pick<Standing, 'assertInformed' | 'untilCurrent'>;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
 }
 
 export const describeTopicPartitions = (deps: DescribeTopicPartitionsDeps): KafkaApi =>
@@ -39,7 +39,6 @@ export const describeTopicPartitions = (deps: DescribeTopicPartitionsDeps): Kafk
     request: DescribeTopicPartitionsRequestCodec,
     response: DescribeTopicPartitionsResponseCodec,
     handle: async (request, { client }) => {
-      deps.standing.assertInformed();
       const asked = distinct(
         'topics',
         request.topics.map(({ name }) => name),

@@ -1,0 +1,213 @@
+/** What widespread Kafka clients do and rely on, as raw requests: at the leader, and through `kafka.proxy`. */
+import { ZERO_UUID, producerEpoch, producerId } from '@relevo/base/ids';
+import { Relevo } from '@relevo/client';
+import { requestFrame } from '@relevo/kafka/frames';
+import { describeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
+import {
+  FetchRequestCodec,
+  fetchPartition,
+  fetchRequest,
+  fetchTopic,
+} from '@relevo/kafka/gen/fetch-request';
+import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+import {
+  ProduceRequestCodec,
+  produceRequest,
+  topicProduceData,
+} from '@relevo/kafka/gen/produce-request';
+import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
+import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
+import type { MessageCodec } from '@relevo/kafka/wire';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { nextOffsetAt } from '@relevo/record/batch-header';
+import { decodeRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import { crc32c } from '@relevo/runtime/crc32c';
+import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
+import { startCluster } from '@relevo/testing';
+import type { TestCluster } from '@relevo/testing';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { METADATA, PARTITIONS } from '../lib/kafka-apis.ts';
+import { KafkaConnection } from '../lib/kafka-connection.ts';
+import { until } from '../lib/wait.ts';
+
+const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
+const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
+/** The last version with the names of topics. */
+const BY_NAME = 12;
+
+type Pair = readonly [key: string, value: string | null];
+
+function producing(
+  name: string,
+  records: readonly Pair[],
+  { acks = -1, id = -1, sequence = -1 } = {},
+): ProduceRequest {
+  const builder = new BatchBuilder();
+  for (const [key, value] of records) builder.append(key, value, NO_HEADERS, Date.now());
+  const numbers = { producerId: producerId(id), producerEpoch: producerEpoch(0) };
+  const batch = builder.build(id < 0 ? {} : { ...numbers, baseSequence: sequence }, crc32c);
+  const topicData = [topicProduceData({ name, partitionData: [{ index: 0, records: batch }] })];
+  return produceRequest({ transactionalId: null, acks, timeoutMs: 10_000, topicData });
+}
+
+const frameOf = <Request>(
+  { key, request }: { readonly key: number; readonly request: MessageCodec<Request> },
+  message: Request,
+): Uint8Array =>
+  requestFrame(request, message, { apiKey: key, version: BY_NAME, correlationId: 0, clientId: '' });
+
+const fetching = (topic: string, fetchOffset: number, partitionMaxBytes = 2 ** 20) =>
+  fetchRequest({
+    topics: [
+      fetchTopic({ topic, partitions: [fetchPartition({ fetchOffset, partitionMaxBytes })] }),
+    ],
+  });
+
+describe.each([
+  ['at the leader', {}],
+  // Clients are only told this address. The tests dial brokers themselves.
+  ['through kafka.proxy', { 'kafka.proxy': 'localhost:19999' }],
+])('%s', (_, proxy) => {
+  let cluster: TestCluster;
+  let relevo: Relevo;
+  beforeAll(async () => {
+    cluster = await startCluster({ settings: { ...proxy, 'log.cleaner.backoff.ms': 100 } });
+    relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
+  });
+  afterAll(async () => {
+    await relevo?.close();
+    await cluster?.stop();
+  });
+
+  async function open(broker: number): Promise<KafkaConnection> {
+    const client = await KafkaConnection.open(cluster.kafkaBootstrap[broker - 1] ?? '');
+    onTestFinished(() => client.close());
+    return client;
+  }
+
+  /** A connection that can read a new topic. A proxy is not its leader. */
+  async function withTopic(topic: string, config = {}): Promise<KafkaConnection> {
+    await relevo.admin.createTopic({ topic, partitions: 1, config });
+    const leader = await cluster.partitionLeader(topic, 0);
+    const client = await open('kafka.proxy' in proxy ? (leader % 3) + 1 : leader);
+    await until('the topic', async () => {
+      const { responses } = await client.call(FETCH, fetching(topic, 0), BY_NAME);
+      return responses[0]?.partitions[0]?.errorCode === 0;
+    });
+    return client;
+  }
+
+  const write = (client: KafkaConnection, request: ProduceRequest): Promise<unknown> =>
+    until('the batch to be stored', async () => {
+      const { responses } = await client.call(PRODUCE, request, BY_NAME);
+      return responses[0]?.partitionResponses[0]?.errorCode === 0;
+    });
+
+  const endOf = async (topic: string): Promise<number | undefined> =>
+    (await relevo.admin.listOffsets({ topic, at: 'latest' }))[0]?.offset;
+
+  test('Metadata finds a topic by its id, whatever name comes with it', async () => {
+    const client = await withTopic('by-id');
+    const ask = async (...topics: MetadataRequestTopic[]) =>
+      (await client.call(METADATA, metadataRequest({ topics }))).topics;
+    const [found] = await ask({ name: 'by-id', topicId: ZERO_UUID });
+    const topicId = found?.topicId ?? '';
+    const unknown = 'AAAAAAAAAAAAAAAAAAAAAg';
+    for (const name of ['', null, 'another']) {
+      expect(await ask({ name, topicId }, { name, topicId: unknown })).toMatchObject([
+        { errorCode: 0, name: 'by-id', topicId },
+        { errorCode: errorNumber('UNKNOWN_TOPIC_ID'), name: null, topicId: unknown },
+      ]);
+    }
+  });
+
+  test('a fetch has no batch that compaction has emptied, but for the last of the log', async () => {
+    const topic = 'compacted';
+    const client = await withTopic(topic, {
+      ...{ 'cleanup.policy': 'compact', 'segment.bytes': '65536' },
+      ...{ 'delete.retention.ms': '0', 'max.compaction.lag.ms': '1' },
+    });
+    /** The keys in each batch of each response. */
+    const read = async (maxBytes: number): Promise<string[][]> => {
+      const all: string[][] = [];
+      for (let offset = 0; ;) {
+        const { responses } = await client.call(FETCH, fetching(topic, offset, maxBytes), BY_NAME);
+        const bytes = responses[0]?.partitions[0]?.records ?? new Uint8Array(0);
+        if (bytes.length === 0) return all;
+        const batches = [...batchesOf(bytes)].map(({ at }) => {
+          offset = nextOffsetAt(bytes, at);
+          return decodeRecords(bytes, at).map(({ key }) => Buffer.from(key ?? []).toString());
+        });
+        all.push(batches.map((keys) => keys.join()));
+      }
+    };
+    // Compaction keeps the headers of an idempotent producer's last batches.
+    let sequence = 0;
+    const put = async (...records: Pair[]): Promise<void> => {
+      await write(client, producing(topic, records, { id: 1, sequence }));
+      sequence += records.length;
+    };
+    await put(['a', 'old'], ['b', 'kept']);
+    await put(['a', 'x'.repeat(70_000)]);
+    await put(['a', null]);
+    await until('compaction', async () => !(await read(2 ** 20)).join().includes('a'));
+    // The last one takes the consumer's position to the end.
+    for (const maxBytes of [1, 2 ** 20]) expect(await read(maxBytes)).toEqual([['b'], ['']]);
+    await put(['z', 'new']);
+    for (const maxBytes of [1, 2 ** 20]) expect((await read(maxBytes)).flat()).toEqual(['b', 'z']);
+  });
+
+  test.each([
+    ['Relevo', 5_000_000 * 2 ** 21 + 12_345],
+    ['Kafka', 0],
+  ])('a producer goes on with the id that an earlier cluster of %s gave it', async (kind, id) => {
+    const topic = `after-${kind}`;
+    const client = await withTopic(topic);
+    for (const sequence of [7, 8, 8]) {
+      await write(client, producing(topic, [['k', 'v']], { id, sequence }));
+    }
+    expect(await endOf(topic)).toBe(2);
+  });
+
+  test.each([
+    ['Metadata', 10],
+    ['Metadata', 20_000],
+    ['Fetch', 10],
+  ])(
+    'acks=0: all that was sent around %s before a close is stored (%i bytes)',
+    async (api, size) => {
+      const topic = `closed-${api}-${size}`;
+      const { socket } = await withTopic(topic);
+      const request = producing(topic, [['k', 'x'.repeat(size)]], { acks: 0 });
+      const ten = Array.from({ length: 10 }, () => frameOf(PRODUCE, request));
+      const between =
+        api === 'Metadata'
+          ? frameOf(METADATA, metadataRequest({ topics: null }))
+          : frameOf(FETCH, { ...fetching(topic, 10), minBytes: 1, maxWaitMs: 600_000 });
+      socket.end(Buffer.concat([...ten, between, ...ten]));
+      await until('20 records', async () => (await endOf(topic)) === 20, { deadlineMs: 20_000 });
+    },
+  );
+
+  test('while all brokers start, a list of all topics waits until it is right', async () => {
+    await withTopic('existing');
+    for (const id of [1, 2, 3]) await cluster.kill(id);
+    const first = cluster.restart(1);
+    const [one, other] = [await until('a listener', () => open(1)), await open(1)];
+    // A broker that takes too long disconnects, and clients ask again.
+    const lists = [
+      one.call(METADATA, metadataRequest({ topics: null })),
+      other.call(PARTITIONS, describeTopicPartitionsRequest({ responsePartitionLimit: 100 })),
+    ].map((asked) =>
+      asked.then(
+        ({ topics }) => topics.some(({ name }) => name === 'existing'),
+        () => 'disconnected',
+      ),
+    );
+    await Promise.all([first, cluster.restart(2), cluster.restart(3)]);
+    expect(await Promise.all(lists)).not.toContain(false);
+  });
+});
