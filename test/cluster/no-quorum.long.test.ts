@@ -1,9 +1,11 @@
 /** Two of three nodes are down, so there is no active controller. The third says so, and what it knows. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { Client, credentials } from '@grpc/grpc-js';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
+import { until } from '../lib/wait.ts';
 
 const PROGRAM = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.meta.url));
 
@@ -27,6 +29,25 @@ const relevo = (line: string): Promise<string> =>
       resolve(stdout + stderr),
     );
   });
+
+test('gRPC health agrees with /readyz', async () => {
+  const { address, httpAddress } = cluster.broker(1);
+  await until('/readyz to fail', async () => !(await fetch(`http://${httpAddress}/readyz`)).ok);
+  const client = new Client(address, credentials.createInsecure());
+  const asIs = (bytes: Buffer) => bytes;
+  const answer = await new Promise((resolve) =>
+    client.makeUnaryRequest(
+      '/grpc.health.v1.Health/Check',
+      asIs,
+      asIs,
+      Buffer.of(),
+      (error, reply) => resolve(error ?? reply),
+    ),
+  );
+  client.close();
+  // Field 1, `status`, is NOT_SERVING.
+  expect(answer).toEqual(Buffer.of(0x08, 2));
+});
 
 test('the status shows what the living broker knows, and which nodes are missing', async () => {
   const status = await relevo('cluster status --check');

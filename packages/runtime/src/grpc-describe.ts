@@ -46,24 +46,32 @@ const method = <Kind extends Route['kind']>(
   response: bytes,
 });
 
-interface DescribeDeps {
+/** How often readiness is looked at for a caller that watches it. */
+const WATCH_INTERVAL_MS = 250;
+
+export interface DescribeOptions {
+  /** Whether the health service says SERVING, for the server and for each service. */
+  readonly isReady: () => boolean;
+}
+
+interface DescribeDeps extends DescribeOptions {
   /** Logs packages that cannot be loaded. */
   readonly logger: Logger;
   /** Default: from the packages themselves. */
-  readonly load?: (services: readonly string[]) => Promise<Handlers>;
+  readonly load?: typeof loadHandlers;
 }
 
 /** Routes that describe the client services in `routes` and themselves. */
 export function describingRoutes(
   routes: readonly Route[],
-  { logger, load = loadHandlers }: DescribeDeps,
+  { logger, isReady, load = loadHandlers }: DescribeDeps,
 ): readonly Route[] {
   // Services for cluster nodes are not shown to clients.
   const open = routes.filter((each) => each.method.audience === 'client');
   const services = [...new Set(open.map(({ method: { path } }) => path.split('/')[1] ?? ''))];
   let loaded: Promise<Handlers> | undefined;
   const handlerOf = async (path: string): Promise<Handler> => {
-    loaded ??= load(services);
+    loaded ??= load(services, isReady);
     let handlers: Handlers;
     try {
       handlers = await loaded;
@@ -110,7 +118,9 @@ const watchRoute = (path: string, handlerOf: HandlerOf): Route =>
       handler.run(call);
     });
     cancelOnFailure(started, stream);
-    return { onEnd: () => void call.emit('cancelled') };
+    // The caller may leave while the packages are loading.
+    const cancel = (): void => void call.emit('cancelled');
+    return { onEnd: () => void started.then(cancel, cancel) };
   });
 
 const bidiRoute = (path: string, handlerOf: HandlerOf): Route =>
@@ -141,7 +151,10 @@ function cancelOnFailure(started: Promise<unknown>, stream: MessageStream<Uint8A
   started.catch((error: unknown) => stream.cancel(fromGrpcFailure(error)));
 }
 
-async function loadHandlers(services: readonly string[]): Promise<Handlers> {
+async function loadHandlers(
+  services: readonly string[],
+  isReady: () => boolean,
+): Promise<Handlers> {
   const [health, reflection, { DESCRIPTORS }] = await Promise.all([
     import('grpc-health-check'),
     import('@grpc/reflection'),
@@ -149,8 +162,17 @@ async function loadHandlers(services: readonly string[]): Promise<Handlers> {
   ]);
   const handlers = new Map<string, Handler>();
   const collector = { addService: collectInto(handlers) } as unknown as Server;
-  const serving = ['', ...services].map((service) => [service, 'SERVING'] as const);
-  new health.HealthImplementation(Object.fromEntries(serving)).addToServer(collector);
+  const statuses = new health.HealthImplementation();
+  statuses.addToServer(collector);
+  let wasReady: boolean | undefined;
+  const refresh = (): void => {
+    if (wasReady === isReady()) return;
+    wasReady = isReady();
+    for (const service of ['', ...services]) {
+      statuses.setStatus(service, wasReady ? 'SERVING' : 'NOT_SERVING');
+    }
+  };
+  for (const [path, handler] of handlers) handlers.set(path, refreshing(handler, refresh));
   const files: PackageDefinition[string] = {
     // The services only use the bytes; this format requires nothing else.
     format: 'Protocol Buffer 3 EnumDescriptorProto',
@@ -161,6 +183,18 @@ async function loadHandlers(services: readonly string[]): Promise<Handlers> {
   new reflection.ReflectionService({ files }, { services: listed }).addToServer(collector);
   return handlers;
 }
+
+/** Readiness has no events: it is read before each call, and regularly while a stream is open. */
+const refreshing = (handler: Handler, refresh: () => void): Handler => ({
+  ...handler,
+  run: (call, answer) => {
+    refresh();
+    handler.run(call, answer);
+    if (answer !== undefined) return;
+    const timer = setInterval(refresh, WATCH_INTERVAL_MS).unref();
+    call.once('cancelled', () => clearInterval(timer));
+  },
+});
 
 /** A replacement for `Server.addService` that collects the handlers. */
 function collectInto(

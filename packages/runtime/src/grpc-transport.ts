@@ -2,6 +2,7 @@
 import type { Logger, Route, Transport } from '@relevo/base/ports';
 import { ClientBook } from './client-limits.ts';
 import { describingRoutes } from './grpc-describe.ts';
+import type { DescribeOptions } from './grpc-describe.ts';
 import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
 import type { SharedPort } from './shared-port.ts';
@@ -9,8 +10,8 @@ import type { SharedPort } from './shared-port.ts';
 export interface GrpcTransportOptions {
   /** Logs handlers that fail with anything other than an ApiError or RpcError. */
   readonly logger: Logger;
-  /** Whether to add health checks and reflection to each listener. Default: false. */
-  readonly describe?: boolean;
+  /** Adds health checks and reflection to each listener. Default: none. */
+  readonly describe?: DescribeOptions | undefined;
   /** Counts and limits what clients have open. Default: with the default limits. */
   readonly clients?: ClientBook;
   /** Its port also has other protocols. Default: none. */
@@ -29,8 +30,10 @@ export class GrpcTransport extends GrpcDialer implements Transport {
 
   listen(address: string, routes: readonly Route[], name = ''): Promise<GrpcListener> {
     splitAddress(address);
-    const { logger, describe = false, shared } = this.#options;
-    const served = describe ? [...routes, ...describingRoutes(routes, { logger })] : routes;
+    const { logger, describe, shared } = this.#options;
+    const served = describe
+      ? [...routes, ...describingRoutes(routes, { ...describe, logger })]
+      : routes;
     return GrpcListener.open({
       ...{ address, routes: served, name, clients: this.#clients, logger },
       shared: address === shared?.address ? shared : undefined,

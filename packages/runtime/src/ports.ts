@@ -5,6 +5,7 @@ import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
 import { NodeDisk } from './disk.ts';
+import type { DescribeOptions } from './grpc-describe.ts';
 import { GrpcTransport } from './grpc-transport.ts';
 import { hmacSha256 } from './hmac.ts';
 import { createLogger } from './logger.ts';
@@ -16,8 +17,8 @@ import { NodeSockets } from './sockets.ts';
 
 export interface PortsOptions {
   readonly logger?: LoggerOptions;
-  /** Whether to add health checks and reflection to each listener. Default: false. */
-  readonly describe?: boolean;
+  /** Adds health checks and reflection to each listener. Default: none. */
+  readonly describe?: DescribeOptions | undefined;
   /** Limits for clients. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
   /** An address at which gRPC, HTTP and Kafka clients are served. Default: each has its own. */
@@ -35,7 +36,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
   const clients = clientBook(options.clientLimits, logger, metrics);
-  const { sharedAddress, describe = false } = options;
+  const { sharedAddress, describe } = options;
   const shared = sharedAddress === undefined ? undefined : new SharedPort(sharedAddress);
   return {
     clock: new SystemClock(),

@@ -23,8 +23,10 @@ const proto = (package_: string, path: string): GrpcObject => {
 };
 
 let listener: Listener;
+let ready = true;
+const isReady = () => ready;
 beforeAll(async () => {
-  const transport = new GrpcTransport({ logger: silentLogger, describe: true });
+  const transport = new GrpcTransport({ logger: silentLogger, describe: { isReady } });
   listener = await transport.listen('127.0.0.1:0', [
     route(ProduceService.send, () => Promise.resolve({ receipts: [] })),
     route(MetadataService.getMetadata, () => Promise.reject(new Error('not asked here'))),
@@ -64,12 +66,24 @@ test('the health service answers for the server and for each service', async () 
   await expect(check('relevo.client.v1.Nothing')).rejects.toMatchObject({ code: 5 });
 });
 
-test('health can be watched', async () => {
+test('a server that is not ready is NOT_SERVING', async () => {
+  ready = false;
+  expect(await check('')).toStrictEqual({ status: 'NOT_SERVING' });
+  expect(await check('relevo.client.v1.Produce')).toStrictEqual({ status: 'NOT_SERVING' });
+  ready = true;
+  expect(await check('')).toStrictEqual({ status: 'SERVING' });
+});
+
+test('a watcher is told of each change', async () => {
   const asked = health();
   const watched = asked['Watch']?.({ service: '' });
   watched?.on('error', () => undefined);
-  const first = await new Promise((resolve) => watched?.once('data', resolve));
-  expect(first).toStrictEqual({ status: 'SERVING' });
+  const next = () => new Promise((resolve) => watched?.once('data', resolve));
+  expect(await next()).toStrictEqual({ status: 'SERVING' });
+  ready = false;
+  expect(await next()).toStrictEqual({ status: 'NOT_SERVING' });
+  ready = true;
+  expect(await next()).toStrictEqual({ status: 'SERVING' });
   watched?.cancel();
   asked.close();
 });
@@ -187,7 +201,7 @@ test('if the packages cannot be loaded, only the call fails, with one log line',
   const whole = listener;
   listener = await new GrpcTransport({ logger }).listen(
     '127.0.0.1:0',
-    describingRoutes([], { logger, load }),
+    describingRoutes([], { logger, isReady, load }),
   );
   const failed = { code: 13, details: expect.stringContaining('no such package') as string };
   try {

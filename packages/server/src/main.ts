@@ -44,7 +44,7 @@ export async function runBroker(
   adaptHeapGrowth();
   const ports = createPorts({
     logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
-    describe: true,
+    describe: { isReady: (): boolean => node.unready() === undefined },
     clientLimits: {
       connections: config['max.connections'],
       calls: config['max.calls'],

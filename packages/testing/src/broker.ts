@@ -132,9 +132,10 @@ export class Broker {
   #newRun(): Run {
     const { config, flush, logger } = this.#options;
     const life = new Life();
+    const isReady = (): boolean => run.node.unready() === undefined;
     const run: Run = {
       life,
-      node: createNode(config, mortalPorts(life, { flush, logger }), {
+      node: createNode(config, mortalPorts(life, { flush, logger, isReady }), {
         components: ({ image }) => {
           run.image = image;
           return [];

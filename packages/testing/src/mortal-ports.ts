@@ -20,14 +20,18 @@ import { MortalTransport } from './mortal-transport.ts';
 
 export interface MortalPortsOptions extends MortalDiskOptions {
   readonly logger: Logger;
+  readonly isReady: () => boolean;
 }
 
-export const mortalPorts = (life: Life, { flush, logger }: MortalPortsOptions): NodeDeps => ({
+export const mortalPorts = (
+  life: Life,
+  { flush, logger, isReady }: MortalPortsOptions,
+): NodeDeps => ({
   clock: new SystemClock(),
   timers: new MortalTimers(life),
   random: new CryptoRandom(),
   disk: new MortalDisk(life, { flush }),
-  transport: new MortalTransport(life, new GrpcTransport({ logger, describe: true })),
+  transport: new MortalTransport(life, new GrpcTransport({ logger, describe: { isReady } })),
   sockets: new MortalSockets(life, new NodeSockets()),
   logger,
   metrics: new PromMetrics(),
