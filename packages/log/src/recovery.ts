@@ -312,7 +312,9 @@ class Recovery {
     const end = active.nextOffset;
     if (!whole || end !== (recoveryPoint ?? end)) {
       const facts = { directory, logEndOffset: end, recoveryPoint };
-      this.#deps.logger.warn(
+      // A log that has just left the journal has no indexes yet.
+      const hasIndex = this.#names.has(offsetFileName(active.baseOffset, OFFSET_INDEX_SUFFIX));
+      this.#deps.logger[whole || hasIndex ? 'warn' : 'info'](
         'log does not match its clean-shutdown checkpoint; scanning it',
         facts,
       );

@@ -411,7 +411,7 @@ describe('shutdown and hand-back', () => {
       const fromMs = cluster.world.nowMs;
       expect(await cluster.node(2).lifecycle.shutdown(1000)).toBe('timedOut');
       expect(cluster.world.nowMs - fromMs).toBeLessThan(1010);
-      expect(await cluster.node(3).lifecycle.shutdown(60_000)).toBe('timedOut');
+      expect(await cluster.node(3).lifecycle.shutdown(60_000)).toBe('unanswered');
       expect(cluster.world.nowMs - fromMs).toBeLessThan(1000 + SESSION_MS + 20);
       cluster.quorum.lead(brokerId(1));
       await cluster.until('1 is active', () => cluster.node(1).service?.isActive() === true);

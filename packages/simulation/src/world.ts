@@ -69,6 +69,8 @@ export class SimulationFailure extends Error {
 }
 
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
+/** Debug lines that faults wait for, or that checkers count. */
+const ALWAYS_HEARD: ReadonlySet<string> = new Set(['in-sync set grown', 'in-sync set shrunk']);
 /** How often `until` checks its condition. */
 const POLL_MS = 5;
 
@@ -232,7 +234,7 @@ export class World {
     const log =
       (level: LogLevel) =>
       (event: string, fields: LogFields = {}) => {
-        if (LEVELS.indexOf(level) < lowest) return;
+        if (LEVELS.indexOf(level) < lowest && !ALWAYS_HEARD.has(event)) return;
         const all = { ...bound, ...fields };
         this.note(level, owner.name, `${event} ${printFields(all)}`);
         // A handler threw something other than a refusal. That is a bug, wherever it was caught.

@@ -366,7 +366,10 @@ export class ControllerService {
       if (!mine()) throw this.#refusal();
     } catch (error) {
       if (mine()) {
-        logger.warn('could not become the active controller', { term, error: messageOf(error) });
+        // A refusal means that leadership of the quorum has moved on.
+        const level =
+          error instanceof ApiError && error.code === 'NOT_CONTROLLER' ? 'info' : 'warn';
+        logger[level]('could not become the active controller', { term, error: messageOf(error) });
         this.#lost(messageOf(error));
       }
       throw error;

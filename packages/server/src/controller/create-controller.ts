@@ -144,7 +144,8 @@ export const quorumLeadership = (
     if (quorum?.status().isLeader !== true) return;
     const limit = new Promise<void>((resolve) => timers.after(TRANSFER_LIMIT_MS, resolve));
     const transfer = quorum.transferLeadership().catch((error: unknown) => {
-      logger.warn('could not hand over leadership of the controllers', { error: messageOf(error) });
+      // Normal when the whole cluster stops. Otherwise the others hold an election.
+      logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });
     });
     await Promise.race([transfer, limit]);
   },

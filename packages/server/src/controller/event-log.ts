@@ -4,23 +4,28 @@
  */
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import type { Counter, Logger, Metrics } from '@relevo/base/ports';
+import type { Clock, Counter, Logger, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isNeverLed, preferredLeader } from '@relevo/controller/image';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
+import { absenceLevel } from '../absence-level.ts';
 
 /** At most this many changes of one kind get lines of their own. */
 const LINES_MAX = 3;
 
 export class EventLog {
   readonly #logger: Logger;
+  readonly #clock: Clock;
+  readonly #startedMs: number;
   readonly #elections: Counter;
   readonly #fencings: Counter;
   /** Why a broker is being fenced; logged when that is committed. */
   readonly #reasons = new Map<BrokerId, { readonly epoch: BrokerEpoch; readonly reason: string }>();
 
-  constructor(deps: { readonly logger: Logger; readonly metrics: Metrics }) {
+  constructor(deps: { readonly logger: Logger; readonly metrics: Metrics; readonly clock: Clock }) {
+    this.#clock = deps.clock;
+    this.#startedMs = deps.clock.monotonicMs();
     this.#logger = deps.logger;
     this.#elections = deps.metrics.counter(
       'relevo_controller_leader_elections_total',
@@ -59,11 +64,12 @@ export class EventLog {
       'no leader can be elected',
       elected.filter(({ after }) => after.leader === NO_BROKER),
     );
+    const shrunk = known.filter(({ before, after }) => size(before) > size(after));
+    // A broker that is gone has a line of its own.
+    const isLagging = shrunk.some((change) => differing(change).some((id) => serves(image, id)));
+    this.#isr(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);
     this.#isr(
-      'in-sync set shrunk',
-      known.filter(({ before, after }) => size(before) > size(after)),
-    );
-    this.#isr(
+      'info',
       'in-sync set grown',
       known.filter(({ before, after }) => size(before) < size(after)),
     );
@@ -105,7 +111,9 @@ export class EventLog {
         known?.epoch === after.epoch ? known.reason : 'decided by an earlier controller';
       this.#reasons.delete(after.id);
       this.#fencings.add(1);
-      this.#logger.info('broker fenced', { ...facts, reason });
+      const runningMs = this.#clock.monotonicMs() - this.#startedMs;
+      const level = before.shuttingDown ? 'info' : absenceLevel(runningMs);
+      this.#logger[level]('broker fenced', { ...facts, reason });
     } else if (!after.fenced && before?.fenced !== false) {
       this.#logger.info('broker unfenced', facts);
     }
@@ -133,17 +141,15 @@ export class EventLog {
     }
   }
 
-  #isr(event: string, changes: readonly PartitionDelta[]): void {
+  #isr(level: 'info' | 'warn', event: string, changes: readonly PartitionDelta[]): void {
     if (changes.length === 0) return;
     if (changes.length > LINES_MAX) {
-      const brokers = tally(
-        changes.flatMap(({ before, after }) => differing(before?.isr ?? [], after.isr)),
-      );
-      this.#logger.info(event, { partitions: changes.length, brokers });
+      const brokers = tally(changes.flatMap(differing));
+      this.#logger[level](event, { partitions: changes.length, brokers });
       return;
     }
     for (const { topic, partition, before, after } of changes) {
-      this.#logger.info(event, {
+      this.#logger[level](event, {
         partition: partitionName(topic.name, partition),
         from: before?.isr,
         to: after.isr,
@@ -167,10 +173,14 @@ const isHandedBack = ({ before, after }: PartitionDelta, image: ClusterImage): b
   after.isr.includes(before.leader) &&
   image.brokers.get(before.leader)?.shuttingDown === false;
 
-const differing = (a: readonly BrokerId[], b: readonly BrokerId[]): BrokerId[] => [
-  ...a.filter((member) => !b.includes(member)),
-  ...b.filter((member) => !a.includes(member)),
-];
+/** The brokers that have left or joined the in-sync set. */
+const differing = ({ before, after }: PartitionDelta): BrokerId[] =>
+  after.replicas.filter((id) => before?.isr.includes(id) !== after.isr.includes(id));
+
+function serves(image: ClusterImage, id: BrokerId): boolean {
+  const broker = image.brokers.get(id);
+  return broker !== undefined && !broker.fenced && !broker.shuttingDown;
+}
 
 /** `2: 850, 3: 850`: how often each broker occurs. */
 function tally(brokers: readonly BrokerId[]): string {

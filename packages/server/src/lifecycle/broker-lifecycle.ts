@@ -47,6 +47,7 @@ import type { LocalHealthDeps } from '../local-health.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { featuresToWire } from '../metadata/supported-features.ts';
 import { SILENT_PART } from '../controller/session-streams.ts';
+import { absenceLevel } from '../absence-level.ts';
 import { TryAnotherController } from './controller-client.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { DiskProof } from './disk-proof.ts';
@@ -112,7 +113,8 @@ interface Session {
 
 type State = 'idle' | 'registering' | 'inSession' | 'failed' | 'stopped';
 
-export type ShutdownOutcome = 'released' | 'timedOut';
+/** `unanswered`: no controller is left, as for the last brokers of a cluster that stops. */
+export type ShutdownOutcome = 'released' | 'timedOut' | 'unanswered';
 
 export class BrokerLifecycle {
   readonly #deps: BrokerLifecycleDeps;
@@ -251,13 +253,13 @@ export class BrokerLifecycle {
    */
   async shutdown(timeoutMs: number): Promise<ShutdownOutcome> {
     // A broker that never registered leads nothing.
-    let outcome: ShutdownOutcome = this.#brokerEpoch === undefined ? 'released' : 'timedOut';
+    let outcome: ShutdownOutcome = this.#brokerEpoch === undefined ? 'released' : 'unanswered';
     if (this.#state === 'inSession' && timeoutMs > 0) {
       this.#wantsShutdown = true;
       const beganMs = this.#deps.clock.monotonicMs();
       outcome = await new Promise<ShutdownOutcome>((resolve) => {
         this.#released = () => resolve('released');
-        this.#giveUp(beganMs, timeoutMs, () => resolve('timedOut'));
+        this.#giveUp(beganMs, timeoutMs, resolve);
         this.#heartbeatNow();
       });
     }
@@ -265,13 +267,13 @@ export class BrokerLifecycle {
     return outcome;
   }
 
-  #giveUp(beganMs: number, timeoutMs: number, giveUp: () => void): void {
+  #giveUp(beganMs: number, timeoutMs: number, giveUp: (outcome: ShutdownOutcome) => void): void {
     const { clock, timers } = this.#deps;
     // If the whole cluster stops, the last brokers have no majority left that could answer: do not
     // wait the full time.
     const aloneMs = Math.max(this.#leaseEndMs, beganMs + this.#options.sessionTimeoutMs);
     const waitMs = Math.min(aloneMs, beganMs + timeoutMs) - clock.monotonicMs();
-    if (waitMs <= 0) giveUp();
+    if (waitMs <= 0) giveUp(aloneMs < beganMs + timeoutMs ? 'unanswered' : 'timedOut');
     else this.#patience = timers.after(waitMs, () => this.#giveUp(beganMs, timeoutMs, giveUp));
   }
 
@@ -373,10 +375,13 @@ export class BrokerLifecycle {
     const forMs = nowMs - this.#waitingSinceMs;
     if (forMs < Math.max(FIRST_WAITING_LINE_MS, this.#nextLineMs)) return;
     this.#nextLineMs = forMs + WAITING_LINE_MS;
-    logger.warn('waiting for an active controller: a majority of the controllers must be running', {
-      forMs: Math.round(forMs),
-      last: reason,
-    });
+    logger[absenceLevel(forMs)](
+      'waiting for an active controller: a majority of the controllers must be running',
+      {
+        forMs: Math.round(forMs),
+        last: reason,
+      },
+    );
   }
 
   #again(atOnce: boolean, run: () => void): void {
@@ -581,7 +586,7 @@ export class BrokerLifecycle {
     if (fenced === this.#wasFenced) return;
     this.#wasFenced = fenced;
     const { logger } = this.#deps;
-    if (this.#state === 'stopped') logger.debug('the session has ended');
+    if (this.#state === 'stopped' || this.#wantsShutdown) logger.debug('the session has ended');
     else if (!fenced)
       logger.info('unfenced: this broker is serving', { brokerEpoch: this.#brokerEpoch });
     else if (this.#fencedByController) logger.warn('fenced: this broker acknowledges nothing');

@@ -55,6 +55,10 @@ export const lifecycleComponent = (
     const timeoutMs = isAbrupt ? 0 : config['controlled.shutdown.timeout.ms'];
     const outcome = await lifecycle.shutdown(timeoutMs);
     if (outcome === 'released' || isAbrupt) return;
+    if (outcome === 'unanswered') {
+      logger.info('stopping without handing over leadership: there is no active controller');
+      return;
+    }
     logger.warn(
       'stopping before all leadership has moved to other brokers: they take over by failover',
       {

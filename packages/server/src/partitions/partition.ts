@@ -645,11 +645,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const facts = { partition: this.name, isr: after, highWatermark: this.#highWatermark };
     if (left.length > 0) {
       this.#deps.metrics.isrShrinks.add(left.length);
-      this.#deps.logger.warn('in-sync set shrunk', { ...facts, left });
+      this.#deps.logger.debug('in-sync set shrunk', { ...facts, left });
     }
     if (joined.length > 0) {
       this.#deps.metrics.isrExpands.add(joined.length);
-      this.#deps.logger.info('in-sync set grown', { ...facts, joined });
+      this.#deps.logger.debug('in-sync set grown', { ...facts, joined });
     }
   }
 

@@ -4,9 +4,10 @@ import type { Logger } from '@relevo/base/ports';
 import type { Configuration } from '@relevo/raft/configuration';
 import { TERM_MAX } from '@relevo/raft/limits';
 import type { SoftState } from '@relevo/raft/ready';
+import { absenceLevel } from '../absence-level.ts';
 import { areNearlyUsedUp } from './term-growth.ts';
 
-/** The first warning comes after this long without a leader. */
+/** The first line comes after this long without a leader. */
 const PATIENCE_MS = 2000;
 const REPEAT_MS = 10_000;
 const START_OVER =
@@ -19,10 +20,11 @@ export class LeaderWatch {
   readonly #onLeaderless: () => void;
   #leaderId: BrokerId | undefined;
   #term = 0;
+  #leaderlessSinceMs = 0;
   #complainAtMs: number | undefined;
   #toldOfTerms = false;
 
-  /** `onLeaderless` is called with each warning that there is no leader. */
+  /** `onLeaderless` is called with each line that says there is no leader. */
   constructor(logger: Logger, onLeaderless: () => void) {
     this.#logger = logger;
     this.#onLeaderless = onLeaderless;
@@ -45,7 +47,10 @@ export class LeaderWatch {
       );
     }
     if (leaderId !== undefined) this.#complainAtMs = undefined;
-    else this.#complainAtMs ??= nowMs + PATIENCE_MS;
+    else if (this.#complainAtMs === undefined) {
+      this.#leaderlessSinceMs = nowMs;
+      this.#complainAtMs = nowMs + PATIENCE_MS;
+    }
   }
 
   /** `reachable`: whether another voter has been heard from recently. */
@@ -71,13 +76,14 @@ export class LeaderWatch {
     const others = configuration().voters.filter(({ id }) => id !== self);
     const missing = others.filter(({ id }) => !reachable(id));
     const facts = { reachable: others.filter(({ id }) => reachable(id)).map(({ id }) => id) };
+    const level = absenceLevel(nowMs - this.#leaderlessSinceMs);
     if (missing.length === 0) {
-      this.#logger.warn(
+      this.#logger[level](
         'waiting until the controllers elect a leader, or until their leader adds this voter',
         facts,
       );
     } else {
-      this.#logger.warn('waiting for a majority of the controllers', {
+      this.#logger[level]('waiting for a majority of the controllers', {
         ...facts,
         missing: missing.map(({ id, address }) => `${id} at ${address}`),
       });

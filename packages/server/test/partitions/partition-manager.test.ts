@@ -658,7 +658,7 @@ test('a follower whose disk is full leaves the in-sync set, and comes back with 
     expect(failed.length).toBe(1);
     expect(failed[0]?.fields).toMatchObject({ partition: 'orders-0', leader: 1 });
     const shrunk = world.lines.find(({ event }) => event === 'in-sync set shrunk');
-    expect(shrunk).toMatchObject({ process: 'broker-1', level: 'warn', fields: { left: [2] } });
+    expect(shrunk).toMatchObject({ process: 'broker-1', fields: { left: [2] } });
     disk.capacityBytes = capacity;
     await inSync(world, ALL, 15_000);
     await world.converge('orders', 0, ALL);
