@@ -1,75 +1,51 @@
 import { defineConfig } from 'vitest/config';
 
-const source = { conditions: ['@relevo/source'] };
-const resolve = {
-  resolve: source,
-  ssr: { resolve: { ...source, externalConditions: ['@relevo/source'] } },
-};
-
-/** Minutes rather than seconds: real failovers and random faults at length. `npm run test:long`, not `npm test`. */
+/** Minutes rather than seconds: real failovers and random faults at length. `npm run test:long`. */
 const LONG = '**/*.long.test.ts';
 
-/** Those of containers need an engine and an image, and are none of `npm test`. */
+/** Whole simulated clusters, and models with many random histories. `npm run test:simulations`. */
+const SIMULATIONS = [
+  'packages/simulation/test/**/*.test.ts',
+  'packages/*/test/**/*-{chaos,model,property}.test.ts',
+];
+
+const project = (name: string, include: string[], options: object = {}) => ({
+  test: {
+    name,
+    include,
+    exclude: ['**/node_modules/**', LONG],
+    setupFiles: ['test/lib/property-seed.ts'],
+    testTimeout: 120_000,
+    hookTimeout: 120_000,
+    // Tests wait much of the time, so there are more workers than cores.
+    maxWorkers: 3,
+    // Node.js loads the compiled packages itself. Through Vite they would take half as long again.
+    server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
+    ...options,
+  },
+});
+
+/** Half of the time of a small file is loading what the file before it has loaded. */
+const shared = { isolate: false };
+const alone = { fileParallelism: false, maxWorkers: 1, sequence: { groupOrder: 1 } };
+
 export default defineConfig({
   test: {
     pool: 'forks',
+    globalSetup: ['test/lib/compile.ts'],
     projects: [
-      {
-        ...resolve,
-        test: {
-          name: 'unit',
-          include: ['packages/*/test/**/*.test.ts', 'test/*.test.ts'],
-          setupFiles: ['test/lib/property-seed.ts'],
-          exclude: [LONG],
-          testTimeout: 120_000,
-          hookTimeout: 120_000,
-          maxWorkers: 3,
-          // Half of the time of a small file is loading what the file before it has loaded.
-          isolate: false,
-        },
-      },
-      {
-        ...resolve,
-        test: {
-          name: 'cluster',
-          include: ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts'],
-          exclude: [LONG],
-          testTimeout: 120_000,
-          hookTimeout: 120_000,
-          maxWorkers: 3,
-        },
-      },
-      {
-        ...resolve,
-        test: {
-          name: 'interop',
-          include: ['test/interop/*.test.ts'],
-          testTimeout: 180_000,
-          // Clients are installed first.
-          hookTimeout: 120_000,
-          // They wait most of the time.
-          maxWorkers: 3,
-          sequence: { groupOrder: 1 },
-        },
-      },
-      ...(
-        [
-          ['containers', ['test/containers/**/*.test.ts'], []],
-          ['long', [LONG], ['**/node_modules/**']],
-        ] as const
-      ).map(([name, include, exclude]) => ({
-        ...resolve,
-        test: {
-          name,
-          include: [...include],
-          exclude: [...exclude],
-          testTimeout: 120_000,
-          hookTimeout: 120_000,
-          fileParallelism: false,
-          maxWorkers: 1,
-          sequence: { groupOrder: 1 },
-        },
-      })),
+      project('unit', ['packages/*/test/**/*.test.ts', 'test/*.test.ts'], {
+        ...shared,
+        exclude: [LONG, ...SIMULATIONS],
+      }),
+      project('cluster', ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts']),
+      project('simulations', SIMULATIONS, shared),
+      project('interop', ['test/interop/*.test.ts', 'test/differential/*.test.ts'], {
+        testTimeout: 180_000,
+      }),
+      // These need an engine and an image.
+      project('containers', ['test/containers/**/*.test.ts'], alone),
+      project('long', [LONG], { ...alone, exclude: ['**/node_modules/**'] }),
     ],
   },
 });

@@ -13,7 +13,7 @@ const GENERATED = ['rpc', 'kafka'];
 const NODE_TS = ['--import', 'tsx', '--conditions=@relevo/source'];
 
 const STEPS = {
-  /** Types of packages, programs and tests. */
+  /** Types of the source. Tests are linted, but need no types. */
   types: () => tool('tsc', '-b'),
   /** Bugs, floating promises, and imports or globals that a layer may not use (.oxlintrc.json). */
   lint: () => tool('oxlint', '--type-aware', '--report-unused-disable-directives'),

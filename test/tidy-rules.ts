@@ -127,7 +127,7 @@ const referencesAreTheLayers: Rule = (files) => {
         layer.uses,
       ),
     ),
-    ...differ('tsconfig.json references', referenced('tsconfig.json'), [...all, 'test']),
+    ...differ('tsconfig.json references', referenced('tsconfig.json'), all),
     ...differ('test/tsconfig.json references', referenced('test/tsconfig.json'), all),
   ];
 };

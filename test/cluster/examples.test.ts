@@ -139,20 +139,16 @@ test('an unfinished request delays the shutdown for the grace period at most', a
 });
 
 test('a topic that cannot be created yet is logged repeatedly', async () => {
-  const file = new URL('../../packages/examples/src/consumer.ts', import.meta.url);
-  const child = spawn(
-    process.execPath,
-    ['--import', 'tsx', '--conditions=@relevo/source', fileURLToPath(file)],
-    {
-      env: {
-        PATH: process.env['PATH'],
-        RELEVO_BOOTSTRAP: cluster.bootstrap.join(','),
-        TOPIC: 'too-many-replicas',
-        REPLICATION_FACTOR: '9',
-      },
-      stdio: ['ignore', 'pipe', 'inherit'],
+  const file = new URL('../../packages/examples/dist/consumer.js', import.meta.url);
+  const child = spawn(process.execPath, [fileURLToPath(file)], {
+    env: {
+      PATH: process.env['PATH'],
+      RELEVO_BOOTSTRAP: cluster.bootstrap.join(','),
+      TOPIC: 'too-many-replicas',
+      REPLICATION_FACTOR: '9',
     },
-  );
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   const ended = once(child, 'exit');
   let said = '';
   child.stdout.on('data', (chunk: Buffer) => (said += chunk.toString()));

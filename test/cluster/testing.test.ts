@@ -129,7 +129,7 @@ test.each(['SIGINT', 'SIGKILL'] as const)('%s ends a process and its data', asyn
     const { startCluster } = await import('@relevo/testing');
     await startCluster({ brokers: 1 });
     console.log('ready');`;
-  const node = ['--import', 'tsx', '--conditions=@relevo/source', '--input-type=module'];
+  const node = ['--input-type=module'];
   const child = spawn(process.execPath, [...node, '--eval', program], {
     env: { ...process.env, TMPDIR: directory },
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -397,7 +397,7 @@ test.each<[unknown, string]>([
   await expect(startCluster(options as ClusterOptions)).rejects.toThrow(message);
 });
 
-test('the README has the example for vitest, whose types are checked', () => {
+test('the README has the example for vitest', () => {
   const [readme, example] = ['README.md', 'examples/vitest.test.ts'].map((name) =>
     readFileSync(new URL(`../../packages/testing/${name}`, import.meta.url), 'utf8'),
   );
@@ -408,7 +408,7 @@ test('the example for node:test runs', async () => {
   const example = fileURLToPath(
     new URL('../../packages/testing/examples/node.test.ts', import.meta.url),
   );
-  const node = ['--import', 'tsx', '--conditions=@relevo/source', '--test', example];
+  const node = ['--import', 'tsx', '--test', example];
   const environment = { ...process.env, NODE_TEST_CONTEXT: undefined };
   const child = spawn(process.execPath, node, { env: environment });
   let output = '';

@@ -35,12 +35,11 @@ describe('results that cannot be written', () => {
   test.skipIf(process.platform !== 'linux').each([['--help'], ['health', '--help'], ['--version']])(
     'of relevo %s on a full disk end with 1',
     (...argv) => {
-      const main = fileURLToPath(new URL('../src/main.ts', import.meta.url));
-      const ended = spawnSync(
-        process.execPath,
-        ['--import', 'tsx', '--conditions=@relevo/source', main, ...argv],
-        { stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'], encoding: 'utf8' },
-      );
+      const main = fileURLToPath(new URL('../dist/main.js', import.meta.url));
+      const ended = spawnSync(process.execPath, [main, ...argv], {
+        stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'],
+        encoding: 'utf8',
+      });
       expect(ended.stderr).toMatch(/^relevo: cannot write to stdout: ENOSPC[^\n]*\n$/);
       expect(ended.status).toBe(1);
     },

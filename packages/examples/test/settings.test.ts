@@ -64,12 +64,11 @@ test('all errors are reported at once', () => {
 });
 
 test.each(['producer', 'consumer'])('the %s ends with 78 and one line', (program) => {
-  const file = fileURLToPath(new URL(`../src/${program}.ts`, import.meta.url));
-  const { status, stdout, stderr } = spawnSync(
-    process.execPath,
-    ['--import', 'tsx', '--conditions=@relevo/source', file],
-    { env: { PATH: process.env['PATH'], RELEVO_BOOTSTRAP: 'nope' }, encoding: 'utf8' },
-  );
+  const file = fileURLToPath(new URL(`../dist/${program}.js`, import.meta.url));
+  const { status, stdout, stderr } = spawnSync(process.execPath, [file], {
+    env: { PATH: process.env['PATH'], RELEVO_BOOTSTRAP: 'nope' },
+    encoding: 'utf8',
+  });
   expect(stderr).toMatch(/^invalid environment: RELEVO_BOOTSTRAP [^\n]+, not "nope"\n$/);
   expect(stdout).toBe('');
   expect(status).toBe(78);

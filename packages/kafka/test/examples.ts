@@ -1,6 +1,4 @@
 /** Messages made from the schema: random ones, and examples that are always the same. */
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import fc from 'fast-check';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { MessageCodec } from '@relevo/kafka/wire';
@@ -17,10 +15,8 @@ export interface MessageVersion {
   readonly codec: MessageCodec<unknown>;
 }
 
-const GENERATED = pathToFileURL(join(import.meta.dirname, '..', 'src', 'gen')).href;
-
 async function codecOf({ name }: SchemaMessage): Promise<MessageCodec<unknown>> {
-  const module = (await import(`${GENERATED}/${kebabCase(name)}.ts`)) as Record<string, unknown>;
+  const module = (await import(`@relevo/kafka/gen/${kebabCase(name)}`)) as Record<string, unknown>;
   return module[`${name}Codec`] as MessageCodec<unknown>;
 }
 

@@ -15,7 +15,7 @@ const generated = new URL('../src/gen/', import.meta.url);
 const MODULES: readonly Record<string, unknown>[] = await Promise.all(
   readdirSync(generated, { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts'))
-    .map((file) => import(new URL(file, generated).href) as Promise<Record<string, unknown>>),
+    .map((file) => import(`@relevo/rpc/gen/${file.slice(0, -'.ts'.length)}`)),
 );
 
 type Fields = Record<string, unknown>;

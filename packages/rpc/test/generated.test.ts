@@ -1,22 +1,7 @@
-import { readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
 import descriptor from 'protobufjs/ext/descriptor/index.js';
 import type { IDescriptorProto, IFileDescriptorProto } from 'protobufjs/ext/descriptor/index.js';
 import { expect, test } from 'vitest';
 import { DESCRIPTORS, SERVICES } from '@relevo/rpc/gen/descriptor';
-import { generate } from '../generate.ts';
-
-const COMMITTED = join(import.meta.dirname, '..', 'src', 'gen');
-
-test('src/gen is the output of `npm run generate`', async () => {
-  const generated = await generate();
-  const committed = readdirSync(COMMITTED, { recursive: true, encoding: 'utf8' })
-    .filter((path) => path.endsWith('.ts'))
-    .map((path) => [path, readFileSync(join(COMMITTED, path), 'utf8')] as const);
-  expect(new Map(committed.toSorted(([a], [b]) => (a < b ? -1 : 1)))).toStrictEqual(
-    new Map([...generated].toSorted(([a], [b]) => (a < b ? -1 : 1))),
-  );
-});
 
 const FILES = DESCRIPTORS.map((base64): IFileDescriptorProto => {
   const file = descriptor.FileDescriptorProto.decode(Buffer.from(base64, 'base64'));

@@ -107,11 +107,10 @@ const lockingChild = (root: string): ChildProcessByStdio<null, Readable, null> =
     new NodeDisk().lock(${JSON.stringify(root)});
     console.log('locked');
     setInterval(() => {}, 1000);`;
-  return spawn(
-    process.execPath,
-    ['--import', 'tsx', '--conditions=@relevo/source', '--input-type=module', '-e', script],
-    { cwd: new URL('..', import.meta.url), stdio: ['ignore', 'pipe', 'inherit'] },
-  );
+  return spawn(process.execPath, ['--input-type=module', '-e', script], {
+    cwd: new URL('..', import.meta.url),
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
 };
 
 describe('NodeDisk: locks', () => {

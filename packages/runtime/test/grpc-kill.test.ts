@@ -20,7 +20,7 @@ afterEach(() => {
 
 async function start(address: string): Promise<{ child: ChildProcess; address: string }> {
   const child = fork(PEER, [address], {
-    execArgv: ['--import', 'tsx', '--conditions=@relevo/source'],
+    execArgv: ['--import', 'tsx'],
   });
   children.push(child);
   const [taken] = (await once(child, 'message')) as [string];

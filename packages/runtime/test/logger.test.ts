@@ -14,7 +14,7 @@ async function output(
     const logger = createLogger(${JSON.stringify(options)});
     ${use}
     process.exit(0);`;
-  const flags = ['--import', 'tsx', '--conditions=@relevo/source', '--input-type=module'];
+  const flags = ['--input-type=module'];
   return run(process.execPath, [...flags, '-e', program], { cwd: import.meta.dirname });
 }
 
