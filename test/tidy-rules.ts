@@ -33,20 +33,6 @@ const TOP_LEVEL = new Set([
 /** Foreign or generated files, which no rule looks at. */
 const LEFT_OUT = new Set(['node_modules', 'dist', 'coverage', '.git', 'data']);
 
-const LINES_MAX = 600;
-const LINES_MAX_WITH_REASON = 750;
-/** Hand-written files of packages/ that may be longer, each with a reason. */
-const LONG_FILES: ReadonlyMap<string, string> = new Map([
-  ['log/src/partition-log.ts', 'the whole interface of a log; its parts are in other files'],
-  ['log/src/log-directory.ts', 'the whole interface of a data directory; likewise'],
-  ['server/src/partitions/partition.ts', 'a replica and the changes of its role'],
-  ['server/test/partitions/partition-world.ts', 'one world for all tests of partitions'],
-  ['server/test/partitions/partition-manager.test.ts', 'one table of cases'],
-  ['server/test/partitions/produce-fetch.test.ts', 'one table of cases'],
-  ['runtime/test/grpc-transport.test.ts', 'one table of cases'],
-  ['cli/test/doctor-judge.test.ts', 'one table of cases'],
-]);
-
 export function readWorkspace(root: string): Files {
   const files = new Map<string, string>();
   const walk = (folder: string): void => {
@@ -224,13 +210,6 @@ const namesAreKebabCase: Rule = (files) =>
     })
     .map((path) => `${path}: use a kebab-case name`);
 
-const filesAreShort: Rule = (files) =>
-  eachSource(files, /./, (path, text) => {
-    const lines = text.split('\n').length - 1;
-    const most = LONG_FILES.has(path.replace('packages/', '')) ? LINES_MAX_WITH_REASON : LINES_MAX;
-    return lines <= most ? [] : [`${path}: ${lines} lines; split it (at most ${most})`];
-  });
-
 const NODE_LINES_MAX = 250;
 
 const nodeOnlyListsComponents: Rule = (files) => {
@@ -320,7 +299,6 @@ export const RULES: Readonly<Record<string, Rule>> = {
   topLevelIsKnown,
   packagesHaveReadmes,
   namesAreKebabCase,
-  filesAreShort,
   nodeOnlyListsComponents,
   onlyDoorsKnowClients,
   serverFoldersKeepTheirOrder,

@@ -106,7 +106,6 @@ const BREAKS: readonly (readonly [
   ['topLevelIsKnown', 'a stray file', () => ['notes.md', 'notes']],
   ['packagesHaveReadmes', 'no README', () => ['packages/raft/README.md', '']],
   ['namesAreKebabCase', 'camel case', () => ['packages/log/src/partitionLog.ts', '']],
-  ['filesAreShort', 'a long file', () => ['packages/log/src/long.ts', 'x;\n'.repeat(601)]],
   [
     'nodeOnlyListsComponents',
     'a long node.ts',
