@@ -1,6 +1,6 @@
 /**
- * All waits between attempts: exponential backoff with jitter. Each wait is twice as long as the
- * last one, and varies by up to 20% in either direction.
+ * Exponential backoff with jitter, and its shared policies. Each wait is twice as long as the last
+ * one, and varies by up to 20% in either direction.
  */
 import type { Random } from './ports.ts';
 
