@@ -88,11 +88,12 @@ function encode({ name, package: package_, imports, declared }: File): Uint8Arra
 }
 
 function messageOf(type: protobuf.Type): IDescriptorProto {
-  refuse(type, isGiven(type.reserved) || isGiven(type.extensions), 'reserved or extensions');
+  refuse(type, isGiven(type.extensions), 'extensions');
   // The implicit oneofs of `optional` fields must come last.
   const oneofs = type.oneofsArray.toSorted(
     (a, b) => Number(isSynthetic(a)) - Number(isSynthetic(b)),
   );
+  const reserved = type.reserved ?? [];
   const maps = type.fieldsArray.filter((field) => field instanceof protobuf.MapField);
   return {
     name: type.name,
@@ -103,6 +104,11 @@ function messageOf(type: protobuf.Type): IDescriptorProto {
     ],
     enumType: type.nestedArray.filter((object) => object instanceof protobuf.Enum).map(enumOf),
     oneofDecl: oneofs.map(({ name }) => ({ name })),
+    // The end of a message's range is exclusive.
+    reservedRange: reserved.flatMap((one) =>
+      typeof one === 'string' ? [] : { start: one[0] ?? 0, end: (one[1] ?? 0) + 1 },
+    ),
+    reservedName: reserved.filter((one) => typeof one === 'string'),
   };
 }
 

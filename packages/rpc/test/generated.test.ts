@@ -36,6 +36,11 @@ test('optional fields, maps and JSON names are those of protobuf', () => {
   });
   expect(named('CreateTopicRequest')).toMatchObject({
     nestedType: [{ name: 'ConfigEntry', options: { mapEntry: true } }],
+    reservedRange: [
+      { start: 14, end: 15 },
+      { start: 15, end: 16 },
+    ],
+    reservedName: ['topic_id', 'forwarded'],
   });
   expect(named('ConsumeRequest')?.oneofDecl).toStrictEqual([
     { name: 'from' },
