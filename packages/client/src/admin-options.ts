@@ -119,7 +119,8 @@ export function checkCall(
 }
 
 export function checkNewTopic(options: NewTopic): void {
-  checkNames('call of createTopic', options, NEW_TOPIC);
+  // The results of `listTopics` and `createTopic` can be passed on, for example to another cluster.
+  checkNames('call of createTopic', options, NEW_TOPIC, ['topicId', 'created']);
   checkCallValues(options);
   const { topic, partitions = -1, replicationFactor = -1, validateOnly = false } = options;
   checkTopic(topic);

@@ -7,6 +7,8 @@ export interface ClientLogger {
   info(event: string, fields?: LogFields): void;
   warn(event: string, fields?: LogFields): void;
   error(event: string, fields?: LogFields): void;
+  /** Allowed, but not used. */
+  child?(fields: LogFields): unknown;
 }
 
 type Write = (event: string, fields?: LogFields) => void;
@@ -14,7 +16,7 @@ type Write = (event: string, fields?: LogFields) => void;
 /** A logger that adds `fields` to each line. */
 export function loggerWith(logger: ClientLogger, fields: LogFields): Logger {
   const isPino = 'bindings' in logger && typeof logger.bindings === 'function';
-  const write = (level: keyof ClientLogger): Write => {
+  const write = (level: Exclude<keyof ClientLogger, 'child'>): Write => {
     const plain = (event: string, more?: LogFields): void =>
       logger[level](event, { ...fields, ...more });
     if (!isPino) return plain;

@@ -71,6 +71,10 @@ export class RelevoError extends Error {
   }
 }
 
+/** Other names for `RelevoError` and `RelevoErrorCode`. */
+export { RelevoError as ClientError };
+export type ClientErrorCode = RelevoErrorCode;
+
 const isErrorCode = (code: RelevoErrorCode): code is ErrorCode => code in ERRORS;
 
 /** An error from a broker: its code, and its message after `what`, unless it begins with that. */

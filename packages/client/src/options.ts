@@ -24,13 +24,15 @@ export function checkNames(
   what: string,
   options: object,
   names: Readonly<Record<string, true>>,
+  ignored: readonly string[] = [],
 ): void {
   if (typeof options !== 'object' || options === null || Array.isArray(options)) {
     throw invalid(`the options of a ${what}`, 'an object', options);
   }
   const known = Object.keys(names);
   for (const name of Object.keys(options)) {
-    if (!Object.hasOwn(names, name)) throw unknownName(`a ${what} has no option`, name, known);
+    if (Object.hasOwn(names, name) || ignored.includes(name)) continue;
+    throw unknownName(`a ${what} has no option`, name, known);
   }
 }
 

@@ -104,11 +104,6 @@ const RECORD: readonly Wrong[] = [
   ],
   [{ topic: 'orders', value: 'a', header: {} }, /no field "header": did you mean "headers"\?/],
   [{ topic: 'orders', value: 'a', partitions: 1 }, /did you mean "partition"\?/],
-  [
-    { topic: 'orders' },
-    /^a record for "orders" has no value; set it, or use null for a tombstone$/,
-  ],
-  [{ topic: 'orders', value: undefined }, /^a record for "orders" has no value/],
   [{ value: 'a' }, /^topic must be a non-empty string, not undefined$/],
   [{ topic: 7, value: 'a' }, /^topic must be a non-empty string, not 7$/],
   [{ topic: 'orders', value: 'a', partition: '0' }, /^partition must be a whole number from 0 /],

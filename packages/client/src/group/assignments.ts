@@ -333,7 +333,24 @@ export class Assignments<Key, Value> {
       claim.committed = { offset, leaderEpoch };
       claim.reader.start = { offset, leaderEpoch };
     }
+    this.#logStart(open.filter(({ name }) => !offsets.has(name)));
     this.#partitions.resolveStarts(open.map(({ reader }) => reader));
+  }
+
+  /** Otherwise the records before `from` would be skipped without a word. */
+  #logStart(uncommitted: readonly Claim[]): void {
+    const { group, reading } = this.#settings;
+    const { from } = reading;
+    const partitions = uncommitted.flatMap(({ reader, name }) =>
+      reader.start === from ? name : [],
+    );
+    if (partitions.length === 0) return;
+    const where =
+      from === 'latest'
+        ? "at the end; set from: 'earliest' to read the records that are already there"
+        : `at ${from === 'earliest' ? 'the beginning' : JSON.stringify(from)}`;
+    const event = `the group has no committed offsets, so it starts ${where}`;
+    this.#deps.ports.logger.info(event, { group, partitions });
   }
 
   /** Without a committed offset. A partition that is newer than this consumer is read from its beginning. */

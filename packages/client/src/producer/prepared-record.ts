@@ -94,7 +94,7 @@ export class RecordPreparer<Key, Value> {
     return {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
-      value: value === null ? null : field(this.#value, value, 'value'),
+      value: value === undefined || value === null ? null : field(this.#value, value, 'value'),
       headers: deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp),
       timestamp,
       partition,
@@ -108,7 +108,8 @@ export class RecordPreparer<Key, Value> {
     return (partitionCount) => {
       let partition: number | null | undefined;
       try {
-        partition = partitioner(input, partitionCount);
+        const record = input.value === undefined ? { ...input, value: null } : input;
+        partition = partitioner(record as Parameters<typeof partitioner>[0], partitionCount);
       } catch (error) {
         if (error instanceof RelevoError) throw error;
         const message = `the partitioner failed for a record for "${input.topic}": ${messageOf(error)}`;
@@ -134,7 +135,10 @@ const HINTS: Readonly<Record<string, string>> = {
   messages: 'send an array of records, each with its topic',
 };
 
-/** The same names as `FIELDS`, but five times as fast. */
+/**
+ * The names of `FIELDS`, but five times as fast. Also the other fields of a consumed record, which are
+ * ignored, so that it can be sent on.
+ */
 function isField(name: string): boolean {
   switch (name) {
     case 'topic':
@@ -144,6 +148,8 @@ function isField(name: string): boolean {
     case 'partition':
     case 'timestamp':
     case 'deliverAt':
+    case 'offset':
+    case 'leaderEpoch':
       return true;
     default:
       return false;
@@ -160,15 +166,9 @@ function checkFields<Key, Value>(input: ProducerRecord<Key, Value>): void {
       continue;
     throw unknownName('a record has no field', name, Object.keys(FIELDS), HINTS[name]);
   }
-  const { topic, value, partition } = input;
+  const { topic, partition } = input;
   if (typeof topic !== 'string' || topic === '')
     throw invalid('topic', 'a non-empty string', topic);
-  if (value === undefined) {
-    throw new RelevoError(
-      'INVALID_ARGUMENT',
-      `a record for "${topic}" has no value; set it, or use null for a tombstone`,
-    );
-  }
   if (partition !== undefined) wholeWithin('partition', partition, 0, PARTITION_MAX);
 }
 

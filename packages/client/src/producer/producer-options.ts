@@ -10,13 +10,16 @@ export type HeaderValue = string | Uint8Array | null;
 export type RecordHeaders =
   Readonly<Record<string, HeaderValue>> | readonly (readonly [name: string, value: HeaderValue])[];
 
-/** Unknown fields are rejected. Optional fields may be `undefined`. */
+/**
+ * Unknown fields are rejected, except `offset` and `leaderEpoch` of a consumed record, which are ignored.
+ * Optional fields may be `undefined`.
+ */
 export interface ProducerRecord<Key, Value> {
   readonly topic: string;
   /** Records with the same key go to the same partition, in order. Default: null. */
   readonly key?: Key;
-  /** Required. Use `null` for a tombstone. */
-  readonly value: Exclude<Value, undefined> | null;
+  /** Default: null. In a compacted topic, null is a tombstone: it deletes the key. */
+  readonly value?: Value | null;
   /** In the list form, names can repeat. */
   readonly headers?: RecordHeaders;
   /** Default: chosen by the key; without a key, partitions take turns. */
@@ -72,7 +75,7 @@ export type Delivery =
     };
 
 export type Partitioner<Key, Value> = (
-  record: ProducerRecord<Key, Value>,
+  record: ProducerRecord<Key, Value> & { readonly value: Exclude<Value, undefined> | null },
   partitionCount: number,
 ) => number | null | undefined;
 

@@ -49,7 +49,11 @@ export class GroupWorld {
     this.admin = admin;
   }
 
-  async instance(name: string, options: Options = {}): Promise<Instance> {
+  async instance(
+    name: string,
+    options: Options = {},
+    more: Partial<Ports> = {},
+  ): Promise<Instance> {
     const process = this.world.process(name);
     const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
     const connection = {
@@ -57,7 +61,7 @@ export class GroupWorld {
       connectTimeoutMs: 60_000,
       waitForBrokers: true,
     };
-    const client = await Relevo.over({ ...ports, codecs: simulatedCodecs }, connection);
+    const client = await Relevo.over({ ...ports, ...more, codecs: simulatedCodecs }, connection);
     const sleep = (ms: number): Promise<void> =>
       new Promise((resolve) => void ports.timers.after(ms, resolve));
     const compute = (ms: number): void => {
