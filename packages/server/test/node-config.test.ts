@@ -47,6 +47,11 @@ test('each listener has its own advertised address, or advertises its listen add
   expect(config['inter.broker.listener.name']).toBe('outside');
 });
 
+test('num.partitions may be above the limit of a topic', () => {
+  const config = resolveConfig({ file: { ...minimal, 'num.partitions': 100_000 } });
+  expect(config['num.partitions']).toBe(100_000);
+});
+
 test('flags override the environment, the environment overrides the file', () => {
   const sources = {
     file: { ...minimal, 'num.partitions': 2, 'log.level': 'warn', 'broker.rack': 'a' },

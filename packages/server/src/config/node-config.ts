@@ -4,7 +4,6 @@
  * Kafka's. Nested YAML is flattened with dots, so `log: { dir: x }` and `log.dir: x` are the same.
  */
 import { parseHostPort } from '@relevo/base/host-port';
-import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
 import {
   METADATA_VERSION,
   SUPPORTED_FEATURES,
@@ -111,7 +110,7 @@ const fields = {
   'replica.lag.time.max.ms': milliseconds(100).default(5000),
   'leader.handback.delay.ms': milliseconds(0).default(2000),
   'controlled.shutdown.timeout.ms': milliseconds(0).default(10_000),
-  'num.partitions': integer(1, PARTITIONS_PER_TOPIC_MAX).default(1),
+  'num.partitions': integer(1, 100_000).default(1),
   'default.replication.factor': integer(1, 32_767).default(3),
   'min.insync.replicas': integer(1, 32_767).default(2),
   'unclean.leader.election.enable': boolean.default(false),
@@ -237,7 +236,10 @@ export interface NodeConfig
   readonly 'leader.handback.delay.ms': number;
   /** How long a shutdown waits for leadership to move to other brokers. Default: 10,000. */
   readonly 'controlled.shutdown.timeout.ms': number;
-  /** Partitions of a topic that is created without a partition count. Default: 1. */
+  /**
+   * Partitions of a topic that is created without a partition count. A topic can have at most 10,000: with a higher
+   * value, each new topic needs a count of its own. Default: 1.
+   */
   readonly 'num.partitions': number;
   /** Replicas of a topic that is created without a replication factor. Default: 3. */
   readonly 'default.replication.factor': number;

@@ -35,7 +35,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'How long the preferred leader must be in sync before it becomes leader again.',
   'controlled.shutdown.timeout.ms':
     'How long a shutdown waits for leadership to move to other brokers.',
-  'num.partitions': 'Partitions of a topic that is created without a partition count.',
+  'num.partitions':
+    'Partitions of a topic that is created without a partition count. A topic can have at most 10,000: with a higher value, each new topic needs a count of its own.',
   'default.replication.factor': 'Replicas of a topic that is created without a replication factor.',
   'min.insync.replicas':
     'acks=all needs this many replicas in sync; a topic may set its own value.',
