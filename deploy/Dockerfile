@@ -10,7 +10,7 @@ FROM ${BASE_IMAGE} AS build
 WORKDIR /relevo
 COPY package.json package-lock.json ./
 COPY packages packages
-RUN npm ci --no-audit --no-fund
+RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY . .
 RUN node deploy/bootstrap.mjs build && node deploy/image.mjs /image && mkdir -p /data
 RUN node deploy/examples.mjs /examples

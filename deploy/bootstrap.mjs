@@ -6,6 +6,7 @@
  *   node deploy/bootstrap.mjs run FILE [arguments]
  *   node deploy/bootstrap.mjs simulate [options of the simulator]
  *   node deploy/bootstrap.mjs build
+ *   node deploy/bootstrap.mjs package     (npm's script `prepare`)
  *
  * Installs the dependencies from the lock file and builds, but only if something is missing or out
  * of date. Prints a line for each step. If there is nothing to do, it prints nothing and takes
@@ -33,6 +34,9 @@ const NODE_MIN = [20, 19];
 /** How often to check whether another process has finished its build. */
 const LOCK_POLL_MS = 100;
 const LOCK_EMPTY_MAX_MS = 10_000;
+const START_SCRIPT = 'node deploy/bootstrap.mjs start';
+const PARENT_POLL_MS = 100;
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 
 /**
  * Prepares the workspace: checks the Node.js version, installs dependencies and builds packages.
@@ -81,11 +85,22 @@ function installedMatches(lock) {
   });
 }
 
-function npm(...args) {
+/** Runs npm in the root folder. The arguments must not need quotes in a shell. */
+export function npm(...args) {
   const cli = process.env.npm_execpath;
-  return cli !== undefined && cli.endsWith('.js')
-    ? run(process.execPath, [cli, ...args])
-    : run(process.platform === 'win32' ? 'npm.cmd' : 'npm', args);
+  if (cli?.endsWith('npm-cli.js')) return run(process.execPath, [cli, ...args]);
+  // On Windows, npm is a batch file, which only a shell can run.
+  return run(['npm', ...args].join(' '), [], { shell: true });
+}
+
+/**
+ * npm runs the script `prepare` when it makes a package of this folder, as for `npm install git+URL`.
+ * It also runs it for `npm ci` and `npx relevo` in a clone, which need no package.
+ */
+function isPackageWanted() {
+  const { npm_command: command, npm_config_local_prefix: project } = process.env;
+  if (command === 'pack' || command === 'publish' || project === undefined) return true;
+  return realpathSync(project) !== ROOT;
 }
 
 // -------------------------------------------------------------------------------------------- build
@@ -206,7 +221,8 @@ function step(what, work) {
 }
 
 /** Runs a program to its end. Its output goes to stderr, to keep stdout clean. */
-const run = (program, args) => spawnSync(program, args, { cwd: ROOT, stdio: ['ignore', 2, 2] });
+const run = (program, args, options = {}) =>
+  spawnSync(program, args, { cwd: ROOT, stdio: ['ignore', 2, 2], ...options });
 
 function readStamp(name) {
   const path = join(STAMPS, name);
@@ -228,9 +244,10 @@ function fail(message) {
  */
 function replaceProcess(args) {
   const child = spawn(process.execPath, args, { cwd: ROOT, stdio: 'inherit' });
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
-    // A terminal sends the signal to both processes, a supervisor only to this one.
-    process.on(signal, () => child.kill(signal));
+  for (const signal of SIGNALS) {
+    // A terminal sends the signal to both processes, a supervisor only to this one. Windows has only
+    // the former, and `kill` would end the child before it has cleaned up.
+    process.on(signal, () => process.platform === 'win32' || child.kill(signal));
   }
   child.on('error', (error) => fail(`cannot run node: ${error.message}`));
   child.on('exit', (code, signal) => {
@@ -238,12 +255,31 @@ function replaceProcess(args) {
   });
 }
 
+/**
+ * npm passes SIGTERM on to the shell that runs its script. Debian's shell then ends without passing it
+ * on, and `exec` in the script would fail on Windows. So the end of the shell counts as SIGTERM.
+ */
+function stopWith(shellPid) {
+  const watch = setInterval(() => {
+    if (process.ppid !== shellPid) process.kill(process.pid, 'SIGTERM');
+  }, PARENT_POLL_MS).unref();
+  for (const signal of SIGNALS) {
+    process.prependOnceListener(signal, () => {
+      // A second signal would cut the shutdown short.
+      clearInterval(watch);
+      if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+    });
+  }
+}
+
 // --------------------------------------------------------------------------------------------- main
 
 async function main([command, ...args]) {
   switch (command) {
     case 'start': {
+      const parentPid = process.ppid;
       prepare();
+      if (process.env.npm_lifecycle_script === START_SCRIPT) stopWith(parentPid);
       // Runs in this process, because a second one would delay the first record by 40 ms.
       process.argv.splice(2, process.argv.length - 2, 'start', ...args);
       await import(pathToFileURL(join(ROOT, 'packages', 'cli', 'bin', 'launch.cjs')).href);
@@ -251,6 +287,12 @@ async function main([command, ...args]) {
     }
     case 'build':
       prepare();
+      return;
+    case 'package':
+      if (!isPackageWanted()) return;
+      checkNode();
+      install();
+      replaceProcess([join(ROOT, 'deploy', 'pack.mjs'), '--folders']);
       return;
     case 'test':
       prepare();
@@ -272,7 +314,9 @@ async function main([command, ...args]) {
       return;
     }
     default:
-      fail('usage: node deploy/bootstrap.mjs start|test|build|simulate|run FILE [arguments]');
+      fail(
+        'usage: node deploy/bootstrap.mjs start|test|build|package|simulate|run FILE [arguments]',
+      );
   }
 }
 

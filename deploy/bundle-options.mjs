@@ -4,7 +4,7 @@
 const WITHOUT_MUTATIONS = {
   name: 'without-mutations',
   setup(build) {
-    build.onLoad({ filter: /packages\/base\/(dist|src)\/mutations\.[jt]s$/ }, () => ({
+    build.onLoad({ filter: /packages[\\/]base[\\/](dist|src)[\\/]mutations\.[jt]s$/ }, () => ({
       contents: 'export const isMutated = () => false;',
     }));
   },

@@ -2,12 +2,14 @@
  * `npm run pack`: creates the packages that are published, in dist/packages, and their tarballs in
  * dist. Each one is a bundle that includes the workspace's other packages and all libraries without
  * native code, so it installs few packages. PACKAGES lists them.
+ *
+ * `--folders` creates no tarballs. `npm install git+URL` installs the three folders as one package,
+ * which the root's package.json describes.
  */
 import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
   cpSync,
-  existsSync,
   mkdirSync,
   readFileSync,
   readdirSync,
@@ -19,9 +21,9 @@ import { createRequire } from 'node:module';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { prepare } from './bootstrap.mjs';
+import { npm, prepare } from './bootstrap.mjs';
 import { BUNDLE_OPTIONS } from './bundle-options.mjs';
-import { LOADED_WHEN_WANTED, NATIVE, WITH_PROTO_FILES } from './bundle-outside.mjs';
+import { LOADED_WHEN_WANTED, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { copyDeclarations, isBuiltin, packageOf } from './pack-types.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -67,7 +69,8 @@ const PACKAGES = [
 const root = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
 
 async function main() {
-  prepare();
+  const withTarballs = !process.argv.includes('--folders');
+  if (withTarballs) prepare();
   const libraries = PACKAGES.filter(({ program }) => program !== true);
   run(process.execPath, [
     join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc'),
@@ -75,11 +78,11 @@ async function main() {
     ...libraries.map(({ folder }) => join(WORKSPACE, folder)),
   ]);
   rmSync(TARGET, { recursive: true, force: true });
-  const folders = [];
-  for (const one of PACKAGES) folders.push(await create(one));
-  for (const folder of folders) {
-    run('npm', ['pack', folder, '--pack-destination', TARGET, '--loglevel', 'error']);
-  }
+  for (const one of PACKAGES) await create(one);
+  if (!withTarballs) return;
+  const folders = PACKAGES.map(({ folder }) => `./dist/packages/${folder}`);
+  const { status } = npm('pack', ...folders, '--pack-destination', 'dist', '--loglevel', 'error');
+  if (status !== 0) fail('npm pack failed; see above');
 }
 
 async function create(one) {
@@ -108,7 +111,6 @@ async function create(one) {
   if (one.examples) cpSync(join(home, 'examples'), join(target, 'examples'), { recursive: true });
   cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
   writeFileSync(join(target, 'THIRD-PARTY-LICENSES'), licencesOf(bundled));
-  return target;
 }
 
 // ---------------------------------------------------------------------------------- the two kinds
@@ -217,10 +219,9 @@ const without = (names) => ({
 const fromLibraries = (target) => ({
   name: 'from-libraries',
   setup({ onLoad }) {
-    const withFiles = new RegExp(`^.*/node_modules/(${WITH_PROTO_FILES.join('|')})(?=/)`);
-    onLoad({ filter: /\/node_modules\/.*\.[cm]?js$/ }, ({ path }) => {
+    onLoad({ filter: /[\\/]node_modules[\\/].*\.[cm]?js$/ }, ({ path }) => {
       const contents = readFileSync(path, 'utf8').replaceAll(/^\/\/# sourceMappingURL=.*$/gm, '');
-      const [home, name] = withFiles.exec(path) ?? [];
+      const { home, name } = libraryWithProtoFiles(path) ?? {};
       if (home === undefined) return { contents };
       cpSync(home, join(target, name), {
         recursive: true,
@@ -234,17 +235,13 @@ const fromLibraries = (target) => ({
 
 // ---------------------------------------------------------------------------------------- the files
 
-/** The version range of a dependency, as the workspace states it. */
+/**
+ * The version range of a dependency. The root's package.json has those of all packages. Any version
+ * of @types/node will do, because two in one program would contradict each other.
+ */
 function rangeOf(name) {
-  // Two versions of these types in one program would contradict each other, so any will do.
-  if (name === '@types/node') return '>=20';
   if (PACKAGES.some((one) => one.name === name)) return root.version;
-  const manifests = readdirSync(WORKSPACE)
-    .map((folder) => join(WORKSPACE, folder, 'package.json'))
-    .filter((path) => existsSync(path))
-    .map((path) => JSON.parse(readFileSync(path, 'utf8')));
-  const range = manifests.map(({ dependencies = {} }) => dependencies[name]).find(Boolean);
-  return range ?? fail(`no package.json in packages/ has ${name} in its dependencies`);
+  return root.dependencies[name] ?? fail(`add ${name} to the dependencies in package.json`);
 }
 
 /** The README for users: without the guide to the sources, and without links into the repository. */

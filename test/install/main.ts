@@ -3,7 +3,7 @@
  *
  * Packs the packages for npm and uses them like a new user: installs the tarballs into an empty
  * project outside the repository, starts a cluster with `npx relevo start`, writes and reads
- * records, and checks types. Prints a line for each thing that works. The first failure ends the
+ * records, and checks types. Does the same with `npm install git+URL`. Prints a line for each thing that works. The first failure ends the
  * run. --keep keeps the projects.
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -20,6 +20,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { transformSync } from 'esbuild';
 import { atExit } from '../lib/at-exit.ts';
@@ -81,13 +82,40 @@ async function main(): Promise<void> {
   report('the client works in jest');
   testWithClusters(project);
   report('@relevo/testing works in jest, vitest and node:test');
-  checkTypes(project);
+  checkTypes(project, [project, ROOT]);
   for (const name of ['@relevo/client/dist/index.cjs', 'relevo/dist/relevo.cjs']) {
     checkSourceMap(join(project, 'node_modules', name));
   }
   report('the source maps contain every source');
   await stop();
   report('Ctrl-C stops the cluster');
+
+  await installFromGit();
+}
+
+/** From a repository with the files of this folder, whether they are committed or not. */
+async function installFromGit(): Promise<void> {
+  const repository = join(home, 'relevo.git');
+  run(home, ['git', 'init', '--bare', repository]);
+  const git = ['git', '--git-dir', repository, '--work-tree', ROOT];
+  const author = ['-c', 'user.name=test', '-c', 'user.email=test@example.com'];
+  run(ROOT, [...git, 'add', '--all']);
+  run(ROOT, [...git, ...author, 'commit', '--no-gpg-sign', '--message', 'test']);
+
+  const renamed = (source: string): string => source.replaceAll("'@relevo/", "'relevo/");
+  const project = emptyProject('from-git', renamed);
+  const startedMs = performance.now();
+  install(project, `git+${pathToFileURL(repository).href}`);
+  report(`npm install git+URL: ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);
+  const { broker, stop } = await startCluster(project);
+  for (const name of ['program.mjs', 'program.cjs']) runProgram(project, name, broker);
+  await stop();
+  const test = renamed(readFileSync(join(ROOT, 'packages/testing/examples/node.test.ts'), 'utf8'));
+  writeFileSync(join(project, 'cluster.mts'), test);
+  writeFileSync(join(project, 'cluster.test.mjs'), transformSync(test, { loader: 'ts' }).code);
+  run(project, [process.execPath, '--test', 'cluster.test.mjs']);
+  report('relevo/client and relevo/testing work');
+  checkTypes(project, [ROOT]);
 }
 
 function installClientAlone(tarballs: readonly string[]): string {
@@ -104,11 +132,11 @@ function installClientAlone(tarballs: readonly string[]): string {
 }
 
 /** Contains program.mts for both module systems, as TypeScript and as JavaScript. */
-function emptyProject(name: string): string {
+function emptyProject(name: string, edited = (source: string): string => source): string {
   const project = join(home, name);
   mkdirSync(project);
   writeFileSync(join(project, 'package.json'), JSON.stringify({ name, private: true }));
-  const program = readFileSync(join(PROGRAMS, 'program.mts'), 'utf8');
+  const program = edited(readFileSync(join(PROGRAMS, 'program.mts'), 'utf8'));
   for (const [types, javascript, format] of [
     ['program.mts', 'program.mjs', 'esm'],
     ['program.cts', 'program.cjs', 'cjs'],
@@ -204,10 +232,9 @@ function testWithClusters(project: string): void {
   cpSync(join(examples, 'node.test.ts'), join(project, 'cluster.mts'));
 }
 
-function checkTypes(project: string): void {
-  const compilers = [join(project, 'node_modules'), join(ROOT, 'node_modules')].map((modules) =>
-    join(modules, 'typescript', 'bin', 'tsc'),
-  );
+/** With the compiler that is installed in each of `folders`. */
+function checkTypes(project: string, folders: readonly string[]): void {
+  const compilers = folders.map((folder) => join(folder, 'node_modules/typescript/bin/tsc'));
   for (const { files, ...settings } of TYPE_SETTINGS) {
     const file = `tsconfig.${settings.module}.json`;
     const compilerOptions = { ...settings, target: 'es2023', strict: true, noEmit: true };

@@ -1,14 +1,21 @@
 #!/usr/bin/env node
 /**
- * `npx relevo`. In a checkout of the workspace it first rebuilds what is out of date. In an installed
- * package there is no bootstrap script, so it just runs.
+ * `npx relevo`. In a checkout of the workspace it first rebuilds what is out of date. A package that
+ * was installed from git has no bootstrap script, but the bundle of deploy/pack.mjs.
  */
 import { existsSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 
 const bootstrap = new URL('../../../deploy/bootstrap.mjs', import.meta.url);
-if (existsSync(fileURLToPath(bootstrap))) {
+const packed = new URL('../../../dist/packages/cli/bin/launch.cjs', import.meta.url);
+if (existsSync(bootstrap)) {
   const { prepare } = await import(bootstrap.href);
   prepare();
+  await import('./launch.cjs');
+} else if (existsSync(packed)) {
+  await import(packed.href);
+} else {
+  process.stderr.write(
+    'relevo: this package was installed without its build; install it again with --ignore-scripts=false\n',
+  );
+  process.exitCode = 1;
 }
-await import('./launch.cjs');
