@@ -59,3 +59,23 @@ describe('docs/errors.md', () => {
     expect(rows.get(`\`${code}\``)?.[0]).toBe(meaning);
   });
 });
+
+describe('all pages', () => {
+  const pages = [...readWorkspace(root)].filter(([path]) => path.endsWith('.md'));
+  const found = (pattern: RegExp, isWrong: (text: string) => boolean): string[] =>
+    pages.flatMap(([path, text]) =>
+      (text.match(pattern) ?? []).filter(isWrong).map((wrong) => `${path}: ${wrong}`),
+    );
+
+  test('none installs a package of Relevo by name: they are not in the registry', () => {
+    const installs = /\b(?:npm|pnpm|yarn|bun) (?:install|i|add) [^#`\n]*/g;
+    expect(
+      found(installs, (line) => /\s(?:relevo(?:@\S+)?|@relevo\/\S+)(?!\S)/.test(line)),
+    ).toEqual([]);
+  });
+
+  test('each example of a consumer says where it starts', () => {
+    const consumers = /\brelevo\.(?:consumer|processor)\(\{[^]*?\}\)/g;
+    expect(found(consumers, (call) => !call.includes('from:'))).toEqual([]);
+  });
+});

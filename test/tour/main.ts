@@ -1,12 +1,12 @@
 /**
  * `npm run tour`
  *
- * Runs every command of the README's tour in a temporary directory, so that the tour stays correct.
+ * Runs every command of the README's tour in a temporary directory, and then its examples of the SDK, so that they stay correct.
  * Uses the ports of `npm start`. The commands with grpcurl need it on the PATH, or Go to install it, and those with kcat need
  * kcat; otherwise they are skipped.
  */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import { atExit } from '../lib/at-exit.ts';
@@ -16,12 +16,20 @@ const ROOT = resolve(import.meta.dirname, '..', '..');
 const GO_TOOLS = join(ROOT, 'node_modules', '.cache', 'go');
 const SECTION = /^## A tour in ten minutes\n([\s\S]*?)^## /m;
 const BLOCK = /^```sh\n([\s\S]*?)^```/gm;
+const SDK_SECTION = /^## The SDK\n([\s\S]*?)^## /m;
+const SDK_BLOCK = /^```ts\n([\s\S]*?)^```/gm;
 /** How long a command runs that only ends with Ctrl-C. */
 const ENDLESS_S = 5;
 /** Runs such a command. `timeout` exits with 124 after its signal. */
 const INTERRUPTED = `interrupted() { timeout -s INT ${ENDLESS_S} "$@" </dev/null || (($? == 124)); }`;
 /** Stands for the id that the reader gets from InitProducerId. */
 const PRODUCER_ID = '2099302421';
+/** Runs the processor of the examples until it has written an output. */
+const UNTIL_INVOICE = `const running = processor.run();
+for await (const _ of relevo.consumer({ topics: ['invoices'], from: 'earliest' })) break;
+await processor.close();
+await running;`;
+const EXAMPLE_MAX_MS = 60_000;
 
 const home = mkdtempSync(join(tmpdir(), 'relevo-tour-'));
 symlinkSync(join(ROOT, 'node_modules'), join(home, 'node_modules'));
@@ -90,6 +98,27 @@ function hasGrpcurl(): boolean {
   return installed.status === 0;
 }
 
+/** An example without imports continues the one before it. Returns how many programs failed. */
+function runSdkExamples(readme: string): number {
+  const blocks = [...(SDK_SECTION.exec(readme)?.[1] ?? '').matchAll(SDK_BLOCK)];
+  const text = blocks.map(([, code = '']) => (code.startsWith('import') ? `\f${code}` : code));
+  const programs = text.join('').split('\f').slice(1);
+  const failed = programs.filter((program) => {
+    const file = join(home, 'example.mjs');
+    const code = program
+      // Their names in this workspace.
+      .replaceAll("from 'relevo/", "from '@relevo/")
+      .replace('await processor.run();', UNTIL_INVOICE);
+    writeFileSync(file, `${code}\nawait relevo.close();`);
+    const args = ['--import', 'tsx', '--conditions=@relevo/source', file];
+    const options = { cwd: home, encoding: 'utf8', timeout: EXAMPLE_MAX_MS } as const;
+    const { status, stdout, stderr } = spawnSync(process.execPath, args, options);
+    console.log(`${program}\n${stdout}${stderr}${status === 0 ? '' : 'FAILED'}`);
+    return status !== 0;
+  });
+  return programs.length === 0 ? 1 : failed.length;
+}
+
 async function main(): Promise<number> {
   const readme = readFileSync(join(ROOT, 'README.md'), 'utf8');
   const blocks = [...(SECTION.exec(readme)?.[1] ?? '').matchAll(BLOCK)].map(
@@ -132,8 +161,12 @@ async function main(): Promise<number> {
     }
     if (block.includes('relevo broker ')) await untilHealthy();
   }
+  await start();
+  failed += runSdkExamples(readme);
   await stop();
-  console.log(`${blocks.length} blocks of the README's tour, ${failed} failed`);
+  console.log(
+    `${blocks.length} blocks of the README's tour and its examples of the SDK, ${failed} failed`,
+  );
   return failed === 0 ? 0 : 1;
 }
 
