@@ -80,7 +80,7 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'keep addresses and options of clusters under names',
     load: async () => {
       const { profileCommand } = await import('./commands/profile.ts');
-      return (host) => profileCommand(host, () => programWith(host, Object.keys(COMMANDS)));
+      return (host) => profileCommand(host, () => wholeProgram(host));
     },
   },
   completion: {
@@ -131,6 +131,10 @@ async function programWith(host: Host, names: readonly (string | undefined)[]): 
   settle(program, host);
   return program;
 }
+
+/** The program with all commands. */
+export const wholeProgram = (host: Host): Promise<Command> =>
+  programWith(host, Object.keys(COMMANDS));
 
 /** Loads the module of every command. */
 export async function loadCommands(): Promise<void> {

@@ -27,25 +27,29 @@ const NONE: Figures = {
 };
 
 const MEASURES: readonly (readonly [keyof Figures, name: string, help: string])[] = [
-  ['brokers', 'brokers', 'Registered brokers, fenced ones included'],
+  ['brokers', 'relevo_controller_brokers', 'Registered brokers, fenced ones included'],
   [
     'fenced',
-    'brokers_fenced',
+    'relevo_controller_brokers_fenced',
     'Registered brokers that are fenced: not reached, or still starting',
   ],
-  ['topics', 'topics', 'Topics'],
-  ['partitions', 'partitions', 'Partitions of all topics'],
-  ['offline', 'offline_partitions', 'Partitions without a leader'],
-  ['offlineReplicas', 'offline_replicas', 'Replicas whose log cannot be used'],
-  ['underReplicated', 'under_replicated_partitions', 'Partitions that have a replica out of sync'],
+  ['topics', 'relevo_controller_topics', 'Topics'],
+  ['partitions', 'relevo_controller_partitions', 'Partitions of all topics'],
+  ['offline', 'relevo_controller_offline_partitions', 'Partitions without a leader'],
+  ['offlineReplicas', 'relevo_controller_offline_replicas', 'Replicas whose log cannot be used'],
+  [
+    'underReplicated',
+    'relevo_controller_under_replicated_partitions',
+    'Partitions that have a replica out of sync',
+  ],
   [
     'underMinIsr',
-    'under_min_isr_partitions',
+    'relevo_controller_under_min_isr_partitions',
     'Partitions with fewer replicas in sync than acks=all needs',
   ],
   [
     'notPreferred',
-    'not_preferred_partitions',
+    'relevo_controller_not_preferred_partitions',
     'Partitions that are not led by their preferred replica',
   ],
 ];
@@ -71,9 +75,7 @@ export function exposeCluster(metrics: Metrics, options: ClusterMetricsOptions):
   };
   for (const [figure, name, help] of MEASURES) {
     const whose = 'as the active controller sees it; 0 on other nodes';
-    metrics.measure(`relevo_controller_${name}`, `${help}, ${whose}.`, () => [
-      { value: figures()[figure] },
-    ]);
+    metrics.measure(name, `${help}, ${whose}.`, () => [{ value: figures()[figure] }]);
   }
 }
 
