@@ -163,7 +163,7 @@ describe('a stream of records', () => {
     'fails with the first record that fails',
     scenario(async (cluster) => {
       const client = await cluster.connect();
-      const source = [...numbered(2), { topic: 'orders' }, ...numbered(100)];
+      const source = [...numbered(2), { topic: 'orders', val: 'a' }, ...numbered(100)];
       await expect(
         pipeline(Readable.from(source), client.producer().stream()),
       ).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
