@@ -5,8 +5,8 @@ declare class TextEncoder {
 }
 declare class TextDecoder {
   constructor(
-    label?: 'utf-8',
+    label?: 'utf-8' | 'utf-16le' | 'utf-16be',
     options?: { readonly fatal?: boolean; readonly ignoreBOM?: boolean },
   );
-  decode(bytes: Uint8Array): string;
+  decode(bytes: Uint8Array, options?: { readonly stream?: boolean }): string;
 }

@@ -1,0 +1,23 @@
+/** Text that others have chosen, made safe for a terminal. */
+
+/** Escape codes, line breaks, and what changes the direction of writing. */
+const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
+const SHORT: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+
+/** Writes control characters, but those in `kept`, as JSON does. So a line of JSON keeps its meaning. */
+export const printable = (text: string, kept = ''): string =>
+  text.replaceAll(CONTROL, (control) =>
+    kept.includes(control)
+      ? control
+      : (SHORT[control] ?? `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`),
+  );
+
+/** A copy in which every string of arrays and plain objects is printable. */
+export function printableCopy<Value>(value: Value): Value;
+export function printableCopy(value: unknown): unknown {
+  if (typeof value === 'string') return printable(value);
+  if (Array.isArray(value)) return value.map(printableCopy);
+  if (typeof value !== 'object' || value === null) return value;
+  if (Object.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(Object.entries(value).map(printableCopy));
+}

@@ -1,0 +1,110 @@
+/**
+ * Numbers, durations and sizes as people write them, in options and in settings.
+ *
+ *     number     60000   60_000   604,800,000   8.64e+07
+ *     duration   500ms   90s   1h30m   1.5h   7 days   1w   PT2H
+ *     size       512B   64kB   1.5GB (powers of 1000)   64KiB   1Gi (powers of 1024)
+ *
+ * A parser returns undefined for text of another kind, and throws for text with two meanings.
+ */
+
+/** The message names the meanings, and says how to write each. */
+export class AmbiguityError extends Error {
+  override readonly name = 'AmbiguityError';
+}
+
+/** What a number without a unit counts. */
+export type Unit = 'ms' | 's' | 'min' | 'bytes';
+
+const MS = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 } as const;
+const TIME_UNITS: readonly (readonly [RegExp, number])[] = [
+  [/^(?:ms|msecs?|millis|milliseconds?)$/i, MS.ms],
+  [/^(?:s|secs?|seconds?)$/i, MS.s],
+  [/^(?:m|mins?|minutes?)$/i, MS.min],
+  [/^(?:h|hrs?|hours?)$/i, MS.h],
+  [/^(?:d|days?)$/i, MS.d],
+  [/^(?:w|weeks?)$/i, MS.w],
+];
+const ISO_DURATION = /^P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?$/i;
+const ISO_UNITS_MS = [MS.w, MS.d, MS.h, MS.min, MS.s];
+
+/** Helm templates write 86400000 as 8.64e+07. */
+const DECIMAL = /^[+-]?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i;
+const GROUPED = /^[+-]?[1-9]\d{0,2}([,._'’\s])\d{3}(?:\1\d{3})*$/;
+/** The mark is a decimal point in some countries, and groups digits in others. */
+const THOUSANDS_OR_FRACTION = /^([+-]?[1-9]\d{0,2})[.,](\d{3})$/;
+
+export function parseNumber(given: string): number | undefined {
+  const text = given.trim();
+  const [, whole, rest] = THOUSANDS_OR_FRACTION.exec(text) ?? [];
+  if (whole !== undefined) {
+    const fraction = Number(`${whole}.${rest}`);
+    throw new AmbiguityError(`${text} is ambiguous: write ${whole}${rest} or ${fraction}`);
+  }
+  if (GROUPED.test(text)) return Number(text.replaceAll(/[^\d-]/g, ''));
+  return DECIMAL.test(text) ? Number(text) : undefined;
+}
+
+/** In ms. Every number needs its unit. */
+export function parseDuration(given: string): number | undefined {
+  const text = given.trim();
+  const iso = /\d/.test(text) ? ISO_DURATION.exec(text) : null;
+  if (iso !== null) {
+    return counted(ISO_UNITS_MS.reduce((sum, ms, at) => sum + Number(iso[at + 1] ?? 0) * ms, 0));
+  }
+  if (!/^(?:\d[\d.,_]*\s*[a-z]+\s*)+$/i.test(text)) return undefined;
+  let sum = 0;
+  for (const [, amount = '', unit = ''] of text.matchAll(/([\d.,_]+)\s*([a-z]+)/gi)) {
+    if (unit === 'M' && !/[DH]/.test(text)) {
+      throw new AmbiguityError(
+        `${amount}M is ambiguous: write ${amount}m for minutes, or days for months`,
+      );
+    }
+    const [, ms = NaN] = TIME_UNITS.find(([name]) => name.test(unit)) ?? [];
+    sum += (parseNumber(amount) ?? NaN) * ms;
+  }
+  return counted(sum);
+}
+
+/** In bytes. The number needs its unit. */
+function parseSize(given: string): number | undefined {
+  const [, amount, prefix = '', binary = '', bytes] =
+    /^(\d[\d.,_]*)\s*(?:([kmgtp])(i)?)?(b|bytes?)?$/i.exec(given.trim()) ?? [];
+  if (amount === undefined || (prefix === '' && bytes === undefined)) return undefined;
+  if (binary === '' && bytes === undefined) {
+    const start = `${amount}${prefix.toUpperCase()}`;
+    throw new AmbiguityError(
+      `${amount}${prefix} is ambiguous: write ${start}B for powers of 1000, or ${start}iB for powers of 1024`,
+    );
+  }
+  const power = prefix === '' ? 0 : 'kmgtp'.indexOf(prefix.toLowerCase()) + 1;
+  return counted((parseNumber(amount) ?? NaN) * (binary === '' ? 1000 : 1024) ** power);
+}
+
+/** Rounded, but not to 0, which often means "never" or "none". */
+function counted(amount: number): number | undefined {
+  const whole = Math.round(amount);
+  return Number.isSafeInteger(whole) && (whole > 0 || amount === 0) ? whole : undefined;
+}
+
+/** A number of `unit`, or a duration or size that is converted to it. */
+export function parseQuantity(text: string, unit: Unit): number | undefined {
+  const number = parseNumber(text);
+  if (number !== undefined) return number;
+  if (unit === 'bytes') return parseSize(text);
+  const ms = parseDuration(text);
+  return ms === undefined ? undefined : ms / MS[unit];
+}
+
+/** For messages about a value that is not understood. */
+export const examplesOf = (unit: Unit): string =>
+  unit === 'bytes'
+    ? 'a size such as 64kB, 1GB or 1GiB'
+    : 'a duration such as 90s, 1h30m, 7d or PT2H';
+
+/** Settings have their unit in the name. Undefined: it is neither a duration nor a size. */
+export function unitOfSetting(name: string): Unit | undefined {
+  if (name.endsWith('.ms')) return 'ms';
+  if (name.endsWith('.minutes')) return 'min';
+  return /\.bytes\b|\.buffer\.size$/.test(name) ? 'bytes' : undefined;
+}

@@ -1,0 +1,60 @@
+/**
+ * Text as editors, shells and spreadsheets save it: UTF-8 with or without a byte order mark, or UTF-16, which
+ * PowerShell's `>` and Excel's "Unicode Text" write. Line ends are left to the format, which may quote them.
+ */
+export type Encoding = 'utf-8' | 'utf-16le' | 'utf-16be';
+
+export class EncodingError extends Error {
+  override readonly name = 'EncodingError';
+}
+
+/**
+ * The text of a whole file, without byte order mark. Bytes that are not text throw an EncodingError that names the
+ * line; with `lenient` they become U+FFFD.
+ */
+export function savedText(
+  bytes: Uint8Array,
+  { lenient = false }: { readonly lenient?: boolean } = {},
+): string {
+  if (isUtf32(bytes)) throw new EncodingError('it is UTF-32; save it as UTF-8');
+  const encoding = markedEncoding(bytes) ?? unmarkedUtf16(bytes) ?? 'utf-8';
+  try {
+    return new TextDecoder(encoding, { fatal: !lenient }).decode(bytes);
+  } catch {
+    const [before = ''] = new TextDecoder(encoding).decode(bytes).split('\uFFFD', 1);
+    throw new EncodingError(
+      `line ${before.split('\n').length} is not ${encoding.toUpperCase()} text, so its letters are not ` +
+        'known; save the file as UTF-8',
+    );
+  }
+}
+
+/** What the byte order mark at the start says. */
+export function markedEncoding([first, second, third]: Uint8Array): Encoding | undefined {
+  if (first === 0xef && second === 0xbb && third === 0xbf) return 'utf-8';
+  if (first === 0xff && second === 0xfe) return 'utf-16le';
+  return first === 0xfe && second === 0xff ? 'utf-16be' : undefined;
+}
+
+/** Without a mark, UTF-16 shows by the zero bytes of its ASCII characters: the first and the last must be such. */
+export const unmarkedUtf16 = (bytes: Uint8Array): Encoding | undefined =>
+  (['utf-16le', 'utf-16be'] as const).find((encoding) =>
+    /^[\t-~].*[\t-~]$/s.test(plainText(bytes, encoding) ?? ''),
+  );
+
+/** Undefined: the bytes are not valid, or have control characters other than tabs and line ends. `stream`: more follows. */
+export function plainText(
+  bytes: Uint8Array,
+  encoding: Encoding,
+  { stream = false }: { readonly stream?: boolean } = {},
+): string | undefined {
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes, { stream });
+    return /[^\P{Cc}\t\r\n]/u.test(text) ? undefined : text;
+  } catch {
+    return undefined;
+  }
+}
+
+const isUtf32 = (bytes: Uint8Array): boolean =>
+  ['255,254,0,0', '0,0,254,255'].includes(bytes.subarray(0, 4).join());
