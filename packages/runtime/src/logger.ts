@@ -6,6 +6,7 @@ import { createRequire } from 'node:module';
 import { destination, pino, stdSerializers, stdTimeFunctions } from 'pino';
 import type { DestinationStream, Logger as Pino } from 'pino';
 import type { LogFields, Logger } from '@relevo/base/ports';
+import { printable } from '@relevo/base/printable';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent';
 
@@ -35,11 +36,20 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
       serializers: { error: stdSerializers.err },
+      hooks: { streamWrite: pretty ? prettyInput : (line) => printable(line, '\n') },
     },
     sink.stream,
   );
   return Object.assign(new PinoLogger(root), { flush: sink.flush });
 }
+
+/** pino-pretty undoes JSON's escapes in events and errors. Only the breaks between the frames of a stack are ours. */
+const prettyInput = (line: string): string =>
+  `${JSON.stringify(JSON.parse(line), (key, value: unknown) => {
+    if (typeof value !== 'string') return value;
+    const parts = key === 'stack' ? value.split(/\n(?= {4}at )/) : [value];
+    return parts.map((part) => printable(part)).join('\n');
+  })}\n`;
 
 interface Sink {
   readonly stream: DestinationStream;

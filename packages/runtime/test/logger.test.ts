@@ -50,3 +50,13 @@ test('readable lines go to the chosen stream, at the chosen level', async () => 
   expect(stderr).toBe('');
   expect(stdout).toMatch(/^\[?\d\d:\d\d:\d\d\.\d{3}\]? DEBUG.*: fenced {"broker":3}\n$/);
 });
+
+test.each([true, false])("users' text stays text (pretty: %s)", async (pretty) => {
+  const { stderr } = await output(
+    { pretty },
+    String.raw`const id = 'a\u001b]0;t\u0007\u009b\u202e\nforged';
+     logger.warn('failed', { group: id, error: new Error(id) });`,
+  );
+  expect(stderr).toContain('u202e');
+  expect(stderr).not.toMatch(/[^\P{Cc}\n]|\u202e|^\s*forged/mu);
+});
