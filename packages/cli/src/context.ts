@@ -20,6 +20,8 @@ import type { Relevo } from '@relevo/client';
 import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
+import { AmbiguityError } from '@relevo/base/quantities';
+import { EncodingError } from '@relevo/base/saved-text';
 import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
 import { applyProfile, chosenProfile } from './profiles.ts';
 import { Output, type Streams } from './output.ts';
@@ -200,11 +202,11 @@ class Session {
 /** Prints an error on stderr and returns the exit code for it. */
 export function printError(out: Output, thrown: unknown): ExitCode {
   const { message, code, exitCode } = explain(thrown);
-  out.note(
-    out.json
-      ? JSON.stringify({ error: { code, message } })
-      : `${out.noteStyle.red('relevo:')} ${message}`,
-  );
+  // In the messages of brokers and of the SDK, a line break comes from an id.
+  const isLaidOut = thrown instanceof CommandError || code === 'INTERNAL';
+  const text = `${out.noteStyle.red('relevo:')} ${message}`;
+  if (out.json) out.note(JSON.stringify({ error: { code, message } }));
+  else out.note(...(isLaidOut ? text.split('\n') : [text]));
   return exitCode;
 }
 
@@ -219,6 +221,8 @@ export function explain(thrown: unknown): Explanation {
   if (thrown instanceof CommandError) {
     return { message: thrown.message, code: kindOf(thrown.exitCode), exitCode: thrown.exitCode };
   }
+  if (thrown instanceof AmbiguityError) return explain(usageError(thrown.message));
+  if (thrown instanceof EncodingError) return explain(new CommandError(thrown.message));
   if (thrown instanceof ApiError) {
     return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
   }

@@ -1,3 +1,5 @@
+import { printable } from '@relevo/base/printable';
+
 /**
  * Exit codes, for scripts. 78 is EX_CONFIG of sysexits.h: a supervisor should not restart the process,
  * because someone has to fix the configuration first.
@@ -34,4 +36,6 @@ export class CommandError extends Error {
 export const asError = (thrown: unknown): Error =>
   thrown instanceof Error ? thrown : new Error(String(thrown), { cause: thrown });
 
-export const usageError = (message: string): CommandError => new CommandError(message, EXIT.usage);
+/** The message is one line, which may quote arguments. */
+export const usageError = (message: string): CommandError =>
+  new CommandError(printable(message), EXIT.usage);

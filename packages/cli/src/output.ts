@@ -1,12 +1,16 @@
 /**
  * Output of a command. Results go to stdout, as text or as JSON (--json). Progress, notes and errors go to
  * stderr, so that a pipe only gets results.
+ *
+ * Ids, keys and error messages are chosen by others, so all text is escaped here; only `bytes` writes as it is. Line
+ * breaks are escaped where they cannot be layout: in cells, in notes, and in the value that `result` hands back.
  */
 import type { Writable } from 'node:stream';
 import { createRequire } from 'node:module';
 import type Table from 'cli-table3';
+import { printable, printableCopy } from '@relevo/base/printable';
 import { CommandError, EXIT } from './exit-codes.ts';
-import { NO_STYLE, styleOf, type Environment, type Style } from './style.ts';
+import { NO_STYLE, escaped, rendered, styleOf, type Environment, type Style } from './style.ts';
 
 const require = createRequire(import.meta.url);
 
@@ -77,9 +81,9 @@ export class Output {
     );
   }
 
-  /** Whether stdout is a terminal, where live displays make sense. */
+  /** Whether stdout is a terminal. */
   get terminal(): boolean {
-    return this.#streams.stdout.isTTY === true && !this.json;
+    return this.#streams.stdout.isTTY === true;
   }
 
   /** Whether stderr is a terminal. */
@@ -87,15 +91,15 @@ export class Output {
     return this.#streams.stderr.isTTY === true;
   }
 
-  /** Prints the result of the command: `value` as one line of JSON, or the text from `human`. */
-  result(value: unknown, human: () => string): void {
-    const text = this.json ? JSON.stringify(value) : human();
+  /** Prints the result of the command: `value` as one line of JSON, or the text that `human` makes of it. */
+  result<Value>(value: Value, human: (shown: Value) => string): void {
+    const text = this.json ? JSON.stringify(value) : human(printableCopy(value));
     if (text !== '') this.line(text);
   }
 
   /** Prints a line on stdout. */
   line(text: string): void {
-    if (this.open) this.#streams.stdout.write(`${text}\n`);
+    if (this.open) this.#streams.stdout.write(`${rendered(text)}\n`);
   }
 
   /** Writes bytes to stdout; resolves when more may be written. */
@@ -122,14 +126,14 @@ export class Output {
     return this.#drained;
   }
 
-  /** Prints a line on stderr. */
-  note(text: string): void {
-    this.#streams.stderr.write(`${text}\n`);
+  /** Prints one line on stderr for each argument. */
+  note(...lines: readonly string[]): void {
+    this.#streams.stderr.write(`${rendered(lines.map((line) => escaped(line)).join('\n'))}\n`);
   }
 
   /** Replaces the last line of stderr, if it is a terminal. */
   progress(text: string): void {
-    if (this.progressTerminal) this.#streams.stderr.write(`\r\u001b[2K${text}`);
+    if (this.progressTerminal) this.#streams.stderr.write(`\r\u001b[2K${printable(text)}`);
   }
 
   /** Removes the progress line. */
@@ -137,9 +141,6 @@ export class Output {
     if (this.progressTerminal) this.#streams.stderr.write('\r\u001b[2K');
   }
 }
-
-/** For text that clients have chosen: its control characters must not reach the terminal. */
-export const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 
 /** A text table. Columns of numbers are right-aligned, except the first column, which names the row. */
 export function table(
@@ -169,7 +170,8 @@ export function table(
     .join('\n');
 }
 
-const show = (cell: Cell): string => (cell === undefined || cell === null ? '-' : String(cell));
+const show = (cell: Cell): string =>
+  cell === undefined || cell === null ? '-' : escaped(String(cell));
 
 /** No lines, two spaces between columns: easy to read, copy, and cut by column. */
 const PLAIN = {

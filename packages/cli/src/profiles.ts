@@ -12,6 +12,7 @@ import { dirname, join } from 'node:path';
 import type { Command, Option } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { nearest } from '@relevo/base/nearest';
+import { savedText } from '@relevo/base/saved-text';
 import { CommandError, EXIT, usageError } from './exit-codes.ts';
 import type { Environment } from './style.ts';
 
@@ -37,18 +38,26 @@ export function readProfiles(env: Environment): Profiles {
   if (file === undefined) return NONE;
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    text = savedText(readFileSync(file), { lenient: true });
   } catch (thrown) {
     if (thrown instanceof Error && 'code' in thrown && thrown.code === 'ENOENT') return NONE;
     throw unusable(file, messageOf(thrown), thrown);
   }
+  if (text.trim() === '') return NONE;
   try {
-    const parsed: unknown = JSON.parse(text);
+    const parsed: unknown = JSON.parse(text, asSetting);
     if (isProfiles(parsed)) return { ...NONE, ...parsed };
   } catch (thrown) {
     throw unusable(file, messageOf(thrown), thrown);
   }
   throw unusable(file, 'it does not contain profiles');
+}
+
+/** People write `true`, `2` and lists of addresses where `profile set` writes text. */
+function asSetting(_: string, value: unknown): unknown {
+  if (typeof value === 'boolean' || typeof value === 'number') return String(value);
+  const isList = Array.isArray(value) && value.every((item) => typeof item === 'string');
+  return isList ? value.join(',') : (value ?? undefined);
 }
 
 const unusable = (file: string, why: string, cause?: unknown): CommandError =>

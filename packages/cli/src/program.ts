@@ -2,13 +2,14 @@
  * The command tree. Each command has its own module, loaded only when it is used: `relevo broker` must not
  * load what only `relevo bench` needs.
  */
+import { AmbiguityError } from '@relevo/base/quantities';
 import { VERSION } from '@relevo/base/version';
 import { Command, CommanderError } from 'commander';
 import { printError, type Host } from './context.ts';
 import { CommandError, EXIT } from './exit-codes.ts';
 import { withForeignHint } from './foreign-options.ts';
 import { Output } from './output.ts';
-import { ALWAYS, hasColours, styleOf } from './style.ts';
+import { ALWAYS, hasColours, rendered, styleOf } from './style.ts';
 
 interface Entry {
   readonly summary: string;
@@ -102,7 +103,7 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
   try {
     await program.parseAsync(argv, { from: 'user' });
   } catch (thrown) {
-    if (thrown instanceof CommandError) {
+    if (thrown instanceof CommandError || thrown instanceof AmbiguityError) {
       host.exitCode = printError(out, thrown);
       return;
     }
@@ -155,7 +156,11 @@ function settle(command: Command, host: Host): void {
     writeOut: (text) => host.stdout.write(text),
     writeErr: (text) => host.stderr.write(text),
     outputError: (text, write) =>
-      write(withForeignHint(command, text).replace(/^error: /, `${noteStyle.red('relevo:')} `)),
+      write(
+        rendered(
+          withForeignHint(command, text).replace(/^error: /, `${noteStyle.red('relevo:')} `),
+        ),
+      ),
     getOutHasColors: () => hasColours(host.stdout, host.env),
     getErrHasColors: () => hasColours(host.stderr, host.env),
   });

@@ -5,12 +5,15 @@
  *     %h headers     %T timestamp in ms           %d timestamp in ISO 8601
  *     %K key size in bytes, -1 for null     %S value size in bytes, -1 for null      %% a percent sign
  *
- * and the escapes of escapes.ts. Keys and values are written as raw bytes; null is written as nothing.
+ * and the escapes of escapes.ts. Keys and values are written as raw bytes, but on a terminal their control
+ * characters are escaped; null is written as nothing.
  */
-import { concatBytes, utf8Encode } from '@relevo/base/bytes';
+import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { printable } from '@relevo/base/printable';
 import { unescapeBytes } from './escapes.ts';
 import { usageError } from './exit-codes.ts';
 import { recordJson, type ShownHeader, type ShownRecord } from './record-json.ts';
+import { isoTime } from './time.ts';
 
 type Field = (record: ShownRecord) => Uint8Array;
 export type RecordFormat = (record: ShownRecord) => Uint8Array;
@@ -33,8 +36,15 @@ const FIELDS: Readonly<Record<string, Field>> = {
 };
 
 /** Compiles a format; `json` means one JSON object per line. */
-export function compileFormat(text: string): RecordFormat {
-  if (text === 'json') return (record) => utf8Encode(`${JSON.stringify(recordJson(record))}\n`);
+export function compileFormat(
+  text: string,
+  { terminal = false }: { readonly terminal?: boolean } = {},
+): RecordFormat {
+  const shown = (field: Field, kept: string): Field =>
+    terminal ? (record) => utf8Encode(printable(utf8Decode(field(record)), kept)) : field;
+  if (text === 'json') {
+    return shown((record) => utf8Encode(`${JSON.stringify(recordJson(record))}\n`), '\n');
+  }
   const fields: Field[] = [];
   for (const part of text.split(/(%.?)/su).filter((piece) => piece !== '')) {
     if (!part.startsWith('%')) {
@@ -47,7 +57,7 @@ export function compileFormat(text: string): RecordFormat {
       const known = Object.keys(FIELDS).map((letter) => `%${letter}`);
       throw usageError(`"${part}" in --format is not a valid field; use ${known.join(' ')}`);
     }
-    fields.push(field);
+    fields.push(shown(field, '\t'));
   }
   return (record) => concatBytes(fields.map((field) => field(record)));
 }
@@ -59,7 +69,3 @@ function headersText(headers: readonly ShownHeader[]): Uint8Array {
   ]);
   return concatBytes(parts);
 }
-
-/** Producers can send any timestamp: one outside the range of dates is printed as a number. */
-const isoTime = (timestamp: number): string =>
-  Math.abs(timestamp) <= 8.64e15 ? new Date(timestamp).toISOString() : String(timestamp);

@@ -5,12 +5,15 @@
  *      "key":"k1","value":"/w==","valueEncoding":"base64","headers":[{"key":"source","value":"web"}]}
  *
  * Bytes that are not UTF-8 are base64, and a field `…Encoding` says so. null is null: as a value it is a
- * tombstone. Of these fields, only `value` is required as input.
+ * tombstone. Of these fields, only `value` is required as input. Input may also have other JSON as a key or value,
+ * whose text is stored as it is written; headers as an object; and a time with its zone as the timestamp.
  */
 import { isUtf8 } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { nearest } from '@relevo/base/nearest';
+import { printable } from '@relevo/base/printable';
 import { CommandError } from './exit-codes.ts';
+import { parseTime } from './time.ts';
 
 export type ShownHeader = readonly [name: string, value: Uint8Array | null];
 
@@ -73,7 +76,8 @@ const HEADER_FIELDS: readonly string[] = ['key', 'value', 'valueEncoding'];
 
 /** Parses one line. Undefined: the line is blank. */
 export function parseRecordJson(line: Uint8Array, lineNumber: number): JsonRecord | undefined {
-  const fail = (why: string): CommandError => new CommandError(`line ${lineNumber}: ${why}`);
+  const fail = (why: string): CommandError =>
+    new CommandError(`line ${lineNumber}: ${printable(why)}`);
   if (!isUtf8(line)) throw fail('not JSON, because it is not UTF-8 text');
   const text = Buffer.from(line.buffer, line.byteOffset, line.byteLength).toString('utf8').trim();
   if (text === '') return undefined;
@@ -89,10 +93,10 @@ export function parseRecordJson(line: Uint8Array, lineNumber: number): JsonRecor
       throw new TypeError('"value" is missing; use null for a tombstone');
     }
     return {
-      key: bytes(fields, 'key'),
-      value: bytes(fields, 'value'),
-      headers: headers(fields['headers']),
-      timestamp: wholeNumber(fields, 'timestamp'),
+      key: bytes(fields, 'key', () => text),
+      value: bytes(fields, 'value', () => text),
+      headers: headers(fields['headers'], () => memberText(text, 'headers')),
+      timestamp: timestamp(fields),
       partition: wholeNumber(fields, 'partition'),
     };
   } catch (thrown) {
@@ -112,15 +116,12 @@ function object(what: string, value: unknown, names: readonly string[]): Fields 
   throw new TypeError(`"${unknown}" is not a field of a record; ${hint}`);
 }
 
-function bytes(fields: Fields, name: string): Uint8Array | null {
-  const value = fields[name] ?? null;
-  const encoding = fields[`${name}Encoding`];
-  if (value === null) return null;
-  if (typeof value !== 'string') {
-    throw new TypeError(
-      `"${name}" must be a string or null; write other JSON as a string: ${JSON.stringify(JSON.stringify(value)).slice(0, 80)}`,
-    );
-  }
+/** `source` gives the JSON text of `fields`. */
+function bytes(fields: Fields, name: string, source: () => string): Uint8Array | null {
+  const given = fields[name] ?? null;
+  const encoding = fields[`${name}Encoding`] ?? undefined;
+  if (given === null) return null;
+  const value = typeof given === 'string' ? given : memberText(source(), name);
   if (encoding === 'base64') {
     const decoded = Buffer.from(value, 'base64');
     if (decoded.toString('base64') === value) return decoded;
@@ -133,23 +134,65 @@ function bytes(fields: Fields, name: string): Uint8Array | null {
   return Buffer.from(value, 'utf8');
 }
 
-function headers(value: unknown): readonly ShownHeader[] {
-  if (value === undefined) return [];
-  if (!Array.isArray(value)) {
+function headers(value: unknown, source: () => string): readonly ShownHeader[] {
+  if (value === undefined || value === null) return [];
+  if (typeof value !== 'object') {
     throw new TypeError('"headers" must be a list like [{"key":"source","value":"web"}]');
   }
-  return value.map((each: unknown): ShownHeader => {
+  if (!Array.isArray(value)) {
+    return Object.entries(value).map(([key, one]: [string, unknown]) => [
+      key,
+      bytes({ [key]: one }, key, source),
+    ]);
+  }
+  return value.map((each: unknown, index): ShownHeader => {
     const fields = object('a header', each, HEADER_FIELDS);
     const { key } = fields;
     if (typeof key !== 'string') throw new TypeError('the "key" of a header must be a string');
-    return [key, bytes(fields, 'value')];
+    return [key, bytes(fields, 'value', () => memberText(source(), index))];
   });
 }
 
-function wholeNumber(fields: Fields, name: string): number | undefined {
-  const value = fields[name];
+/** The text of a member of a valid JSON object or array. JSON.parse would round 9007199254740993, and make 1.1 of 1.10. */
+function memberText(json: string, wanted: string | number): string {
+  let [depth, start, index] = [0, 0, 0];
+  let name: unknown;
+  let found = '';
+  for (let at = 0; at < json.length; at++) {
+    const character = json.charAt(at);
+    if (character === '"') {
+      while (json[++at] !== '"') if (json[at] === '\\') at++;
+    } else if ('{['.includes(character)) {
+      if (++depth === 1) start = at + 1;
+    } else if (depth === 1 && ':,]}'.includes(character)) {
+      const text = json.slice(start, at).trim();
+      if (character === ':') name = JSON.parse(text);
+      else if ((name ?? index++) === wanted) found = text;
+      start = at + 1;
+    } else if (']}'.includes(character)) depth--;
+  }
+  return found;
+}
+
+function timestamp(fields: Fields): number | undefined {
+  const value = fields['timestamp'];
+  // The file may come from another time zone.
+  const hasZone = typeof value === 'string' && /:[\d.,]+ ?(?:Z|UTC|GMT|[+-][\d:]+)$/i.test(value);
+  return (
+    (hasZone ? parseTime(value) : undefined) ??
+    wholeNumber(
+      fields,
+      'timestamp',
+      ' of ms since 1970, or a time with its zone such as "2026-11-21T08:00:00Z"',
+    )
+  );
+}
+
+function wholeNumber(fields: Fields, name: string, more = ''): number | undefined {
+  const given = fields[name] ?? undefined;
+  const value = typeof given === 'string' && /^\d+$/.test(given) ? Number(given) : given;
   if (value === undefined || (typeof value === 'number' && Number.isSafeInteger(value))) {
     return value;
   }
-  throw new TypeError(`"${name}" must be a whole number`);
+  throw new TypeError(`"${name}" must be a whole number${more}`);
 }

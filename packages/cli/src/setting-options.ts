@@ -1,4 +1,5 @@
 /** Parsers of the repeatable options --config and --unset. */
+import { examplesOf, parseDuration, parseQuantity, unitOfSetting } from '@relevo/base/quantities';
 import { usageError } from './exit-codes.ts';
 
 export type Settings = Readonly<Record<string, string>>;
@@ -9,8 +10,23 @@ export const settingParser =
   (text: string, earlier: Settings): Settings => {
     const at = text.indexOf('=');
     if (at <= 0) throw usageError(`--config ${text}: use KEY=VALUE, for example ${example}`);
-    return { ...earlier, [text.slice(0, at)]: text.slice(at + 1) };
+    const name = text.slice(0, at).trim();
+    return { ...earlier, [name]: kafkaValue(name, text.slice(at + 1)) };
   };
+
+/** Brokers follow Kafka's rules: durations and sizes are plain numbers, and `by_duration` takes ISO 8601. */
+function kafkaValue(name: string, value: string): string {
+  const [, age = ''] = /^by_duration:(\d.*)/.exec(value) ?? [];
+  const ageMs = parseDuration(age);
+  if (ageMs !== undefined) return `by_duration:PT${ageMs / 1000}S`;
+  const unit = unitOfSetting(name);
+  // Kafka's largest numbers have more digits than a number here.
+  if (unit === undefined || /^\s*[+-]?\d+\s*$/.test(value)) return value;
+  const number = parseQuantity(value, unit);
+  if (number !== undefined) return String(number);
+  if (!/^\d/.test(value)) return value;
+  throw usageError(`--config ${name}=${value}: use a whole number, or ${examplesOf(unit)}`);
+}
 
 export const collect = (text: string, earlier: readonly string[]): readonly string[] => [
   ...earlier,

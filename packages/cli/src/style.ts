@@ -1,15 +1,41 @@
 /** Colours, where a terminal shows them. Redirected output and JSON have none. */
 import picocolors from 'picocolors';
+import { printable } from '@relevo/base/printable';
 
-export type Style = ReturnType<typeof picocolors.createColors>;
+export type Style = Readonly<Record<'bold' | 'red' | 'green' | 'yellow', (text: string) => string>>;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** For commander, which removes the colours itself. */
 export const ALWAYS: Style = picocolors.createColors(true);
 export const NO_STYLE: Style = picocolors.createColors(false);
 
+/** Our colour codes carry this number until they are written, so that those in users' text cannot pass for them. */
+const SEAL = `\u001b[${Math.floor(1e14 + Math.random() * 9e14)};`;
+
+const sealed =
+  (on: number, off: number) =>
+  (text: string): string =>
+    `${SEAL}${on}m${text}${SEAL}${off}m`;
+
+const COLOURS: Style = {
+  bold: sealed(1, 22),
+  red: sealed(31, 39),
+  green: sealed(32, 39),
+  yellow: sealed(33, 39),
+};
+
 export const styleOf = (stream: { readonly isTTY?: boolean }, env: Environment): Style =>
-  picocolors.createColors(hasColours(stream, env));
+  hasColours(stream, env) ? COLOURS : NO_STYLE;
+
+/** Escapes control characters, but our colours and those in `kept`. */
+export const escaped = (text: string, kept = ''): string =>
+  text
+    .split(SEAL)
+    .map((part) => printable(part, kept))
+    .join(SEAL);
+
+/** What is written for `text`: its only control characters are our colours and line breaks. */
+export const rendered = (text: string): string => escaped(text, '\n').replaceAll(SEAL, '\u001b[');
 
 /** NO_COLOR (no-color.org) turns colours off, FORCE_COLOR (force-color.org) turns them on; 0 and false are off. */
 export function hasColours({ isTTY }: { readonly isTTY?: boolean }, env: Environment): boolean {

@@ -1,6 +1,6 @@
 /** Transactions and producers as text for people. */
 import type { DescribedProducer, DescribedTransaction, ListedTransaction } from '@relevo/client';
-import { printable, table } from './output.ts';
+import { table } from './output.ts';
 import type { Style } from './style.ts';
 import { durationText } from './units.ts';
 
@@ -20,7 +20,7 @@ export const transactionsTable = (
   table(
     ['transactional id', 'state', 'open for', 'producer id', 'epoch', 'coordinator'],
     transactions.map((each) => [
-      printable(each.transactionalId),
+      each.transactionalId,
       each.state,
       openFor(each, nowMs),
       String(each.producerId),
@@ -34,7 +34,7 @@ export function transactionText(transaction: DescribedTransaction, nowMs: number
   const { transactionalId, state, producerId, producerEpoch, timeoutMs, updatedMs } = transaction;
   const partitions = transaction.partitions.map(({ topic, partition }) => `${topic}-${partition}`);
   return [
-    printable(transactionalId),
+    transactionalId,
     `  state        ${state}, changed ${ageText(updatedMs, nowMs)} ago`,
     `  open for     ${openFor(transaction, nowMs)}`,
     `  timeout      ${durationText(timeoutMs)}`,

@@ -307,11 +307,12 @@ describe('produce --format json', () => {
     ['{"value":"a"}\nnot json', 'line 2: not JSON'],
     ['{"key":"a"}', 'line 1: "value" is missing; use null for a tombstone'],
     ['{"valeu":"a"}', 'line 1: "valeu" is not a field of a record; did you mean "value"?'],
-    ['{"value":{"a":1}}', '"value" must be a string or null; write other JSON as a string'],
+    ['{"value":"a","timestamp":"2026-11-21 08:00"}', 'or a time with its zone'],
+    ['{"value":"a","timestamp":1795248000.5}', 'a whole number of ms since 1970'],
     ['{"value":"?","valueEncoding":"base64"}', '"value" is not valid base64'],
     ['{"value":"\\ud800"}', 'half of a surrogate pair'],
     ['["a"]', 'line 1: the line must be an object like'],
-    ['{"value":"a","headers":{"a":"b"}}', '"headers" must be a list like'],
+    ['{"value":"a","headers":"a=b"}', '"headers" must be a list like'],
   ])('%s is rejected', async (input, expected) => {
     await ok(['topic', 'create', 'strict', '--if-not-exists']);
     const { exitCode, stderr } = await relevo(['produce', 'strict', '--format', 'json'], input);

@@ -1,7 +1,6 @@
-/** What `relevo group` prints, and how it reads CSV files and options. */
+/** What `relevo group` prints, and how it reads options. */
 import type { DescribedGroup, DescribedGroupPartition, DescribedMember } from '@relevo/client';
 import { groupText, lagOf, whyText } from '@relevo/cli/group/group-view';
-import { csvLine, parseOffsets } from '@relevo/cli/group/offsets-csv';
 import { resetPosition, topicPartitions } from '@relevo/cli/group/reset-options';
 import { NO_STYLE } from '@relevo/cli/style';
 import { expect, test } from 'vitest';
@@ -84,29 +83,6 @@ test('the lag of a group is the sum of what is known', () => {
     ...{ stalledPartitions: 1, unknownPartitions: 1 },
   });
 });
-
-test('offsets survive the way through CSV, whatever the group is called', () => {
-  const lines = [
-    csvLine(['a "strange", group', 'orders', 0, 12]),
-    csvLine(['billing', 'orders', 3, 0]),
-  ].join('\r\n');
-  expect(parseOffsets(`${lines}\n\n`)).toEqual([
-    { group: 'a "strange", group', topic: 'orders', partition: 0, offset: 12 },
-    { group: 'billing', topic: 'orders', partition: 3, offset: 0 },
-  ]);
-  expect(parseOffsets('orders,3,7')).toEqual([
-    { group: undefined, topic: 'orders', partition: 3, offset: 7 },
-  ]);
-});
-
-test.each(['orders,3', 'orders,x,7', 'orders,3,-1', ',3,7', 'topic,partition,offset'])(
-  'a line that is not an offset is named: %s',
-  (line) => {
-    expect(() => parseOffsets(`orders,0,1\n${line}`)).toThrow(
-      /^line 2 is not TOPIC,PARTITION,OFFSET/,
-    );
-  },
-);
 
 test('reset-offsets takes one target', () => {
   expect(resetPosition({ to: 'earliest' }, NOW_MS)).toBe('earliest');

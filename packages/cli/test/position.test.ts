@@ -14,6 +14,17 @@ test.each<[string, StartPosition]>([
   ['2026-11-21T08:00:00Z', { timestamp: Date.UTC(2026, 10, 21, 8) }],
   ['2026-11-21', { timestamp: Date.UTC(2026, 10, 21) }],
   ['2028-02-29T23:00:00-02:00', { timestamp: Date.UTC(2028, 2, 1, 1) }],
+  ['@1798279200', { timestamp: Date.UTC(2026, 11, 26, 10) }],
+  ['@1000', { timestamp: 1000 }],
+  ['2026-11-21T08:00', { timestamp: new Date(2026, 10, 21, 8).getTime() }],
+  ['2026-11-21 08:00:00,250', { timestamp: new Date(2026, 10, 21, 8, 0, 0, 250).getTime() }],
+  ['2026-11-21 08:00 UTC', { timestamp: Date.UTC(2026, 10, 21, 8) }],
+  ['2026-11-21T09:00:00+01', { timestamp: Date.UTC(2026, 10, 21, 8) }],
+  ['20261121T080000Z', { timestamp: Date.UTC(2026, 10, 21, 8) }],
+  ['2026/11/21', { timestamp: Date.UTC(2026, 10, 21) }],
+  ['PT2H', { timestamp: NOW - 7_200_000 }],
+  ['1h30m', { timestamp: NOW - 5_400_000 }],
+  ['1w', { timestamp: NOW - 604_800_000 }],
   ['90s', { timestamp: NOW - 90_000 }],
   ['15m', { timestamp: NOW - 900_000 }],
   ['2h', { timestamp: NOW - 7_200_000 }],
@@ -33,7 +44,8 @@ test.each([
   '2026-04-31 08:00',
   '99999999999999999999',
   '@x',
-  '3w',
+  '3y',
+  '26/12/2026',
 ])('--from %j is rejected, with the valid forms', (text) => {
   expect(() => parsePosition(text, NOW)).toThrow('use earliest, latest, an offset (42)');
 });

@@ -64,7 +64,7 @@ test('an operator finds the transaction that blocks readers, and aborts it', asy
 
 test('control characters of an id do not reach the terminal', async () => {
   await client.producer({ transactionalId: 'a\u001B[2Jb' }).transaction(() => undefined);
-  expect(await ok('transaction list')).toContain('a [2Jb');
+  expect(await ok('transaction list')).toContain('a\\u001b[2Jb');
 });
 
 test.each([

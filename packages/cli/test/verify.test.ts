@@ -46,7 +46,7 @@ test('the exit code is that of the worst receipt', async () => {
   expect(JSON.parse(json.stdout)).toMatchObject({ token, verdict: 'verified' });
   const mistyped = await relevo('verify receipt --quiet', `{\u001B[2J\n${token}`);
   expect(mistyped.exitCode).toBe(2);
-  expect(mistyped.stdout).toMatch(/^invalid +"\{ \[2J".*\n$/);
+  expect(mistyped.stdout).toMatch(/^invalid +"\{\\u001b\[2J".*\n$/);
   await client.admin.deleteRecords({ topic: 'orders', before: 'latest' });
   expect((await relevo(`verify receipt ${token} x`)).exitCode).toBe(3);
   expect((await relevo(`verify receipt ${token} --allow-removed`)).exitCode).toBe(0);

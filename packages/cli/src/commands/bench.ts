@@ -13,6 +13,7 @@ import {
   type Host,
 } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
+import { quantityBetween } from '../quantity-options.ts';
 
 const KIB = 1024;
 const RECORD_BYTES_MAX = 1024 * KIB;
@@ -41,13 +42,13 @@ export function benchCommand(host: Host): Command {
     .option(
       '--linger <ms>',
       'how long a batch waits for more records',
-      integerBetween(0, 60_000),
+      quantityBetween(0, 60_000, 'ms'),
       5,
     )
     .option(
       '--batch-bytes <n>',
       'maximum size of a batch',
-      integerBetween(KIB, 16 * KIB * KIB),
+      quantityBetween(KIB, 16 * KIB * KIB, 'bytes'),
       64 * KIB,
     )
     .action(action(host, produce));
@@ -61,8 +62,8 @@ export function benchCommand(host: Host): Command {
   target(bench.command('end-to-end'))
     .description('latency from sending a record to receiving it, at a steady rate')
     .option('--rate <n>', 'records per second', integerBetween(1, 10_000_000), 1000)
-    .option('--duration <s>', 'how long to measure', integerBetween(1, 86_400), 10)
-    .option('--warm-up <s>', 'time before the measurement starts', integerBetween(0, 3600), 2)
+    .option('--duration <s>', 'how long to measure', quantityBetween(1, 86_400, 's'), 10)
+    .option('--warm-up <s>', 'time before the measurement starts', quantityBetween(0, 3600, 's'), 2)
     .option(
       '--one-at-a-time <n>',
       'instead of a rate: send n records, each when the one before has arrived',
@@ -72,7 +73,7 @@ export function benchCommand(host: Host): Command {
     .option(
       '--linger <ms>',
       'how long a batch waits for more records',
-      integerBetween(0, 60_000),
+      quantityBetween(0, 60_000, 'ms'),
       0,
     )
     .action(action(host, endToEnd));
@@ -102,7 +103,7 @@ const records = (preset: number): Option =>
 
 const recordBytes = (preset: number, min: number): Option =>
   new Option('-s, --record-bytes <n>', 'size of a value')
-    .argParser(integerBetween(min, RECORD_BYTES_MAX))
+    .argParser(quantityBetween(min, RECORD_BYTES_MAX, 'bytes'))
     .default(preset);
 
 const rate = (): Option =>

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Command, Option } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { VERSION } from '@relevo/base/version';
+import { printableCopy } from '@relevo/base/printable';
 import type { DescribedCluster } from '@relevo/client';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import { clusterProblems } from '../cluster-problems.ts';
@@ -19,6 +20,7 @@ import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { liveDisplay } from '../live-display.ts';
 import { table } from '../output.ts';
 import { plural } from '../units.ts';
+import { quantityBetween } from '../quantity-options.ts';
 
 const WATCH_EVERY_MS = 500;
 
@@ -38,7 +40,7 @@ export function clusterCommand(host: Host): Command {
       .option(
         '--every <ms>',
         'time between refreshes',
-        integerBetween(50, 3_600_000),
+        quantityBetween(50, 3_600_000, 'ms'),
         WATCH_EVERY_MS,
       )
       .action(action(host, status)),
@@ -77,7 +79,9 @@ async function status(
   if (options.watch !== true) {
     const cluster = await admin.describeCluster();
     const known = await askBrokers(cluster);
-    out.result(clusterJson(cluster, known), () => clusterText(cluster, known, out.style));
+    out.result(clusterJson(cluster, known), () =>
+      clusterText(printableCopy(cluster), known, out.style),
+    );
     const problems = options.check === true ? clusterProblems(cluster, known) : [];
     if (problems.length === 0) return EXIT.ok;
     throw new CommandError(`the cluster is not healthy: ${problems.join('; ')}`);
@@ -88,7 +92,7 @@ async function status(
       const cluster = await admin.describeCluster();
       const known = await askBrokers(cluster);
       const json = (): string => JSON.stringify(clusterJson(cluster, known));
-      show(out.json ? json() : clusterText(cluster, known, out.style));
+      show(out.json ? json() : clusterText(printableCopy(cluster), known, out.style));
     } catch (thrown) {
       // Keep watching through an election.
       show(context.out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown));

@@ -1,5 +1,6 @@
 /** `relevo completion`: prints the script that completes commands, options and topics in a shell. */
 import { Argument, Command } from 'commander';
+import { printable } from '@relevo/base/printable';
 import type { Admin } from '@relevo/client';
 import { complete, type Suggestions } from '../completion/complete.ts';
 import { SCRIPTS } from '../completion/scripts.ts';
@@ -53,7 +54,11 @@ export async function printSuggestions(
 const linesOf = (found: Suggestions): string =>
   found === 'files'
     ? ':files\n'
-    : found.map(({ value, description }) => `${value}\t${description}\n`).join('');
+    : found
+        // Escaped, it would be another name.
+        .filter(({ value }) => printable(value) === value)
+        .map(({ value, description }) => `${value}\t${description}\n`)
+        .join('');
 
 /** None if the cluster does not answer. */
 async function fromCluster(

@@ -15,6 +15,7 @@ import {
 } from '../context.ts';
 import { parsePosition } from '../position.ts';
 import { compileFormat } from '../record-format.ts';
+import { noteMoment } from '../time.ts';
 import { durationText, plural } from '../units.ts';
 
 const DEFAULT_FORMAT = '%v\\n';
@@ -103,7 +104,10 @@ async function consume(
   topic: string,
   options: ConsumeOptions,
 ): Promise<void> {
-  const format = compileFormat(options.format ?? (context.out.json ? 'json' : DEFAULT_FORMAT));
+  const format = compileFormat(
+    options.format ?? (context.out.json ? 'json' : DEFAULT_FORMAT),
+    context.out,
+  );
   const nowMs = Date.now();
   const wanted: Wanted = {
     topic,
@@ -112,6 +116,8 @@ async function consume(
     until: parsePosition(options.until ?? 'latest', nowMs, '--until'),
     isolation: options.isolation ?? 'read_committed',
   };
+  noteMoment(context.out, `--from ${options.from}`, wanted.from);
+  noteMoment(context.out, `--until ${options.until}`, wanted.until);
   const relevo = await context.connect(context.signal);
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);

@@ -2,6 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { Command } from 'commander';
+import { printable, printableCopy } from '@relevo/base/printable';
+import { savedText } from '@relevo/base/saved-text';
 import type { Admin, DescribedGroup, TopicPartitions } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
@@ -13,10 +15,11 @@ import {
   withWatchOptions,
   type WatchOptions,
 } from '../group/overview.ts';
-import { showReset, topicOption, withResetOptions } from '../group/reset-command.ts';
+import { noteTarget, showReset, topicOption, withResetOptions } from '../group/reset-command.ts';
 import type { Reset, ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
 import { table } from '../output.ts';
+import { pathOption } from '../path-option.ts';
 import { plural } from '../units.ts';
 
 export function groupCommand(host: Host): Command {
@@ -130,7 +133,9 @@ async function describeGroups(
   const groups = await describeAll(admin, names);
   const show = why === true ? whyText : groupText;
   out.result(groups.map(groupJson), () =>
-    groups.map((group) => show(group, Date.now(), out.style)).join('\n\n'),
+    printableCopy(groups)
+      .map((group) => show(group, Date.now(), out.style))
+      .join('\n\n'),
   );
 }
 
@@ -182,6 +187,7 @@ async function resetOffsets(
   { topic: topics = [], execute = false, ...target }: ResetOptions,
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
+  noteTarget(out, target, to);
   const { admin } = await connect();
   const offsets = await admin.resetGroupOffsets({ group, to, topics, execute });
   return showReset(out, [{ group, offsets }], execute);
@@ -197,13 +203,14 @@ async function exportOffsets(
       offset === undefined ? [] : [{ group, topic, partition, offset }],
     ),
   );
-  out.result(offsets, () =>
-    offsets
+  const csv = (all: typeof offsets): string =>
+    all
       .map(({ group, topic, partition, offset }) =>
         csvLine([...(names.length > 1 ? [group] : []), topic, partition, offset]),
       )
-      .join('\n'),
-  );
+      .join('\n');
+  if (out.json || out.terminal || offsets.length === 0) out.result(offsets, csv);
+  else await out.bytes(Buffer.from(`${csv(offsets)}\n`));
 }
 
 async function importOffsets(
@@ -211,8 +218,12 @@ async function importOffsets(
   file: string,
   { group, execute = false }: { group?: string; execute?: boolean },
 ): Promise<ExitCode> {
-  const bytes = file === '-' ? await buffer(host.stdin) : readFileSync(file);
-  const byGroup = offsetsByGroup(parseOffsets(bytes.toString()), group);
+  const bytes = file === '-' ? await buffer(host.stdin) : readFileSync(pathOption(file, host.env));
+  const byGroup = offsetsByGroup(parseOffsets(savedText(bytes)), group);
+  if (byGroup.size === 0 && !out.json) {
+    out.note('the file has no offsets; nothing was changed');
+    return EXIT.ok;
+  }
   const { admin } = await connect();
   const resets: Reset[] = [];
   for (const [name, offsets] of byGroup) {
@@ -255,12 +266,16 @@ async function removeMember(
   if (found === undefined || matching.length > 1) {
     const known = members.map(nameOf).join(', ') || 'none';
     const problem = found === undefined ? 'no member' : `${matching.length} members named`;
-    throw new CommandError(`group "${group}" has ${problem} "${member}"; members: ${known}`);
+    throw new CommandError(
+      printable(`group "${group}" has ${problem} "${member}"; members: ${known}`),
+    );
   }
   const { memberId, instanceId } = found;
   const which = instanceId === undefined ? { memberId } : { instanceId };
   await admin.removeGroupMember({ group, ...which });
-  out.result({ group, ...which, removed: true }, () => `removed ${nameOf(found)} from ${group}`);
+  out.result({ group, ...which, removed: true }, () =>
+    printable(`removed ${nameOf(found)} from ${group}`),
+  );
 }
 
 async function deleteGroups(
@@ -272,13 +287,13 @@ async function deleteGroups(
   for (const group of groups) {
     if (topics === undefined) {
       await admin.deleteGroup(group);
-      out.result({ group, deleted: true }, () => `deleted group ${group}`);
+      out.result({ group, deleted: true }, (shown) => `deleted group ${shown.group}`);
     } else {
       await admin.deleteGroupOffsets({ group, topics });
       const names = topics.map(({ topic }) => topic);
-      out.result({ group, topics: names, deleted: true }, () => {
+      out.result({ group, topics: names, deleted: true }, (shown) => {
         const what = plural(names.length, 'topic');
-        return `deleted the offsets of ${group} for ${what}: ${names.join(', ')}`;
+        return `deleted the offsets of ${shown.group} for ${what}: ${names.join(', ')}`;
       });
     }
   }

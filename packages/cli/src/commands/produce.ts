@@ -1,5 +1,6 @@
 /** `relevo produce`: writes each line of a file or of stdin as a record. */
-import { open } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
+import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
@@ -14,15 +15,22 @@ import {
 } from '../context.ts';
 import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT, asError, usageError, type ExitCode } from '../exit-codes.ts';
-import { LineSplitter, indexOfBytes } from '../lines.ts';
+import { InputLines, type Expected } from '../input-lines.ts';
+import { indexOfBytes } from '../lines.ts';
+import type { Output } from '../output.ts';
+import { pathOption } from '../path-option.ts';
 import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { Progress } from '../progress.ts';
+import { quantityBetween } from '../quantity-options.ts';
 import { ReceiptPrinter } from '../receipt-printer.ts';
+import { isoTime, looksLikeSeconds, noteMoment } from '../time.ts';
 import { bytesText, count, durationText, plural } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;
 const READ_CHUNK_BYTES = 256 * 1024;
+/** A file up to this size is checked before its first record is sent. */
+const CHECKED_BYTES_MAX = 32 * 1024 * 1024;
 /** How long a stopped command waits for the acknowledgements of the records that it has read. */
 const STOPPED_WAIT_MS = 2_000;
 
@@ -34,6 +42,7 @@ type Acks = (typeof ACKS)[number];
 interface ProduceOptions {
   readonly file?: string;
   readonly format: 'lines' | 'json';
+  readonly input?: 'text' | 'binary';
   readonly keySeparator?: string;
   readonly samePartitions?: boolean;
   readonly partition?: number;
@@ -50,7 +59,7 @@ export function produceCommand(host: Host): Command {
     new Command('produce')
       .description(
         'Write each line of a file or of stdin as a record. The LF at the end of a line is removed; ' +
-          'all other bytes are kept. With --format json, each line is a record as "consume --json" prints it.',
+          'all other bytes are kept, unless the input is text (see --input). With --format json, each line is a record as "consume --json" prints it.',
       )
       .argument('<topic>', 'topic to write to')
       .option('-f, --file <file>', 'read this file instead of stdin')
@@ -61,6 +70,13 @@ export function produceCommand(host: Host): Command {
         )
           .choices(['lines', 'json'])
           .default('lines'),
+      )
+      .addOption(
+        new Option(
+          '--input <kind>',
+          'text: UTF-8 or UTF-16; a byte order mark and the CR of CRLF are removed. binary: byte for byte ' +
+            '(default: text with a byte order mark, -K or --format json)',
+        ).choices(['text', 'binary']),
       )
       .option('-K, --key-separator <text>', 'text between key and value (\\t, \\x00 … work)')
       .option('-p, --partition <n>', 'write to this partition only', integerBetween(0, 2 ** 31 - 1))
@@ -83,7 +99,7 @@ export function produceCommand(host: Host): Command {
       .option(
         '--linger <ms>',
         'how long a batch waits for more records',
-        integerBetween(0, 60_000),
+        quantityBetween(0, 60_000, 'ms'),
         5,
       )
       .option('--receipts', 'print a token for each acknowledged record, for "verify receipt"')
@@ -125,12 +141,15 @@ export function keyAndValue(
 async function produce(
   context: CommandContext,
   topic: string,
-  options: ProduceOptions,
+  given: ProduceOptions,
 ): Promise<ExitCode> {
-  const recordOf = delayed(recordParser(topic, options), options.deliverAt);
+  const options = { ...given, file: pathOption(given.file ?? '-', context.host.env) };
+  const parse = recordParser(topic, options);
+  const recordOf = delayed(context.out, parse, options.deliverAt);
   const receipts = options.receipts === true ? new ReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
+  if (!isStdin(options.file)) await checkFile(options.file, options, parse);
   const input = await openInput(context, options.file);
   let halted = false;
   // Stops reading when the user stops the command or a record fails, even if stdin is idle.
@@ -163,11 +182,13 @@ async function produce(
   const progress = new Progress(PROGRESS_EVERY_MS, (ms) => {
     if (showsProgress) context.out.progress(tally.progressText(ms));
   }).start();
-  const splitter = new LineSplitter();
+  const splitter = new InputLines(expectedOf(options));
+  const warn = inputWarner(context.out, splitter);
   let unread: Error | null = null;
   const send = (line: Uint8Array): boolean => {
     tally.bytes += line.length;
     const record = recordOf(line, splitter.lines);
+    warn(record);
     return record === undefined || enqueue(producer, record, splitter);
   };
   // Closing the producer also ends the waits for its buffer and its acknowledgements.
@@ -203,9 +224,10 @@ type InputRecord = Parameters<Producer['enqueue']>[0];
 type RecordParser = (line: Uint8Array, lineNumber: number) => InputRecord | undefined;
 
 /** Adds --deliver-at to the records. */
-function delayed(parse: RecordParser, when: string | undefined): RecordParser {
+function delayed(out: Output, parse: RecordParser, when: string | undefined): RecordParser {
   if (when === undefined) return parse;
   const timeOf = parseDeliverAt(when, Date.now());
+  noteMoment(out, `--deliver-at ${when}`, { timestamp: timeOf(Date.now()) });
   return (line, lineNumber) => {
     const record = parse(line, lineNumber);
     const timestamp = Date.now();
@@ -220,7 +242,10 @@ function recordParser(topic: string, options: ProduceOptions): RecordParser {
   if (options.format === 'lines') {
     if (options.samePartitions === true) throw usageError('--same-partitions needs --format json');
     const common = { topic, headers: added, ...(partition !== undefined && { partition }) };
-    return (line, lineNumber) => ({ ...common, ...keyAndValue(line, separator, lineNumber) });
+    return (line, lineNumber) =>
+      separator !== undefined && isBlank(line) && indexOfBytes(line, separator) < 0
+        ? undefined
+        : { ...common, ...keyAndValue(line, separator, lineNumber) };
   }
   if (separator !== undefined) {
     throw usageError('--key-separator cannot be used with --format json, where "key" is a field');
@@ -237,6 +262,53 @@ function recordParser(topic: string, options: ProduceOptions): RecordParser {
       ...(record.timestamp !== undefined && { timestamp: record.timestamp }),
       ...(to !== undefined && { partition: to }),
     };
+  };
+}
+
+const isBlank = (line: Uint8Array): boolean =>
+  line.every((byte) => byte === 0x20 || byte === 0x09 || byte === 0x0d);
+
+const expectedOf = ({ input, format, keySeparator }: ProduceOptions): Expected =>
+  input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
+
+/** Finds a wrong line while nothing is written yet. Why a file cannot be read is reported when it is sent. */
+async function checkFile(
+  file: string,
+  options: ProduceOptions,
+  parse: RecordParser,
+): Promise<void> {
+  const lines = new InputLines(expectedOf(options));
+  try {
+    const found = await stat(file);
+    if (!found.isFile() || found.size > CHECKED_BYTES_MAX) return;
+    for await (const chunk of createReadStream(file, { highWaterMark: READ_CHUNK_BYTES })) {
+      for (const line of lines.push(chunk)) parse(line, lines.lines);
+    }
+    for (const line of lines.end()) parse(line, lines.lines);
+  } catch (thrown) {
+    if (thrown instanceof CommandError)
+      throw new CommandError(`${thrown.message}; no records were sent`);
+  }
+}
+
+/** Says once what is stored as it is given, but is probably not meant. */
+function inputWarner(out: Output, input: InputLines): (record: InputRecord | undefined) => void {
+  let hasSeenSeconds = false;
+  return (record) => {
+    if (input.lines === 1 && input.keepsCr) {
+      out.note(
+        'warning: line 1 ends with a CR, as Windows writes it, and the CR stays in the records; --input text removes it, --input binary ' +
+          'keeps it without this warning',
+      );
+    }
+    const timestamp = Number(record?.timestamp ?? 0);
+    if (hasSeenSeconds || !looksLikeSeconds(timestamp)) return;
+    hasSeenSeconds = true;
+    out.note(
+      `warning: line ${input.lines}: timestamp ${timestamp} looks like seconds, but timestamps are in milliseconds: it ` +
+        `is stored as ${isoTime(timestamp)}, and retention may delete the record at once; for ` +
+        `${isoTime(timestamp * 1000)}, write ${timestamp * 1000}`,
+    );
   };
 }
 
@@ -257,7 +329,7 @@ interface Sink {
 }
 
 /** Sends every line of `input`, as fast as the sink accepts them. */
-async function sendLines(input: Readable, splitter: LineSplitter, sink: Sink): Promise<void> {
+async function sendLines(input: Readable, splitter: InputLines, sink: Sink): Promise<void> {
   for await (const chunk of input) {
     for (const line of splitter.push(chunk)) {
       if (!sink.send(line)) await sink.drained();
@@ -269,7 +341,7 @@ async function sendLines(input: Readable, splitter: LineSplitter, sink: Sink): P
 }
 
 /** Adds the line number to the error when a record is rejected. */
-function enqueue(producer: Producer, record: InputRecord, { lines }: LineSplitter): boolean {
+function enqueue(producer: Producer, record: InputRecord, { lines }: InputLines): boolean {
   try {
     return producer.enqueue(record);
   } catch (thrown) {
@@ -309,7 +381,7 @@ const unopened = (file: string, why: string, cause?: unknown): CommandError =>
 function readFailure(
   file: string | undefined,
   cause: Error,
-  { lines }: LineSplitter,
+  { lines }: InputLines,
   { records }: Tally,
 ): CommandError {
   const what = isStdin(file) ? 'stdin' : file;

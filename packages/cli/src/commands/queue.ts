@@ -8,7 +8,7 @@ import type { ExitCode } from '../exit-codes.ts';
 import { stateText } from '../group/group-view.ts';
 import { describeEach, showOrWatch, withWatchOptions } from '../group/overview.ts';
 import type { WatchOptions } from '../group/overview.ts';
-import { showReset, withResetOptions } from '../group/reset-command.ts';
+import { noteTarget, showReset, withResetOptions } from '../group/reset-command.ts';
 import type { ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
 import { table } from '../output.ts';
@@ -114,7 +114,7 @@ async function describeQueues(
   names: readonly string[],
 ): Promise<void> {
   const queues = await describeAll((await connect()).admin, names);
-  out.result(queues, () => queues.map((queue) => queueText(queue, out.style)).join('\n\n'));
+  out.result(queues, (shown) => shown.map((queue) => queueText(queue, out.style)).join('\n\n'));
 }
 
 async function showLag(
@@ -186,11 +186,11 @@ async function redrive(
   const { redriven, skipped, deadLetterTopic } = result;
   out.result(
     { group, ...result, dryRun },
-    () =>
+    (shown) =>
       `${dryRun ? 'would send' : 'sent'} ${plural(redriven, 'job')} back from ${deadLetterTopic}` +
       (skipped === 0
         ? ''
-        : `; skipped ${plural(skipped, 'record')} that did not come from ${group}`),
+        : `; skipped ${plural(skipped, 'record')} that did not come from ${shown.group}`),
   );
 }
 
@@ -200,7 +200,7 @@ const forEach =
     const { admin } = await connect();
     for (const group of groups) {
       await admin.queues[verb](group);
-      out.result({ group, [`${verb}d`]: true }, () => `${verb}d queue ${group}`);
+      out.result({ group, [`${verb}d`]: true }, (shown) => `${verb}d queue ${shown.group}`);
     }
   };
 
@@ -222,6 +222,7 @@ async function reset(
   { topic: topics = [], execute = false, ...target }: ResetOptions,
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
+  noteTarget(out, target, to);
   const offsets = await (await connect()).admin.queues.reset({ group, to, topics, execute });
   return showReset(out, [{ group, offsets }], execute);
 }

@@ -3,6 +3,7 @@ import { Command } from 'commander';
 import { action, withOutputOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, asError } from '../exit-codes.ts';
 import { makeSecretFile } from '../local-cluster/secret-file.ts';
+import { pathOption } from '../path-option.ts';
 
 export function secretCommand(host: Host): Command {
   const create = withOutputOptions(
@@ -19,7 +20,8 @@ export function secretCommand(host: Host): Command {
     .addCommand(create);
 }
 
-function createSecret(context: CommandContext, file: string): Promise<void> {
+function createSecret(context: CommandContext, given: string): Promise<void> {
+  const file = pathOption(given, context.host.env);
   let created: boolean;
   try {
     created = makeSecretFile(file);

@@ -5,6 +5,7 @@ import { Command } from 'commander';
 import type { DescribedCluster, ListedTopic } from '@relevo/client';
 import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/server/config/client-protocols';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
+import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { answering, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
@@ -70,7 +71,7 @@ export function startCommand(host: Host): Command {
 async function start(context: CommandContext, options: StartOptions): Promise<ExitCode> {
   const startedMs = performance.now();
   const cluster = planLayout({
-    directory: options.data,
+    directory: pathOption(options.data, context.host.env),
     brokers: options.brokers,
     port: options.port,
     fresh: options.fresh === true,
@@ -228,8 +229,8 @@ async function untilStopped(
       if (context.signal.aborted) return;
       const { id, configFile, logFile } = end.broker;
       context.out.note(
-        `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:\n` +
-          `  npx relevo broker --config ${configFile}`,
+        `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:`,
+        `  npx relevo broker --config ${configFile}`,
       );
     }),
   );

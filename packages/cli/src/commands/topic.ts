@@ -25,7 +25,7 @@ const REPLICATION_FACTOR_MAX = 32_767;
 /** Time limit for looking up offsets. A partition without a leader has none. */
 const OFFSETS_TIMEOUT_MS = 10_000;
 
-const setting = settingParser('retention.ms=3600000');
+const setting = settingParser('retention.ms=7d');
 
 export function topicCommand(host: Host): Command {
   const topic = new Command('topic').description(
@@ -164,8 +164,8 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     described.push(isKept ? { ...found, keptForGroups: await keptForGroups(admin, topic) } : found);
   }
   const { style } = context.out;
-  context.out.result(described, () =>
-    described
+  context.out.result(described, (shown) =>
+    shown
       .map((topic) => `${topicText(topic, style)}${keptText(topic.keptForGroups ?? [])}`)
       .join('\n\n'),
   );

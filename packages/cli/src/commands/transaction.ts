@@ -1,5 +1,6 @@
 /** `relevo transaction`: shows transactions and producers, and aborts transactions that block readers (KIP-664). */
 import { Command, Option } from 'commander';
+import { printable } from '@relevo/base/printable';
 import { TRANSACTION_STATES } from '@relevo/client/transactions/transaction-admin';
 import type { DescribedTransaction, TransactionState } from '@relevo/client';
 import {
@@ -9,8 +10,8 @@ import {
   type CommandContext,
   type Host,
 } from '../context.ts';
-import { parseDuration } from '../duration.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { durationOption } from '../quantity-options.ts';
 import {
   hangingText,
   producersTable,
@@ -78,7 +79,7 @@ const olderThanOption = (): Option =>
   );
 
 const minOpenMsOf = (olderThan: string | undefined): number | undefined =>
-  olderThan === undefined ? undefined : parseDuration(olderThan, '--older-than');
+  olderThan === undefined ? undefined : durationOption(olderThan, '--older-than');
 
 const listOf = <Item>(item: Item | undefined): Item[] => (item === undefined ? [] : [item]);
 
@@ -113,7 +114,7 @@ async function describe({ connect, out }: CommandContext, ids: readonly string[]
   const { admin } = await connect();
   const found: DescribedTransaction[] = [];
   for (const id of ids) found.push(await admin.transactions.describe(id));
-  out.result(found, () => found.map((each) => transactionText(each, Date.now())).join('\n\n'));
+  out.result(found, (shown) => shown.map((each) => transactionText(each, Date.now())).join('\n\n'));
 }
 
 async function abort(
@@ -123,7 +124,10 @@ async function abort(
 ): Promise<void> {
   if (id !== undefined && (topic ?? partition ?? startOffset) === undefined) {
     const { admin } = await connect();
-    out.result(await admin.transactions.abort(id), () => `aborted the transaction of "${id}"`);
+    out.result(
+      await admin.transactions.abort(id),
+      () => `aborted the transaction of "${printable(id)}"`,
+    );
     return;
   }
   if (

@@ -1,12 +1,12 @@
 /** `relevo verify receipt`: checks receipts against the logs of all replicas. */
 import { addAbortSignal } from 'node:stream';
 import { Command } from 'commander';
+import { printable } from '@relevo/base/printable';
 import type { ReceiptCheck, ReceiptVerdict } from '@relevo/client';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { LineSplitter } from '../lines.ts';
-import { printable } from '../output.ts';
+import { InputLines } from '../input-lines.ts';
 import { count, plural } from '../units.ts';
 
 /** Receipts from stdin that are verified at a time. */
@@ -72,7 +72,7 @@ async function verifyReceipts(
       if (code > worst) worst = code;
       totals.set(verdict, (totals.get(verdict) ?? 0) + 1);
       if (code === EXIT.ok && options.quiet === true) continue;
-      text += `${out.json ? JSON.stringify(check) : checkText(check)}\n`;
+      text += `${out.json ? printable(JSON.stringify(check)) : checkText(check)}\n`;
     }
     total += tokens.length;
     await out.bytes(utf8Encode(text));
@@ -88,7 +88,7 @@ async function verifyReceipts(
 async function* tokensFromStdin({ host, out, signal }: CommandContext): AsyncGenerator<string[]> {
   const isTyped = host.stdin.isTTY === true;
   if (isTyped) out.note('enter one token per line; Ctrl-D to finish');
-  const splitter = new LineSplitter();
+  const splitter = new InputLines('text');
   const tokens: string[] = [];
   for await (const chunk of addAbortSignal(signal, host.stdin)) {
     for (const line of splitter.push(chunk)) {
@@ -130,5 +130,5 @@ function checkText({ token, record, verdict, message, replicas }: ReceiptCheck):
   const details = replicas.map(
     ({ broker, state, message: why }) => `          broker ${broker} ${state}${why && `: ${why}`}`,
   );
-  return [`${head}: ${message}`, ...details].map(printable).join('\n');
+  return [`${head}: ${message}`, ...details].map((line) => printable(line)).join('\n');
 }

@@ -6,7 +6,8 @@
 
 /**
  * Bash splits words at "=" and ":", so `--bootstrap localhost:9093` arrives in pieces. They are joined, and
- * what is before the last piece is removed from the suggestions. Works from bash 3.2 on.
+ * what is before the last piece is removed from the suggestions. Bash inserts them as they are, so they are quoted.
+ * Works from bash 3.2 on.
  */
 const BASH = `# Completion of relevo for bash. Load it now: source <(relevo completion bash)
 # Always: relevo completion bash > ~/.local/share/bash-completion/completions/relevo
@@ -30,7 +31,8 @@ _relevo() {
       compopt -o default 2>/dev/null
       return
     fi
-    COMPREPLY+=("\${value#"$before"}")
+    printf -v value %q "\${value#"$before"}"
+    COMPREPLY+=("$value")
   done < <("\${COMP_WORDS[0]}" __complete "\${typed[@]}" 2>/dev/null)
 }
 complete -F _relevo relevo

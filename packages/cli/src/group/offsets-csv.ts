@@ -3,7 +3,17 @@
  *
  *     orders,0,1200            one group
  *     billing,orders,0,1200    several groups
+ *     "'=1+1","orders","0","7" the group =1+1
+ *
+ * An apostrophe keeps spreadsheets from running a name as a formula. Names may begin with one too, so it only counts as
+ * an escape in a row whose numbers are quoted, which neither Kafka nor earlier versions write.
+ *
+ * Files from spreadsheets are read too: with semicolons or tabs, empty rows, and a header with titles above it.
  */
+import { CsvError, parse } from 'csv-parse/sync';
+import { stringify } from 'csv-stringify/sync';
+import { printable } from '@relevo/base/printable';
+import { AmbiguityError, parseNumber } from '@relevo/base/quantities';
 import type { ExactOffset } from '@relevo/client';
 import { CommandError } from '../exit-codes.ts';
 
@@ -12,35 +22,134 @@ export interface GroupOffset extends ExactOffset {
   readonly group: string | undefined;
 }
 
-export const csvLine = (fields: readonly (string | number)[]): string =>
-  fields.map((field) => quoted(String(field))).join(',');
+const FORMULA = /^'*(?:\s*[=+\-@＝＋－＠]|[\t\r])/;
+const DELIMITERS = [',', ';', '\t', '|'];
 
-const quoted = (text: string): string =>
-  /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+export function csvLine(fields: readonly (string | number)[]): string {
+  const texts = fields.map(String);
+  return stringify([texts.map((text) => (FORMULA.test(text) ? `'${text}` : text))], {
+    eof: false,
+    quoted: texts.some((text) => FORMULA.test(text)),
+    quoted_match: /[\s;|]/,
+  });
+}
+
+interface Row {
+  /** Without the empty ones at the end. */
+  readonly cells: readonly string[];
+  readonly line: number;
+  readonly text: string;
+}
 
 /** Throws a CommandError that names the line. */
 export function parseOffsets(text: string): readonly GroupOffset[] {
-  const found: GroupOffset[] = [];
-  for (const [at, line] of text.split(/\r?\n/).entries()) {
-    if (line.trim() === '') continue;
-    const fields = fieldsOf(line);
-    const [offset = '', partition = '', topic = '', group] = fields.toReversed();
-    const isValid =
-      (fields.length === 3 || fields.length === 4) &&
-      topic !== '' &&
-      group !== '' &&
-      [partition, offset].every((number) => /^\d{1,15}$/.test(number));
-    if (!isValid) {
-      throw new CommandError(
-        `line ${at + 1} is not TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET: ${line.slice(0, 100)}`,
-      );
+  const rows = rowsOf(text);
+  const headerAt = rows.findIndex(({ cells }) => cells.length >= 3);
+  const columns = columnsOf(rows[headerAt]);
+  const found = new Map<string, GroupOffset>();
+  for (const row of columns === undefined ? rows : rows.slice(headerAt + 1)) {
+    const offset = offsetIn(row, columns?.map((at) => row.cells[at] ?? '') ?? row.cells);
+    if (offset === undefined) continue;
+    const place = JSON.stringify([offset.group, offset.topic, offset.partition]);
+    if ((found.get(place) ?? offset).offset !== offset.offset) {
+      throw refusal(row, 'gives a second offset for its partition; remove one');
     }
-    found.push({ group, topic, partition: Number(partition), offset: Number(offset) });
+    found.set(place, offset);
   }
-  return found;
+  return [...found.values()];
 }
 
-const fieldsOf = (line: string): readonly string[] =>
-  [...line.matchAll(/(?:^|,)(?:"((?:[^"]|"")*)"|([^,]*))/g)].map(
-    ([, inQuotes, plain = '']) => inQuotes?.replaceAll('""', '"') ?? plain.trim(),
-  );
+/** Split at the delimiter that gives the most rows with enough cells. */
+function rowsOf(text: string): readonly Row[] {
+  let best: readonly Row[] | undefined;
+  let failure: CsvError | undefined;
+  const fitting = (rows: readonly Row[]): number =>
+    rows.filter(({ cells }) => cells.length >= 3).length;
+  for (const delimiter of DELIMITERS) {
+    try {
+      const rows = rowsWith(text, delimiter);
+      if (best === undefined || fitting(rows) > fitting(best)) best = rows;
+      if (fitting(rows) === rows.length) break;
+    } catch (thrown) {
+      if (!(thrown instanceof CsvError)) throw thrown;
+      failure ??= thrown;
+    }
+  }
+  if (best !== undefined && (failure === undefined || fitting(best) > 0)) return best;
+  throw new CommandError(`the file is not valid CSV: ${printable(failure?.message ?? '')}`);
+}
+
+function rowsWith(text: string, delimiter: string): readonly Row[] {
+  const parsed = parse(text, {
+    ...{ delimiter, record_delimiter: ['\r\n', '\n', '\r'], info: true, raw: true },
+    ...{ trim: true, relax_quotes: true, relax_column_count: true },
+  }) as unknown as readonly { record: string[]; raw: string; info: { lines: number } }[];
+  return parsed
+    .map(({ record, raw, info }) => ({
+      cells: record.slice(0, record.findLastIndex((cell) => cell !== '') + 1),
+      line: info.lines,
+      text: raw.trim(),
+    }))
+    .filter(({ cells }) => cells.length > 0);
+}
+
+/** Where a header has group (if at all), topic, partition and offset. Undefined: the row is not a header. */
+function columnsOf(row: Row | undefined): readonly number[] | undefined {
+  const names = row?.cells.map((cell) => cell.toLowerCase().replaceAll(/[^a-z]/g, '')) ?? [];
+  const [group = -1, ...others] = [
+    /^(?:consumer)?group(?:id|name)?$/,
+    /^topic(?:name)?$/,
+    /^partition(?:id)?$/,
+    /^(?:new|current|committed)?offset$/,
+  ].map((pattern) => {
+    const matching = names.filter((name) => pattern.test(name));
+    if (row !== undefined && matching.length > 1 && names.includes('partition')) {
+      throw refusal(row, `has the columns ${matching.join(' and ')}; remove one`);
+    }
+    return names.indexOf(matching[0] ?? '?');
+  });
+  if (others.includes(-1)) return undefined;
+  return group < 0 ? others : [group, ...others];
+}
+
+/** Undefined: the row is a comment. */
+function offsetIn(row: Row, fields: readonly string[]): GroupOffset | undefined {
+  const [last = '', before = '', topic = '', group] = fields.toReversed();
+  const [partition, offset] = [before, last].map((text) => wholeNumber(row, text));
+  if (
+    fields.length > 4 ||
+    !topic ||
+    group === '' ||
+    partition === undefined ||
+    offset === undefined
+  ) {
+    if (/^(?:#|sep=)/.test(row.text) && row.cells.length < 3) return undefined;
+    throw refusal(row, 'is not TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET');
+  }
+  const isEscaped =
+    row.text.endsWith('"') && group?.startsWith("'") === true && FORMULA.test(group);
+  // No topic has an apostrophe in its name.
+  return {
+    group: isEscaped ? group.slice(1) : group,
+    topic: topic.replace(/^'-/, '-'),
+    partition,
+    offset,
+  };
+}
+
+function wholeNumber(row: Row, text: string): number | undefined {
+  const [, decimals = '', exponent] = /^\d+(?:[.,](\d+))?e\+?(\d+)$/i.exec(text) ?? [];
+  if (Number(exponent) > decimals.length) {
+    throw refusal(row, `has ${text}, which a spreadsheet may have rounded; write all digits`);
+  }
+  try {
+    const number = parseNumber(text) ?? NaN;
+    return Number.isSafeInteger(number) && number >= 0 ? number : undefined;
+  } catch (thrown) {
+    if (!(thrown instanceof AmbiguityError)) throw thrown;
+    throw refusal(row, `cannot be used (${thrown.message})`);
+  }
+}
+
+const refusal = ({ line, text }: Row, why: string): CommandError =>
+  new CommandError(`line ${line} ${why}: ${printable(text.slice(0, 100))}`);

@@ -2,9 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
-import { integerBetween } from '../context.ts';
+import { printable } from '@relevo/base/printable';
 import type { CommandContext } from '../context.ts';
 import { liveDisplay } from '../live-display.ts';
+import { quantityBetween } from '../quantity-options.ts';
 
 const WATCH_EVERY_MS = 1000;
 /** Groups described at the same time. */
@@ -21,7 +22,7 @@ export const withWatchOptions = (command: Command): Command =>
     .option(
       '--every <ms>',
       'time between refreshes',
-      integerBetween(100, 3_600_000),
+      quantityBetween(100, 3_600_000, 'ms'),
       WATCH_EVERY_MS,
     );
 
@@ -39,7 +40,7 @@ export async function showOrWatch(
   while (!context.signal.aborted && out.open) {
     // Keep watching while coordinators move.
     const text = await look().catch((thrown: unknown) =>
-      out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown),
+      out.json ? JSON.stringify({ error: messageOf(thrown) }) : printable(messageOf(thrown)),
     );
     show(text);
     await delay(every, undefined, { signal: context.signal }).catch(() => undefined);

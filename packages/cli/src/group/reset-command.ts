@@ -1,9 +1,10 @@
 /** Options and output of `group reset-offsets` and `queue reset`. */
 import { Option, type Command } from 'commander';
-import type { ResetOffset, TopicPartitions } from '@relevo/client';
+import type { ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
 import { integerBetween } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
 import { table, type Output } from '../output.ts';
+import { noteMoment } from '../time.ts';
 import { topicPartitions, type Target } from './reset-options.ts';
 
 const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
@@ -39,6 +40,13 @@ export const topicOption = (): Option =>
     ...(earlier ?? []),
     topicPartitions(text),
   ]);
+
+export const noteTarget = (
+  out: Output,
+  { to, byDuration }: Target,
+  position: ResetPosition,
+): void =>
+  noteMoment(out, to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`, position);
 
 export interface Reset {
   readonly group: string;

@@ -1,8 +1,8 @@
 /** Where `group reset-offsets` moves the offsets, and which. */
 import type { ResetPosition, TopicPartitions } from '@relevo/client';
-import { parseDuration } from '../duration.ts';
 import { usageError } from '../exit-codes.ts';
 import { parsePosition } from '../position.ts';
+import { durationOption } from '../quantity-options.ts';
 
 export interface Target {
   readonly to?: string;
@@ -21,7 +21,7 @@ export function resetPosition({ to, shiftBy, byDuration }: Target, nowMs: number
   }
   if (shiftBy !== undefined) return { shiftBy };
   if (byDuration !== undefined)
-    return { timestamp: nowMs - parseDuration(byDuration, '--by-duration') };
+    return { timestamp: nowMs - durationOption(byDuration, '--by-duration') };
   return parsePosition(to ?? '', nowMs, '--to');
 }
 

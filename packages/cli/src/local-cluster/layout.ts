@@ -23,6 +23,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { savedText } from '@relevo/base/saved-text';
 import { CLIENT_PROTOCOLS } from '@relevo/server/config/client-protocols';
 import type { ClientProtocol } from '@relevo/server/config/client-protocols';
 import { readConfig } from '@relevo/server/config/config-file';
@@ -222,7 +223,7 @@ function foundDescription(directory: string, options: LayoutOptions): Descriptio
 
 function readDescription(path: string): Description {
   try {
-    const read: unknown = JSON.parse(readFileSync(path, 'utf8'));
+    const read: unknown = JSON.parse(savedText(readFileSync(path)));
     if (isDescription(read)) return read;
   } catch {
     // Reported below, like valid JSON with the wrong content.

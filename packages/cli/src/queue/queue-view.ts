@@ -1,6 +1,7 @@
 /** Queues and jobs as text and as JSON. */
+import { printable } from '@relevo/base/printable';
 import type { DescribedQueue, DescribedQueueSetting, JobStatus, PeekedJob } from '@relevo/client';
-import { printable, table } from '../output.ts';
+import { table } from '../output.ts';
 import { bytesJson } from '../record-json.ts';
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
@@ -52,11 +53,7 @@ export function queueText(queue: DescribedQueue, style: Style): string {
     `queue ${style.bold(group)}: ${plural(workers.length, 'worker')}${isPaused ? ', paused' : ''}`,
   ];
   if (workers.length > 0) {
-    const rows = workers.map(({ memberId, host, topics }) => [
-      printable(memberId),
-      host,
-      topics.join(','),
-    ]);
+    const rows = workers.map(({ memberId, host, topics }) => [memberId, host, topics.join(',')]);
     parts.push(table(['worker', 'host', 'topics'], rows, style));
   }
   if (partitions.length > 0) {
@@ -150,5 +147,5 @@ const stateText = ({ state, deliverAtMs }: JobStatus): string =>
 function cell(data: Buffer | string | null | undefined): string | undefined {
   if (data === null || data === undefined) return undefined;
   const text = data.toString();
-  return printable(text.length > CELL_LENGTH_MAX ? `${text.slice(0, CELL_LENGTH_MAX)}…` : text);
+  return text.length > CELL_LENGTH_MAX ? `${text.slice(0, CELL_LENGTH_MAX)}…` : text;
 }

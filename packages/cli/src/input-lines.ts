@@ -1,0 +1,127 @@
+/**
+ * The lines of a file or of stdin, as UTF-8 if they are text. Binary input must stay byte for byte, so the first line
+ * decides what the input is:
+ *
+ *     text      it is text, and begins with a byte order mark or text is `expected`. Marks are removed, UTF-16
+ *               becomes UTF-8, and if the first line ends with CRLF, lines of text lose their CR. Without any LF,
+ *               CR ends the lines.
+ *     binary    anything else. Only the LF is removed.
+ */
+import { concatBytes, utf8Encode } from '@relevo/base/bytes';
+import { markedEncoding, plainText, unmarkedUtf16, type Encoding } from '@relevo/base/saved-text';
+import { CommandError } from './exit-codes.ts';
+import { LineSplitter } from './lines.ts';
+
+const LF = 10;
+const CR = 13;
+const MARK_BYTES = 3;
+/** The encoding is decided by this much, if the first line is longer. */
+const HEAD_BYTES_MAX = 64 * 1024;
+
+export type Expected = 'text' | 'binary' | 'either';
+
+export class InputLines {
+  readonly #expected: Expected;
+  readonly #splitter = new LineSplitter();
+  /** What has arrived, until the encoding is known. */
+  #head: Uint8Array | undefined = new Uint8Array(0);
+  #utf16: InstanceType<typeof TextDecoder> | undefined;
+  #isText = false;
+  #isCrlf = false;
+  /** Lines end with CR alone, as in files of old Mac programs. */
+  #isCrOnly = false;
+
+  constructor(expected: Expected) {
+    this.#expected = expected;
+    if (expected === 'binary') this.#head = undefined;
+  }
+
+  /** Lines returned so far. */
+  get lines(): number {
+    return this.#splitter.lines;
+  }
+
+  /** Whether lines keep a CR that probably belongs to a Windows line end. */
+  get keepsCr(): boolean {
+    return this.#isCrlf && !this.#isText;
+  }
+
+  *push(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
+    for (const line of this.#splitter.push(this.#utf8(chunk, false))) yield this.#cleaned(line);
+  }
+
+  *end(): Generator<Uint8Array, void, undefined> {
+    const rest = this.#utf8(new Uint8Array(0), true);
+    for (const line of this.#splitter.push(rest)) yield this.#cleaned(line);
+    for (const line of this.#splitter.end()) yield this.#cleaned(line);
+  }
+
+  #utf8(chunk: Uint8Array, isLast: boolean): Uint8Array {
+    let bytes = chunk;
+    if (this.#head !== undefined) {
+      bytes = this.#head = concatBytes([this.#head, chunk]);
+      const line = firstLine(bytes, isLast, this.#expected);
+      if (line === undefined) return new Uint8Array(0);
+      this.#head = undefined;
+      const encoding = this.#encodingOf(line);
+      this.#isText = encoding !== undefined;
+      const text = encoding && plainText(line, encoding, { stream: !isLast });
+      this.#isCrOnly = text !== undefined && text.includes('\r') && !text.includes('\n');
+      if (encoding !== undefined && encoding !== 'utf-8') {
+        this.#utf16 = new TextDecoder(encoding, { fatal: true });
+      }
+    }
+    try {
+      if (this.#utf16) bytes = utf8Encode(this.#utf16.decode(bytes, { stream: !isLast }));
+      return this.#isCrOnly ? bytes.map((byte) => (byte === CR ? LF : byte)) : bytes;
+    } catch (cause) {
+      throw new CommandError(
+        `the input begins as UTF-16, but is not after line ${this.lines}; save it as UTF-8`,
+        undefined,
+        { cause },
+      );
+    }
+  }
+
+  /** Undefined: binary. */
+  #encodingOf(line: Uint8Array): Encoding | undefined {
+    const marked = markedEncoding(line);
+    if (marked === undefined) {
+      return this.#expected === 'text' ? (unmarkedUtf16(line) ?? 'utf-8') : undefined;
+    }
+    // Nearly any pair of bytes is a character in UTF-16, but text has some ASCII, if only its line end.
+    const text = plainText(line, marked, { stream: line.length === HEAD_BYTES_MAX });
+    return text !== undefined && (marked === 'utf-8' || /[\t-~]/.test(text)) ? marked : undefined;
+  }
+
+  #cleaned(line: Uint8Array): Uint8Array {
+    if (this.lines === 1 && this.#expected !== 'binary') this.#isCrlf = endsWithCr(line);
+    if (!this.#isText) return line;
+    const text = this.#isCrlf && endsWithCr(line) ? line.subarray(0, -1) : line;
+    // Files that were joined have a mark each.
+    return markedEncoding(text) === 'utf-8' && isText(text) ? text.subarray(MARK_BYTES) : text;
+  }
+}
+
+const isText = (line: Uint8Array): boolean => plainText(line, 'utf-8') !== undefined;
+const endsWithCr = (line: Uint8Array): boolean => line.at(-1) === CR && isText(line);
+
+/** With its line end. Undefined: more bytes are needed. */
+function firstLine(head: Uint8Array, isLast: boolean, expected: Expected): Uint8Array | undefined {
+  const marked = markedEncoding(head);
+  const isLittleEndian =
+    marked === 'utf-16le' || (expected === 'text' && head[1] === 0 && head[3] === 0);
+  const lf = head.indexOf(LF);
+  const end = isLittleEndian || marked === 'utf-16be' ? utf16LineEnd(head, isLittleEndian) : lf + 1;
+  if (end > 0) return head.subarray(0, end);
+  if (isLast) return head;
+  return head.length < HEAD_BYTES_MAX ? undefined : head.subarray(0, HEAD_BYTES_MAX);
+}
+
+function utf16LineEnd(head: Uint8Array, isLittleEndian: boolean): number {
+  const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
+  for (let at = 0; at + 2 <= head.length; at += 2) {
+    if (view.getUint16(at, isLittleEndian) === LF) return at + 2;
+  }
+  return 0;
+}
