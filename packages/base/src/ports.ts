@@ -80,6 +80,9 @@ export class DiskError extends Error {
 export interface DiskFile {
   readonly path: string;
   size(): number;
+  /** When it was last written to, in ms since 1970. Missing if the file has no such time. */
+  modifiedMs?(): number;
+  setModifiedMs?(wallMs: number): void;
   /** Writes all `bytes` at `position`, or throws a DiskError. */
   write(bytes: Uint8Array, position: number): void;
   /**

@@ -45,6 +45,8 @@ export class CompactedFile {
   #unsyncedBytes = 0;
   #syncing: Promise<void> = Promise.resolve();
   #firstTimestamp: number | undefined;
+  /** Set by `backdate`. */
+  writtenMs: number | undefined;
   /** How much larger batches may become: new timestamps may need more bytes. */
   #room: number;
   /** Batches behind one that is being compressed. */
@@ -122,6 +124,13 @@ export class CompactedFile {
     const bytes = this.#buffer.subarray(0, this.#buffered);
     if (bytes.length > 0) this.#file.write(bytes, this.#sizeBytes - this.#buffered);
     this.#buffered = 0;
+  }
+
+  /** Call it after the last batch: records without timestamps must not become younger. */
+  backdate(writtenMs: number): void {
+    this.#flush();
+    this.writtenMs = writtenMs;
+    this.#file.setModifiedMs?.(writtenMs);
   }
 
   /** Makes everything durable. Rejects with a DiskError. */

@@ -262,6 +262,7 @@ export class CompactionPass {
             records = 0;
             yield NOTHING;
           }
+          stored.release();
           yield { bytesRead: stored.pieceBytes, bytesWritten: 0 };
         }
       } finally {
@@ -290,6 +291,10 @@ export class CompactionPass {
     });
     try {
       for (const segment of group) yield* this.#copy(segment, rules, file);
+      if (file.indexes.latest === undefined) {
+        if (group.some(({ isRemoved }) => isRemoved)) throw new Interruption();
+        file.backdate(Math.max(...group.map((segment) => segment.writtenMs(rules.nowMs))));
+      }
       await file.sync();
       await this.#host.gapsFile.allow(this.#removed);
       this.#assertCurrent();
@@ -356,6 +361,7 @@ export class CompactionPass {
           records = 0;
           yield NOTHING;
         }
+        stored.release();
         await file.settle();
         await file.syncSome();
         yield { bytesRead: stored.pieceBytes, bytesWritten: file.sizeBytes - before };

@@ -22,7 +22,7 @@ export interface Dirt {
   readonly dirtyBytes: number;
   /** From 0 to 1. */
   readonly dirtyShare: number;
-  /** The latest timestamp of the first new batch; undefined if nothing is new. */
+  /** The time of the first new batch; undefined if nothing is new. */
   readonly oldestMs: number | undefined;
   /** The oldest new records have waited for `max.compaction.lag.ms`. */
   readonly isOverdue: boolean;
@@ -57,7 +57,7 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
       continue;
     }
     if (isTooYoung(segment, config, nowMs)) break;
-    oldestMs ??= segment.beginsMs();
+    oldestMs ??= segment.beginsMs(nowMs);
     dirtyBytes += segment.sizeBytes;
     upTo = segment.nextOffset;
   }
@@ -82,7 +82,7 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
 
 function isTooYoung(segment: Segment, { minCompactionLagMs }: LogConfig, nowMs: number): boolean {
   if (minCompactionLagMs === 0) return false;
-  return (segment.latest?.timestamp ?? 0) > nowMs - minCompactionLagMs;
+  return segment.endsMs(nowMs) > nowMs - minCompactionLagMs;
 }
 
 /** Small neighbouring segments become one. */

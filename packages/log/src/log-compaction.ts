@@ -81,9 +81,9 @@ export class LogCompaction {
   rollIfOld(nowMs: number): void {
     const { active } = this.#host.segments;
     const { maxCompactionLagMs } = this.#host.config();
-    const { firstTimestamp } = active;
-    if (active.sizeBytes === 0 || firstTimestamp === undefined) return;
-    if (nowMs - firstTimestamp < maxCompactionLagMs) return;
+    if (active.sizeBytes === 0) return;
+    const beginsMs = this.#host.health.reading(() => active.beginsMs(nowMs));
+    if (nowMs - beginsMs < maxCompactionLagMs) return;
     this.#host.roll();
     // Compaction waits until the new segment is synced, and no append may follow. If the sync
     // fails, the log goes offline and reports it.

@@ -412,7 +412,7 @@ export class PartitionLog {
     const header = prepareBatch(batch, place, nowMs, this.#config, this.#deps.crc32c);
     const repeat = this.#producers.check(header);
     if (repeat !== undefined) return duplicateOf(repeat);
-    this.#append(batch, [header]);
+    this.#append(batch, [header], nowMs);
     return appended(header.baseOffset, header.nextOffset, batch.length);
   }
 
@@ -420,11 +420,11 @@ export class PartitionLog {
    * Appends complete batches from the leader. They must continue the log and have valid CRCs. Their
    * epochs must not decrease or exceed the leader's. Throws a LogError: `notNext`, `oldLeaderEpoch`
    * or `badBatch` if nothing was appended; `diskFull`, where `logEndOffset` shows how much was
-   * appended; `offline`. The time is not used.
+   * appended; `offline`.
    */
   appendAsFollower(
     batches: Uint8Array,
-    _nowMs: number,
+    nowMs: number,
     leaderEpoch: LeaderEpoch = EPOCH_MAX,
   ): Appended {
     this.#health.assertOnline();
@@ -435,7 +435,8 @@ export class PartitionLog {
     const { segmentBytes } = this.#config;
     const fits = (bytes: number, lastOffset: Offset): boolean =>
       this.#segments.active.hasRoomFor(bytes, lastOffset, segmentBytes);
-    for (const run of segmentRuns(batches, headers, fits)) this.#append(run.bytes, run.headers);
+    for (const run of segmentRuns(batches, headers, fits))
+      this.#append(run.bytes, run.headers, nowMs);
     return appended(baseOffset, this.#endOffset, batches.length);
   }
 
@@ -446,14 +447,14 @@ export class PartitionLog {
   }
 
   /** Writes batches that fit into one segment, and updates epochs and producer state. */
-  #append(bytes: Uint8Array, headers: readonly BatchHeader[]): void {
+  #append(bytes: Uint8Array, headers: readonly BatchHeader[], nowMs: number): void {
     const first = defined(headers[0], 'the first batch');
     const last = defined(headers.at(-1), 'the last batch');
     assert(first.baseOffset >= this.#endOffset, 'offsets rise (L1)', {
       baseOffset: first.baseOffset,
       logEndOffset: this.#endOffset,
     });
-    const segment = this.#writer.write(bytes, last.lastOffset, first.maxTimestamp);
+    const segment = this.#writer.write(bytes, last.lastOffset, first.maxTimestamp, nowMs);
     let at = 0;
     for (const header of headers) {
       segment.note(header);
@@ -687,7 +688,7 @@ export class PartitionLog {
 
   /**
    * Deletes the oldest segments that exceed the retention time or size or are below the log start,
-   * but none that reaches above the high watermark. Records without timestamps do not expire.
+   * but none that reaches above the high watermark.
    * Returns the number of deleted segments.
    */
   applyRetention(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {

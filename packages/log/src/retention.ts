@@ -28,10 +28,7 @@ export interface RetentionHold {
   readonly kept: (bytes: number) => void;
 }
 
-/**
- * Whether all records of the segment exceed the retention time. Records without timestamps do not
- * expire. `next`: the segment after it.
- */
+/** Whether all records of the segment exceed the retention time. `next`: the segment after it. */
 export function isOverAge(
   segment: Segment,
   config: LogConfig,
@@ -39,16 +36,18 @@ export function isOverAge(
   next?: Segment,
 ): boolean {
   if (config.retentionMs < 0) return false;
-  return isAllBefore(segment, nowMs - config.retentionMs, next);
+  return isOlderThan(config.retentionMs, segment, nowMs, next);
 }
 
 /**
- * Whether all timestamps are before `limit`. The time index is only a hint. Before records are
+ * Whether the segment ends more than `ageMs` ago. The time index is only a hint. Before records are
  * deleted because of it, it is compared with the last batch, which usually has the latest
  * timestamp. If damage hides that batch, the timestamps of the next segment decide.
  */
-function isAllBefore(segment: Segment, limit: number, next?: Segment): boolean {
-  const isBefore = (one?: Segment): boolean => (one?.latest?.timestamp ?? Infinity) < limit;
+function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
+  const limit = nowMs - ageMs;
+  const isBefore = (one?: Segment): boolean =>
+    one !== undefined && one.sizeBytes > 0 && one.endsMs(nowMs) < limit;
   if (!isBefore(segment)) return false;
   const { offsets } = segment.indexes;
   const entry = offsets.entries - 1;
@@ -99,7 +98,7 @@ function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): numbe
   let bytes = 0;
   let count = 0;
   for (const segment of due.toReversed()) {
-    const isTooOld = isAllBefore(segment, nowMs - hold.ageMaxMs);
+    const isTooOld = isOlderThan(hold.ageMaxMs, segment, nowMs);
     if (segment.nextOffset <= from || isTooOld) break;
     if (bytes + segment.sizeBytes > hold.bytesMax) break;
     bytes += segment.sizeBytes;

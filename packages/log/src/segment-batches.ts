@@ -5,7 +5,7 @@ import type { Disk, DiskFile } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BATCH_OVERHEAD, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { recordsSection } from '@relevo/record/records';
 import type { OpenedBatch } from './compacted-batch.ts';
@@ -29,6 +29,13 @@ export interface SegmentBatchesOptions extends BatchCheck {
   readonly isOpened: (header: BatchHeader) => boolean;
 }
 
+interface Opening {
+  /** The index in the piece. */
+  readonly at: number;
+  readonly batch: Promise<OpenedBatch>;
+  readonly hold: Hold;
+}
+
 export class SegmentBatches {
   readonly #segment: Segment;
   readonly #options: SegmentBatchesOptions;
@@ -42,8 +49,8 @@ export class SegmentBatches {
   #reading: { readonly length: number; readonly bytes: Promise<Uint8Array> } | undefined;
   #piece: readonly StoredBatchView[] = [];
   #pieceBytes = 0;
-  /** Decompressed ahead. */
-  readonly #ahead: Map<number, Promise<OpenedBatch>> = new Map();
+  #opened: Opening | undefined;
+  #ahead: Opening | undefined;
 
   /** Opens the file by its name, so that readers of the log keep theirs. Throws a DiskError. */
   constructor(segment: Segment, options: SegmentBatchesOptions) {
@@ -60,6 +67,7 @@ export class SegmentBatches {
   }
 
   close(): void {
+    this.release();
     this.#file.close();
   }
 
@@ -68,43 +76,50 @@ export class SegmentBatches {
    * if the segment is damaged, and with a DiskError.
    */
   async next(): Promise<readonly StoredBatchView[]> {
-    this.#ahead.clear();
+    this.release();
     const from = this.#position;
     this.#piece = await this.#next();
     this.#pieceBytes = this.#position - from;
     return this.#piece;
   }
 
+  /** Gives the memory of the opened batches back to the broker's budget. */
+  release(): void {
+    this.#opened?.hold.end();
+    this.#ahead?.hold.end();
+    this.#opened = this.#ahead = undefined;
+  }
+
   /**
-   * The batch with this index in the last piece, decompressed. The next one is decompressed in the
-   * meantime: only one, because a small batch may become large.
+   * The batch with this index in the last piece, decompressed, until the next call. The next one is
+   * decompressed in the meantime: only one, because a small batch may become large.
    */
   open(at: number): OpenedBatch | Promise<OpenedBatch> {
     const batch = defined(this.#piece[at], 'a batch of the piece');
+    const ahead = this.#ahead?.at === at ? this.#ahead : undefined;
+    if (ahead !== undefined) this.#ahead = undefined;
+    this.release();
     if (batch.header.compression === 'none') return { ...batch, decompressed: undefined };
-    const opening = this.#ahead.get(at) ?? this.#decompress(batch);
-    this.#ahead.delete(at);
-    const next = this.#piece[at + 1];
-    if (next !== undefined && next.header.compression !== 'none') {
-      if (this.#options.isOpened(next.header)) this.#openAhead(at + 1, next);
-    }
-    return opening;
+    this.#opened = ahead ?? this.#decompress(at, batch);
+    return this.#opened.batch.then((opened) => {
+      // Not earlier: the next batch could take the memory for which this one waits.
+      const next = this.#piece[at + 1];
+      if (next !== undefined && next.header.compression !== 'none') {
+        if (this.#options.isOpened(next.header)) this.#ahead = this.#decompress(at + 1, next);
+      }
+      return opened;
+    });
   }
 
-  #openAhead(at: number, batch: StoredBatchView): void {
-    const opening = this.#decompress(batch);
-    // If nobody asks for it, its error does not matter.
-    opening.catch(() => undefined);
-    this.#ahead.set(at, opening);
-  }
-
-  async #decompress(batch: StoredBatchView): Promise<OpenedBatch> {
-    const { bytes, header } = batch;
+  #decompress(at: number, { bytes, header }: StoredBatchView): Opening {
+    const hold = new Hold();
     const section = recordsSection(bytes, 0, header);
-    const { codecs } = this.#options;
-    const { compression } = header;
-    const decompressed = await codecs.decompress(compression, section, DECOMPRESSED_BYTES_MAX);
-    return { bytes, header, decompressed };
+    const batch = this.#options.codecs
+      .decompress(header.compression, section, DECOMPRESSED_BYTES_MAX, { hold })
+      .then((decompressed) => ({ bytes, header, decompressed }));
+    // If nobody asks for it, its error does not matter.
+    batch.catch(() => undefined);
+    return { at, batch, hold };
   }
 
   async #next(): Promise<readonly StoredBatchView[]> {

@@ -4,6 +4,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
+import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { Durability } from './durability.ts';
 import type { FreeSpace } from './free-space.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
@@ -43,14 +44,14 @@ export class SegmentWriter {
    * latest one of the first batch. Throws a LogError: `diskFull` if nothing was written, or
    * `offline`.
    */
-  write(bytes: Uint8Array, lastOffset: Offset, timestamp: number): Segment {
+  write(bytes: Uint8Array, lastOffset: Offset, timestamp: number, nowMs: number): Segment {
     const { space, files, segments } = this.#host;
     if (space?.take(bytes.length) === false) throw this.#full(space.shortage);
     files.prepare(bytes.length);
-    this.#rollIfNeeded(bytes.length, lastOffset, timestamp);
+    this.#rollIfNeeded(bytes.length, lastOffset, timestamp, nowMs);
     const segment = segments.active;
     try {
-      segment.write(bytes);
+      segment.write(bytes, nowMs);
     } catch (error) {
       throw this.#writeFailed(segment, bytes.length, error);
     }
@@ -79,17 +80,21 @@ export class SegmentWriter {
     if (segments.all.length === 2) this.#host.hasSecond();
   }
 
-  #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number): void {
+  #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number, nowMs: number): void {
     const { segments, files, durability } = this.#host;
     const segment = segments.active;
     if (segment.sizeBytes === 0 && lastOffset - segment.baseOffset < 2 ** 31) return;
     const { segmentBytes, segmentMs } = this.#host.config();
     const fits = segment.hasRoomFor(bytes, lastOffset, segmentBytes);
-    const inTime = timestamp - (segment.firstTimestamp ?? timestamp) <= segmentMs;
+    const first = segment.firstTimestamp ?? timestamp;
+    const ageMs =
+      first > NO_TIMESTAMP
+        ? timestamp - first
+        : nowMs - this.#host.health.reading(() => segment.beginsMs(nowMs));
     // Not a problem in the journal: its entries are checked in order, so old data cannot be
     // mistaken for new.
     const mayGrow = files.isYoung || !durability.isTruncationPending(segment);
-    if (!fits || !inTime || !mayGrow) this.roll();
+    if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
   }
 
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {

@@ -5,6 +5,7 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
+import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -69,6 +70,9 @@ export class Segment {
   #sizeBytes = 0;
   #nextOffset: Offset;
   #firstTimestamp: number | undefined;
+  /** The times of the first and the last write, which stand in for missing timestamps. */
+  #firstWriteMs: number | undefined;
+  #lastWriteMs: number | undefined;
   #state: 'active' | 'sealed' | 'removed' = 'active';
   /** The indexes in memory are newer than their files. */
   #indexesChanged = false;
@@ -119,10 +123,21 @@ export class Segment {
     return this.#firstTimestamp;
   }
 
-  /** The latest timestamp of the first batch. Reads it if necessary. */
-  beginsMs(): number | undefined {
+  /** The latest timestamp of the first batch, or when it was written. Reads it if necessary. */
+  beginsMs(nowMs: number): number {
     if (this.#firstTimestamp === undefined) runNow(this.#readFirstTimestamp(this.#sizeBytes));
-    return this.#firstTimestamp;
+    const timestamp = this.#firstTimestamp ?? NO_TIMESTAMP;
+    return timestamp > NO_TIMESTAMP ? timestamp : (this.#firstWriteMs ??= this.writtenMs(nowMs));
+  }
+
+  /** The latest timestamp. As in Kafka, the time of the last write if there is none from 1970 on. */
+  endsMs(nowMs: number): number {
+    return this.latest?.timestamp ?? this.writtenMs(nowMs);
+  }
+
+  /** The time of the last write. After a restart only the file knows it. */
+  writtenMs(nowMs: number): number {
+    return (this.#lastWriteMs ??= this.file().modifiedMs?.() ?? nowMs);
   }
 
   path(suffix: string): string {
@@ -244,6 +259,7 @@ export class Segment {
     this.#sizeBytes = file.sizeBytes;
     this.#nextOffset = nextOffset;
     this.#firstTimestamp = file.firstTimestamp;
+    this.#lastWriteMs = file.writtenMs;
     this.#indexes = file.indexes;
     this.#indexesChanged = true;
   }
@@ -275,12 +291,14 @@ export class Segment {
   }
 
   /** Writes complete batches at the end. Then call `note` for each of them. */
-  write(bytes: Uint8Array): void {
+  write(bytes: Uint8Array, nowMs: number): void {
     assert(this.#state === 'active', 'only the active segment is written to', {
       base: this.baseOffset,
     });
     this.#pinned = true;
     this.file().write(bytes, this.#sizeBytes);
+    if (this.#sizeBytes === 0) this.#firstWriteMs = nowMs;
+    this.#lastWriteMs = nowMs;
   }
 
   note(batch: BatchFacts): void {

@@ -3,8 +3,7 @@ import { BATCH_OVERHEAD, LOG_OVERHEAD, readBatchHeader } from '@relevo/record/ba
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { decodeRecords, decompressRecords } from '@relevo/record/records';
-import type { RecordView } from '@relevo/record/records';
+import { RecordCursor, openRecords } from '@relevo/record/records';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { ReadFault } from './read-plan.ts';
 import type { BatchPlace } from './segment-indexes.ts';
@@ -77,8 +76,8 @@ export async function latestTimestampIn(
     const batch = bytes.subarray(at, at + header.sizeInBytes);
     const records = await recordsOf(batch, header, deps.codecs);
     let first = records === undefined ? header.maxTimestamp : -1;
-    for (const { offset, timestamp } of records ?? []) {
-      if (offset >= from && timestamp > first) first = timestamp;
+    while (records?.next() === true) {
+      if (records.offset >= from) first = Math.max(first, records.timestamp);
     }
     const rest = { from: header.nextOffset, to };
     return Math.max(first, await latestOfBatches(segment, rest, deps));
@@ -183,8 +182,11 @@ async function firstIn(
   if (records === undefined) {
     return { offset: Math.max(baseOffset, from) as Offset, timestamp: maxTimestamp, leaderEpoch };
   }
-  const found = records.find(({ timestamp, offset }) => timestamp >= timestampMs && offset >= from);
-  return found && { offset: found.offset, timestamp: found.timestamp, leaderEpoch };
+  while (records.next()) {
+    const { offset, timestamp } = records;
+    if (timestamp >= timestampMs && offset >= from) return { offset, timestamp, leaderEpoch };
+  }
+  return undefined;
 }
 
 /** Undefined if the header says enough, or if there is no codec. */
@@ -192,11 +194,11 @@ async function recordsOf(
   batch: Uint8Array,
   header: BatchHeader,
   codecs: Decompressor | undefined,
-): Promise<readonly RecordView[] | undefined> {
+): Promise<RecordCursor | undefined> {
   const { recordCount, lastOffsetDelta, timestampType, compression } = header;
-  if (recordCount === 0) return [];
+  if (recordCount === 0) return new RecordCursor(batch, 0, header, new Uint8Array(0));
   if (timestampType === 'logAppendTime' && recordCount > lastOffsetDelta) return undefined;
-  if (compression === 'none') return decodeRecords(batch, 0, header);
+  if (compression === 'none') return new RecordCursor(batch, 0, header);
   if (codecs === undefined) return undefined;
-  return decompressRecords(batch, 0, codecs, DECOMPRESSED_BYTES_MAX);
+  return openRecords(batch, 0, codecs, DECOMPRESSED_BYTES_MAX);
 }

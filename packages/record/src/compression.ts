@@ -33,9 +33,44 @@ export interface CompressionCodecs {
   compress(type: CompressionType, bytes: Uint8Array): Promise<Uint8Array>;
   /**
    * Rejects with a BatchError: BAD_COMPRESSED_DATA, or TOO_LARGE if the result would exceed
-   * `maxBytes`. Where the format allows it, the size is checked before memory is allocated.
+   * `maxBytes`. It stops there, whatever the data claims or expands to.
    */
-  decompress(type: CompressionType, bytes: Uint8Array, maxBytes: number): Promise<Uint8Array>;
+  decompress(
+    type: CompressionType,
+    bytes: Uint8Array,
+    maxBytes: number,
+    options?: DecompressOptions,
+  ): Promise<Uint8Array>;
+}
+
+/** Why a stream that could be decompressed must not be stored as it is. */
+export type StreamFlaw =
+  /** Kafka's Java client cannot read it. */
+  | 'linkedBlocks'
+  /** Kafka takes it, but not every client can read it. */
+  | 'irregular';
+
+export interface DecompressOptions {
+  /** For a caller that pauses while it has the result; see `decompression-budget.ts`. */
+  readonly hold?: Hold;
+  readonly onFlaw?: (flaw: StreamFlaw) => void;
+}
+
+/** The time in which decompressed records are needed. Do not wait for other records meanwhile. */
+export class Hold {
+  hasEnded = false;
+  #onEnd: (() => void) | undefined;
+
+  onEnd(listener: () => void): void {
+    if (this.hasEnded) listener();
+    else this.#onEnd = listener;
+  }
+
+  end(): void {
+    if (this.hasEnded) return;
+    this.hasEnded = true;
+    this.#onEnd?.();
+  }
 }
 
 /** Plain snappy blocks, without framing. */
@@ -47,6 +82,8 @@ export interface SnappyBlocks {
 const XERIAL_MAGIC = [0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00] as const;
 const XERIAL_HEADER_BYTES = 16;
 const XERIAL_BLOCK_BYTES = 32_768;
+/** Three bytes can copy at most 64. */
+const SNAPPY_RATIO_MAX = 22;
 
 export async function snappyCompress(bytes: Uint8Array, snappy: SnappyBlocks): Promise<Uint8Array> {
   const blocks: Uint8Array[] = [];
@@ -74,13 +111,17 @@ export async function snappyDecompress(
   bytes: Uint8Array,
   snappy: SnappyBlocks,
   maxBytes: number,
+  { onFlaw }: DecompressOptions,
 ): Promise<Uint8Array> {
-  const blocks = isXerial(bytes) ? xerialBlocks(bytes) : [bytes];
-  const size = blocks.reduce((sum, block) => sum + snappyLength(block), 0);
+  const isFramed = isXerial(bytes, 0);
+  let size = 0;
+  for (const block of isFramed ? xerialBlocks(bytes, onFlaw) : [bytes]) size += snappyLength(block);
   if (size > maxBytes) throw tooLarge('snappy', maxBytes);
+  if (size > SNAPPY_RATIO_MAX * bytes.length) throw malformed('snappy', `invalid length ${size}`);
+  if (!isFramed) return snappy.decompress(bytes);
   const whole = new Uint8Array(size);
   let at = 0;
-  for (const block of blocks) {
+  for (const block of xerialBlocks(bytes)) {
     const plain = await snappy.decompress(block);
     if (plain.length > size - at)
       throw malformed('snappy', 'a block is longer than its length field says');
@@ -91,21 +132,29 @@ export async function snappyDecompress(
   return whole;
 }
 
-const isXerial = (bytes: Uint8Array): boolean =>
-  bytes.length >= XERIAL_HEADER_BYTES && XERIAL_MAGIC.every((byte, at) => bytes[at] === byte);
+const isXerial = (bytes: Uint8Array, at: number): boolean =>
+  bytes.length - at >= XERIAL_HEADER_BYTES &&
+  XERIAL_MAGIC.every((byte, index) => bytes[at + index] === byte);
 
-function xerialBlocks(bytes: Uint8Array): Uint8Array[] {
-  const blocks: Uint8Array[] = [];
+/** Like the xerial library, it reads on after another header, and ignores a partial length. */
+function* xerialBlocks(
+  bytes: Uint8Array,
+  onFlaw?: DecompressOptions['onFlaw'],
+): Generator<Uint8Array, void, undefined> {
   let at = XERIAL_HEADER_BYTES;
   while (at < bytes.length) {
-    const length = at + 4 <= bytes.length ? int32At(bytes, at) : -1;
+    const length = int32At(bytes, at);
+    if (at + 4 > bytes.length || (length < 0 && isXerial(bytes, at))) {
+      onFlaw?.('irregular');
+      at += XERIAL_HEADER_BYTES;
+      continue;
+    }
     if (length < 0 || length > bytes.length - at - 4) {
       throw malformed('snappy', `invalid block length ${length} at position ${at}`);
     }
-    blocks.push(bytes.subarray(at + 4, at + 4 + length));
+    yield bytes.subarray(at + 4, at + 4 + length);
     at += 4 + length;
   }
-  return blocks;
 }
 
 /** A plain block starts with its decompressed length: an unsigned varint of up to 32 bits. */

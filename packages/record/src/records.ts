@@ -6,7 +6,7 @@ import type { Offset } from '@relevo/base/ids';
 import { BatchError } from './batch-error.ts';
 import { BATCH_OVERHEAD, readBatchHeader } from './batch-header.ts';
 import type { BatchHeader } from './batch-header.ts';
-import type { CompressionCodecs } from './compression.ts';
+import type { CompressionCodecs, DecompressOptions } from './compression.ts';
 
 export type RecordHeaderView = readonly [name: string, value: Uint8Array | null];
 
@@ -247,11 +247,12 @@ export async function openRecords(
   at: number,
   codecs: Pick<CompressionCodecs, 'decompress'>,
   maxBytes: number,
+  options?: DecompressOptions,
 ): Promise<RecordCursor> {
   const header = readBatchHeader(bytes, at);
   if (header.compression === 'none') return new RecordCursor(bytes, at, header);
   const compressed = recordsSection(bytes, at, header);
-  const decompressed = await codecs.decompress(header.compression, compressed, maxBytes);
+  const decompressed = await codecs.decompress(header.compression, compressed, maxBytes, options);
   return new RecordCursor(bytes, at, header, decompressed);
 }
 

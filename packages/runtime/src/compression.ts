@@ -1,29 +1,30 @@
 /**
- * Kafka's four codecs, using native libraries off the event loop. Each library is loaded on first use. The decompressed size is limited: by the
- * length stated in the data (snappy), by the library (gzip), or by reading the block headers before
- * decompressing (exact for lz4, an upper bound for zstd).
+ * Kafka's four codecs, using native libraries off the event loop. Each library is loaded on first
+ * use. Only gzip's can stop at a limit; for the others the size is found out before.
  */
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import { messageOf } from '@relevo/base/errors';
 import { BatchError } from '@relevo/record/batch-error';
 import { malformed, snappyCompress, snappyDecompress, tooLarge } from '@relevo/record/compression';
-import type { CompressionCodecs, CompressionType, SnappyBlocks } from '@relevo/record/compression';
+import type {
+  CompressionCodecs,
+  CompressionType,
+  DecompressOptions,
+  SnappyBlocks,
+} from '@relevo/record/compression';
 import { asBuffer } from './as-buffer.ts';
-import { lz4FrameSize } from './lz4-frame.ts';
-import { zstdFrameBound } from './zstd-frame.ts';
+import { gzipMembersSize } from './gzip-members.ts';
+import { readLz4Frame } from './lz4-frame.ts';
+import { zstdFits } from './zstd-frame.ts';
 
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
 const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 
 /** A fast level, as in Kafka's clients. */
 const ZSTD_LEVEL = 3;
-/**
- * For frames with many small blocks the upper bound can be this much too high. The real size is checked
- * after decompressing.
- */
-const ZSTD_BOUND_FACTOR = 4;
-const ZSTD_BOUND_SLACK_BYTES = 1 << 20;
+/** The output of gzip is collected in pieces of up to this size. */
+const GZIP_PIECE_BYTES = 1 << 20;
 
 const lz4 = onFirstUse('lz4', 'lz4-napi', () => import('lz4-napi'));
 const snappy = onFirstUse('snappy', 'snappy', () => import('snappy'));
@@ -76,11 +77,11 @@ export const codecs: CompressionCodecs = {
     }
   },
 
-  async decompress(type, bytes, maxBytes) {
+  async decompress(type, bytes, maxBytes, options = {}) {
     if (type === 'none') return bytes;
     let plain: Uint8Array;
     try {
-      plain = await decompressNative(type, bytes, maxBytes);
+      plain = await decompressNative(type, asBuffer(bytes), maxBytes, options);
     } catch (error) {
       throw asBatchError(type, maxBytes, error);
     }
@@ -92,23 +93,48 @@ export const codecs: CompressionCodecs = {
 
 async function decompressNative(
   type: Exclude<CompressionType, 'none'>,
-  bytes: Uint8Array,
+  bytes: Buffer,
   maxBytes: number,
+  options: DecompressOptions,
 ): Promise<Uint8Array> {
   switch (type) {
     case 'gzip':
-      // One byte more than allowed, because node:zlib does not accept a limit of 0.
-      return gunzip(bytes, { maxOutputLength: maxBytes + 1 });
+      return gzipDecompress(bytes, maxBytes, options);
     case 'snappy':
-      return snappyDecompress(bytes, snappyBlocks, maxBytes);
-    case 'lz4':
-      if (lz4FrameSize(bytes) > maxBytes) throw tooLarge(type, maxBytes);
-      return (await lz4()).decompressFrame(bytes);
+      return snappyDecompress(bytes, snappyBlocks, maxBytes, options);
+    case 'lz4': {
+      const { frame, size } = readLz4Frame(bytes, options.onFlaw);
+      if (size > maxBytes) throw tooLarge(type, maxBytes);
+      return (await lz4()).decompressFrame(frame);
+    }
     case 'zstd':
-      if (zstdFrameBound(bytes) > maxBytes * ZSTD_BOUND_FACTOR + ZSTD_BOUND_SLACK_BYTES) {
-        throw tooLarge(type, maxBytes);
-      }
-      return (await zstd()).decompress(asBuffer(bytes));
+      if (!(await zstdFits(bytes, maxBytes))) throw tooLarge(type, maxBytes);
+      return (await zstd()).decompress(bytes);
+  }
+}
+
+/** Like Java, it ignores bytes that follow the last member. */
+async function gzipDecompress(
+  bytes: Buffer,
+  maxBytes: number,
+  { onFlaw }: DecompressOptions,
+): Promise<Uint8Array> {
+  // The stream ends with the size of its last member.
+  const stated = bytes.length < 4 ? 0 : bytes.readUInt32LE(bytes.length - 4);
+  const chunkSize = Math.min(
+    Math.max(stated + 1, zlib.constants.Z_DEFAULT_CHUNK),
+    GZIP_PIECE_BYTES,
+  );
+  // One byte more than allowed, because node:zlib does not accept a limit of 0.
+  const limits = { maxOutputLength: maxBytes + 1, chunkSize };
+  try {
+    return await gunzip(bytes, limits);
+  } catch (error) {
+    if (error instanceof RangeError) throw error;
+    const size = await gzipMembersSize(bytes, maxBytes);
+    if (size === 0 || size >= bytes.length) throw error;
+    onFlaw?.('irregular');
+    return gunzip(bytes.subarray(0, size), limits);
   }
 }
 

@@ -12,6 +12,7 @@ import {
   fsync,
   fsyncSync,
   ftruncateSync,
+  futimesSync,
   close as closeCallback,
   mkdir,
   mkdirSync,
@@ -85,6 +86,19 @@ class NodeFile implements DiskFile {
   size(): number {
     const fd = this.#open('stat');
     return attempt('stat', this.path, () => fstatSync(fd).size);
+  }
+
+  modifiedMs(): number {
+    const fd = this.#open('stat');
+    return attempt('stat', this.path, () => Math.round(fstatSync(fd).mtimeMs));
+  }
+
+  setModifiedMs(wallMs: number): void {
+    try {
+      futimesSync(this.#open('touch'), wallMs / 1000, wallMs / 1000);
+    } catch {
+      // Only the owner of a file may, and not on every file system. It then looks younger.
+    }
   }
 
   write(bytes: Uint8Array, position: number): void {

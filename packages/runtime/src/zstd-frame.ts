@@ -1,8 +1,10 @@
 /**
- * An upper bound for the decompressed size of zstd frames, from their block headers. Raw and repeated blocks
- * state their size; a compressed block counts with the maximum. See RFC 8878, section 3.1.
+ * Whether zstd frames fit into a limit, which the library cannot be given. A frame need not state
+ * its size, and may lie about it, so the blocks are added up. See RFC 8878, section 3.1.
  */
+import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
+import { ZstdBlocks } from './zstd-block.ts';
 
 const MAGIC = 0xfd2fb528;
 const SKIPPABLE_MAGIC = 0x184d2a50;
@@ -11,11 +13,20 @@ const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
 const REPEATED_BLOCK = 1;
 const COMPRESSED_BLOCK = 2;
+/** So much output is measured per event-loop turn. A block counts with at least its tables. */
+const TURN_BYTES = 512 * 1024;
+const BLOCK_BYTES_MIN = 1024;
 
-/** The decompressed size is at most this. Throws a BatchError if the data is malformed. */
-export function zstdFrameBound(bytes: Uint8Array): number {
+/** Rejects with a BatchError if the data is malformed. */
+export async function zstdFits(bytes: Uint8Array, maxBytes: number): Promise<boolean> {
+  // Usually it is enough that the largest possible blocks would fit.
+  return (await fits(bytes, maxBytes)) || fits(bytes, maxBytes, new ZstdBlocks());
+}
+
+async function fits(bytes: Uint8Array, maxBytes: number, exact?: ZstdBlocks): Promise<boolean> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  let bound = 0;
+  let total = 0;
+  let work = 0;
   let at = 0;
   do {
     if (bytes.length - at < 8) throw cutOff();
@@ -33,13 +44,23 @@ export function zstdFrameBound(bytes: Uint8Array): number {
       last = (header & 1) === 1;
       const kind = (header >> 1) & 3;
       const size = header >> 3;
-      bound += kind === COMPRESSED_BLOCK ? BLOCK_BYTES_MAX : size;
-      at += 3 + (kind === REPEATED_BLOCK ? 1 : size);
+      const start = at + 3;
+      at = start + (kind === REPEATED_BLOCK ? 1 : size);
+      const plain =
+        kind === COMPRESSED_BLOCK
+          ? (exact?.sizeOf(bytes.subarray(start, at)) ?? BLOCK_BYTES_MAX)
+          : size;
+      total += plain;
+      if (total > maxBytes) return false;
+      work += BLOCK_BYTES_MIN + (exact === undefined ? 0 : plain);
+      if (work < TURN_BYTES) continue;
+      work = 0;
+      await setImmediate();
     }
     const hasChecksum = (descriptor & 0x04) !== 0;
     if (hasChecksum) at += 4;
   } while (at < bytes.length);
-  return bound;
+  return true;
 }
 
 const cutOff = (): Error => malformed('zstd', 'truncated frame');

@@ -8,6 +8,8 @@ import { crc32c as tableCrc32c } from '@relevo/record/crc32c';
 import { decompressRecords } from '@relevo/record/records';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
+import { zstdFits } from '@relevo/runtime/zstd-frame';
+import zstd from '@mongodb-js/zstd';
 import snappy from 'snappy';
 
 const PACKED = COMPRESSION_TYPES.filter((type) => type !== 'none');
@@ -33,7 +35,9 @@ describe.each(PACKED)('%s', (type) => {
     await fc.assert(
       fc.asyncProperty(input, async (bytes) => {
         const packed = await codecs.compress(type, bytes);
-        const plain = await codecs.decompress(type, packed, LIMIT);
+        // The leader would store other bytes, and receipts would not be IDENTICAL.
+        const onFlaw = (flaw: string): never => expect.unreachable(flaw);
+        const plain = await codecs.decompress(type, packed, LIMIT, { onFlaw });
         expect(Buffer.isBuffer(plain)).toBe(true);
         expect(Buffer.from(plain).equals(bytes)).toBe(true);
       }),
@@ -85,6 +89,34 @@ test('a zstd bomb is rejected from its block headers', async () => {
     repeated(1),
   ]);
   expect(await codeOf(codecs.decompress('zstd', bomb, LIMIT))).toBe('TOO_LARGE');
+});
+
+test('the size of zstd data is known to the byte before it is decompressed', async () => {
+  const words = fc.array(fc.string({ minLength: 1, maxLength: 300 }), {
+    minLength: 1,
+    maxLength: 200,
+  });
+  const shape = fc.record({
+    words,
+    count: fc.nat(8000),
+    seed: fc.nat(),
+    level: fc.constantFrom(-5, 1, 3, 9),
+  });
+  await fc.assert(
+    fc.asyncProperty(shape, async ({ words: all, count, seed, level }) => {
+      const picked = Array.from(
+        { length: count },
+        (_, at) => all[(Math.imul(at + seed, at) >>> 7) % all.length],
+      );
+      const bytes = Buffer.from(`-${picked.join('')}`);
+      const packed = await zstd.compress(bytes, level);
+      expect([
+        await zstdFits(packed, bytes.length - 1),
+        await zstdFits(packed, bytes.length),
+      ]).toEqual([false, true]);
+    }),
+    { numRuns: 60 },
+  );
 });
 
 test('plain snappy is accepted as well as xerial’s framing', async () => {

@@ -5,6 +5,7 @@
 import type { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/log-directory';
+import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { clientServices } from './client-services.ts';
 import type { Component } from './component.ts';
 import { clusterDefaultsOf } from './config/defaults.ts';
@@ -60,7 +61,8 @@ class RelevoNode implements Node {
   constructor(config: NodeConfig, deps: NodeDeps, options: StartOptions) {
     this.#config = config;
     this.#options = options;
-    this.#deps = { ...deps, logger: deps.logger.child({ node: config['node.id'] }) };
+    const logger = deps.logger.child({ node: config['node.id'] });
+    this.#deps = { ...deps, logger, codecs: new DecompressionBudget(deps.codecs) };
   }
 
   async start(): Promise<void> {

@@ -110,6 +110,14 @@ class MortalFile implements DiskFile {
     return this.#file.size();
   }
 
+  modifiedMs(): number {
+    return this.#file.modifiedMs?.() ?? Date.now();
+  }
+
+  setModifiedMs(wallMs: number): void {
+    this.#file.setModifiedMs?.(wallMs);
+  }
+
   write(bytes: Uint8Array, position: number): void {
     this.#file.write(bytes, position);
   }

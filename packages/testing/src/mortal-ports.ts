@@ -40,7 +40,7 @@ export const mortalPorts = (
   hmacSha256,
   codecs: {
     compress: (type, bytes) => life.outcome(codecs.compress(type, bytes)),
-    decompress: (type, bytes, maxBytes) => life.outcome(codecs.decompress(type, bytes, maxBytes)),
+    decompress: (...args) => life.outcome(codecs.decompress(...args)),
   },
   clusterSecrets: [],
 });

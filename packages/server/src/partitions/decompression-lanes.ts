@@ -6,7 +6,7 @@
  *
  *     put ──> lane of the partition: [checking] [ready] [checking] … ──> from the front, when ready
  *                      ├─> create the files of the log, if there are none yet
- *                      └─> queue for decompression ─> at most DECOMPRESSIONS_MAX at a time
+ *                      └─> decompress within the broker's budget ─> check ─> write again, if needed
  *
  * For a partition without a lane, the cost is one lookup in an empty map.
  */
@@ -14,19 +14,21 @@ import { messageOf } from '@relevo/base/errors';
 import type { Crc32c, Timers } from '@relevo/base/ports';
 import { RECORDS_PER_STEP, withBaseTimestamp, withRecords } from '@relevo/log/compacted-batch';
 import type { OpenedBatch } from '@relevo/log/compacted-batch';
+import { BatchError } from '@relevo/record/batch-error';
 import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX, tooLarge } from '@relevo/record/compression';
-import type { CompressionCodecs } from '@relevo/record/compression';
+import { DECOMPRESSED_BYTES_MAX, Hold, tooLarge } from '@relevo/record/compression';
+import type { CompressionCodecs, StreamFlaw } from '@relevo/record/compression';
 import { setInt64 } from '@relevo/record/ints';
 import { recordsSection } from '@relevo/record/records';
 import { DecompressedCheck } from '@relevo/record/validate';
 import type { BatchLimits, CheckedHeader } from '@relevo/record/validate';
 import type { Partition } from './partition.ts';
 
-/** Codecs share a small thread pool with the logs' fsyncs, and must not occupy all of it. */
-export const DECOMPRESSIONS_MAX = 2;
 /** Records checked per event-loop turn: a fraction of a millisecond. */
 const RECORDS_PER_TURN = 10_000;
+const LINKED_BLOCKS =
+  "its LZ4 frame has linked blocks, which Kafka's Java consumers cannot read: set the compressor " +
+  'to independent blocks, or use another codec';
 
 export interface CheckedBatch {
   readonly bytes: Uint8Array;
@@ -53,13 +55,12 @@ interface Entry<Batch> {
   batch: Batch;
   state: 'checking' | 'ready' | 'gone';
   failure: Error | undefined;
+  readonly hold: Hold;
 }
 
 export class DecompressionLanes<Batch extends CheckedBatch> {
   readonly #deps: DecompressionLanesDeps<Batch>;
   readonly #lanes = new Map<Partition, Entry<Batch>[]>();
-  #line: Entry<Batch>[] = [];
-  #decompressing = 0;
 
   constructor(deps: DecompressionLanesDeps<Batch>) {
     this.#deps = deps;
@@ -72,15 +73,13 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
 
   /** Calls `ready` for the batch later, in the order of the `put` calls of this partition. */
   put(partition: Partition, batch: Batch): void {
-    const mustDecompress = needsWork(batch.header);
     const mustMakeFiles = !partition.log.takes(batch.bytes.length);
-    const state = mustDecompress || mustMakeFiles ? 'checking' : 'ready';
-    const entry: Entry<Batch> = { partition, batch, state, failure: undefined };
+    const state = needsWork(batch.header) || mustMakeFiles ? 'checking' : 'ready';
+    const entry: Entry<Batch> = { partition, batch, state, failure: undefined, hold: new Hold() };
     const lane = this.#lanes.get(partition);
     if (lane === undefined) this.#lanes.set(partition, [entry]);
     else lane.push(entry);
-    if (mustMakeFiles) void this.#awaitFiles(entry, mustDecompress);
-    else if (mustDecompress) this.#enqueue(entry);
+    if (state === 'checking') void this.#check(entry, mustMakeFiles);
   }
 
   /** Removes batches whose deadline has passed, in order. Batches behind them may then be ready. */
@@ -100,50 +99,23 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     for (const [partition, lane] of [...this.#lanes]) {
       const taken = lane.filter(isWanted);
       if (taken.length === 0) continue;
-      for (const entry of taken) entry.state = 'gone';
+      for (const entry of taken) {
+        entry.state = 'gone';
+        entry.hold.end();
+      }
       for (const { batch } of taken) gone(partition, batch);
       this.#serve(partition);
     }
-    this.#line = this.#line.filter(({ state }) => state === 'checking');
   }
 
-  async #awaitFiles(entry: Entry<Batch>, mustDecompress: boolean): Promise<void> {
+  async #check(entry: Entry<Batch>, mustMakeFiles: boolean): Promise<void> {
     try {
-      await entry.partition.log.make();
+      if (mustMakeFiles) await entry.partition.log.make();
+      if (needsWork(entry.batch.header)) await this.#decompress(entry);
     } catch (error) {
       entry.failure = error instanceof Error ? error : new Error(messageOf(error));
     }
-    if (entry.failure === undefined && mustDecompress) this.#enqueue(entry);
-    else this.#checked(entry);
-  }
-
-  #enqueue(entry: Entry<Batch>): void {
-    this.#line.push(entry);
-    this.#decompressMore();
-  }
-
-  #decompressMore(): void {
-    while (this.#decompressing < DECOMPRESSIONS_MAX) {
-      const entry = this.#line.shift();
-      if (entry === undefined) return;
-      if (entry.state === 'gone') continue;
-      this.#decompressing++;
-      void this.#check(entry);
-    }
-  }
-
-  async #check(entry: Entry<Batch>): Promise<void> {
-    try {
-      await this.#decompress(entry);
-    } catch (error) {
-      entry.failure = error instanceof Error ? error : new Error(messageOf(error));
-    }
-    this.#decompressing--;
-    this.#checked(entry);
-    this.#decompressMore();
-  }
-
-  #checked(entry: Entry<Batch>): void {
+    entry.hold.end();
     if (entry.state !== 'checking') return;
     entry.state = 'ready';
     this.#serve(entry.partition);
@@ -151,13 +123,18 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
 
   async #decompress(entry: Entry<Batch>): Promise<void> {
     const { codecs, crc32c } = this.#deps;
-    const { limits } = entry.batch;
-    let { bytes, header } = entry.batch;
-    const section = recordsSection(bytes, 0, header);
+    const { bytes, limits } = entry.batch;
+    let { header } = entry.batch;
+    let isIrregular = false;
+    const onFlaw = (flaw: StreamFlaw): void => {
+      if (flaw === 'linkedBlocks') throw new BatchError('BAD_RECORD', LINKED_BLOCKS);
+      isIrregular = true;
+    };
     const decompressed = await codecs.decompress(
       header.compression,
-      section,
+      recordsSection(bytes, 0, header),
       DECOMPRESSED_BYTES_MAX,
+      { hold: entry.hold, onFlaw },
     );
     if (header.compression !== 'none') {
       const check = new DecompressedCheck(decompressed, header, limits);
@@ -165,14 +142,14 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
       if (entry.state !== 'checking') return;
       header = check.correctHeader(bytes, crc32c);
     }
-    if (header.newBaseTimestamp !== undefined) {
-      bytes = await this.#rebased({ bytes, header, decompressed }, header.newBaseTimestamp);
-    }
-    entry.batch = { ...entry.batch, bytes };
+    if (!isIrregular && header.newBaseTimestamp === undefined) return;
+    const baseTimestamp = header.newBaseTimestamp ?? header.baseTimestamp;
+    const rewritten = await this.#rewritten({ bytes, header, decompressed }, baseTimestamp);
+    entry.batch = { ...entry.batch, bytes: rewritten };
   }
 
-  /** The same records and timestamps, as deltas to another base. */
-  async #rebased(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
+  /** The same records and timestamps, in a form that every reader understands. */
+  async #rewritten(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
     const { codecs, crc32c } = this.#deps;
     const { compression, recordCount: count, maxTimestamp } = batch.header;
     const work = withBaseTimestamp(batch, [0, Infinity], baseTimestamp);

@@ -38,6 +38,7 @@ import type { BatchOptions } from '@relevo/record/batch-builder';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { batchesOf } from '@relevo/record/validate';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
+import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { decompressRecords } from '@relevo/record/records';
 import { FetchService, fetchPartition, fetchRequest } from '@relevo/rpc/gen/client/fetch';
 import type { FetchPartition, FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
@@ -265,6 +266,7 @@ export class PartitionWorld {
   #boot(id: number): void {
     this.brokers.delete(id);
     this.process(id).boot((ports) => {
+      const codecs = new DecompressionBudget(this.#codecs);
       const directory = LogDirectory.open(
         {
           root: '/data',
@@ -275,12 +277,12 @@ export class PartitionWorld {
           // The tests inject faults into a log's own files, so there is no shared journal.
           youngBytesMax: 0,
         },
-        { ...ports, codecs: this.#codecs },
+        { ...ports, codecs },
       );
       const manager = new PartitionManager(
         {
           ...ports,
-          codecs: this.#codecs,
+          codecs,
           directory,
           alterPartitions: (request) => this.#alter(broker, request),
           reportReplicas: async ({ brokerId: of, brokerEpoch: epoch, replicas }) => {

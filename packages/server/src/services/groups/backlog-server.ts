@@ -104,7 +104,10 @@ export class BacklogServer {
       const cursor = await openRecords(batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
       while (cursor.next()) {
         if (cursor.offset < offset) continue;
-        return { timestampMs: cursor.timestamp, ...(cursor.key !== null && { key: cursor.key }) };
+        return {
+          timestampMs: cursor.timestamp,
+          ...(cursor.key !== null && { key: Uint8Array.from(cursor.key) }),
+        };
       }
       return { timestampMs: baseTimestamp };
     } catch (error) {

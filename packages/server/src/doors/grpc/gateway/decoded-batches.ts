@@ -1,20 +1,24 @@
 /** Decodes a leader's response once for all consumers that requested it. */
 import type { Crc32c, Timers } from '@relevo/base/ports';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import type { BatchHeader } from '@relevo/record/batch-header';
 import { openRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { ConsumedRecord, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { recordHeader } from '@relevo/rpc/gen/client/produce';
+import { sizeOf } from './consumed-messages.ts';
 
 export interface DecodedBatch {
+  /** Within the batch, if the rest of it is left for the next fetch. */
   readonly nextOffset: number;
   readonly leaderEpoch: number;
-  /** All records of the batch; empty for a marker or an aborted batch. */
+  /** The records from the wanted offset on; empty for a marker or an aborted batch. */
   readonly records: readonly ConsumedRecord[];
 }
 
@@ -28,6 +32,8 @@ export interface DecodedBatches {
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
 export const RECORDS_PER_TURN = 2_000;
+/** Decoding of a response stops when its compressed batches have given this many bytes. */
+const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
 export interface BatchDecoderDeps {
   readonly timers: Timers;
@@ -38,23 +44,28 @@ export interface BatchDecoderDeps {
 export class BatchDecoder {
   readonly #deps: BatchDecoderDeps;
   /** An entry lives as long as a consumer holds the response. */
-  readonly #decoded = new WeakMap<FetchedPartition, Promise<DecodedBatches>>();
+  readonly #decoded = new WeakMap<
+    FetchedPartition,
+    { from: number; result: Promise<DecodedBatches> }
+  >();
 
   constructor(deps: BatchDecoderDeps) {
     this.#deps = deps;
   }
 
   /** The result is shared: callers must not change it. */
-  decode(fetched: FetchedPartition): Promise<DecodedBatches> {
+  decode(fetched: FetchedPartition, from: number): Promise<DecodedBatches> {
     const known = this.#decoded.get(fetched);
-    if (known !== undefined) return known;
-    const decoded = this.#decode(fetched);
-    this.#decoded.set(fetched, decoded);
-    return decoded;
+    if (known?.from === from) return known.result;
+    const result = this.#decode(fetched, from);
+    this.#decoded.set(fetched, { from, result });
+    return result;
   }
 
-  async #decode({ partition, aborted, batches: bytes }: FetchedPartition): Promise<DecodedBatches> {
+  async #decode(fetched: FetchedPartition, from: number): Promise<DecodedBatches> {
+    const { partition, aborted, batches: bytes } = fetched;
     const batches: DecodedBatch[] = [];
+    const progress = { partition, from, room: EXPANDED_BYTES_AIM };
     const filter = new BatchFilter(aborted);
     let after: number | undefined;
     try {
@@ -66,12 +77,17 @@ export class BatchDecoder {
           throw new BatchError('BAD_CRC', 'its CRC does not match');
         }
         after = header.nextOffset;
-        const leaderEpoch = header.partitionLeaderEpoch;
-        const records = filter.isVisible(header)
-          ? await this.#records(bytes, at, { partition, leaderEpoch })
-          : [];
-        batches.push({ nextOffset: header.nextOffset, leaderEpoch, records });
+        const { nextOffset, partitionLeaderEpoch: leaderEpoch } = header;
+        batches.push(
+          filter.isVisible(header)
+            ? await this.#batch(bytes.subarray(at), header, progress)
+            : { nextOffset, leaderEpoch, records: [] },
+        );
         after = undefined;
+        if (progress.room > 0) continue;
+        // A slow consumer that holds the response must not keep that much alive.
+        this.#decoded.delete(fetched);
+        break;
       }
       return { batches, damage: undefined, afterDamage: undefined };
     } catch (error) {
@@ -80,20 +96,42 @@ export class BatchDecoder {
     }
   }
 
-  async #records(
+  async #batch(
     bytes: Uint8Array,
-    at: number,
-    from: { readonly partition: number; readonly leaderEpoch: number },
-  ): Promise<ConsumedRecord[]> {
-    const cursor = await openRecords(bytes, at, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+    { compression, nextOffset, partitionLeaderEpoch: leaderEpoch }: BatchHeader,
+    progress: { readonly partition: number; readonly from: number; room: number },
+  ): Promise<DecodedBatch> {
+    const { codecs, timers } = this.#deps;
+    const origin = { partition: progress.partition, leaderEpoch };
     const records: ConsumedRecord[] = [];
-    while (cursor.next()) {
-      records.push(plainRecord(cursor, from));
-      if (records.length % RECORDS_PER_TURN !== 0) continue;
-      await new Promise<void>((resume) => this.#deps.timers.soon(resume));
+    const hold = new Hold();
+    try {
+      const cursor = await openRecords(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX, { hold });
+      const isExpanded = compression !== 'none';
+      const isHuge = isExpanded && cursor.bytes.length > EXPANDED_BYTES_AIM;
+      for (let count = 1; cursor.next(); count++) {
+        if (count % RECORDS_PER_TURN === 0)
+          await new Promise<void>((resume) => timers.soon(resume));
+        if (cursor.offset < progress.from) continue;
+        if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
+        const record = plainRecord(cursor, origin);
+        const size = isExpanded ? sizeOf(record) : 0;
+        progress.room -= size;
+        // A view would keep the whole batch alive. A record that cannot be sent ends the call.
+        records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyOf(record) : record);
+      }
+      return { nextOffset, leaderEpoch, records };
+    } finally {
+      hold.end();
     }
-    return records;
   }
+}
+
+function copyOf(record: ConsumedRecord): ConsumedRecord {
+  const copy = (bytes: Uint8Array | undefined): Uint8Array | undefined =>
+    bytes && new Uint8Array(bytes);
+  const headers = record.headers.map(({ key, value }) => recordHeader({ key, value: copy(value) }));
+  return { ...record, key: copy(record.key), value: copy(record.value), headers };
 }
 
 export const plainRecord = (

@@ -91,6 +91,7 @@ export class PlainConsumer {
   #sentCount = 0;
   /** Responses that are not completely sent yet. */
   #sending = 0;
+  #receiving: Promise<void> = Promise.resolve();
 
   /** Throws an ApiError if the topic or a partition does not exist. */
   constructor(
@@ -209,6 +210,10 @@ export class PlainConsumer {
    */
   async #untilRoom(): Promise<void> {
     await new Promise<void>((resume) => this.#deps.timers.soon(resume));
+    await this.#whileBlocked();
+  }
+
+  async #whileBlocked(): Promise<void> {
     while (this.#blocked && !this.#ended) {
       await new Promise<void>((resume) => this.#waiting.push(resume));
     }
@@ -292,7 +297,12 @@ export class PlainConsumer {
       isGone: () => this.#ended,
       wantsEmpty: !position.isInLog,
       fetched: (answer) => {
-        this.#receive(position, answer).then(taken).catch(failed);
+        // One at a time, and only into a stream with room: a small response may become large.
+        this.#receiving = this.#receiving
+          .then(() => this.#whileBlocked())
+          .then(() => (this.#ended ? undefined : this.#receive(position, answer)))
+          .then(taken)
+          .catch(failed);
       },
       failed,
     });
@@ -353,7 +363,10 @@ export class PlainConsumer {
     fetched: FetchedPartition,
     into: ConsumedRecord[],
   ): Promise<Damage | undefined> {
-    const { batches, damage, afterDamage } = await this.#deps.decoder.decode(fetched);
+    const { batches, damage, afterDamage } = await this.#deps.decoder.decode(
+      fetched,
+      position.offset ?? 0,
+    );
     for (const { nextOffset, leaderEpoch, records } of batches) {
       const from = position.offset ?? 0;
       const end = position.endOffset ?? Infinity;

@@ -1,0 +1,93 @@
+/**
+ * The memory that one broker spends on decompressed records, whoever needs them. Nobody knows how
+ * large a batch becomes, so it first gets a small place, and a larger one if it does not fit:
+ *
+ *     8 places of 4 MiB ──too large──> 2 of 16 MiB ──too large──> 1 of 64 MiB ──too large──> refused
+ *
+ * Each size has a line of its own, so ordinary batches do not wait for huge ones.
+ */
+import { BatchError } from './batch-error.ts';
+import { DECOMPRESSED_BYTES_MAX } from './compression.ts';
+import type { CompressionCodecs, CompressionType, DecompressOptions } from './compression.ts';
+
+const MIB = 1024 * 1024;
+const PLACES = [
+  { bytes: 4 * MIB, count: 8 },
+  { bytes: 16 * MIB, count: 2 },
+  { bytes: DECOMPRESSED_BYTES_MAX, count: 1 },
+] as const;
+/** A place is not tried if it is smaller than this many times the compressed size. */
+const USUAL_RATIO = 4;
+/** Codecs share a small thread pool with the logs' fsyncs, and must not occupy all of it. */
+const DECOMPRESSIONS_MAX = 2;
+
+export class DecompressionBudget implements CompressionCodecs {
+  readonly #codecs: CompressionCodecs;
+  readonly #threads = new Semaphore(DECOMPRESSIONS_MAX);
+  readonly #places = PLACES.map(({ bytes, count }) => ({ bytes, free: new Semaphore(count) }));
+
+  constructor(codecs: CompressionCodecs) {
+    this.#codecs = codecs;
+  }
+
+  compress(type: CompressionType, bytes: Uint8Array): Promise<Uint8Array> {
+    return this.#codecs.compress(type, bytes);
+  }
+
+  /** Waits for a place. It is free again when the result is returned, or when its `hold` ends. */
+  async decompress(
+    type: CompressionType,
+    bytes: Uint8Array,
+    maxBytes: number,
+    options: DecompressOptions = {},
+  ): Promise<Uint8Array> {
+    if (type === 'none') return bytes;
+    const { hold } = options;
+    const limit = Math.min(maxBytes, DECOMPRESSED_BYTES_MAX);
+    for (const place of this.#places) {
+      const isLast = place.bytes >= limit;
+      if (!isLast && place.bytes < USUAL_RATIO * bytes.length) continue;
+      await place.free.acquire();
+      await this.#threads.acquire();
+      try {
+        if (hold?.hasEnded === true) throw new Error('nobody needs the records any more');
+        const records = await this.#codecs.decompress(
+          type,
+          bytes,
+          Math.min(place.bytes, limit),
+          options,
+        );
+        if (hold === undefined) place.free.release();
+        else hold.onEnd(() => place.free.release());
+        return records;
+      } catch (error) {
+        place.free.release();
+        if (isLast || !(error instanceof BatchError && error.code === 'TOO_LARGE')) throw error;
+      } finally {
+        this.#threads.release();
+      }
+    }
+    throw new Error('the last place has the size of the limit');
+  }
+}
+
+/** First come, first served. */
+class Semaphore {
+  #free: number;
+  readonly #waiting: (() => void)[] = [];
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  async acquire(): Promise<void> {
+    if (this.#free > 0) this.#free--;
+    else await new Promise<void>((resume) => this.#waiting.push(resume));
+  }
+
+  release(): void {
+    const next = this.#waiting.shift();
+    if (next === undefined) this.#free++;
+    else next();
+  }
+}
