@@ -199,10 +199,27 @@ const pageText = (): string => `# Settings
 Names ending in \`.ms\` are durations in milliseconds, and names with \`bytes\` are sizes in bytes. \`test/settings.test.ts\` makes this
 page from the source; \`RELEVO_REWRITE=1 npx vitest run --project unit test/settings.test.ts\` writes it.
 
+## How to write values
+
+The configuration file, the environment, \`--set\` and the \`--config\` of \`relevo topic\` and \`relevo queue\` take these forms. Kafka's
+protocol and the SDK take plain numbers, as Kafka does.
+
+| kind | forms | refused as ambiguous |
+| --- | --- | --- |
+| number | \`60000\`, \`60_000\`, \`604,800,000\`, \`8.64e+07\` | \`60.000\`, \`60,000\` |
+| duration | \`500ms\`, \`90s\`, \`1h30m\`, \`1.5h\`, \`7d\`, \`1w\`, \`7 days\`, \`PT2H\` | \`1M\` (minute or month) |
+| size | \`64kB\`, \`1GB\` (powers of 1000); \`64KiB\`, \`1Gi\` (powers of 1024) | \`1G\`, \`512m\` |
+
 ## Brokers and controllers
 
 Settings come from the YAML file of \`relevo broker --config FILE\`, from environment variables (\`cluster.id\` is \`RELEVO_CLUSTER_ID\`), and
 from \`--set KEY=VALUE\`. Later ones override earlier ones. A changed setting takes effect when the node is restarted.
+
+- The file may be UTF-8 or UTF-16. Given Kafka's \`server.properties\`, the broker prints the same settings as YAML and exits.
+- A switch may also be \`yes\`, \`no\`, \`on\` or \`off\`. Case does not matter in switches and in words from a list.
+- Paths may have \`~\`, \`$NAME\`, \`\${NAME}\` and \`%NAME%\`. A variable that is not set is refused, and so is a list of directories.
+- If a relative \`log.dir\` has no data next to the file, but has some in the working directory, the broker uses that and warns. It also
+  keeps using data in a directory that is really named \`~\`.
 
 ${[row('setting', 'meaning', 'default', 'valid values'), row('---', '---', '---', '---'), ...brokerRows()].join('\n')}
 

@@ -4,6 +4,7 @@
  */
 import { readFileSync, statSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
+import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import { codecs } from '@relevo/runtime/compression';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
@@ -14,7 +15,7 @@ import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
 import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
-import { SecretError, checkSecretMode, secretsOf } from './security/cluster-secret.ts';
+import { SecretError, checkSecretMode, secretsIn } from './security/cluster-secret.ts';
 import { StartError } from './start-error.ts';
 
 /** `configuration` is EX_CONFIG of sysexits: do not restart without changing something. */
@@ -34,11 +35,13 @@ export async function runBroker(
 ): Promise<number> {
   let config: NodeConfig;
   let clusterSecrets: readonly Uint8Array[];
+  const warnings: string[] = [];
+  const warn = (warning: string): void => void warnings.push(warning);
   try {
-    config = readConfig(configFile, { environment: process.env, flags });
-    clusterSecrets = readClusterSecrets(config['cluster.secret.file']);
+    config = readConfig(configFile, { environment: process.env, flags }, warn);
+    clusterSecrets = readClusterSecrets(config['cluster.secret.file'], warn);
   } catch (error) {
-    process.stderr.write(`${messageOf(error)}\n`);
+    process.stderr.write(`${printable(messageOf(error), '\n')}\n`);
     return EXIT.configuration;
   }
   adaptHeapGrowth();
@@ -52,6 +55,8 @@ export async function runBroker(
     },
     sharedAddress: config['listener.any'] === 'none' ? undefined : config['listener.any'],
   });
+  for (const reason of warnings)
+    ports.logger.warn('the configuration should be corrected', { reason });
   const links = serviceLinksIn(process.env);
   if (links.length > 0) {
     ports.logger.warn('ignoring variables that Kubernetes sets for a service named relevo', {
@@ -105,18 +110,18 @@ async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {
   }
 }
 
-function readClusterSecrets(file: string): readonly Uint8Array[] {
+function readClusterSecrets(file: string, warn: (warning: string) => void): readonly Uint8Array[] {
   if (file === '') return [];
   let mode: number;
-  let text: string;
+  let bytes: Buffer;
   try {
     ({ mode } = statSync(file));
-    text = readFileSync(file, 'utf8');
+    bytes = readFileSync(file);
   } catch (error) {
     throw new SecretError(`cluster.secret.file cannot be read: ${messageOf(error)}`);
   }
   checkSecretMode(mode, file);
-  return secretsOf(text, file);
+  return secretsIn(bytes, file, warn);
 }
 
 /** Prints what is wrong and what to do as the last line, and returns the matching exit code. */

@@ -124,7 +124,7 @@ test('a key without a value is a mistake', () => {
   );
 });
 
-test.each(['0x10', 'true', '1e', '10 s', '1_000'])('%s is not a number', (text) => {
+test.each(['0x10', 'true', '1e', '10 x', '1GB'])('%s is not a number', (text) => {
   const mistakes = mistakesOf(minimal, { RELEVO_LOG_RETENTION_CHECK_INTERVAL_MS: text });
   expect(mistakes).toContain('must be a whole number');
 });

@@ -1,53 +1,75 @@
-/**
- * Reads a node's configuration from its file, the environment and flags. Paths in the file are
- * relative to the file, so that a directory with both can be moved or copied. Paths in the
- * environment and in flags are relative to the working directory.
- */
-import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+/** Reads a node's configuration from its file, the environment and flags. */
+import { readFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
-import { parse } from 'yaml';
-import { ConfigError, resolveConfig, type ConfigSources, type NodeConfig } from './node-config.ts';
+import { savedText } from '@relevo/base/saved-text';
+import { parseDocument, visit } from 'yaml';
+import { kafkaPropertiesAsYaml } from './kafka-properties.ts';
+import {
+  ConfigError,
+  resolveConfig,
+  variableOf,
+  type ConfigSources,
+  type NodeConfig,
+} from './node-config.ts';
+import { dataDirectory, secretFile, type PathContext } from './paths.ts';
 
-/** Every data directory in use contains this file. */
-const OWNER_FILE = 'meta.properties';
-
-/** Throws a ConfigError that lists all mistakes. Without a file only the other sources are used. */
+/**
+ * Throws a ConfigError that lists all mistakes. Without a file only the other sources are used. `warn` gets what works,
+ * but should be corrected.
+ */
 export function readConfig(
   file: string | undefined,
   sources: Pick<ConfigSources, 'environment' | 'flags'>,
+  warn: (warning: string) => void = () => undefined,
 ): NodeConfig {
-  if (file === undefined) return resolveConfig(sources);
+  const { environment = {}, flags = {} } = sources;
+  const config = resolveConfig(
+    file === undefined ? sources : { ...sources, file: settingsIn(file), fileName: file },
+  );
+  const contextOf = (key: string): PathContext => ({
+    file: (flags[key] ?? environment[variableOf(key)]) === undefined ? file : undefined,
+    environment,
+    warn,
+  });
+  return {
+    ...config,
+    'log.dir': dataDirectory(config['log.dir'], contextOf('log.dir')),
+    'cluster.secret.file': secretFile(
+      config['cluster.secret.file'],
+      contextOf('cluster.secret.file'),
+    ),
+  };
+}
+
+function settingsIn(file: string): unknown {
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    // Comments may be in any encoding.
+    text = savedText(readFileSync(file), { lenient: true }).replaceAll(/\r\n?/g, '\n');
   } catch (error) {
     throw new ConfigError(`cannot read the configuration file: ${messageOf(error)}`);
   }
-  let parsed: unknown;
-  try {
-    parsed = parse(text);
-  } catch (error) {
-    throw new ConfigError(`${file} is not valid YAML: ${messageOf(error)}`);
+  const yaml = kafkaPropertiesAsYaml(text);
+  if (yaml !== undefined) {
+    throw new ConfigError(
+      `${file} is in Kafka's format (key=value), but Relevo reads YAML. These are the same settings as YAML:\n\n${yaml}`,
+    );
   }
-  const directory = dirname(resolve(file));
-  return resolveConfig({
-    ...sources,
-    file: parsed,
-    fileName: file,
-    pathFrom: (path) => besideFile(file, directory, path),
-  });
+  try {
+    const document = parseDocument(text);
+    if (document.errors[0] !== undefined) throw document.errors[0];
+    visit(document, {
+      // To YAML 60.000 is 60. The setting must see what was written.
+      Scalar(_, node) {
+        if (typeof node.value === 'number' && /\.\d{3}$/.test(node.source ?? ''))
+          node.value = node.source;
+      },
+    });
+    return document.toJS();
+  } catch (error) {
+    const hint = text.includes('\u00A0')
+      ? '\nIt has no-break spaces (U+00A0): replace them with spaces.'
+      : '';
+    throw new ConfigError(`${file} is not valid YAML: ${messageOf(error)}${hint}`);
+  }
 }
-
-/** Throws if there is data relative to the working directory, but none relative to the file. */
-function besideFile(file: string, directory: string, path: string): string {
-  const beside = resolve(directory, path);
-  const here = resolve(path);
-  if (beside === here || !isUsed(here) || isUsed(beside)) return beside;
-  throw new ConfigError(
-    `${file}: log.dir ${path} is relative to this file, so it means ${beside}, which has no data; ` +
-      `${here} has some: set log.dir to that path, or move the data`,
-  );
-}
-
-const isUsed = (directory: string): boolean => existsSync(join(directory, OWNER_FILE));

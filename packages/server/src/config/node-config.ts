@@ -38,6 +38,7 @@ import {
   milliseconds,
   oneOf,
   text,
+  withUnits,
 } from './setting-types.ts';
 import { transactionFields } from './transaction-config.ts';
 import type { TransactionConfig } from './transaction-config.ts';
@@ -144,7 +145,7 @@ const fields = {
   'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
   'log.pretty': boolean.default(false),
 } satisfies Record<keyof NodeConfig, z.ZodType>;
-const schema: z.ZodType<Settings> = z.object(fields);
+const schema: z.ZodType<Settings> = z.object(withUnits(fields));
 
 export interface Voter {
   readonly id: number;
@@ -343,13 +344,10 @@ const REQUIRED: Readonly<Record<string, string>> = {
     'ID@host:port of each controller, the same on every node, for example 1@127.0.0.1:9093',
 };
 
-/** Settings that are paths. */
-const PATH_KEYS: ReadonlySet<string> = new Set([
-  'log.dir',
-  'cluster.secret.file',
-] satisfies (keyof NodeConfig)[]);
-
 export const CONFIG_KEYS: readonly string[] = Object.keys(fields);
+
+export const variableOf = (key: string): string =>
+  `RELEVO_${key.toUpperCase().replaceAll('.', '_')}`;
 
 /** Environment variables that Relevo reads, but that are not settings of a node. */
 const OTHER_VARIABLES = new Set([
@@ -369,8 +367,6 @@ export interface ConfigSources {
   readonly flags?: Readonly<Record<string, string>>;
   /** Names the file in errors. */
   readonly fileName?: string;
-  /** Resolves a path in the file. Default: unchanged. */
-  readonly pathFrom?: (path: string) => string;
 }
 
 /** Merges the sources and checks all values; throws a ConfigError with all mistakes. */
@@ -383,14 +379,10 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     else merged[key] = value;
   };
   for (const [key, value] of flatten(sources.file, where)) {
-    const isPath = PATH_KEYS.has(key) && typeof value === 'string' && !isEmpty(value);
-    const meant = isPath ? (sources.pathFrom?.(value) ?? value) : value;
-    if (CONFIG_KEYS.includes(key)) take(key, meant, key);
+    if (CONFIG_KEYS.includes(key)) take(key, value, key);
     else mistakes.push(unknownKey(key, CONFIG_KEYS, where));
   }
-  const variables = new Map(
-    CONFIG_KEYS.map((key) => [`RELEVO_${key.toUpperCase().replaceAll('.', '_')}`, key]),
-  );
+  const variables = new Map(CONFIG_KEYS.map((key) => [variableOf(key), key]));
   for (const [name, value] of Object.entries(sources.environment ?? {})) {
     if (!name.startsWith('RELEVO_') || OTHER_VARIABLES.has(name) || value === undefined) continue;
     const key = variables.get(name);

@@ -3,7 +3,8 @@
  * the first, and accepts all of them from others. To roll out a new secret, restart all nodes three
  * times: with the new one second, then first, then alone.
  */
-import { utf8Encode } from '@relevo/base/bytes';
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { markedEncoding, savedText, unmarkedUtf16 } from '@relevo/base/saved-text';
 
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;
@@ -14,6 +15,27 @@ const MODE_OF_OTHERS = 0o077;
 /** Why a secret cannot be used. The message never contains the secret. */
 export class SecretError extends Error {
   override readonly name = 'SecretError';
+}
+
+/** The secrets of a file. Whatever is valid as UTF-8 is read as that, because running nodes know the secret so. */
+export function secretsIn(
+  bytes: Uint8Array,
+  file: string,
+  warn: (warning: string) => void,
+): readonly Uint8Array[] {
+  const text = utf8Decode(bytes);
+  let secrets: readonly Uint8Array[];
+  try {
+    secrets = secretsOf(text, file);
+  } catch {
+    return secretsOf(savedText(bytes, { lenient: true }).replaceAll('\r', '\n'), file);
+  }
+  if (markedEncoding(bytes)?.startsWith('utf-16') ?? unmarkedUtf16(bytes) !== undefined) {
+    warn(
+      `${file} looks like UTF-16, but is read as UTF-8: it only matches copies with the same bytes`,
+    );
+  }
+  return secrets;
 }
 
 /**

@@ -1,0 +1,76 @@
+/**
+ * What the paths in a configuration mean. No shell has seen them, so `~` and variables are expanded here. Paths in a
+ * file are relative to the file, so that a directory with both can be moved or copied; others are relative to the working
+ * directory. Earlier versions took a path letter for letter and from the working directory: data that lies there is used.
+ */
+import { existsSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { ConfigError } from './node-config.ts';
+
+export interface PathContext {
+  /** The configuration file, if the path comes from it. */
+  readonly file?: string | undefined;
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  readonly warn: (warning: string) => void;
+}
+
+/** Every data directory in use contains this file. */
+const OWNER_FILE = 'meta.properties';
+const VARIABLE = /\$\{([^}]*)\}|(?<=^|[/\\])\$([A-Za-z_]\w*)|%([A-Za-z_]\w+)%/g;
+
+export function dataDirectory(path: string, context: PathContext): string {
+  const literal = located(path, context);
+  const used = [literal, resolve(path)].find((one) => existsSync(join(one, OWNER_FILE)));
+  if (used === undefined) {
+    refuseList(path, literal);
+    return located(expandedPath('log.dir', path, context.environment), context);
+  }
+  const correction = `set log.dir to ${resolve(used)}, or move the data`;
+  if (used !== literal) {
+    context.warn(
+      `log.dir ${path} in ${context.file} means ${literal}, which has no data; using ${used}, ` +
+        `relative to the working directory, which has: ${correction}`,
+    );
+  } else if (path.startsWith('~') || path.search(VARIABLE) >= 0) {
+    context.warn(
+      `log.dir ${path} is not expanded, because ${resolve(used)} has data: ${correction}`,
+    );
+  }
+  return used;
+}
+
+export function secretFile(path: string, context: PathContext): string {
+  if (path === '') return path;
+  const literal = located(path, context);
+  if (existsSync(literal)) return literal;
+  return located(expandedPath('cluster.secret.file', path, context.environment), context);
+}
+
+const located = (path: string, { file }: PathContext): string =>
+  file === undefined ? path : resolve(dirname(file), path);
+
+/** Expands `~`, `$NAME`, `${NAME}` and `%NAME%`, or throws a ConfigError. `name`: the setting. */
+function expandedPath(name: string, path: string, environment: PathContext['environment']): string {
+  const refusal = (why: string): ConfigError => new ConfigError(`${name} (${path}): ${why}`);
+  if (path.includes('\uFFFD')) throw refusal('it is not UTF-8 text; save the file as UTF-8');
+  if (/^~[^/\\]/.test(path)) throw refusal("write the full path of another user's home directory");
+  const home = (): string => environment['HOME'] || homedir();
+  return path
+    .replaceAll(VARIABLE, (_, braced?: string, plain?: string, windows?: string) => {
+      const variable = braced ?? plain ?? windows ?? '';
+      const value = variable === 'HOME' ? home() : environment[variable];
+      if (value) return value;
+      throw refusal(`the variable ${variable} is not set: set it, or write the full path`);
+    })
+    .replace(/^~/, home);
+}
+
+/** Kafka's log.dirs is a list. A comma is part of a name only if that directory exists. */
+function refuseList(path: string, literal: string): void {
+  if (!path.includes(',') || existsSync(literal.replace(/(,[^,/\\]*)[^,]*$/, '$1'))) return;
+  throw new ConfigError(
+    `log.dir (${path}): this looks like a list, but a node has one data directory: set one path. If the comma is ` +
+      'part of its name, create the directory first',
+  );
+}
