@@ -31,6 +31,7 @@ export type Mutation =
   | 'damaged-replica-stays'
   | 'deaf-broker-leads'
   | 'deleted-directories-stay'
+  | 'directory-names-collide'
   | 'directory-unsynced'
   | 'expiry-ignores-markers'
   | 'failed-write-forgotten'
@@ -179,6 +180,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'deaf-broker-leads': 'heartbeats count though their broker hears no replies',
   'deleted-directories-stay':
     'directories of topics that were deleted while the broker was down are kept forever',
+  'directory-names-collide':
+    'topics that differ only in case share a directory on a disk that ignores case',
   'directory-unsynced': 'the directory of a log is not synced after a new segment',
   'expiry-ignores-markers':
     'a partition forgets a producer though its last marker is recent (mistake 30)',

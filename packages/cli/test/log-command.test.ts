@@ -103,6 +103,27 @@ async function writeYoungLogs(): Promise<string> {
   return data;
 }
 
+test('a log whose topic differs from another only in case is verified, dumped and accepted by name', async () => {
+  const data = join(root, 'data');
+  const directory = openDirectory(data);
+  const topicId = uuid('BBBBBBBBBBBBBBBBBBBBBB');
+  const log = directory.openLog({ ...ORDERS, topic: 'Orders', topicId, partition: 0 });
+  const builder = new BatchBuilder();
+  builder.append('key', 'capital', NO_HEADERS, NOW_MS);
+  log.appendAsLeader(builder.build({}, crc32c), 3 as LeaderEpoch, NOW_MS);
+  directory.noteOffline('Orders-0', topicId);
+  const path = directory.pathOf('Orders-0');
+  await directory.close(new Map());
+  expect(path).toMatch(/Orders~[0-9a-f]{64}-0$/);
+  expect((await relevo(['log', 'verify', data])).stdout).toContain('3 logs ok');
+  const dumped = await relevo(['log', 'dump', '--records', join(data, 'Orders-0')]);
+  expect(dumped.stdout).toMatch(/"topic":"Orders".*capital/);
+  const accepted = await relevo(['log', 'accept-loss', data, 'Orders-0', '--json']);
+  expect(JSON.parse(accepted.stdout)).toMatchObject({
+    accepted: [{ directory: path, records: 1 }],
+  });
+});
+
 describe('logs in the journal of young logs', () => {
   test('are verified and dumped like others, together or by name', async () => {
     const data = await writeYoungLogs();

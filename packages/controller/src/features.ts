@@ -59,6 +59,9 @@ export const LARGE_BATCHES_LEVEL = 6;
 /** From this level on, `cleanup.policy` may be empty or in any order, and values of topic settings may be long. */
 export const ALL_SETTINGS_LEVEL = 6;
 
+/** From this level on, directories get names that are portable to macOS and Windows on every disk. */
+export const PORTABLE_NAMES_LEVEL = 6;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
   [METADATA_VERSION, { min: 0, max: 6 }],

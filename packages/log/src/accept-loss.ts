@@ -12,6 +12,7 @@ import { defined } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { encodeCheckpoint, replaceFileNow, writeFile } from './checkpoint-file.ts';
+import { DirectoryNames } from './directory-names.ts';
 import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from './failed-logs.ts';
 import type { FailedLog } from './failed-logs.ts';
 import {
@@ -25,7 +26,6 @@ import {
   parsePartitionName,
 } from './file-names.ts';
 import { LogError } from './log-error.ts';
-import { partitionDirectory } from './partition-directory.ts';
 import { replaceMetadataNow } from './partition-metadata.ts';
 import { knownExtentOf } from './verify-log.ts';
 
@@ -57,10 +57,11 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     const offline = [...failed.keys()].filter(isOffline).join(', ') || 'none';
     throw new LogError('foreign', `${wrong} is not offline here (offline logs: ${offline})`);
   }
+  const directories = new DirectoryNames(disk, root);
   return names.map((name) => {
     const { topic, partition } = defined(parsePartitionName(name), 'a partition');
     const { topicId, why } = defined(failed.get(name), 'a log that is offline');
-    const directory = `${root}/${partitionDirectory(topic, partition)}`;
+    const directory = `${root}/${directories.claim({ topic, partition })}`;
     if (!disk.exists(directory)) {
       // A log that had records is never replaced with an empty one, except here.
       disk.makeDirectory(directory);

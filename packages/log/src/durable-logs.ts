@@ -29,6 +29,8 @@ import {
   readHint,
   replaceFileDurably,
 } from './checkpoint-file.ts';
+import { DirectoryNames } from './directory-names.ts';
+import type { TopicPartition } from './directory-names.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
@@ -38,7 +40,12 @@ import {
 } from './file-names.ts';
 import { GroupCommit } from './group-commit.ts';
 import { readOffsets } from './offset-checkpoint.ts';
-import { deletedDirectory, identifyPartition, partitionDirectory } from './partition-directory.ts';
+import {
+  deletedDirectory,
+  digestDirectory,
+  identifyPartition,
+  partitionDirectory,
+} from './partition-directory.ts';
 import { readTopicId } from './partition-metadata.ts';
 
 /** Exists once any log has had records. */
@@ -51,6 +58,8 @@ const UNKNOWN_ID = '-';
 export interface LostLog {
   /** `orders-3` */
   readonly name: string;
+  /** The name, not the path, under which it can be restored. */
+  readonly directory: string;
   readonly topic: string;
   readonly partition: number;
   /** Undefined if unknown. */
@@ -214,24 +223,27 @@ export function lostLogs(
 ): LostLog[] {
   const directories = disk.list(root).filter(({ directory }) => directory);
   const recoveryPoints = readRecoveryPoints(disk, root);
+  const names = new DirectoryNames(disk, root);
+  const deleted = directories.filter(({ name }) => name.endsWith(DELETED_SUFFIX));
   const lost: LostLog[] = [];
   for (const [name, topicId] of readNotes(disk, root).notes) {
     const parsed = parsePartitionName(name);
     const youngId = young.get(name)?.topicId;
     if (youngId !== undefined && youngId === (topicId ?? youngId)) continue;
     if (parsed === undefined) continue;
-    const directory = partitionDirectory(parsed.topic, parsed.partition);
-    const beginning = deletedDirectory(directory, undefined).slice(0, -DELETED_SUFFIX.length);
-    const isDeleted = directories.some(
-      (each) => each.name.startsWith(beginning) && each.name.endsWith(DELETED_SUFFIX),
-    );
-    if (isDeleted) continue;
+    if (deleted.some((each) => isDeletedOf(each.name, parsed))) continue;
+    const directory = names.of(parsed);
     const isThere = directories.some((each) => each.name === directory);
     if (isThere && !isEmpty(disk, `${root}/${directory}`)) continue;
-    lost.push({ name, ...parsed, topicId, recoveryPoint: recoveryPoints.get(name) });
+    lost.push({ name, directory, ...parsed, topicId, recoveryPoint: recoveryPoints.get(name) });
   }
   return lost.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
+
+const isDeletedOf = (deleted: string, { topic, partition }: TopicPartition): boolean =>
+  [partitionDirectory(topic, partition), digestDirectory(topic, partition)].some((directory) =>
+    deleted.startsWith(deletedDirectory(directory, undefined).slice(0, -DELETED_SUFFIX.length)),
+  );
 
 /** The names of all logs that are listed in the files of the data directory. */
 export const knownLogs = (disk: Disk, root: string): ReadonlySet<string> =>
@@ -275,11 +287,11 @@ function readNotes(disk: Disk, root: string): Notes {
   const changes = readHint(disk, path + CHANGES_SUFFIX) ?? NOTHING;
   if (written !== undefined) return { notes: applyChanges(written, changes), isWritten: true };
   const notes = new Map<string, Uuid | undefined>();
+  const names = new DirectoryNames(disk, root);
   for (const [name, offset] of readRecoveryPoints(disk, root)) {
     const parsed = offset > 0 ? parsePartitionName(name) : undefined;
     if (parsed === undefined) continue;
-    const directory = partitionDirectory(parsed.topic, parsed.partition);
-    notes.set(name, readTopicId(disk, `${root}/${directory}`));
+    notes.set(name, readTopicId(disk, `${root}/${names.of(parsed)}`));
   }
   return { notes: applyChanges(notes, changes), isWritten: false };
 }

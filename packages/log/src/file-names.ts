@@ -28,6 +28,8 @@ export const TEMPORARY_SUFFIX = '.tmp';
  * number, so no topic can have this directory.
  */
 export const QUORUM_DIRECTORY = 'quorum';
+/** In the data directory: whom it belongs to. */
+export const META_PROPERTIES_FILE = 'meta.properties';
 /** In the data directory: all logs were closed properly. */
 export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown';
 /** In the data directory: everything below these offsets was synced. */

@@ -16,6 +16,8 @@ export interface LeftoversHost {
   readonly isOpen: (name: string) => boolean;
   /** The name is free for a new log. */
   readonly onRemoved: (name: string) => void;
+  /** The directory of this log is durably gone. */
+  readonly onGone: (name: string, directory: string) => void;
 }
 
 export class Leftovers {
@@ -45,9 +47,11 @@ export class Leftovers {
 
   /** See `LogDirectory.removeLeftover`. */
   async remove({ directory, topicId, name }: Leftover): Promise<boolean> {
-    const { disk, root, isOpen, onRemoved, durableLogs } = this.#host;
+    const { disk, root, isOpen, onRemoved, onGone, durableLogs } = this.#host;
     const path = `${root}/${directory}`;
     if ((name !== undefined && isOpen(name)) || !disk.exists(path)) return false;
+    // A log of another topic may have got the directory since it was listed.
+    if (name !== undefined && readTopicId(disk, path) !== topicId) return false;
     const deleted =
       name === undefined
         ? path.slice(0, -SET_ASIDE_SUFFIX.length) + DELETED_SUFFIX
@@ -58,6 +62,7 @@ export class Leftovers {
     if (name !== undefined) onRemoved(name);
     const removed = name === undefined ? Promise.resolve() : durableLogs.remove(name);
     await Promise.all([removed, disk.syncDirectory(root)]);
+    if (name !== undefined) onGone(name, directory);
     disk.removeTree(deleted);
     return true;
   }

@@ -25,6 +25,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { utf8Encode } from '@relevo/base/bytes';
 import { replaceFileDurably } from './checkpoint-file.ts';
+import { DirectoryNames } from './directory-names.ts';
 import { DirectoryOffsets } from './directory-offsets.ts';
 import {
   makeDurably,
@@ -47,9 +48,13 @@ import { LogError } from './log-error.ts';
 import { YoungLogs } from './young-logs.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import { deletedDirectory, isOrdinaryTopic, partitionDirectory } from './partition-directory.ts';
+import {
+  deletedDirectory,
+  metadataIn,
+  setAsideDirectory,
+  statedTopic,
+} from './partition-directory.ts';
 import type { Leftover, PartitionDirectory } from './partition-directory.ts';
-import { readTopicId } from './partition-metadata.ts';
 import { PartitionLog } from './partition-log.ts';
 import { WriteCount } from './recent-writes.ts';
 import { SegmentCache } from './segment-cache.ts';
@@ -120,6 +125,7 @@ export class LogDirectory {
   readonly lost: readonly LostLog[];
   /** The owner must call its `check` regularly. */
   readonly space: FreeSpace;
+  readonly names: DirectoryNames;
   readonly #deps: LogDirectoryDeps;
   readonly #durableLogs: DurableLogs;
   /** Running deletions. `close` waits for them. */
@@ -180,8 +186,12 @@ export class LogDirectory {
     this.incarnations = beginIncarnation(disk, root, options.newDirectoryId());
     this.wasCleanShutdown = takeCleanMark(root, disk);
     sweep(root, disk, deps.logger);
-    this.#youngLogs = new YoungLogs(root, deps, options.youngBytesMax);
-    this.partitions = [...listPartitions(root, disk), ...youngPartitions(this.#youngLogs)];
+    this.names = new DirectoryNames(disk, root);
+    this.#youngLogs = new YoungLogs(root, { ...deps, names: this.names }, options.youngBytesMax);
+    this.partitions = [
+      ...listPartitions(root, disk),
+      ...youngPartitions(this.#youngLogs, this.names),
+    ];
     this.#durableLogs = new DurableLogs(disk, root);
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
     for (const { name, topicId, mayLack } of this.#youngLogs.found.values()) {
@@ -197,6 +207,7 @@ export class LogDirectory {
       ...{ disk, root, durableLogs: this.#durableLogs, offsets: this.#offsets },
       isOpen: (name) => this.#logs.has(name),
       onRemoved: (name) => this.#outOfOrder.delete(name),
+      onGone: (name, directory) => this.#release(name, directory),
     });
   }
 
@@ -249,12 +260,13 @@ export class LogDirectory {
   }
 
   *#openSteps(name: string, options: OpenLogOptions): Steps<PartitionLog> {
-    const { topic, partition: _, onOffline, goesOnDamaged, ...rest } = options;
+    const { topic, partition, onOffline, goesOnDamaged, ...rest } = options;
     if (parsePartitionName(name) === undefined) {
       const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
       throw new LogError('foreign', message);
     }
-    const directory = this.pathOf(name);
+    const directoryName = this.names.claim({ topic, partition });
+    const directory = `${this.root}/${directoryName}`;
     const { topicId } = options;
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
@@ -282,7 +294,7 @@ export class LogDirectory {
       {
         ...rest,
         directory,
-        topic: isOrdinaryTopic(topic) ? undefined : topic,
+        topic: statedTopic(directoryName, topic),
         makeLater: true,
         // A log from the journal has no indexes.
         cleanShutdown: this.wasCleanShutdown && !isYoung && !acceptsLoss,
@@ -374,7 +386,24 @@ export class LogDirectory {
   pathOf(name: string): string {
     const parsed = parsePartitionName(name);
     if (parsed === undefined) throw new RangeError(`"${name}" is not a partition name`);
-    return `${this.root}/${partitionDirectory(parsed.topic, parsed.partition)}`;
+    return `${this.root}/${this.names.of(parsed)}`;
+  }
+
+  /** False if what is stored under this partition name has another topic id. */
+  #isOf(name: string, topicId: Uuid): boolean {
+    const found =
+      this.#logs.get(name)?.topicId ??
+      this.#youngLogs.found.get(name)?.topicId ??
+      metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
+    return found === undefined || found === topicId;
+  }
+
+  /** Frees the name of a directory that is durably gone, unless a new log uses it. */
+  #release(name: string, directory: string): void {
+    const isUsed = this.#logs.has(name) || this.#opening.has(name);
+    if (!isUsed && !this.#deps.disk.exists(`${this.root}/${directory}`)) {
+      this.names.release(directory);
+    }
   }
 
   /**
@@ -464,9 +493,12 @@ export class LogDirectory {
     return this.#offsets.repair();
   }
 
-  /** Deletes an open log, or a directory from `partitions` that is not needed any more. */
-  async delete(name: string): Promise<void> {
-    const deleting = this.#delete(name);
+  /**
+   * Deletes an open log, or a directory from `partitions` that is not needed any more. Does nothing
+   * if it belongs to another topic id.
+   */
+  async delete(name: string, topicId: Uuid): Promise<void> {
+    const deleting = this.#deleteIfOf(name, topicId);
     this.#deleting.add(deleting);
     try {
       await deleting;
@@ -475,8 +507,16 @@ export class LogDirectory {
     }
   }
 
-  async #delete(name: string): Promise<void> {
+  async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
     if (this.#opening.has(name)) await this.#opening.get(name)?.catch(() => undefined);
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined || !this.#isOf(name, topicId)) return;
+    const directory = this.names.of(parsed);
+    await this.#delete(name, topicId);
+    this.#release(name, directory);
+  }
+
+  async #delete(name: string, topicId: Uuid): Promise<void> {
     const log = this.#logs.get(name);
     this.#outOfOrder.delete(name);
     if (log !== undefined) {
@@ -485,7 +525,7 @@ export class LogDirectory {
       // it is listed, the name of the directory must show that the log was deleted, not lost.
       try {
         await log.delete(async () => {
-          await this.#forgetYoung(name, log.topicId);
+          await this.#forgetYoung(name, topicId);
           await this.#durableLogs.remove(name);
         });
       } finally {
@@ -494,11 +534,9 @@ export class LogDirectory {
       }
       return;
     }
-    if (parsePartitionName(name) === undefined) return;
     const { disk } = this.#deps;
     const directory = this.pathOf(name);
     if (disk.exists(directory)) {
-      const topicId = readTopicId(disk, directory);
       const deleted = deletedDirectory(directory, topicId);
       disk.removeTree(deleted);
       disk.rename(directory, deleted);
@@ -512,9 +550,9 @@ export class LogDirectory {
     await this.#failedLogs.remove(name);
   }
 
-  async #forgetYoung(name: string, topicId: Uuid | undefined): Promise<void> {
+  async #forgetYoung(name: string, topicId: Uuid): Promise<void> {
     const parsed = parsePartitionName(name);
-    if (parsed === undefined || topicId === undefined) return;
+    if (parsed === undefined) return;
     await this.#youngLogs.forget({ ...parsed, topicId });
   }
 
@@ -549,11 +587,21 @@ export class LogDirectory {
     }
   }
 
-  /** Creates the directory of a young log that is not open. Durable on return. */
-  makeDirectory(name: string): void {
-    if (this.#youngLogs.found.get(name)?.isDamaged === false) {
-      runNow(this.#makeYoung(name));
-    }
+  /**
+   * Renames the directory of a closed log durably, and returns both paths. Undefined if there is
+   * none, or if it belongs to another topic id.
+   */
+  setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
+    const { disk } = this.#deps;
+    // If `durable-logs` has the log with this topic id, another id in its directory is damage.
+    if (!this.heldRecords(name, topicId) && !this.#isOf(name, topicId)) return undefined;
+    if (this.#youngLogs.found.get(name)?.isDamaged === false) runNow(this.#makeYoung(name));
+    const from = this.pathOf(name);
+    if (!disk.exists(from)) return undefined;
+    const to = setAsideDirectory(from, topicId, nowMs);
+    disk.rename(from, to);
+    disk.syncDirectoryNow(this.root);
+    return { from, to };
   }
 
   /**
@@ -664,8 +712,8 @@ async function forSome<Item>(
   }
 }
 
-const youngPartitions = (young: YoungLogs): PartitionDirectory[] =>
+const youngPartitions = (young: YoungLogs, names: DirectoryNames): PartitionDirectory[] =>
   [...young.found.values()].map(({ name, topic, partition, topicId }) => {
-    const directory = partitionDirectory(topic, partition);
+    const directory = names.of({ topic, partition });
     return { name, directory, topic, partition, topicId };
   });

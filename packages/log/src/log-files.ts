@@ -22,7 +22,7 @@ import { LogError, isDiskError } from './log-error.ts';
 import type { LogHealth } from './log-health.ts';
 import type { PartitionLogDeps } from './log-types.ts';
 import { deletedDirectory } from './partition-directory.ts';
-import { encodeMetadata, writeTopicId } from './partition-metadata.ts';
+import { encodeMetadata, readTopicId, writeTopicId } from './partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Urgency } from './slots.ts';
 import type { YoungFile } from './young-file.ts';
@@ -155,7 +155,11 @@ export class LogFiles {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
     if (this.#young !== undefined) return this.#removeYoung(this.#young, steps);
-    if (!this.#isMade && !disk.exists(directory)) return steps.renamed();
+    // The topic id of a log that is made was compared when it was opened.
+    const isOwn =
+      this.#isMade ||
+      (disk.exists(directory) && (readTopicId(disk, directory) ?? topicId) === topicId);
+    if (!isOwn) return steps.renamed();
     const deleted = deletedDirectory(directory, topicId);
     disk.removeTree(deleted);
     disk.rename(directory, deleted);

@@ -9,9 +9,8 @@ import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { readFile, replaceFileNow } from './checkpoint-file.ts';
+import { META_PROPERTIES_FILE as FILE } from './file-names.ts';
 import { LogError } from './log-error.ts';
-
-const FILE = 'meta.properties';
 
 export interface MetaProperties {
   readonly clusterId: string;

@@ -3,8 +3,9 @@
  * 255 bytes long, the limit of file systems:
  *
  *     orders-3                       as in Kafka, for topics with up to 180 characters
- *     BEGINNING~SHA256-3             for longer ones: the first 100 characters and a digest of the whole
- *                                    name, which is in partition.metadata
+ *     BEGINNING~SHA256-3             for longer ones, and where the former is not portable
+ *                                    (`directory-names.ts`): the first 100 characters and a digest of
+ *                                    the whole name, which is in partition.metadata
  *     orders-3~TOPICID.deleted       renamed for deletion
  *     orders-3~TOPICID~MS.set-aside  kept for an operator to inspect, with the time it was set aside
  *
@@ -26,19 +27,34 @@ import type { PartitionMetadata } from './partition-metadata.ts';
 /** 180 + 11 (partition) + 23 (topic id) + 14 (time) + 10 (suffix) is less than 255. */
 export const ORDINARY_TOPIC_MAX = 180;
 const BEGINNING_CHARS = 100;
-const LONG_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN}~[0-9a-f]{64})-(0|[1-9]\\d{0,9})$`);
+const LONG_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN}~([0-9a-f]{64}))-(0|[1-9]\\d{0,9})$`);
 const SEPARATOR = '~';
+const DEVICE = /^(con|prn|aux|nul|com\d|lpt\d)\./i;
 
-/** Whether the directory name contains the whole topic name. If not, `partition.metadata` does. */
+/** Whether the usual directory name contains the whole topic name. */
 export const isOrdinaryTopic = (topic: string): boolean =>
   topic.length <= ORDINARY_TOPIC_MAX || isMutated('long-names-as-they-are');
 
-/** The name of a partition's directory. */
+/** The usual name of a partition's directory. */
 export function partitionDirectory(topic: string, partition: number): string {
   if (isOrdinaryTopic(topic)) return partitionName(topic, partition);
-  const digest = sha256Hex(utf8Encode(topic));
-  return `${topic.slice(0, BEGINNING_CHARS)}${SEPARATOR}${digest}-${partition}`;
+  return `${topic.slice(0, BEGINNING_CHARS)}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
+
+/** The other possible name. It is unique even if case is ignored, and is not a device's. */
+export function digestDirectory(topic: string, partition: number): string {
+  const beginning = `${isDeviceName(topic) ? '_' : ''}${topic.slice(0, BEGINNING_CHARS)}`;
+  return `${beginning}${SEPARATOR}${digestOf(topic)}-${partition}`;
+}
+
+const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
+
+/** Windows takes `nul.1-0` for the device `nul`, with an extension. */
+export const isDeviceName = (name: string): boolean => DEVICE.test(name);
+
+/** The topic name for `partition.metadata`. Undefined if the name of the directory contains it. */
+export const statedTopic = (directory: string, topic: string): string | undefined =>
+  directory.includes(SEPARATOR) ? topic : undefined;
 
 /** The name of the directory while it is deleted. */
 export const deletedDirectory = (directory: string, topicId: Uuid | undefined): string =>
@@ -99,16 +115,16 @@ export function identifyPartition(
   const { topicId, topic: stated } = metadataIn(disk, `${root}/${directory}`);
   if (parsed !== undefined) return { name: directory, directory, ...parsed, topicId };
   if (long === null) return undefined;
-  const partition = Number(long[2]);
+  const partition = Number(long[3]);
   const topic = [stated, ...(stated === undefined ? topicsOf(known) : [])].find(
-    (each) => each !== undefined && partitionDirectory(each, partition) === directory,
+    (each) => each !== undefined && digestOf(each) === long[2],
   );
   const name = topic === undefined ? directory : partitionName(topic, partition);
   return { name, directory, topic: topic ?? long[1] ?? '', partition, topicId };
 }
 
 /** Read errors count as missing metadata here. They are reported when the log is opened. */
-function metadataIn(disk: Disk, directory: string): PartitionMetadata {
+export function metadataIn(disk: Disk, directory: string): PartitionMetadata {
   try {
     return readMetadata(disk, directory);
   } catch (error) {
@@ -120,6 +136,6 @@ function metadataIn(disk: Disk, directory: string): PartitionMetadata {
 function* topicsOf(names: Iterable<string>): Generator<string> {
   for (const name of names) {
     const parsed = parsePartitionName(name);
-    if (parsed !== undefined && !isOrdinaryTopic(parsed.topic)) yield parsed.topic;
+    if (parsed !== undefined) yield parsed.topic;
   }
 }

@@ -44,7 +44,7 @@ import type { StoredOffsets } from './offset-checkpoint.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
-import { identifyPartition, partitionDirectory } from './partition-directory.ts';
+import { identifyPartition } from './partition-directory.ts';
 import { readTopicId } from './partition-metadata.ts';
 import { readTruncation } from './recovery-point.ts';
 import { firstToScan } from './recovery.ts';
@@ -196,7 +196,7 @@ export interface VerifyOptions {
 
 /** The report for a missing log. `root` is its data directory. */
 export function reportOfLost(root: string, log: LostLog): LogReport {
-  const directory = `${root}/${partitionDirectory(log.topic, log.partition)}`;
+  const directory = `${root}/${log.directory}`;
   const held =
     log.recoveryPoint === undefined || log.recoveryPoint === 0
       ? 'it had synced records'

@@ -4,8 +4,9 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
+import { DirectoryNames } from './directory-names.ts';
 import { LOG_SUFFIX, METADATA_FILE, offsetFileName } from './file-names.ts';
-import { isOrdinaryTopic, partitionDirectory } from './partition-directory.ts';
+import { statedTopic } from './partition-directory.ts';
 import { encodeMetadata } from './partition-metadata.ts';
 import { readYoungLogs } from './young-logs.ts';
 import type { FoundYoung } from './young-logs.ts';
@@ -22,16 +23,17 @@ export interface YoungLogsView {
 export function withYoungLogs(disk: Disk, root: string): YoungLogsView {
   const directories = new Map<string, Files>();
   const damaged = new Set<string>();
+  const names = new DirectoryNames(disk, root);
   for (const log of readYoungLogs(disk, root).values()) {
-    const directory = partitionDirectory(log.topic, log.partition);
-    directories.set(directory, filesOf(log));
+    const directory = names.claim(log);
+    directories.set(directory, filesOf(directory, log));
     if (log.isDamaged) damaged.add(`${root}/${directory}`);
   }
   return { disk: directories.size === 0 ? disk : new View(disk, root, directories), damaged };
 }
 
-function filesOf({ topic, topicId, content }: FoundYoung): Files {
-  const stated = isOrdinaryTopic(topic) ? undefined : topic;
+function filesOf(directory: string, { topic, topicId, content }: FoundYoung): Files {
+  const stated = statedTopic(directory, topic);
   return new Map([
     [METADATA_FILE, encodeMetadata(topicId, stated)],
     [offsetFileName(0, LOG_SUFFIX), content.bytes()],

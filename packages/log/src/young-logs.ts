@@ -22,10 +22,11 @@ import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { crc32c as crcOf } from '@relevo/record/crc32c';
 import { readFile, writeFile } from './checkpoint-file.ts';
+import { DirectoryNames } from './directory-names.ts';
 import { LOG_SUFFIX, METADATA_FILE, TEMPORARY_SUFFIX, offsetFileName } from './file-names.ts';
 import { JournalFile } from './journal-file.ts';
 import { LogError, isDiskError } from './log-error.ts';
-import { isOrdinaryTopic, partitionDirectory } from './partition-directory.ts';
+import { statedTopic } from './partition-directory.ts';
 import { encodeMetadata } from './partition-metadata.ts';
 import { syncDirectoryStep, syncFileStep } from './steps.ts';
 import type { Steps } from './steps.ts';
@@ -67,11 +68,12 @@ export interface YoungLogsDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
+  readonly names: DirectoryNames;
 }
 
 /** The logs that are only in the journal, by name. Read-only, for tools. */
 export function readYoungLogs(disk: Disk, root: string): Map<string, FoundYoung> {
-  return read(disk, root, crcOf).found;
+  return read(root, { disk, crc32c: crcOf, names: new DirectoryNames(disk, root) }).found;
 }
 
 /**
@@ -109,7 +111,7 @@ export class YoungLogs implements YoungJournal {
     this.#deps = deps;
     this.#root = root;
     this.#bytesMax = bytesMax;
-    const { found, files } = read(deps.disk, root, deps.crc32c, deps.logger);
+    const { found, files } = read(root, deps, deps.logger);
     this.#found = found;
     this.#old = files;
     this.#nextNumber = (files.at(-1)?.number ?? 0) + 1;
@@ -144,11 +146,12 @@ export class YoungLogs implements YoungJournal {
   }
 
   *#makeDirectory({ topic, partition, topicId, content }: FoundYoung): Steps<void> {
-    const { disk } = this.#deps;
-    const directory = `${this.#root}/${partitionDirectory(topic, partition)}`;
+    const { disk, names } = this.#deps;
+    const name = names.claim({ topic, partition });
+    const directory = `${this.#root}/${name}`;
     if (disk.exists(directory)) return;
     const aside = directory + TEMPORARY_SUFFIX;
-    const stated = isOrdinaryTopic(topic) ? undefined : topic;
+    const stated = statedTopic(name, topic);
     const segment = `${aside}/${offsetFileName(0, LOG_SUFFIX)}`;
     disk.removeTree(aside);
     disk.makeDirectory(aside);
@@ -325,7 +328,8 @@ interface Read {
   readonly files: OldFile[];
 }
 
-function read(disk: Disk, root: string, crc32c: Crc32c, logger?: Logger): Read {
+function read(root: string, deps: Omit<YoungLogsDeps, 'logger'>, logger?: Logger): Read {
+  const { disk, crc32c, names } = deps;
   const files: OldFile[] = disk
     .list(root)
     .flatMap(({ name, directory }) => {
@@ -338,7 +342,7 @@ function read(disk: Disk, root: string, crc32c: Crc32c, logger?: Logger): Read {
   for (const file of files) reading.read(file, bytesOf(disk, file.path, logger));
   const { found } = reading;
   for (const [name, each] of found) {
-    if (!disk.exists(`${root}/${partitionDirectory(each.topic, each.partition)}`)) continue;
+    if (!disk.exists(`${root}/${names.of(each)}`)) continue;
     found.delete(name);
     for (const file of each.files) file.logs.delete(each);
   }

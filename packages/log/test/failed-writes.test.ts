@@ -110,7 +110,7 @@ describe('a log with a failed sync', () => {
       const disk = newDisk();
       await failed(disk);
       const broker = start(disk);
-      if (how === 'deleted') await broker.directory.delete('orders-0');
+      if (how === 'deleted') await broker.directory.delete('orders-0', TOPIC_ID);
       else {
         disk.port().rename('/data/orders-0', '/data/elsewhere');
         if (how === 'forgotten') await broker.directory.forget('orders-0');
@@ -259,7 +259,7 @@ describe('a log with a failed sync', () => {
     await expect(log.sync()).rejects.toMatchObject({ kind: 'offline' });
     await new Promise(setImmediate);
     expect(disk.port().exists('/data/failed-logs')).toBe(false);
-    if (then === 'a deletion') await broker.directory.delete('orders-0');
+    if (then === 'a deletion') await broker.directory.delete('orders-0', TOPIC_ID);
     broker.kill();
     if (then === 'accept-loss') acceptLoss(disk.port(), '/data', ['orders-0']);
     if (then === 'a restart and a power cut') {

@@ -244,7 +244,7 @@ describe('checkpoints', () => {
     const directory = open(disk);
     appendValues(openLog(directory), ['a', 'b', 'c']);
     await directory.checkpoint(new Map([['orders-0', at(3)]]));
-    await directory.delete('orders-0');
+    await directory.delete('orders-0', TOPIC_ID);
     const log = openLog(directory, 'orders-0', OTHER_TOPIC_ID);
     expect(directory.highWatermark('orders-0')).toBe(0);
     appendValues(log, ['x']);
@@ -371,7 +371,7 @@ describe('a log with records whose directory is missing', () => {
     for (const log of logs.slice(1)) appendValues(log, ['a']);
     await Promise.all(logs.map((log) => log.sync()));
     await first.checkpoint(new Map(names.slice(1).map((name) => [name, at(1)])));
-    await first.delete('deleted-0');
+    await first.delete('deleted-0', TOPIC_ID);
     await first.drop('forgotten-0');
     disk.port().removeTree('/data/forgotten-0');
     await first.forget('forgotten-0');
@@ -521,8 +521,8 @@ describe('the content of a data directory', () => {
     appendValues(openLog(first), ['a']);
     await first.close(new Map());
     const second = open(disk);
-    await second.delete('orders-0');
-    await second.delete('../meta.properties');
+    await second.delete('orders-0', TOPIC_ID);
+    await second.delete('../meta.properties', TOPIC_ID);
     expect(disk.port().exists('/data/orders-0')).toBe(false);
     expect(disk.port().exists('/data/meta.properties')).toBe(true);
   });

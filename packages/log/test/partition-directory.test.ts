@@ -128,7 +128,7 @@ describe('the log of a topic with the longest name', () => {
     disk.crash();
     const directory = open(disk);
     if (when.startsWith('while')) openLog(directory);
-    await directory.delete(NAME);
+    await directory.delete(NAME, OTHER_TOPIC_ID);
     disk.crash();
     const again = open(disk);
     expect(again.partitions).toEqual([]);

@@ -196,7 +196,7 @@ describe('a young log', () => {
 
   test('does not come back after it was deleted, not even in a new log with its name', async () => {
     const life = await young();
-    await life.directory.delete('orders-0');
+    await life.directory.delete('orders-0', uuid('A'.repeat(22)));
     const other = open(life, 0, IDS[1]);
     appendValues(other, ['of another topic']);
     await other.sync();
@@ -215,7 +215,7 @@ describe('a young log', () => {
       await settled(log);
       await log.sync();
       await new Promise(setImmediate);
-      if (how === 'deleted') await life.directory.delete('orders-0');
+      if (how === 'deleted') await life.directory.delete('orders-0', uuid('A'.repeat(22)));
       die(life);
       if (how === 'lost') life.disk.port().removeTree('/data/orders-0');
       const next = begin(life.disk);
@@ -443,7 +443,7 @@ class History {
   }
 
   async #recreate(number: number, model: Model): Promise<void> {
-    await this.#life.directory.delete(`orders-${number}`);
+    await this.#life.directory.delete(`orders-${number}`, model.topicId);
     const topicId = IDS[this.#prng.integer(1, IDS.length - 1)] ?? model.topicId;
     this.#models[number] = newModel(topicId);
     this.#logs[number] = open(this.#life, number, topicId, 3000);

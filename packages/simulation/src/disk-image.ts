@@ -87,6 +87,8 @@ export interface NameChange {
 export type CrashMode = 'keepAll' | 'loseAll' | 'keepPrefix' | 'keepSome';
 
 export class DiskImage {
+  /** As on macOS and Windows: a name keeps its case, but is found in any. */
+  ignoresCase = false;
   #root: DirectoryNode = new DirectoryNode();
   #sequence = 0;
   #dirtyFiles: Set<FileNode> = new Set();
@@ -98,6 +100,12 @@ export class DiskImage {
   /** The number of the latest change. A sync that starts now covers all up to it. */
   get sequence(): number {
     return this.#sequence;
+  }
+
+  /** How `directory` spells `name`, if it has it. */
+  spelling(directory: DirectoryNode, name: string): string {
+    if (!this.ignoresCase || directory.visible.has(name)) return name;
+    return [...directory.visible.keys()].find((each) => isRespelled(each, name)) ?? name;
   }
 
   write(file: FileNode, bytes: Uint8Array, position: number): void {
@@ -113,7 +121,8 @@ export class DiskImage {
   }
 
   /** Programs see the new names at once; stable storage has them after `syncDirectory`. */
-  rename(effects: readonly NameEffect[]): void {
+  rename(wanted: readonly NameEffect[]): void {
+    const effects = this.ignoresCase ? [...wanted.flatMap(otherSpellings), ...wanted] : wanted;
     const change = { sequence: ++this.#sequence, effects };
     for (const { directory, name, node } of effects) {
       if (node === undefined) directory.visible.delete(name);
@@ -208,6 +217,18 @@ export class DiskImage {
     walk(this.#root);
     return [...changes].sort((a, b) => a.sequence - b.sequence);
   }
+}
+
+const isRespelled = (one: string, other: string): boolean =>
+  one !== other && one.toLowerCase() === other.toLowerCase();
+
+/** Removals of the other spellings of a new name, so that no power cut leaves two of them. */
+function otherSpellings({ directory, name, node }: NameEffect): NameEffect[] {
+  if (node === undefined) return [];
+  const pending = [...directory.pending].flatMap(({ effects }) => effects.map((each) => each.name));
+  return [...directory.durable.keys(), ...pending]
+    .filter((each) => isRespelled(each, name))
+    .map((each) => ({ directory, name: each, node: undefined }));
 }
 
 const keepsPrefix = (mode: CrashMode, inPrefix: boolean): boolean =>

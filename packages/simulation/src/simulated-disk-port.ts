@@ -88,7 +88,7 @@ export class SimulatedDiskPort implements Disk {
     assertAlive(this.#owner, `make ${path}`);
     let directory = this.#disk.image.root;
     for (const name of partsOf(path)) {
-      let node = directory.visible.get(name);
+      let node = directory.visible.get(this.#disk.image.spelling(directory, name));
       if (node?.kind === 'file') throw new DiskError('EXISTS', path, `${name} is a file`);
       if (node === undefined) {
         checkName(path, name);

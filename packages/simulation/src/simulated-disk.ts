@@ -50,6 +50,8 @@ export interface SimulatedDiskOptions {
   readonly latency?: DiskLatency;
   /** Default: 64 GiB. */
   readonly capacityBytes?: number;
+  /** See `DiskImage`. Default: false. */
+  readonly ignoresCase?: boolean;
 }
 
 /** Error rates per operation, from 0 to 1. */
@@ -85,6 +87,7 @@ export class SimulatedDisk implements PortedDisk {
     this.name = options.name ?? 'disk';
     this.latency = options.latency ?? DEFAULT_DISK_LATENCY;
     this.capacityBytes = options.capacityBytes ?? 64 * 2 ** 30;
+    this.image.ignoresCase = options.ignoresCase ?? false;
   }
 
   /**
@@ -219,7 +222,7 @@ export class SimulatedDisk implements PortedDisk {
     let node: TreeNode = this.image.root;
     for (const part of partsOf(path)) {
       const child: TreeNode | undefined =
-        node.kind === 'directory' ? node.visible.get(part) : undefined;
+        node.kind === 'directory' ? node.visible.get(this.image.spelling(node, part)) : undefined;
       if (child === undefined) return undefined;
       node = child;
     }
@@ -239,7 +242,8 @@ export class SimulatedDisk implements PortedDisk {
         'the root directory cannot be created, renamed or removed',
       );
     checkName(path, name);
-    return { directory: this.directory(`/${parts.join('/')}`), name };
+    const directory = this.directory(`/${parts.join('/')}`);
+    return { directory, name: this.image.spelling(directory, name) };
   }
 
   list(path: string): DirectoryEntry[] {

@@ -33,6 +33,27 @@ function durable(disk: Disk, path: string, text: string): void {
   disk.syncDirectoryNow('/');
 }
 
+test('a disk that ignores case finds a name in any case, and never has two spellings of it', () => {
+  const outcomes = new Set<string>();
+  for (let seed = 0; seed < 100; seed++) {
+    const disk = new SimulatedDisk({ prng: new Prng(seed), ignoresCase: true });
+    const port = disk.port();
+    durable(port, '/orders', 'old');
+    expect(contents(port, '/ORDERS')).toBe('old');
+    port.remove('/Orders');
+    port.makeDirectory('/Orders');
+    port.makeDirectory('/oRDERS');
+    disk.crash();
+    outcomes.add(
+      port
+        .list('/')
+        .map(({ name }) => name)
+        .join(' '),
+    );
+  }
+  expect([...outcomes].sort()).toEqual(['', 'Orders', 'orders']);
+});
+
 describe('a power cut', () => {
   test('keeps synced names and content', () => {
     const outcomes = afterCrashes(

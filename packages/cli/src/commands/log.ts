@@ -11,6 +11,7 @@ import type { Disk } from '@relevo/base/ports';
 import { storedAborts } from '@relevo/log/aborted-files';
 import { acceptLoss } from '@relevo/log/accept-loss';
 import type { AcceptedLoss } from '@relevo/log/accept-loss';
+import { DirectoryNames } from '@relevo/log/directory-names';
 import { DURABLE_LOGS_FILE, lostLogs, notedLog } from '@relevo/log/durable-logs';
 import { readYoungLogs } from '@relevo/log/young-logs';
 import { withYoungLogs } from '@relevo/log/young-logs-view';
@@ -18,9 +19,11 @@ import type { YoungLogsView } from '@relevo/log/young-logs-view';
 import {
   CLEAN_SHUTDOWN_FILE,
   LOG_SUFFIX,
+  META_PROPERTIES_FILE,
   QUORUM_DIRECTORY,
   RECOVERY_POINTS_FILE,
   offsetFileName,
+  parsePartitionName,
 } from '@relevo/log/file-names';
 import { rangesText } from '@relevo/log/offset-ranges';
 import { identifyPartition, isPartitionDirectory } from '@relevo/log/partition-directory';
@@ -163,7 +166,6 @@ interface Found {
 
 /** The logs in `directory`: the directory itself, or those below it. */
 function findLogs(nodeDisk: Disk, directory: string): Found {
-  const root = resolve(directory);
   const found: FoundLog[] = [];
   const lost: LogReport[] = [];
   const look = (path: string, depth: number, around: YoungLogsView): void => {
@@ -186,6 +188,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     }
   };
   try {
+    const root = directoryMeant(nodeDisk, resolve(directory));
     const around = viewAround(nodeDisk, root);
     if (!around.disk.exists(root)) throw new CommandError(`${directory} does not exist`);
     look(root, 0, around);
@@ -197,6 +200,14 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
   throw new CommandError(
     `there is no log in ${directory}; give a data directory, or one partition such as data/orders-0`,
   );
+}
+
+/** `DATA/Orders-0` means the log of that partition, also if its directory has another name. */
+function directoryMeant(disk: Disk, path: string): string {
+  const [root, log] = [dirname(path), parsePartitionName(basename(path))];
+  if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
+  const young = withYoungLogs(disk, root).disk;
+  return join(root, new DirectoryNames(young, root).of(log));
 }
 
 /** `path` may be a young log, which exists only in the journal of the data directory. */
@@ -304,7 +315,7 @@ function moreText(report: LogReport): string[] {
 }
 
 const nameIn = (directory: string, path: string): string =>
-  relative(resolve(directory), path) || basename(path);
+  relative(resolve(directory), path).replace(/^\.\.[\\/]/, '') || basename(path);
 
 // ------------------------------------------------------------------------------------------- dump
 

@@ -28,7 +28,8 @@ import { isMutated } from '@relevo/base/mutations';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { Clock, Disk, Logger, Timers } from '@relevo/base/ports';
+import type { Clock, Logger, Timers } from '@relevo/base/ports';
+import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/controller/features';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -43,7 +44,6 @@ import type { LogConfig } from '@relevo/log/log-config';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import { LogError } from '@relevo/log/log-error';
 import type { PartitionLog } from '@relevo/log/partition-log';
-import { setAsideDirectory } from '@relevo/log/partition-directory';
 import { stepOfCut } from './cut-replica.ts';
 import type { CutStep } from './cut-replica.ts';
 import { Partition } from './partition.ts';
@@ -63,7 +63,6 @@ const REGISTRATION_POLL_MS = 10;
 export interface ReconcilerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly disk: Disk;
   readonly logger: Logger;
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
@@ -116,6 +115,9 @@ export class Reconciler {
 
   constructor(deps: ReconcilerDeps) {
     this.#deps = deps;
+    deps.directory.names.keepUsualWhile(
+      () => levelOf(deps.image().features, METADATA_VERSION) < PORTABLE_NAMES_LEVEL,
+    );
     this.#recoveries = new Recoveries({
       ...deps,
       opened: (partition, log) => this.#recovered(partition, log),
@@ -394,14 +396,10 @@ export class Reconciler {
 
   /** Renames the directory of a closed log, durably. */
   setAside(name: string, topicId: Uuid, why: string): void {
-    const { disk, directory, clock, logger } = this.#deps;
-    const from = directory.pathOf(name);
-    directory.makeDirectory(name);
-    if (!disk.exists(from)) return;
-    const to = setAsideDirectory(from, topicId, clock.wallMs());
-    disk.rename(from, to);
-    disk.syncDirectoryNow(directory.root);
-    logger.warn('a partition directory was set aside', { from, to, why });
+    const { directory, clock, logger } = this.#deps;
+    const renamed = directory.setAside(name, topicId, clock.wallMs());
+    if (renamed === undefined) return;
+    logger.warn('a partition directory was set aside', { ...renamed, why });
     this.#deps.strays.added();
   }
 
@@ -465,7 +463,7 @@ export class Reconciler {
     this.#recoveries.drop(partition);
     partition.forget();
     this.#count('deleted', partition);
-    const deleting = directory.delete(name).then(
+    const deleting = directory.delete(name, partition.topicId).then(
       () => undefined,
       (error: unknown) => {
         logger.error('could not delete a log', { partition: name, why: messageOf(error) });

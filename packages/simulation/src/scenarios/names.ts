@@ -1,19 +1,16 @@
 /**
  * Topics with long, odd or internal-looking names, created and deleted while brokers lose power or
- * are down. Some data directories have the old layout. In the end every acknowledged record of the
+ * are down. Half of the disks ignore case. Some data directories have the old layout. In the end every acknowledged record of the
  * remaining topics is read, and each broker has the directories of its replicas and no others (N1).
  */
 import { RelevoError } from '@relevo/client/errors';
 import type { DescribedTopic } from '@relevo/client/admin-results';
 import type { Relevo } from '@relevo/client/relevo';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { partitionName } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
-import {
-  identifyPartition,
-  isOrdinaryTopic,
-  partitionDirectory,
-} from '@relevo/log/partition-directory';
+import { identifyPartition, isOrdinaryTopic } from '@relevo/log/partition-directory';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
 import type { Prng } from '../prng.ts';
 import { SimulatedCluster } from '../simulated-cluster.ts';
@@ -42,6 +39,8 @@ const ODD_NAMES = [
     '-0',
   ],
 ];
+/** Names that mean the same, or a device, on macOS or Windows. */
+const UNPORTABLE_NAMES = ['orders', 'Orders', 'ORDERS', 'nul.1', 'NUL.1'];
 const LENGTHS = [1, 20, 180, 181, 222, 223, 240, 248, 249];
 
 export async function namesRun(
@@ -78,6 +77,8 @@ class NamesRun {
     this.#retentionMs = this.#prng.pick([0, 500, 5_000]);
     const settings = { 'deleted.topic.directory.retention.ms': String(this.#retentionMs) };
     this.#cluster = new SimulatedCluster(world, { settings: () => settings });
+    for (const { disk } of this.#cluster.replicas())
+      disk.image.ignoresCase = this.#prng.chance(0.5);
   }
 
   async run(): Promise<void> {
@@ -121,6 +122,7 @@ class NamesRun {
   }
 
   #newName(): string {
+    if (this.#prng.chance(0.4)) return this.#prng.pick(UNPORTABLE_NAMES);
     if (this.#prng.chance(0.5)) return this.#prng.pick(ODD_NAMES);
     const end = String(this.#prng.integer(0, 3));
     return ('x'.repeat(this.#prng.pick(LENGTHS) - 1) + end).slice(-249);
@@ -235,10 +237,14 @@ class NamesRun {
     for (const { broker, disk, dataDir } of this.#cluster.replicas()) {
       const { written, unwritten } = this.#replicaDirectories(described, broker);
       const wrong = (): { missing: string[]; strange: string[] } => {
-        const found = new Set(directoriesIn(disk.port(), dataDir));
+        const found = directoriesIn(disk.port(), dataDir).map(
+          (name) => identifyPartition(disk.port(), dataDir, name)?.name ?? name,
+        );
         return {
-          missing: [...written].filter((name) => !found.has(name)),
-          strange: [...found].filter((name) => !written.has(name) && !unwritten.has(name)),
+          missing: [...written].filter((name) => !found.includes(name)),
+          strange: found.filter(
+            (name, at) => found.indexOf(name) < at || !(written.has(name) || unwritten.has(name)),
+          ),
         };
       };
       const isTidy = (): boolean => wrong().missing.length + wrong().strange.length === 0;
@@ -251,7 +257,7 @@ class NamesRun {
     }
   }
 
-  /** The directory names of the broker's replicas, with and without records. */
+  /** The names of the broker's replicas, with and without records. */
   #replicaDirectories(
     described: readonly DescribedTopic[],
     broker: number,
@@ -263,7 +269,7 @@ class NamesRun {
       for (const { partition, replicas } of partitions) {
         if (!replicas.includes(broker)) continue;
         const names = withRecords?.has(partition) === true ? written : unwritten;
-        names.add(partitionDirectory(topic, partition));
+        names.add(partitionName(topic, partition));
       }
     }
     return { written, unwritten };

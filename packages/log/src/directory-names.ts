@@ -1,0 +1,71 @@
+/**
+ * Decides which of its two possible directories (`partition-directory.ts`) a partition uses. An
+ * existing directory keeps its name. A new one gets the usual name, unless that could mean something
+ * else on macOS or Windows: the directory of a topic that differs only in case, or a device.
+ *
+ * The disk is never asked whether a name exists: if it ignores case, it says yes to `Orders-0` when
+ * it has `orders-0`. Names are compared with the listing of the data directory instead.
+ */
+import { isMutated } from '@relevo/base/mutations';
+import type { Disk } from '@relevo/base/ports';
+import { META_PROPERTIES_FILE } from './file-names.ts';
+import { digestDirectory, isDeviceName, partitionDirectory } from './partition-directory.ts';
+
+export interface TopicPartition {
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export class DirectoryNames {
+  /** The names that exist or are claimed, by their lower case. */
+  readonly #taken: Map<string, Set<string>> = new Map();
+  readonly #ignoresCase: boolean;
+  #isUsualNeeded: () => boolean = () => false;
+
+  /** `root`: the data directory. */
+  constructor(disk: Disk, root: string) {
+    for (const { name } of disk.list(root)) this.#take(name);
+    this.#ignoresCase = disk.exists(`${root}/${META_PROPERTIES_FILE.toUpperCase()}`);
+  }
+
+  /** The name that the directory has, or would get now. Never that of another partition. */
+  of({ topic, partition }: TopicPartition): string {
+    const usual = partitionDirectory(topic, partition);
+    if (this.#has(usual) || isMutated('directory-names-collide')) return usual;
+    const other = digestDirectory(topic, partition);
+    if (this.#has(other)) return other;
+    const isPortable = !this.#taken.has(usual.toLowerCase()) && !isDeviceName(usual);
+    return isPortable || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
+  }
+
+  /** Like `of`, and the partition keeps the name until `release`. Call it before creating anything. */
+  claim(log: TopicPartition): string {
+    const directory = this.of(log);
+    this.#take(directory);
+    return directory;
+  }
+
+  /** The directory is durably gone, and no open log will create it. */
+  release(directory: string): void {
+    const spellings = this.#taken.get(directory.toLowerCase());
+    spellings?.delete(directory);
+    if (spellings?.size === 0) this.#taken.delete(directory.toLowerCase());
+  }
+
+  /**
+   * Older brokers only look for the usual names. While one of them may yet run here, a disk that
+   * tells cases apart gets no others.
+   */
+  keepUsualWhile(isNeeded: () => boolean): void {
+    this.#isUsualNeeded = isNeeded;
+  }
+
+  #has(directory: string): boolean {
+    return this.#taken.get(directory.toLowerCase())?.has(directory) === true;
+  }
+
+  #take(directory: string): void {
+    const key = directory.toLowerCase();
+    this.#taken.set(key, (this.#taken.get(key) ?? new Set<string>()).add(directory));
+  }
+}
