@@ -220,6 +220,16 @@ function filesBelow(directory: string): string[] {
   });
 }
 
+/**
+ * Blocks are counted in `frsize`, which only newer versions of Node.js report. In the shared folders
+ * of Docker Desktop, `bsize` is hundreds of times larger.
+ */
+export const availableBytes = (stats: {
+  readonly bavail: number;
+  readonly bsize: number;
+  readonly frsize?: number;
+}): number => stats.bavail * (stats.frsize ?? stats.bsize);
+
 export class NodeDisk implements Disk {
   /** Linux reports a failed sync only once. So the next sync of the directory repeats an error that the freer got. */
   readonly #unreported = new Map<string, unknown>();
@@ -327,10 +337,7 @@ export class NodeDisk implements Disk {
   }
 
   freeBytes(path: string): number {
-    return attempt('stat the file system of', path, () => {
-      const stats = statfsSync(path);
-      return stats.bavail * stats.bsize;
-    });
+    return attempt('stat the file system of', path, () => availableBytes(statfsSync(path)));
   }
 
   lock(directory: string): { release(): void } {

@@ -4,8 +4,8 @@ import { ClientBook } from './client-limits.ts';
 import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
-import { NodeDisk } from './disk.ts';
 import type { DescribeOptions } from './grpc-describe.ts';
+import { systemDisk } from './windows-disk.ts';
 import { GrpcTransport } from './grpc-transport.ts';
 import { hmacSha256 } from './hmac.ts';
 import { createLogger } from './logger.ts';
@@ -42,7 +42,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
     clock: new SystemClock(),
     timers: new NodeTimers(),
     random: new CryptoRandom(),
-    disk: new NodeDisk(),
+    disk: systemDisk(),
     transport: new GrpcTransport({ logger, clients, describe, shared }),
     sockets: new NodeSockets(clients, shared),
     shared,

@@ -12,6 +12,7 @@
  * Otherwise it is only closed, and the file system frees it at once.
  */
 import { close, constants, fstatSync, ftruncate, openSync, statSync } from 'node:fs';
+import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
@@ -41,7 +42,8 @@ export class SpaceFreer {
   /** Runs `remove`, which removes the files by changing `directory`. */
   around(paths: readonly string[], directory: string, remove: () => void): void {
     const open: number[] = [];
-    for (const path of paths) {
+    // Windows cannot replace a file that is open.
+    for (const path of process.platform === 'win32' ? [] : paths) {
       if (open.length === OPENED_MAX) break;
       open.push(...openIfLarge(path));
     }

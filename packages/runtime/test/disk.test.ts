@@ -16,9 +16,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { NodeDisk } from '@relevo/runtime/disk';
+import { NodeDisk, availableBytes } from '@relevo/runtime/disk';
 import { diskErrorFrom } from '@relevo/runtime/disk-error';
 import { SpaceFreer } from '@relevo/runtime/space-freer';
+import { WindowsDisk } from '@relevo/runtime/windows-disk';
 import { diskContract } from '../../base/test/disk-contract.ts';
 
 const temporary = (): { root: string; dispose: () => void } => {
@@ -27,6 +28,35 @@ const temporary = (): { root: string; dispose: () => void } => {
 };
 
 diskContract('NodeDisk', () => ({ disk: new NodeDisk(), ...temporary() }));
+
+diskContract('WindowsDisk', () => ({ disk: new WindowsDisk(), ...temporary() }));
+
+test('WindowsDisk: open files keep their content when they are replaced or their directory is renamed', async () => {
+  const { root, dispose } = temporary();
+  onTestFinished(dispose);
+  const disk = new WindowsDisk();
+  await disk.makeFiles(
+    `${root}/a`,
+    new Map([
+      ['old', Uint8Array.of(1)],
+      ['new', Uint8Array.of(2)],
+    ]),
+  );
+  const files = ['old', 'new'].map((name) => disk.open(`${root}/a/${name}`, 'existing'));
+  disk.rename(`${root}/a`, `${root}/b`);
+  disk.rename(`${root}/b/new`, `${root}/b/old`);
+  const read = await Promise.all(files.map((file) => file.read(0, 9)));
+  expect(read.map((bytes) => [...bytes])).toEqual([[1], [2]]);
+  expect(disk.list(`${root}/b`)).toEqual([{ name: 'old', directory: false }]);
+  for (const file of files) file.close();
+});
+
+test.each([
+  [{ bavail: 10, bsize: 2 ** 20, frsize: 4096 }, 40_960],
+  [{ bavail: 10, bsize: 4096 }, 40_960],
+])('free space is counted in frsize if it is known: %j', (stats, bytes) => {
+  expect(availableBytes(stats)).toBe(bytes);
+});
 
 describe('NodeDisk: errors', () => {
   test.each([

@@ -120,7 +120,8 @@ function readClusterSecrets(file: string, warn: (warning: string) => void): read
   } catch (error) {
     throw new SecretError(`cluster.secret.file cannot be read: ${messageOf(error)}`);
   }
-  checkSecretMode(mode, file);
+  // Windows has access lists instead, and reports every writable file as 0666.
+  if (process.platform !== 'win32') checkSecretMode(mode, file);
   return secretsIn(bytes, file, warn);
 }
 

@@ -4,7 +4,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
-import { NodeDisk } from '@relevo/runtime/disk';
+import { systemDisk } from '@relevo/runtime/windows-disk';
 import type { Life } from './life.ts';
 
 export interface MortalDiskOptions {
@@ -17,7 +17,7 @@ interface Lock {
 }
 
 export class MortalDisk implements Disk {
-  readonly #disk = new NodeDisk();
+  readonly #disk = systemDisk();
   readonly #life: Life;
   readonly #flush: boolean;
   readonly #files = new Set<MortalFile>();
@@ -85,7 +85,7 @@ export class MortalDisk implements Disk {
     return lock;
   }
 
-  #living(): NodeDisk {
+  #living(): Disk {
     assert(this.#life.alive, 'a dead broker changes no files');
     return this.#disk;
   }

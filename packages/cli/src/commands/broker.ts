@@ -64,6 +64,9 @@ function setting(text: string, earlier: Readonly<Record<string, string>>): Recor
 }
 
 function stopWithStdin(host: Host): void {
-  host.stdin.once('end', () => process.kill(process.pid, 'SIGTERM'));
+  host.stdin.once('end', () => {
+    // On Windows a real signal would end the process without running its handlers.
+    if (!process.emit('SIGTERM', 'SIGTERM')) process.kill(process.pid, 'SIGTERM');
+  });
   host.stdin.resume();
 }

@@ -35,6 +35,7 @@ export class BrokerProcess {
     this.#child = spawn(process.execPath, commandLine(host.program, broker, pretty), {
       // Its own process group: Ctrl-C in the terminal reaches only us, and we stop the brokers in order.
       detached: true,
+      windowsHide: true,
       // If we die, the pipe to its stdin closes and the broker stops.
       stdio: ['pipe', pretty ? 'pipe' : log, pretty ? 'pipe' : log],
     });
@@ -69,9 +70,11 @@ export class BrokerProcess {
     if (this.#end !== undefined) throw this.#startFailure(this.#end);
   }
 
-  /** Sends SIGTERM, and SIGKILL after `patienceMs`. Returns whether the process ended without SIGKILL. */
+  /** Asks the broker to stop, and sends SIGKILL after `patienceMs`. Returns whether the process ended without SIGKILL. */
   async stop(patienceMs: number): Promise<boolean> {
-    this.#child.kill('SIGTERM');
+    // On Windows every signal kills at once.
+    if (process.platform === 'win32') this.#child.stdin?.destroy();
+    else this.#child.kill('SIGTERM');
     const patience = new AbortController();
     const late = delay(patienceMs, true, { signal: patience.signal, ref: false }).catch(
       () => false,
