@@ -2,6 +2,7 @@
 import type { Listener, Logger, Transport } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import type { Component } from './component.ts';
+import { insecureListeners } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { routesOn, logAudience } from './security/listener-audience.ts';
 import type { Members } from './security/members.ts';
@@ -46,6 +47,11 @@ export class Listeners {
       });
     }
     logAudience(this.#config, members !== undefined, logger);
+    for (const listener of insecureListeners(this.#config)) {
+      logger.warn(`${listener} is NOT secure: it is plaintext, without TLS or authentication`, {
+        do: 'relevo has no TLS or SASL: let only trusted clients reach this port, and give the listener another name',
+      });
+    }
     members?.start();
   }
 

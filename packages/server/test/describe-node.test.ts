@@ -41,6 +41,7 @@ test('contains its settings, its clock and its metadata state', () => {
     unready: '',
     interBrokerListener: 'inside',
     clusterListeners: ['inside'],
+    insecureListeners: [],
     membership: 'secret',
     offlineReplicas: ['orders-3: the log is damaged'],
     damagedReplicas: ['orders-4: it is being repaired'],

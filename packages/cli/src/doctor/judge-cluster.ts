@@ -212,6 +212,7 @@ export function judgePartitions(facts: Facts): Finding[] {
   const findings = [
     ...judgeAge(facts, metadata, all),
     ...judgeLeaders(facts, metadata, partitions),
+    ...judgeDamage(facts, partitions),
     ...problems(facts, metadata, partitions),
   ];
   if (findings.length > 0) return findings;
@@ -248,6 +249,27 @@ function judgeLeaders(
     'stopped, other replicas take over within seconds: run this again';
   return [trouble('fail', 'partitions', 'cluster', { found, change })];
 }
+
+/** A damaged replica stays in use while it is repaired, or if no other can replace it. The metadata does not show that. */
+const judgeDamage = (facts: Facts, partitions: readonly NamedPartition[]): Finding[] =>
+  knownNodes(facts).flatMap(({ node: { nodeId, damagedReplicas } }) =>
+    damagedReplicas.map((replica) => {
+      const known = partitions.find(({ name }) => replica.startsWith(`${name}: `));
+      const subject = `broker ${nodeId}`;
+      if (known?.leader !== nodeId || known.isr.length > 1) {
+        return trouble('warn', 'partitions', subject, {
+          found: `it has a damaged replica of ${replica}`,
+          change: 'check its disk, and run this again: it gets the records from another replica',
+        });
+      }
+      return trouble('fail', 'partitions', subject, {
+        found: `records cannot be read, because the only in-sync replica is damaged: ${replica}`,
+        change:
+          'check its disk, and start the brokers of the other replicas. If there are none, restore the ' +
+          "partition's directory from a backup, or let consumers skip these offsets",
+      });
+    }),
+  );
 
 /** Brokers that the cluster sees as alive, but that did not answer at any address we tried. */
 function goneBrokers(facts: Facts, { brokers, clusterId }: ClusterMetadata): readonly number[] {

@@ -14,7 +14,11 @@ const reportingNodes = (facts: Facts): readonly KnownNode[] =>
 export function judgeListeners(facts: Facts): Finding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
-  const findings = nodes.flatMap(({ node }) => [...missingListener(node), ...wideListener(node)]);
+  const findings = nodes.flatMap(({ node }) => [
+    ...missingListener(node),
+    ...wideListener(node),
+    ...insecureListeners(node),
+  ]);
   if (findings.length > 0) return findings;
   return [well('listeners', 'cluster', 'every node has a listener for the other nodes')];
 }
@@ -29,6 +33,15 @@ function missingListener(node: NodeDescription): Finding[] {
   const change = `add "${dialled}" to cluster.listener.names of node ${nodeId}, or set inter.broker.listener.name to one of them`;
   return [trouble('fail', 'listeners', `node ${nodeId}`, { found, change })];
 }
+
+const insecureListeners = (node: NodeDescription): Finding[] =>
+  node.insecureListeners.map((listener) =>
+    trouble('warn', 'listeners', `node ${node.nodeId}`, {
+      found: `${listener} is NOT secure: it is plaintext, without TLS or authentication`,
+      change:
+        'relevo has no TLS or SASL: let only trusted clients reach this port, and give the listener another name',
+    }),
+  );
 
 /** A client listener that also serves the calls between nodes, although nodes have another one. */
 function wideListener(node: NodeDescription): Finding[] {

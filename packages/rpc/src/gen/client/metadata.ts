@@ -730,6 +730,11 @@ export interface NodeDescription {
   readonly damagedReplicas: readonly string[];
   /** Damaged segments that this node has repaired since its start. */
   readonly repairedSegments: number;
+  /**
+   * Listeners whose names promise encryption or authentication, which they do not have. Each as
+   * `listener.kafka SSL://host:port`.
+   */
+  readonly insecureListeners: readonly string[];
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -751,6 +756,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   offlineReplicas: init.offlineReplicas ?? [],
   damagedReplicas: init.damagedReplicas ?? [],
   repairedSegments: init.repairedSegments ?? 0,
+  insecureListeners: init.insecureListeners ?? [],
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -780,6 +786,7 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   for (const item of message.offlineReplicas) size += 1 + encoder.stringSize(item);
   for (const item of message.damagedReplicas) size += 2 + encoder.stringSize(item);
   if (message.repairedSegments !== 0) size += 2 + int32Size(message.repairedSegments);
+  for (const item of message.insecureListeners) size += 2 + encoder.stringSize(item);
   return size;
 }
 
@@ -853,6 +860,10 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.varint(136);
     encoder.int32(message.repairedSegments);
   }
+  for (const item of message.insecureListeners) {
+    encoder.varint(146);
+    encoder.string(item);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -873,6 +884,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   const offlineReplicas: string[] = [];
   const damagedReplicas: string[] = [];
   let repairedSegments: number = 0;
+  const insecureListeners: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -927,6 +939,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 136:
         repairedSegments = decoder.int32();
         break;
+      case 146:
+        insecureListeners.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -950,6 +965,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     offlineReplicas,
     damagedReplicas,
     repairedSegments,
+    insecureListeners,
   };
 }
 

@@ -1,5 +1,6 @@
 import { VERSION } from '@relevo/base/version';
 import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import { insecureListeners } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 
 /** The parts of the description that change while the node runs. */
@@ -43,6 +44,7 @@ export const describeNode = (
     unready: state.unready ?? '',
     interBrokerListener: config['inter.broker.listener.name'],
     clusterListeners: config['cluster.listener.names'],
+    insecureListeners: insecureListeners(config),
     membership: state.membership,
     offlineReplicas: listed(state.offline),
     damagedReplicas: listed(state.damaged),
