@@ -165,8 +165,9 @@ describe('relevo log verify', () => {
   test('also finds the log of the quorum', async () => {
     renameSync(join(root, 'data/orders-1'), join(root, 'data/quorum'));
     const { exitCode, stdout } = await relevo(['log', 'verify', join(root, 'data/quorum')]);
-    expect(exitCode).toBe(0);
-    expect(stdout).toMatch(/^quorum +0 to 20 .*ok$/m);
+    expect(exitCode).toBe(1);
+    expect(stdout).toMatch(/^quorum +0 to 20 .*1 error$/m);
+    expect(stdout).toContain('it copies the quorum log from the other voters');
     const dumped = await relevo(['log', 'dump', '--records', join(root, 'data/quorum'), '-n', '1']);
     expect(dumped.stdout).toMatch(/value 0 of partition 1/);
   });

@@ -116,7 +116,7 @@ export class StartedCluster {
 }
 
 /** Finds a port for the first broker so that all further ports of `relevo start` are free too. */
-async function freePorts(brokers: number): Promise<number> {
+export async function freePorts(brokers: number): Promise<number> {
   for (let attempt = 0; attempt < 50; attempt++) {
     // From 32768 on, an outgoing connection could take the port of a broker that is down.
     const first = 20_000 + Math.floor(Math.random() * 12_000);

@@ -508,16 +508,22 @@ class Verification {
     }
     const start = this.#epochs.entries[0]?.startOffset ?? endOffset;
     const countsBelow = this.#isClosed ? endOffset : this.#readFrom;
-    for (const { epoch, startOffset } of cache.entries) {
-      if (startOffset < start || startOffset >= endOffset) continue;
+    // An epoch that begins only in the log matters where the file is trusted.
+    const inLog = this.#epochs.entries.filter(({ startOffset }) => startOffset < countsBelow);
+    for (const startOffset of new Set(
+      [...cache.entries, ...inLog].map((each) => each.startOffset),
+    )) {
+      const epoch = cache.epochAt(startOffset);
+      if (startOffset < start || startOffset >= endOffset || epoch === NO_LEADER_EPOCH) continue;
       const actual = this.#epochs.epochAt(startOffset);
       if (actual === epoch) continue;
       const says = `it has epoch ${epoch} at offset ${startOffset}, but the log has ${actual}`;
       if (startOffset < countsBelow) {
-        this.#damage(
-          path,
-          `${says}. Delete only this file: the next start rebuilds it from the log`,
-        );
+        const isBatchWrong = !cache.entries.some((entry) => entry.epoch === actual);
+        const advice = isBatchWrong
+          ? 'The batch there is damaged: its CRC does not cover the epoch'
+          : 'Delete only this file: the next start rebuilds it from the log';
+        this.#damage(path, `${says}. ${advice}`);
       } else {
         this.#note(
           path,

@@ -3,7 +3,7 @@
  * `relevo log accept-loss` makes a log usable again after a failed write, accepting that records may be lost.
  */
 import { existsSync } from 'node:fs';
-import { basename, dirname, join, relative, resolve } from 'node:path';
+import { basename, dirname, relative, resolve, sep } from 'node:path';
 import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
@@ -41,9 +41,11 @@ import {
 import type { Finding, LogReport, StoredBatch } from '@relevo/log/verify-log';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
+import { SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { NodeDisk } from '@relevo/runtime/disk';
+import { systemDisk } from '@relevo/runtime/windows-disk';
+import { rehearseStart } from '@relevo/server/start-rehearsal';
 import {
   action,
   integerBetween,
@@ -60,6 +62,10 @@ import { bytesText, count, plural } from '../units.ts';
 
 /** How many directory levels are searched for logs. */
 const DEPTH_MAX = 3;
+
+/** Paths of a `Disk` have slashes, also on Windows. */
+const diskPath = (path: string): string => resolve(path).replaceAll(sep, '/');
+const join = (directory: string, name: string): string => `${directory.replace(/\/$/, '')}/${name}`;
 
 export function logCommand(host: Host): Command {
   const log = new Command('log').description(
@@ -112,8 +118,8 @@ async function accept(
   directory: string,
   logs: readonly string[],
 ): Promise<ExitCode> {
-  const disk = new NodeDisk();
-  const root = resolve(directory);
+  const disk = systemDisk();
+  const root = diskPath(directory);
   if (!existsSync(root)) throw new CommandError(`${directory} does not exist`);
   const done: AcceptedLoss[] = [];
   let lock: { release(): void } | undefined;
@@ -162,12 +168,15 @@ interface Found {
   readonly logs: readonly FoundLog[];
   /** Logs that should exist but do not. */
   readonly lost: readonly LogReport[];
+  /** The data directories at or below the given one. */
+  readonly roots: readonly string[];
 }
 
 /** The logs in `directory`: the directory itself, or those below it. */
 function findLogs(nodeDisk: Disk, directory: string): Found {
   const found: FoundLog[] = [];
   const lost: LogReport[] = [];
+  const roots: string[] = [];
   const look = (path: string, depth: number, around: YoungLogsView): void => {
     const entries = around.disk.list(path);
     const name = basename(path);
@@ -179,6 +188,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     }
     const view = withYoungLogs(around.disk, path);
     if (entries.some(isKeptForAllLogs)) {
+      roots.push(path);
       const young = readYoungLogs(around.disk, path);
       lost.push(...lostLogs(around.disk, path, young).map((each) => reportOfLost(path, each)));
     }
@@ -188,7 +198,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     }
   };
   try {
-    const root = directoryMeant(nodeDisk, resolve(directory));
+    const root = directoryMeant(nodeDisk, diskPath(directory));
     const around = viewAround(nodeDisk, root);
     if (!around.disk.exists(root)) throw new CommandError(`${directory} does not exist`);
     look(root, 0, around);
@@ -196,7 +206,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     if (error instanceof CommandError) throw error;
     throw new CommandError(`cannot read the logs in ${directory}: ${messageOf(error)}`);
   }
-  if (found.length + lost.length > 0) return { logs: found, lost };
+  if (found.length + lost.length + roots.length > 0) return { logs: found, lost, roots };
   throw new CommandError(
     `there is no log in ${directory}; give a data directory, or one partition such as data/orders-0`,
   );
@@ -217,7 +227,7 @@ function viewAround(disk: Disk, path: string): YoungLogsView {
 }
 
 const isKeptForAllLogs = ({ name }: { readonly name: string }): boolean =>
-  name === DURABLE_LOGS_FILE || name === RECOVERY_POINTS_FILE;
+  [META_PROPERTIES_FILE, DURABLE_LOGS_FILE, RECOVERY_POINTS_FILE, 'incarnations'].includes(name);
 
 const isMetadata = ({ name }: { readonly name: string }): boolean => name === 'partition.metadata';
 
@@ -225,21 +235,52 @@ const isMetadata = ({ name }: { readonly name: string }): boolean => name === 'p
 
 async function verify(context: CommandContext, directory: string): Promise<ExitCode> {
   const { out } = context;
-  const { logs, lost } = findLogs(new NodeDisk(), directory);
+  const { logs, lost, roots } = findLogs(systemDisk(), directory);
   warnOfBroker(context, logs);
-  const reports: LogReport[] = [...lost];
+  const checked: LogReport[] = [...lost];
   for (const { path, disk, lacksEntries } of logs) {
-    out.progress(`${reports.length - lost.length} of ${plural(logs.length, 'log')}: ${path}`);
-    reports.push(reportOn({ path, disk, lacksEntries }));
+    out.progress(`${checked.length - lost.length} of ${plural(logs.length, 'log')}: ${path}`);
+    checked.push(reportOn({ path, disk, lacksEntries }));
     // Lets Ctrl-C be handled.
     await new Promise((turn) => setImmediate(turn));
     context.signal.throwIfAborted();
   }
+  const { reports, findings } = await withStartFindings(checked, roots);
   out.progressDone();
-  const damages = reports.reduce((sum, report) => sum + report.damages, 0);
-  out.result({ damages, logs: reports }, () => verifyText(reports, directory));
+  const damages = damagesIn(reports, findings);
+  out.result({ damages, logs: reports, findings }, () => verifyText(reports, findings, directory));
   return damages === 0 ? EXIT.ok : EXIT.failed;
 }
+
+/** Adds what a start would find in logs that look intact. `findings`: those that concern none of the logs. */
+async function withStartFindings(
+  checked: readonly LogReport[],
+  roots: readonly string[],
+): Promise<{ readonly reports: LogReport[]; readonly findings: Finding[] }> {
+  const deps = { disk: systemDisk(), crc32c, clock: new SystemClock() };
+  const reports = new Map(checked.map((report) => [report.directory, report]));
+  const isIntact = (path: string): boolean => reports.get(path)?.damages === 0;
+  const parents = checked.map(({ directory }) => dirname(directory));
+  const around = parents.filter((path) => existsSync(join(path, META_PROPERTIES_FILE)));
+  const findings: Finding[] = [];
+  for (const root of new Set([...roots, ...around])) {
+    for (const finding of await rehearseStart(root, isIntact, deps)) {
+      const report = reports.get(finding.path);
+      if (report?.damages === 0) {
+        reports.set(finding.path, {
+          ...report,
+          damages: 1,
+          findings: [...report.findings, finding],
+        });
+      } else if (report === undefined && roots.includes(root)) findings.push(finding);
+    }
+  }
+  return { reports: [...reports.values()], findings };
+}
+
+const damagesIn = (reports: readonly LogReport[], findings: readonly Finding[]): number =>
+  reports.reduce((sum, report) => sum + report.damages, 0) +
+  findings.filter(({ severity }) => severity === 'damage').length;
 
 const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogReport =>
   verifyLog(
@@ -249,19 +290,25 @@ const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogReport =>
       noted: notedLog(disk, path),
       failure: recordedFailure(disk, path),
       lacksEntries,
-      cleanShutdown: existsSync(join(path, '..', CLEAN_SHUTDOWN_FILE)),
+      cleanShutdown: existsSync(join(dirname(path), CLEAN_SHUTDOWN_FILE)),
     },
     { disk, crc32c },
   );
 
 /** A running broker writes while we read: a half-written batch would look like damage. */
 function warnOfBroker({ out }: CommandContext, logs: readonly FoundLog[]): void {
-  const locked = logs.map(({ path }) => join(path, '..', '.lock')).find((path) => existsSync(path));
+  const locked = logs
+    .map(({ path }) => join(dirname(path), '.lock'))
+    .find((path) => existsSync(path));
   if (locked === undefined) return;
   out.note(`${locked} exists: if a broker runs on this directory, stop it first`);
 }
 
-function verifyText(reports: readonly LogReport[], directory: string): string {
+function verifyText(
+  reports: readonly LogReport[],
+  ofDirectories: readonly Finding[],
+  directory: string,
+): string {
   const rows = reports.map((report) => [
     nameIn(directory, report.directory),
     `${report.startOffset} to ${report.endOffset}`,
@@ -282,6 +329,7 @@ function verifyText(reports: readonly LogReport[], directory: string): string {
         ]
       : []),
   ]);
+  findings.push(...ofDirectories.map(findingText));
   const accepted = reports
     .filter(({ isLossAccepted }) => isLossAccepted)
     .map((report) => {
@@ -289,15 +337,35 @@ function verifyText(reports: readonly LogReport[], directory: string): string {
       return `${name}: the loss was accepted. ${nextStartText(report)}`;
     });
   const others = reports.filter(({ isLossAccepted }) => !isLossAccepted);
-  const damages = others.reduce((sum, report) => sum + report.damages, 0);
-  if (others.length === 0) return [table(head, rows), ...findings, ...accepted].join('\n');
+  const damages = damagesIn(others, ofDirectories);
+  if (others.length + damages === 0)
+    return [table(head, rows), ...findings, ...accepted].join('\n');
+  const damaged = [
+    ...others.filter((report) => report.damages > 0).map((report) => report.directory),
+    ...ofDirectories.filter(({ severity }) => severity === 'damage').map(({ path }) => path),
+  ];
   const verdict =
     damages === 0
       ? `${plural(others.length, 'log')} ok`
-      : `${plural(damages, 'error')} found; start the broker: it repairs or copies a damaged log from another ` +
-        'in-sync replica. If there is none, the partition stays offline and nothing more is lost. Then restore ' +
-        'the directory, for example from a backup, or accept that records are lost with relevo log accept-loss';
+      : `${plural(damages, 'error')} found; ${[...new Set(damaged.map(adviceFor))].join('. Also: ')}`;
   return [table(head, rows), ...findings, ...accepted, verdict].join('\n');
+}
+
+function adviceFor(path: string): string {
+  if (basename(path) === QUORUM_DIRECTORY) {
+    return (
+      'start the broker: it copies the quorum log from the other voters. The only voter of a cluster does not ' +
+      'start: restore its data directory, or start it once with --force-new-cluster'
+    );
+  }
+  if (!isPartitionDirectory(basename(path)) || existsSync(join(path, 'incarnations'))) {
+    return 'restore the files of the data directory, or start the broker: its log says what to do';
+  }
+  return (
+    'start the broker: it repairs or copies a damaged log from another in-sync replica. If there is none, the ' +
+    'partition stays offline and nothing more is lost. Then restore the directory, for example from a backup, ' +
+    'or accept that records are lost with relevo log accept-loss'
+  );
 }
 
 function stateOf({ damages, isLossAccepted }: LogReport): string {
@@ -333,7 +401,7 @@ async function dump(
 ): Promise<ExitCode> {
   const { out } = context;
   let damages = 0;
-  for (const { path, disk } of findLogs(new NodeDisk(), directory).logs) {
+  for (const { path, disk } of findLogs(systemDisk(), directory).logs) {
     const log = nameIn(directory, path);
     if (!out.json) out.line(`log ${log}`);
     if (options.aborted === true) {

@@ -140,6 +140,18 @@ export class MetadataPublisher {
   }
 }
 
+/** The image after a snapshot and the entries with records that follow it, whether committed or not. */
+export function imageOf(
+  snapshot: Uint8Array | undefined,
+  entries: readonly CommittedEntry[],
+): ClusterImage {
+  return entries.reduce(
+    (image, entry) =>
+      foldAll(image, [{ ...entry, records: decodeRecords(entry.data) }])?.image ?? image,
+    snapshot === undefined ? EMPTY_IMAGE : decodeSnapshot(snapshot),
+  );
+}
+
 interface FreshEntry {
   readonly index: LogIndex;
   readonly term: Term;

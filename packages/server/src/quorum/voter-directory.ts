@@ -103,12 +103,22 @@ export class VoterDirectory {
    */
   async open(): Promise<OpenedVoter> {
     try {
-      this.#checkNotLost();
-      return await this.#open({ rejoins: false });
+      return await this.openIntact();
     } catch (error) {
       if (!(error instanceof LogError) || !isLost(error)) throw error;
       return this.#isSole ? this.#openSole(error) : this.#rejoin(error);
     }
+  }
+
+  /** Like `open`, but rejects if the log is damaged or lost. */
+  async openIntact(): Promise<OpenedVoter> {
+    this.#checkNotLost();
+    return this.#open({ rejoins: false });
+  }
+
+  /** The data directory shows that the node is a voter. */
+  get hasFiles(): boolean {
+    return this.#isNoted || this.#deps.disk.exists(this.#directory);
   }
 
   #checkNotLost(): void {

@@ -1,0 +1,137 @@
+/**
+ * Opens a data directory as a start does, on a disk that keeps all changes in memory, and returns
+ * what the start would complain about. For `relevo log verify`, which so shares the start's checks.
+ *
+ * A start also compares its logs with the cluster's metadata. That is done here if the node is a
+ * voter, and its own copy of the metadata is from its last run.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { brokerId, uuid } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { isOlderCopy } from '@relevo/base/incarnation';
+import { DiskError } from '@relevo/base/ports';
+import type { Clock, Crc32c, Disk, LogFields, Logger } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { DEFAULT_LOG_CONFIG } from '@relevo/log/log-config';
+import { LogDirectory } from '@relevo/log/log-directory';
+import { LogError } from '@relevo/log/log-error';
+import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
+import { readMetaProperties } from '@relevo/log/meta-properties';
+import { OverlayDisk } from '@relevo/log/overlay-disk';
+import type { PartitionDirectory } from '@relevo/log/partition-directory';
+import type { Finding } from '@relevo/log/verify-log';
+import { imageOf } from './metadata/metadata-publisher.ts';
+import { partitionImage } from './metadata/partition-image.ts';
+import { VoterDirectory } from './quorum/voter-directory.ts';
+
+export interface RehearsalDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly clock: Clock;
+}
+
+const REHEARSAL_ID: Uuid = uuid('rehearsalrehearsalrehA');
+
+/**
+ * The `path` of a finding is the directory of a log, or else a file of the data directory or `root`
+ * itself. `isWanted` says which directories of partitions to open.
+ */
+export async function rehearseStart(
+  root: string,
+  isWanted: (path: string) => boolean,
+  deps: RehearsalDeps,
+): Promise<Finding[]> {
+  const rehearsal = new Rehearsal(root, deps);
+  await rehearsal.attempt(root, () => rehearsal.run(isWanted));
+  return rehearsal.findings;
+}
+
+class Rehearsal {
+  readonly findings: Finding[] = [];
+  readonly #root: string;
+  readonly #deps: RehearsalDeps & { readonly logger: Logger };
+  #isReportingLines = true;
+
+  constructor(root: string, deps: RehearsalDeps) {
+    const report = (severity: Finding['severity']) => (message: string, fields?: LogFields) => {
+      const path = typeof fields?.['path'] === 'string' ? fields['path'] : root;
+      if (this.#isReportingLines) this.findings.push({ severity, path, message });
+    };
+    const logger: Logger = {
+      ...{ debug: () => undefined, info: () => undefined, child: () => logger },
+      ...{ warn: report('note'), error: report('damage') },
+    };
+    this.#root = root;
+    this.#deps = { ...deps, disk: new OverlayDisk(deps.disk, root), logger };
+  }
+
+  async run(isWanted: (path: string) => boolean): Promise<void> {
+    const root = this.#root;
+    const nodeId = readMetaProperties(this.#deps.disk, root)?.nodeId ?? brokerId(0);
+    const owner = { root, brokerId: nodeId, newDirectoryId: () => REHEARSAL_ID };
+    const directory = LogDirectory.open(owner, this.#deps);
+    // What recovery says about a single log, `verifyLog` says in more detail.
+    this.#isReportingLines = false;
+    const image = await this.attempt(`${root}/${QUORUM_DIRECTORY}`, () =>
+      this.#openQuorum(directory, nodeId),
+    );
+    const registered = image?.brokers.get(nodeId);
+    const starts = directory.incarnations.slice(0, -1);
+    const isOfThisDisk = registered?.directoryId === directory.directoryId;
+    if (isOfThisDisk && isOlderCopy(starts, registered.incarnationId)) {
+      const message =
+        'the cluster knows a start of this data directory that is missing here: it counts as an older copy';
+      this.findings.push({ severity: 'damage', path: `${root}/incarnations`, message });
+    }
+    const current = registered?.incarnationId === starts.at(-1) ? image : undefined;
+    for (const found of directory.partitions) {
+      const path = `${root}/${found.directory}`;
+      if (isWanted(path)) await this.attempt(path, () => this.#openLog(directory, found, current));
+    }
+  }
+
+  /** Undefined if it fails. */
+  async attempt<Result>(path: string, run: () => Promise<Result>): Promise<Result | undefined> {
+    try {
+      return await run();
+    } catch (error) {
+      if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      this.findings.push({ severity: 'damage', path, message: messageOf(error) });
+      return undefined;
+    }
+  }
+
+  /** Undefined if the node is not a voter. */
+  async #openQuorum(directory: LogDirectory, nodeId: BrokerId): Promise<ClusterImage | undefined> {
+    const { root, clusterId, directoryId } = directory;
+    const voter = new VoterDirectory(
+      {
+        ...{ root, clusterId, nodeId, directoryId, newDirectoryId: () => REHEARSAL_ID },
+        ...{ configured: [], acceptLoss: false, incarnation: undefined },
+        hasPartitions: directory.partitions.length + directory.lost.length > 0,
+      },
+      this.#deps,
+    );
+    if (!voter.hasFiles) return undefined;
+    const { storage, stored } = await voter.openIntact();
+    await storage.close();
+    const entries = stored.entries.filter(({ kind }) => kind === 'data');
+    return imageOf(stored.snapshot?.data, entries);
+  }
+
+  async #openLog(
+    directory: LogDirectory,
+    { name, topic, partition, topicId }: PartitionDirectory,
+    image: ClusterImage | undefined,
+  ): Promise<void> {
+    if (topicId === undefined) return;
+    const nowMs = this.#deps.clock.wallMs();
+    const log = directory.openLog({ topic, partition, topicId, config: DEFAULT_LOG_CONFIG, nowMs });
+    const current = image && partitionImage(image, topicId, partition)?.leaderEpoch;
+    const later = log.epochEntries.find(({ epoch }) => epoch > (current ?? Infinity));
+    await directory.drop(name);
+    if (later === undefined) return;
+    const what = `it has leader epoch ${later.epoch} at offset ${later.startOffset}`;
+    throw new LogError('corrupt', `${what}, but the partition is at epoch ${current}`);
+  }
+}
