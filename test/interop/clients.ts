@@ -7,6 +7,8 @@ export type Ability =
   /** Keys and headers with any bytes. */
   | 'bytes'
   | 'null headers'
+  /** Tells an empty value from null. */
+  | 'empty values'
   /** Records with a timestamp of the application's choice. */
   | 'timestamps'
   | 'zstd'
@@ -16,6 +18,8 @@ export type Ability =
   | 'failover'
   /** Topics, their settings and groups can be changed. */
   | 'admin'
+  /** Skips markers and aborted records. */
+  | 'read committed'
   /** Writes in transactions. */
   | 'transactions'
   /** Lists and describes transactions. */
@@ -89,6 +93,41 @@ export const FRANZ_GO: Client = {
   name: 'franz-go',
   installation: fromGo('franz'),
   lacks: ['consumer'],
+};
+
+export const SARAMA: Client = {
+  name: 'sarama',
+  installation: fromGo('sarama'),
+  lacks: ['cooperative', 'consumer', 'transaction admin'],
+};
+
+/** Like all versions up to 1.45.0, it sends -1 as the max timestamp of each batch. */
+export const OLD_SARAMA: Client = {
+  ...SARAMA,
+  name: 'sarama 1.43',
+  installation: fromGo('sarama', 'sarama-1.43.mod'),
+};
+
+export const KAFKA_GO: Client = {
+  name: 'kafka-go',
+  installation: fromGo('kafka-go'),
+  // It has no idempotent producer, so a failover can repeat records.
+  lacks: [
+    'empty values',
+    'failover',
+    'admin',
+    'cooperative',
+    'consumer',
+    'read committed',
+    'transactions',
+    'transaction admin',
+  ],
+};
+
+export const AIOKAFKA: Client = {
+  name: 'aiokafka',
+  installation: fromPypi('aiokafka_client.py', 'aiokafka==0.15.0', 'cramjam==2.15.1'),
+  lacks: ['admin', 'cooperative', 'consumer', 'transaction admin'],
 };
 
 /** Those that differ enough to be measured. */

@@ -50,3 +50,17 @@ export const sharesWork =
     expect(partitions.map(({ lag }) => lag)).toEqual(Array.from({ length: PARTITIONS }, () => 0));
     await Promise.all([leaver.program.kill(), last.program.kill()]);
   };
+
+/** The member learns only the ids of its topics, and asks for their names (KIP-848). */
+export async function itSubscribesToAPattern(stage: Stage): Promise<void> {
+  const topics = [await stage.newTopic(), await stage.newTopic()];
+  for (const topic of topics) await stage.write(topic, [{ partition: 0, key: null, value: topic }]);
+  const facts = { topic: topics.join('|'), group: `group-of-${topics[0]}`, isPattern: true };
+  const member = await Member.join(stage.start(), { ...facts, protocol: 'consumer' });
+  try {
+    await until('the records of both', async () => (await missingIn([member], topics)) === 0);
+  } finally {
+    await member.kill();
+  }
+  expect(member.records).toHaveLength(2);
+}

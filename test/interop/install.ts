@@ -116,8 +116,7 @@ export const fromMaven = (program: string): Installation => ({
     readFileSync(join(PROGRAMS, 'pom.xml'), 'utf8') +
     readFileSync(resolve(PROGRAMS, `${program}.java`), 'utf8'),
   install: (folder) => {
-    const pom = ['-f', join(PROGRAMS, 'pom.xml'), 'dependency:copy-dependencies'];
-    run(folder, 'mvn', '-q', '-B', ...pom, `-DoutputDirectory=${join(folder, 'lib')}`);
+    copyLibraries('pom.xml', folder);
     const source = resolve(PROGRAMS, `${program}.java`);
     run(folder, 'javac', '-cp', 'lib/*', '-d', 'classes', source);
   },
@@ -127,14 +126,34 @@ export const fromMaven = (program: string): Installation => ({
   },
 });
 
-/** Its folder in `programs/` is a module. */
-export const fromGo = (program: string): Installation => ({
+/** Only the libraries of a POM in `programs/`. The command takes the name of a class. */
+export const librariesOf = (pom: string): Installation => ({
+  needs: 'mvn',
+  version: readFileSync(join(PROGRAMS, pom), 'utf8'),
+  install: (folder) => copyLibraries(pom, folder),
+  command: (folder) => [...QUICK_JAVA, '-Xmx768m', '-cp', join(folder, 'lib', '*')],
+});
+
+function copyLibraries(pom: string, folder: string): void {
+  const goal = ['-f', join(PROGRAMS, pom), 'dependency:copy-dependencies'];
+  run(folder, 'mvn', '-q', '-B', ...goal, `-DoutputDirectory=${join(folder, 'lib')}`);
+}
+
+const GO = join(PROGRAMS, 'go');
+/** Compiling takes much longer than the programs run: no optimizations, and nothing for debuggers. */
+const QUICK_GO = ['-gcflags=all=-N -l -dwarf=false', '-ldflags=-s -w'];
+
+/** `program`: its folder in `programs/go/`. `modfile` has the versions. Go's cache keeps what programs share. */
+export const fromGo = (program: string, modfile = 'go.mod'): Installation => ({
   needs: 'go',
-  version: readdirSync(join(PROGRAMS, program))
-    .map((file) => readFileSync(join(PROGRAMS, program, file), 'utf8'))
+  version: [program, 'lines']
+    .flatMap((folder) => readdirSync(join(GO, folder)).map((file) => join(folder, file)))
+    .concat(modfile)
+    .map((file) => readFileSync(join(GO, file), 'utf8'))
     .join(''),
   install: (folder) => {
-    run(join(PROGRAMS, program), 'go', 'build', '-o', join(folder, program), '.');
+    const options = [...QUICK_GO, `-modfile=${modfile}`, '-o', join(folder, program)];
+    run(GO, 'env', 'CGO_ENABLED=0', 'go', 'build', ...options, `./${program}`);
   },
   command: (folder) => [join(folder, program)],
 });

@@ -1,4 +1,4 @@
-import type { Program, Protocol, ReadRecord } from './program.ts';
+import type { Join, Program, ReadRecord } from './program.ts';
 
 /** How long a member waits for records at a time. */
 const POLL_MS = 100;
@@ -15,10 +15,7 @@ export class Member {
     this.program = program;
   }
 
-  static async join(
-    program: Program,
-    facts: { readonly topic: string; readonly group: string; readonly protocol: Protocol },
-  ): Promise<Member> {
+  static async join(program: Program, facts: Join): Promise<Member> {
     const member = new Member(program);
     await program.ask('join', facts);
     member.#reading = member.#read();

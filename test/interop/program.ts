@@ -49,6 +49,12 @@ interface Produce extends OfTopic {
   readonly idempotent?: boolean;
 }
 
+export interface Join extends OfTopic, OfGroup {
+  readonly protocol: Protocol;
+  /** Only Java: `topic` is a regular expression. Default: false. */
+  readonly isPattern?: boolean;
+}
+
 /** The longest time without an acknowledgement, or without a record. */
 export interface Gaps {
   readonly longestMs: number;
@@ -67,7 +73,7 @@ interface Actions {
   readonly read: [Place & { offset: number; count: number }, readonly ReadRecord[]];
   /** The first offset with this timestamp or a later one. */
   readonly offsetAt: [Place & { timestamp: number }, number];
-  readonly join: [OfTopic & OfGroup & { protocol: Protocol }, null];
+  readonly join: [Join, null];
   /** Waits up to `ms` for records. Those of the answer before are committed first. */
   readonly poll: [{ ms: number }, Polled];
   readonly leave: [object, null];
@@ -78,6 +84,8 @@ interface Actions {
   readonly createTopic: [OfTopic & { partitions: number; replicas: number; config?: Config }, null];
   readonly describeTopic: [OfTopic, readonly Partition[]];
   readonly topics: [object, readonly string[]];
+  /** Only Java: as a consumer lists them. */
+  readonly topicsOfConsumer: [object, readonly string[]];
   readonly addPartitions: [OfTopic & { partitions: number }, null];
   readonly setConfig: [OfTopic & { config: Config }, null];
   readonly getConfig: [OfTopic, Config];

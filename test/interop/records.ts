@@ -1,5 +1,6 @@
 /** Cases about single records: what one side writes, the other reads. */
 import { expect } from 'vitest';
+import { until } from '../lib/wait.ts';
 import type { PlainRecord, ReadRecord } from './program.ts';
 import { CODECS, TIME_MS } from './stage.ts';
 import type { Codec, Stage } from './stage.ts';
@@ -28,6 +29,7 @@ const samplesFor = (stage: Stage): readonly PlainRecord[] =>
     const text = JSON.stringify(sample);
     return (
       (stage.can('bytes') || !text.includes('bytes')) &&
+      (stage.can('empty values') || !text.includes('""')) &&
       (stage.can('null headers') || !text.includes('["null",null]'))
     );
   }).map((sample, at) =>
@@ -109,4 +111,24 @@ export async function itSeeks(stage: Stage): Promise<void> {
   ] as const) {
     expect(await stage.program.ask('offsetAt', { ...place, timestamp })).toBe(offset);
   }
+}
+
+/** Compaction leaves a batch with a gap at its start, and several without any record. */
+export async function itReadsCompactedTopics(stage: Stage): Promise<void> {
+  const topic = await stage.newTopic(1, {
+    ...{ 'cleanup.policy': 'compact', 'delete.retention.ms': '0', 'max.compaction.lag.ms': '1' },
+  });
+  const put = (...pairs: (readonly [string, string | null])[]): Promise<void> =>
+    stage.write(
+      topic,
+      pairs.map(([key, value]) => ({ partition: 0, key, value })),
+    );
+  await put(['a', 'old'], ['b', 'kept']);
+  await put(['a', 'newer']);
+  await put(['a', null]);
+  await until('compaction', async () => (await stage.read(topic, 1))[0]?.key === 'b');
+  await put(['z', 'last']);
+  await until('the end of the tombstone', async () => (await stage.read(topic, 2))[1]?.key === 'z');
+  const read = await stage.program.ask('read', { topic, partition: 0, offset: 0, count: 2 });
+  expect(read.map(({ offset, key }) => `${offset} ${key}`)).toEqual(['1 b', '4 z']);
 }

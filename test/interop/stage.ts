@@ -42,9 +42,14 @@ export class Stage {
     return this.cluster.brokers.filter(({ running }) => running).length;
   }
 
-  async newTopic(partitions = 1): Promise<string> {
+  async newTopic(partitions = 1, config: Readonly<Record<string, string>> = {}): Promise<string> {
     const topic = this.newName();
-    await this.relevo.admin.createTopic({ topic, partitions, replicationFactor: this.replicas });
+    await this.relevo.admin.createTopic({
+      topic,
+      partitions,
+      replicationFactor: this.replicas,
+      config,
+    });
     await untilMetadataIsCurrent(this.cluster);
     return topic;
   }

@@ -1,4 +1,4 @@
-/** Every client must pass the same cases, each with a cluster of its own. */
+/** Every client must pass the same cases. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, describe, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
@@ -10,7 +10,12 @@ import { outlivesBrokers } from './failover.ts';
 import { sharesWork } from './groups.ts';
 import { installed } from './install.ts';
 import { Program } from './program.ts';
-import { itReadsWhatTheSdkWrites, itSeeks, theSdkReadsWhatItWrites } from './records.ts';
+import {
+  itReadsCompactedTopics,
+  itReadsWhatTheSdkWrites,
+  itSeeks,
+  theSdkReadsWhatItWrites,
+} from './records.ts';
 import { Stage } from './stage.ts';
 import {
   itCommitsAndAborts,
@@ -26,11 +31,12 @@ interface Case {
   readonly needs?: Ability;
 }
 
-/** Groups start sooner than by default, and members that were killed are removed sooner. */
+/** Groups and compaction start sooner than by default, and members that were killed are removed sooner. */
 const SETTINGS = {
   ...PATIENT,
   'group.initial.rebalance.delay.ms': 300,
   'group.consumer.session.timeout.ms': 6000,
+  'log.cleaner.backoff.ms': 100,
 };
 
 const CASES: readonly Case[] = [
@@ -40,7 +46,7 @@ const CASES: readonly Case[] = [
   { what: 'seeks, and finds offsets by time', run: itSeeks },
   { what: 'creates, changes and deletes topics', needs: 'admin', run: itManagesTopics },
   { what: 'finds and deletes groups', needs: 'admin', run: itManagesGroups },
-  { what: 'skips aborted transactions', run: itReadsOnlyCommitted },
+  { what: 'skips aborted transactions', needs: 'read committed', run: itReadsOnlyCommitted },
   { what: 'commits and aborts transactions', needs: 'transactions', run: itCommitsAndAborts },
   {
     what: 'commits offsets in transactions',
@@ -55,6 +61,12 @@ const CASES: readonly Case[] = [
   },
 ];
 
+/** Compaction needs all replicas to remove a tombstone. */
+const WITH_ALL_BROKERS: readonly Case[] = [
+  ...CASES,
+  { what: 'reads each record of a compacted topic once', run: itReadsCompactedTopics },
+];
+
 const WITH_DEATHS: readonly Case[] = [
   ...(['eager', 'cooperative', 'consumer'] as const).map((protocol) => ({
     what: `shares the work in a group (${protocol}) while members come, leave and die`,
@@ -66,47 +78,73 @@ const WITH_DEATHS: readonly Case[] = [
   },
 ];
 
-export function passes(client: Client): void {
-  const found = installed(client.name, client.installation);
-  if ('missing' in found) {
-    console.log(`SKIPPED: nothing was tested with ${client.name}: ${found.missing}`);
-    test.skip(`${client.name} is missing: ${found.missing}`, () => undefined);
-    return;
-  }
-  const { command } = found;
-  describe(client.name, () => {
-    let stage: Stage;
-    beforeAll(async () => {
-      const cluster = await TestCluster.start({ settings: SETTINGS });
-      const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
-      const start = (): Program => new Program(command, cluster.kafka);
-      stage = new Stage({ client, cluster, relevo, start, program: start() });
-    });
-    afterAll(async () => {
-      // The cluster did not start.
-      if (stage === undefined) return;
-      await stage.program.kill();
-      await stage.relevo.close();
-      await stage.cluster.destroy();
-    });
-
-    const known = (cases: readonly Case[]): readonly Case[] =>
-      cases.filter(({ needs }) => needs === undefined || !client.lacks.includes(needs));
-    test.each(known([...CASES, ...WITH_DEATHS]))('$what', ({ run }) => run(stage));
+/** All cases, with a cluster of its own. `own`: cases for this client alone. */
+export function passes(client: Client, own: readonly Case[] = []): void {
+  withCluster([client], (stage) => {
+    test.each(known(client, [...WITH_ALL_BROKERS, ...own, ...WITH_DEATHS]))('$what', ({ run }) =>
+      run(stage()),
+    );
 
     describe('without one of three brokers', () => {
       beforeAll(async () => {
+        const { relevo, cluster } = stage();
         // Brokers were restarted. Their partitions must not move back during the next cases.
-        await untilHandedBack(stage.relevo, DEADLINE_MS);
-        const { admin } = stage.relevo;
-        const { controllerId } = await admin.describeCluster();
-        await stage.cluster.broker(controllerId).kill();
+        await untilHandedBack(relevo, DEADLINE_MS);
+        const { controllerId } = await relevo.admin.describeCluster();
+        await cluster.broker(controllerId).kill();
         await until('another controller to notice', async () => {
-          const { brokers } = await admin.describeCluster();
+          const { brokers } = await relevo.admin.describeCluster();
           return brokers.some(({ id, fenced }) => id === controllerId && fenced);
         });
       });
-      test.each(known(CASES))('$what', ({ run }) => run(stage));
+      test.each(known(client, CASES))('$what', ({ run }) => run(stage()));
     });
+  });
+}
+
+/** The cases in which nothing is killed. They take seconds, and the clients share a cluster. */
+export function passBriefly(...clients: readonly Client[]): void {
+  withCluster(clients, (stage, client) => {
+    test.each(known(client, WITH_ALL_BROKERS))('$what', ({ run }) => run(stage()));
+  });
+}
+
+const known = ({ lacks }: Client, cases: readonly Case[]): readonly Case[] =>
+  cases.filter(({ needs }) => needs === undefined || !lacks.includes(needs));
+
+/** Calls `declare` for each client that can be installed. */
+export function withCluster(
+  clients: readonly Client[],
+  declare: (stage: () => Stage, client: Client) => void,
+): void {
+  describe('with three brokers', () => {
+    let cluster: TestCluster | undefined;
+    afterAll(() => cluster?.destroy());
+    for (const client of clients) {
+      const found = installed(client.name, client.installation);
+      if ('missing' in found) {
+        console.log(`SKIPPED: nothing was tested with ${client.name}: ${found.missing}`);
+        test.skip(`${client.name} is missing: ${found.missing}`, () => undefined);
+        continue;
+      }
+      describe(client.name, () => {
+        let stage: Stage;
+        beforeAll(async () => {
+          const { bootstrap, kafka } = (cluster ??= await TestCluster.start({
+            settings: SETTINGS,
+          }));
+          const relevo = await Relevo.connect({ brokers: bootstrap });
+          const start = (): Program => new Program(found.command, kafka);
+          stage = new Stage({ client, cluster, relevo, start, program: start() });
+        });
+        afterAll(async () => {
+          // The cluster did not start.
+          if (stage === undefined) return;
+          await stage.program.kill();
+          await stage.relevo.close();
+        });
+        declare(() => stage, client);
+      });
+    }
   });
 }

@@ -61,7 +61,8 @@ export async function itIsFenced(stage: Stage): Promise<void> {
     await zombie.ask('beginTransaction', { id: topic, topic, records: [recordOf('zombie')] });
     await successor.ask('beginTransaction', { id: topic, topic, records: [recordOf('successor')] });
     await expect(zombie.ask('endTransaction', { id: topic, commits: true })).rejects.toThrow(
-      /fence|old epoch/i,
+      // sarama 1.43 has no name for PRODUCER_FENCED.
+      /fence|old epoch|Error code = 90/i,
     );
     await successor.ask('endTransaction', { id: topic, commits: true });
     expect(valuesOf(await stage.read(topic, 1))).toEqual(['successor']);

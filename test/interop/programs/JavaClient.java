@@ -24,6 +24,7 @@ import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.admin.TransactionState;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -40,7 +41,8 @@ class JavaClient {
   record Request(
       String action, String topic, List<Data> records, String compression, boolean idempotent,
       int partition, long offset, int count, long timestamp, String group, String protocol, int ms,
-      int partitions, short replicas, Map<String, String> config, String id, boolean commits) {}
+      int partitions, short replicas, Map<String, String> config, String id, boolean commits,
+      boolean isPattern) {}
 
   record Data(
       int partition, long offset, Long timestamp, String key, String value,
@@ -109,6 +111,11 @@ class JavaClient {
                   "replicas", each.replicas().stream().map(Node::id).toList()))
               .toList();
       case "topics" -> admin.listTopics().names().get();
+      case "topicsOfConsumer" -> {
+        try (var consumer = consumer(Map.of())) {
+          yield consumer.listTopics().keySet();
+        }
+      }
       case "addPartitions" ->
           admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(request.partitions)))
               .all().get();
@@ -164,6 +171,7 @@ class JavaClient {
         key -> {
           var settings = new HashMap<>(servers);
           settings.put("enable.idempotence", request.idempotent);
+          settings.put("max.request.size", 16 << 20);
           if (request.compression != null) settings.put("compression.type", request.compression);
           return new KafkaProducer<>(
               settings, new ByteArraySerializer(), new ByteArraySerializer());
@@ -260,7 +268,8 @@ class JavaClient {
       settings.put("heartbeat.interval.ms", 500);
     }
     member = consumer(settings);
-    member.subscribe(List.of(request.topic));
+    if (request.isPattern) member.subscribe(new SubscriptionPattern(request.topic));
+    else member.subscribe(List.of(request.topic));
     return null;
   }
 

@@ -2,89 +2,37 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	. "interop/lines"
 )
 
-const patience = 60 * time.Second
-
-type request struct {
-	Action, Topic, Compression, Group, Protocol string
-	ID                                          string
-	Records                                     []record
-	Idempotent, Commits                         bool
-	Partition, Partitions                       int32
-	Replicas                                    int16
-	Offset, Timestamp                           int64
-	Count, Ms                                   int
-	Config                                      map[string]*string
-}
-
-type record struct {
-	Partition int32     `json:"partition"`
-	Offset    int64     `json:"offset"`
-	Timestamp int64     `json:"timestamp"`
-	Key       *string   `json:"key"`
-	Value     *string   `json:"value"`
-	Headers   []*header `json:"headers"`
-}
-
-type header [2]*string
-
-var servers []string
 var client *kgo.Client
 var admin *kadm.Client
 var member *kgo.Client
 
 func main() {
-	servers = strings.Split(os.Args[1], ",")
 	client = connect()
 	admin = kadm.NewClient(client)
-	lines := bufio.NewReader(os.Stdin)
-	for {
-		line, err := lines.ReadBytes('\n')
-		if err != nil {
-			return
-		}
-		var asked request
-		answer := map[string]any{}
-		if err := json.Unmarshal(line, &asked); err != nil {
-			panic(err)
-		}
-		ctx, stop := context.WithTimeout(context.Background(), patience)
-		if result, err := act(ctx, asked); err != nil {
-			answer["error"] = err.Error()
-		} else {
-			answer["answer"] = result
-		}
-		stop()
-		text, err := json.Marshal(answer)
-		if err != nil {
-			panic(err)
-		}
-		fmt.Println(string(text))
-	}
+	Serve(act)
 }
 
 func connect(options ...kgo.Opt) *kgo.Client {
-	made, err := kgo.NewClient(append(options, kgo.SeedBrokers(servers...))...)
+	made, err := kgo.NewClient(append(options, kgo.SeedBrokers(Servers...))...)
 	if err != nil {
 		panic(err)
 	}
 	return made
 }
 
-func act(ctx context.Context, asked request) (any, error) {
+func act(ctx context.Context, asked Request) (any, error) {
 	topic, group := asked.Topic, asked.Group
 	switch asked.Action {
 	case "produce":
@@ -202,7 +150,7 @@ var codecs = map[string]kgo.CompressionCodec{
 	"zstd":   kgo.ZstdCompression(),
 }
 
-func produce(ctx context.Context, asked request) ([]int64, error) {
+func produce(ctx context.Context, asked Request) ([]int64, error) {
 	kind := fmt.Sprint(asked.Compression, asked.Idempotent)
 	producer := producers[kind]
 	if producer == nil {
@@ -219,17 +167,17 @@ func produce(ctx context.Context, asked request) ([]int64, error) {
 	return send(ctx, producer, asked)
 }
 
-func send(ctx context.Context, producer *kgo.Client, asked request) ([]int64, error) {
+func send(ctx context.Context, producer *kgo.Client, asked Request) ([]int64, error) {
 	records := []*kgo.Record{}
 	for _, each := range asked.Records {
 		made := kgo.Record{
-			Topic: asked.Topic, Partition: each.Partition, Key: bytesOf(each.Key), Value: bytesOf(each.Value),
+			Topic: asked.Topic, Partition: each.Partition, Key: BytesOf(each.Key), Value: BytesOf(each.Value),
 		}
 		if each.Timestamp != 0 {
 			made.Timestamp = time.UnixMilli(each.Timestamp)
 		}
 		for _, pair := range each.Headers {
-			made.Headers = append(made.Headers, kgo.RecordHeader{Key: *pair[0], Value: bytesOf(pair[1])})
+			made.Headers = append(made.Headers, kgo.RecordHeader{Key: *pair[0], Value: BytesOf(pair[1])})
 		}
 		records = append(records, &made)
 	}
@@ -241,13 +189,13 @@ func send(ctx context.Context, producer *kgo.Client, asked request) ([]int64, er
 	return offsets, err
 }
 
-func read(ctx context.Context, asked request) ([]record, error) {
+func read(ctx context.Context, asked Request) ([]Record, error) {
 	place := map[string]map[int32]kgo.Offset{
 		asked.Topic: {asked.Partition: kgo.NewOffset().At(asked.Offset)},
 	}
 	reader := connect(kgo.ConsumePartitions(place), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	defer reader.Close()
-	records := []record{}
+	records := []Record{}
 	for len(records) < asked.Count {
 		fetches := reader.PollRecords(ctx, asked.Count-len(records))
 		if err := fetches.Err(); err != nil {
@@ -263,7 +211,7 @@ var (
 	owning sync.Mutex
 )
 
-func join(asked request) error {
+func join(asked Request) error {
 	options := []kgo.Opt{
 		kgo.ConsumerGroup(asked.Group), kgo.ConsumeTopics(asked.Topic), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -311,41 +259,17 @@ func poll(ctx context.Context, ms int) (any, error) {
 	return map[string]any{"records": recordsOf(fetches), "partitions": partitions}, nil
 }
 
-func recordsOf(fetches kgo.Fetches) []record {
-	records := []record{}
+func recordsOf(fetches kgo.Fetches) []Record {
+	records := []Record{}
 	for _, each := range fetches.Records() {
-		read := record{
+		read := Record{
 			Partition: each.Partition, Offset: each.Offset, Timestamp: each.Timestamp.UnixMilli(),
-			Key: textOf(each.Key), Value: textOf(each.Value), Headers: []*header{},
+			Key: TextOf(each.Key), Value: TextOf(each.Value), Headers: []*Header{},
 		}
 		for _, pair := range each.Headers {
-			read.Headers = append(read.Headers, &header{&pair.Key, textOf(pair.Value)})
+			read.Headers = append(read.Headers, &Header{&pair.Key, TextOf(pair.Value)})
 		}
 		records = append(records, read)
 	}
 	return records
-}
-
-// In JSON, each character of a string is one byte.
-func bytesOf(text *string) []byte {
-	if text == nil {
-		return nil
-	}
-	bytes := []byte{}
-	for _, character := range *text {
-		bytes = append(bytes, byte(character))
-	}
-	return bytes
-}
-
-func textOf(bytes []byte) *string {
-	if bytes == nil {
-		return nil
-	}
-	characters := make([]rune, len(bytes))
-	for at, each := range bytes {
-		characters[at] = rune(each)
-	}
-	text := string(characters)
-	return &text
 }

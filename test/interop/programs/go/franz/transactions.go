@@ -5,11 +5,12 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	. "interop/lines"
 )
 
 var transactional = map[string]*kgo.Client{}
 
-func beginTransaction(ctx context.Context, asked request) error {
+func beginTransaction(ctx context.Context, asked Request) error {
 	producer := transactional[asked.ID]
 	if producer == nil {
 		producer = connect(kgo.TransactionalID(asked.ID), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -22,9 +23,9 @@ func beginTransaction(ctx context.Context, asked request) error {
 	return err
 }
 
-func consumeInTransaction(ctx context.Context, asked request) (any, error) {
+func consumeInTransaction(ctx context.Context, asked Request) (any, error) {
 	session, err := kgo.NewGroupTransactSession(
-		kgo.SeedBrokers(servers...), kgo.TransactionalID(asked.ID),
+		kgo.SeedBrokers(Servers...), kgo.TransactionalID(asked.ID),
 		kgo.ConsumerGroup(asked.Group), kgo.ConsumeTopics(asked.Topic),
 	)
 	if err != nil {

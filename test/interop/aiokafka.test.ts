@@ -1,0 +1,4 @@
+import { AIOKAFKA } from './clients.ts';
+import { passBriefly } from './suite.ts';
+
+passBriefly(AIOKAFKA);
