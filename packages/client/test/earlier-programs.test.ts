@@ -40,3 +40,12 @@ test(
     expect(third.topicId).not.toBe(created.topicId);
   }),
 );
+
+test(
+  'the description of a topic has compression.type',
+  groupScenario(async ({ admin: { admin } }) => {
+    const { config } = await admin.describeTopic('orders');
+    const entry = config.find(({ name }) => name === 'compression.type');
+    expect(entry).toMatchObject({ value: 'producer', isDefault: true });
+  }),
+);

@@ -36,7 +36,8 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
   }
   if (kind.type === 'text') return value;
   if (kind.type === 'list') {
-    const list = [...new Set(itemsOf(value))].join(',');
+    const items = itemsOf(value);
+    const list = (kind.values === undefined ? items : [...new Set(items)]).join(',');
     if (meaningOf(kind, list) !== undefined) return list;
     throw invalidValue(name, given, `${kind.values?.join(' or ')}, or a list of them`);
   }

@@ -30,7 +30,6 @@ export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
   if (names.some((name) => name !== undefined && name.length > 2 * NAME_MAX)) {
     throw invalid(`member, instance and client ids have at most ${2 * NAME_MAX} characters`);
   }
-  if (request.instanceId === '') throw invalid('the instance id is empty');
   checkLength(request.protocolType, 'protocol type');
   for (const { name } of request.protocols) checkLength(name, 'protocol name');
 }

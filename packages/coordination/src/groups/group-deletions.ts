@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord } from '../shard.ts';
 import type { GroupTurn } from './group-turn.ts';
-import { checkGroupId } from './heartbeat-checks.ts';
+import { checkOffsetsGroupId } from './heartbeat-checks.ts';
 
 /** The most that the records of one step may have. */
 const STEP_BYTES = 250_000;
@@ -29,7 +29,7 @@ export class GroupDeletions {
   }
 
   start(group: string, call: CallId, turn: GroupTurn): void {
-    checkGroupId(group);
+    checkOffsetsGroupId(group);
     this.#checkEmpty(group);
     this.#step(group, call, turn);
   }

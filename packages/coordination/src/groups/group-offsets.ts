@@ -29,7 +29,7 @@ import type {
   OffsetToCommit,
 } from './group-calls.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { checkGroupId, unknownGroup } from './heartbeat-checks.ts';
+import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
@@ -77,7 +77,7 @@ export class GroupOffsets {
   }
 
   commit(request: CommitOffsets, now: Now): Recorded<readonly OffsetRefusal[]> {
-    checkGroupId(request.group);
+    checkOffsetsGroupId(request.group);
     const check = this.#deps.rulesOf(request.group).checkCommit(request);
     const refusals: OffsetRefusal[] = [];
     const records: CoordinatorRecord[] = [];
@@ -151,7 +151,7 @@ export class GroupOffsets {
   }
 
   fetch(request: FetchOffsets): readonly FetchedOffset[] {
-    checkGroupId(request.group);
+    checkOffsetsGroupId(request.group);
     this.#deps.rulesOf(request.group).checkFetch(request);
     const topics = this.committed.topics(request.group);
     const wanted =

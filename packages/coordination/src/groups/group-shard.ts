@@ -42,7 +42,7 @@ import {
 import { GroupOffsets } from './group-offsets.ts';
 import { GroupMoves } from './group-moves.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { checkGroupId, unknownGroup } from './heartbeat-checks.ts';
+import { checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { lowestOffsets } from './lowest-offsets.ts';
 import type { LiveGroup } from './lowest-offsets.ts';
 import type { OffsetRules } from './offset-rules.ts';
@@ -226,7 +226,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   }
 
   #describe(id: string, now: Now): GroupDescription {
-    checkGroupId(id);
+    checkOffsetsGroupId(id);
     const deps = { topics: this.#topics, committed: this.#offsets.committed };
     const group = this.#consumers.groups.get(id);
     if (group !== undefined) {

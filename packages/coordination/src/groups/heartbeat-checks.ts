@@ -17,6 +17,11 @@ const INT32_MAX = 2 ** 31 - 1;
 
 export function checkGroupId(group: string): void {
   if (group === '') throw new ApiError('INVALID_GROUP_ID', 'the group id is empty');
+  checkOffsetsGroupId(group);
+}
+
+/** A group that only stores offsets may have the empty id: it was the default of old clients. */
+export function checkOffsetsGroupId(group: string): void {
   checkLength(group, 'group id', 'INVALID_GROUP_ID');
 }
 

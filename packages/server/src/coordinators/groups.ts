@@ -12,7 +12,7 @@ import type {
   GroupSummary,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
-import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '../partitions/partition-io.ts';
@@ -97,7 +97,7 @@ export class Groups implements GroupHost {
   }
 
   async locate(group: string): Promise<LocatedCoordinator> {
-    checkGroupId(group);
+    checkOffsetsGroupId(group);
     return this.#coordinators.locate(group);
   }
 

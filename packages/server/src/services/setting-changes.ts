@@ -33,7 +33,8 @@ export function changedSettings(
   const unset: string[] = [];
   for (const { name, operation, value } of changes) {
     if (operation === 'unset') {
-      unset.push(name);
+      // As in Kafka, an unknown setting needs no reset.
+      if (config.some((one) => one.name === name)) unset.push(name);
     } else if (operation === 'set') {
       set.set(name, value);
     } else {
@@ -42,8 +43,11 @@ export function changedSettings(
       }
       const present = itemsOf(config.find((one) => one.name === name)?.value ?? '');
       const given = itemsOf(value);
-      const others = present.filter((item) => !given.includes(item));
-      set.set(name, (operation === 'append' ? [...others, ...given] : others).join(','));
+      const items =
+        operation === 'append'
+          ? [...new Set([...present, ...given])]
+          : present.filter((item) => !given.includes(item));
+      set.set(name, items.join(','));
     }
   }
   return { set, unset };

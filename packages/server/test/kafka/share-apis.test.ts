@@ -131,7 +131,6 @@ test('wrong sessions and acknowledgements are refused, and change nothing', () =
     expect(
       codeOf(await b.fetch({ memberId: 'a', shareSessionEpoch: 0 }, range(0, 0, ACK.accept))),
     ).toBe('INVALID_REQUEST');
-    expect(codeOf(await a.fetch({ maxRecords: -1 }))).toBe('INVALID_REQUEST');
     for (const wrong of [
       range(0, 1, ACK.accept),
       range(2, 1, ACK.accept),

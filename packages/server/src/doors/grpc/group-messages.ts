@@ -11,6 +11,7 @@ import type {
   OffsetRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import {
   commitOffsetsResponse,
   committedOffset,
@@ -69,6 +70,7 @@ export function heartbeatAnswer(answer: ConsumerHeartbeatAnswer): GroupHeartbeat
 
 /** Throws INVALID_REQUEST if there are too many offsets. */
 export function commitOf({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets {
+  checkGroupId(claim.group);
   checkCount('offsets', offsets.length);
   return { ...claim, instanceId: undefined, offsets: offsets.map(offsetOf) };
 }
@@ -92,6 +94,7 @@ export const commitAnswer = (refusals: readonly OffsetRefusal[]): CommitOffsetsR
 
 /** Throws INVALID_REQUEST if there are too many partitions. */
 export function fetchOf({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets {
+  checkGroupId(claim.group);
   checkCount('partitions', partitionsIn(topics));
   return { ...claim, instanceId: undefined, topics: topics.length === 0 ? undefined : topics };
 }

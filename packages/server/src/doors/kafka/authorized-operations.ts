@@ -24,4 +24,10 @@ export const TOPIC_OPERATIONS: number = bits(
 export const CLUSTER_OPERATIONS: number = bits(
   ...[CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE],
 );
-export const GROUP_OPERATIONS: number = bits(READ, DELETE, DESCRIBE);
+export const GROUP_OPERATIONS: number = bits(
+  READ,
+  DELETE,
+  DESCRIBE,
+  DESCRIBE_CONFIGS,
+  ALTER_CONFIGS,
+);

@@ -55,6 +55,13 @@ const NO_LIMIT = String(Number.MAX_SAFE_INTEGER);
 const KAFKA_NO_LIMIT = '9223372036854775807';
 export const kafkaText = (value: string): string => (value === NO_LIMIT ? KAFKA_NO_LIMIT : value);
 
+/** As Java writes a number from 0 to 1: 1.0, 0.5, 1.0E-4. Tools compare the text with the one they expect. */
+function fractionText(value: string): string {
+  const number = Number(value);
+  const text = number > 0 && number < 0.001 ? number.toExponential().toUpperCase() : String(number);
+  return text.replace(/^\d(?!\.)/, '$&.0');
+}
+
 export function topicEntry(setting: DescribedSetting): ConfigEntry {
   const { name, note } = setting;
   const documentation =
@@ -72,7 +79,7 @@ function entryOf(
   defaultName: string,
 ): ConfigEntry {
   const { name, source, inherited, type, isDefault } = setting;
-  const value = kafkaText(setting.value);
+  const value = type === 'double' ? fractionText(setting.value) : kafkaText(setting.value);
   const below = describeConfigsSynonym({
     name: defaultName,
     value: kafkaText(inherited.value),

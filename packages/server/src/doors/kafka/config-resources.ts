@@ -1,5 +1,6 @@
 /** Changes of settings, for AlterConfigs and IncrementalAlterConfigs. */
 import { ApiError } from '@relevo/base/errors';
+import { checkTopicName } from '@relevo/controller/topic-names';
 import type { Admin } from '../../services/admin.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
@@ -41,6 +42,7 @@ export async function alterResource(
     return;
   }
   if (resourceType !== RESOURCE.topic) throw readOnly(resource);
+  checkTopicName(name);
   for (const { config } of await admin.describeTopics([name])) {
     await admin.alterTopicConfig({ topic: name, ...changeOf(config) }, validateOnly);
   }

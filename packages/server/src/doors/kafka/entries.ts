@@ -16,8 +16,8 @@ export interface EntriesDeps {
 }
 
 export interface EntryHandler<Entry, Result> {
-  /** The topic, or whatever the entry is about: two entries about the same are refused. */
-  readonly keyOf: (entry: Entry) => string;
+  /** The topic, or whatever the entry is about: two entries about the same are refused. Default: they are not. */
+  readonly keyOf?: (entry: Entry) => string;
   readonly handle: (entry: Entry) => Promise<Result>;
   /** The result if `handle` throws, or does not end in time. */
   readonly refuse: (error: WireError, entry: Entry) => Result;
@@ -32,20 +32,22 @@ export async function handleEntries<Entry, Result>(
   { keyOf, handle, refuse, timeoutMs = 0 }: EntryHandler<Entry, Result>,
 ): Promise<readonly Result[]> {
   checkCount('entries', entries.length, ENTRIES_MAX);
-  const byKey = new Map(entries.map((entry) => [keyOf(entry), entry]));
-  const twice = repeated(entries.map(keyOf));
+  const once = keyOf
+    ? [...new Map(entries.map((entry) => [keyOf(entry), entry])).values()]
+    : entries;
+  const twice = repeated(keyOf ? entries.map(keyOf) : []);
   const limit = new TimeLimit(timers, timeoutMs);
   const outcomeOf = async (entry: Entry): Promise<Result> => {
     try {
       limit.check();
-      if (twice.has(keyOf(entry))) throw givenTwice(keyOf(entry));
+      if (keyOf && twice.has(keyOf(entry))) throw givenTwice(keyOf(entry));
       return await Promise.race([handle(entry), limit.passed]);
     } catch (thrown) {
       return refuse(wireErrorOf(thrown, logger), entry);
     }
   };
   const results: Result[] = [];
-  const waiting = [...byKey.values()].entries();
+  const waiting = once.entries();
   const lane = async (): Promise<void> => {
     for (const [index, entry] of waiting) results[index] = await outcomeOf(entry);
   };

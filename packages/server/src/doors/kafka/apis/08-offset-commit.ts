@@ -46,7 +46,7 @@ export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, Offse
           offset: partition.committedOffset,
           // KafkaJS resets offsets like that, and later asks whether it was to the start (-2) or to the end (-1).
           canBeMark: true,
-          leaderEpoch: partition.committedLeaderEpoch,
+          leaderEpoch: Math.max(partition.committedLeaderEpoch, -1),
           metadata: partition.committedMetadata ?? '',
         }));
       }),

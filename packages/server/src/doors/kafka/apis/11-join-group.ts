@@ -24,7 +24,7 @@ export const JOIN_GROUP: GroupApi<'joinGroup', JoinGroupRequest, JoinGroupRespon
     instanceId: request.groupInstanceId ?? undefined,
     caller,
     sessionTimeoutMs: request.sessionTimeoutMs,
-    rebalanceTimeoutMs: version === 0 ? undefined : request.rebalanceTimeoutMs,
+    rebalanceTimeoutMs: request.rebalanceTimeoutMs < 0 ? undefined : request.rebalanceTimeoutMs,
     protocolType: request.protocolType,
     protocols: request.protocols,
     reason: request.reason ?? '',

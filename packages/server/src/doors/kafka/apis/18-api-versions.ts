@@ -38,7 +38,7 @@ const FEATURES = [
 /** The versions in which clients give their names, and in which features may have level 0. */
 const NAMED_FROM = 3;
 const ZERO_LEVEL_FROM = 4;
-const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]{0,250}[a-zA-Z0-9])?$/;
+const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
 
 function checkSoftware({ clientSoftwareName, clientSoftwareVersion }: ApiVersionsRequest): void {
   for (const text of [clientSoftwareName, clientSoftwareVersion]) {

@@ -18,6 +18,7 @@ import type { KafkaApi } from '../api.ts';
 import { topicEntry } from '../config-entries.ts';
 import { handleEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
+import type { WireError } from '../error-numbers.ts';
 
 /** For counts: the cluster's default. */
 const BY_DEFAULT = -1;
@@ -35,16 +36,19 @@ export const createTopics = (deps: CreateTopicsDeps): KafkaApi =>
       const results = await handleEntries(deps, topics, {
         keyOf: ({ name }) => name,
         handle: (topic) => create(deps, topic, validateOnly),
-        refuse: (error, { name }) => creatableTopicResult({ ...error, name }),
+        refuse: refused,
         timeoutMs,
       });
       return createTopicsResponse({ topics: results });
     },
     refuse: (error, { topics }) =>
       createTopicsResponse({
-        topics: topics.map(({ name }) => creatableTopicResult({ ...error, name })),
+        topics: topics.map((topic) => refused(error, topic)),
       }),
   });
+
+const refused = (error: WireError, { name }: CreatableTopic): CreatableTopicResult =>
+  creatableTopicResult({ ...error, name, configs: [] });
 
 async function create(
   { admin }: CreateTopicsDeps,
@@ -55,7 +59,10 @@ async function create(
   const { topicId, partitions: numPartitions, replicationFactor } = await admin.createTopic(topic);
   const configs = admin
     .describeSettings(topic.config)
-    .map((setting) => creatableTopicConfigs(topicEntry(setting)));
+    .map(topicEntry)
+    .map((entry) =>
+      creatableTopicConfigs({ ...entry, value: topic.config.get(entry.name) ?? entry.value }),
+    );
   const counts = { numPartitions, replicationFactor };
   // A topic that was only checked has no id.
   const id = validateOnly ? {} : { topicId };
@@ -66,6 +73,14 @@ function newTopicOf(
   { name, numPartitions, replicationFactor, assignments, configs }: CreatableTopic,
   validateOnly: boolean,
 ): NewTopic {
+  if (
+    assignments.length > 0 &&
+    (numPartitions !== BY_DEFAULT || replicationFactor !== BY_DEFAULT)
+  ) {
+    const message =
+      'with a replica assignment, the partition count and replication factor must be -1';
+    throw new ApiError('INVALID_REQUEST', message);
+  }
   // The services take 0 for the default. In this protocol it is a mistake.
   if (numPartitions === 0 || numPartitions < BY_DEFAULT) {
     const hint = 'use 1 or more, or -1 for the default of the cluster';

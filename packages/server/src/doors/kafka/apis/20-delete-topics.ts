@@ -62,6 +62,8 @@ async function remove(
     }
     return deletableTopicResult({ name, topicId: await admin.deleteTopic(name) });
   }
+  if (topicId === ZERO_UUID)
+    throw new ApiError('INVALID_REQUEST', 'send the name or the id of the topic');
   const id = uuid(topicId);
   const { name: known } = await admin.topicWithId(id);
   await admin.deleteTopic(known, id);

@@ -66,7 +66,7 @@ function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {
         partition: partition.partitionIndex,
         offset: partition.committedOffset,
         canBeMark: true,
-        leaderEpoch: partition.committedLeaderEpoch,
+        leaderEpoch: Math.max(partition.committedLeaderEpoch, -1),
         metadata: partition.committedMetadata ?? '',
       })),
     ),

@@ -1,6 +1,7 @@
 /** DescribeConfigs: the settings of topics, of this broker, and of groups. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
+import { checkTopicName } from '@relevo/controller/topic-names';
 import { DescribeConfigsRequestCodec } from '@relevo/kafka/gen/describe-configs-request';
 import type { DescribeConfigsResource } from '@relevo/kafka/gen/describe-configs-request';
 import {
@@ -34,7 +35,6 @@ export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
     response: DescribeConfigsResponseCodec,
     handle: async ({ resources, includeSynonyms, includeDocumentation }) => {
       const results = await handleEntries(deps, resources, {
-        keyOf: resourceKey,
         handle: async (resource) => {
           const { resourceType, resourceName, configurationKeys: names } = resource;
           const entries = await entriesOf(deps, resource);
@@ -67,6 +67,7 @@ async function entriesOf(
   const { resourceType, resourceName } = resource;
   switch (resourceType) {
     case RESOURCE.topic: {
+      checkTopicName(resourceName);
       const topics = await admin.describeTopics([resourceName]);
       return topics.flatMap((topic) => topic.config.map(topicEntry));
     }

@@ -48,17 +48,20 @@ function topicsOf(
   const wanted = new Map(
     (asked ?? []).map(({ topic, partitions }) => [topic, new Set(partitions)]),
   );
-  return logs.sizes(new Set(wanted.keys())).map(({ topic: name, partitions }) =>
-    describeLogDirsTopic({
-      name,
-      partitions: partitions
-        .filter(({ partition, unavailable }) => {
-          const isWanted = wanted.get(name)?.has(partition) ?? true;
-          return isWanted && unavailable === '';
-        })
-        .map(({ partition: partitionIndex, sizeBytes: partitionSize }) =>
-          describeLogDirsPartition({ partitionIndex, partitionSize }),
-        ),
-    }),
-  );
+  return logs
+    .sizes(new Set(wanted.keys()))
+    .map(({ topic: name, partitions }) =>
+      describeLogDirsTopic({
+        name,
+        partitions: partitions
+          .filter(({ partition, unavailable }) => {
+            const isWanted = wanted.get(name)?.has(partition) ?? true;
+            return isWanted && unavailable === '';
+          })
+          .map(({ partition: partitionIndex, sizeBytes: partitionSize }) =>
+            describeLogDirsPartition({ partitionIndex, partitionSize }),
+          ),
+      }),
+    )
+    .filter(({ partitions }) => partitions.length > 0);
 }

@@ -45,6 +45,7 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
   });
 
 async function deleteGroup({ groups, queues }: DeleteGroupsDeps, group: string): Promise<void> {
+  if (group === '') return askCoordinator(groups, 'deleteGroup', { group });
   try {
     await askCoordinator(groups, 'describeShareGroup', { group });
   } catch (error) {

@@ -41,7 +41,6 @@ export const electLeaders = (deps: ElectLeadersDeps): KafkaApi =>
       }
       checkCount('partitions', topicPartitions.flatMap(({ partitions }) => partitions).length);
       const replicaElectionResults = await handleEntries(deps, topicPartitions, {
-        keyOf: ({ topic }) => topic,
         handle: (asked) => elect(deps, asked),
         refuse: refused,
         timeoutMs,

@@ -13,8 +13,10 @@ import { controllerAmong } from './03-metadata.ts';
 import type { MetadataDeps } from './03-metadata.ts';
 
 const BROKERS = 1;
+const CONTROLLERS = 2;
 /** A client asks a broker as if it were a controller. */
 const MISMATCHED_ENDPOINT_TYPE = 114;
+const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
 export type DescribeClusterDeps = Pick<
   MetadataDeps,
@@ -31,9 +33,9 @@ export const describeCluster = (deps: DescribeClusterDeps): KafkaApi =>
       if (endpointType !== BROKERS) {
         const errorMessage =
           'controllers do not speak the Kafka protocol: use --bootstrap-server with the address of a broker';
-        return describeClusterResponse({
-          ...{ errorCode: MISMATCHED_ENDPOINT_TYPE, errorMessage, endpointType },
-        });
+        const errorCode =
+          endpointType === CONTROLLERS ? MISMATCHED_ENDPOINT_TYPE : UNSUPPORTED_ENDPOINT_TYPE;
+        return describeClusterResponse({ errorCode, errorMessage });
       }
       const brokers = deps.endpoints.all(client);
       const shown = request.includeFencedBrokers ? deps.endpoints.registered(client) : brokers;

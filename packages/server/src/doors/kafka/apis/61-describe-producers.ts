@@ -1,5 +1,6 @@
 /** DescribeProducers: the recent producers of partitions, and their open transactions (KIP-664). */
 import type { Logger } from '@relevo/base/ports';
+import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '@relevo/controller/image';
 import { DescribeProducersRequestCodec } from '@relevo/kafka/gen/describe-producers-request';
 import type { TopicRequest } from '@relevo/kafka/gen/describe-producers-request';
@@ -73,7 +74,9 @@ function describe(
     partition: partitionIndex,
   });
   if ('kind' in found) {
-    const errorCode = errorNumber(codeForName(found.code));
+    const errorCode = errorNumber(
+      isTopicName(topic) ? codeForName(found.code) : 'INVALID_TOPIC_EXCEPTION',
+    );
     return partitionResponse({ partitionIndex, errorCode, errorMessage: found.message });
   }
   return partitionResponse({

@@ -27,7 +27,6 @@ export const describeTransactions = (deps: DescribeTransactionsDeps): KafkaApi =
     handle: async ({ transactionalIds }) =>
       describeTransactionsResponse({
         transactionStates: await handleEntries(deps, distinct('ids', transactionalIds), {
-          keyOf: (id) => id,
           handle: (id) => describe(deps, id),
           refuse: refused,
         }),

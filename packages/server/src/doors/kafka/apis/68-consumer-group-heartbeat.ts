@@ -12,6 +12,7 @@ import {
 } from '@relevo/kafka/gen/consumer-group-heartbeat-response';
 import type { ConsumerGroupHeartbeatResponse } from '@relevo/kafka/gen/consumer-group-heartbeat-response';
 import { checkCount } from '../../../services/request-limits.ts';
+import { possibleTopics } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
@@ -43,11 +44,11 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
       memberEpoch,
       instanceId: request.instanceId ?? undefined,
       rack: request.rackId ?? undefined,
-      rebalanceTimeoutMs: rebalanceTimeoutMs === -1 ? undefined : rebalanceTimeoutMs,
+      rebalanceTimeoutMs: rebalanceTimeoutMs === -1 ? undefined : Math.max(rebalanceTimeoutMs, 1),
       subscription:
         names === null && regex === null
           ? undefined
-          : { topics: names ?? undefined, topicPattern: regex ?? undefined },
+          : { topics: possibleTopics(names), topicPattern: regex ?? undefined },
       assignor: request.serverAssignor ?? undefined,
       owned: owned ?? undefined,
       caller,

@@ -87,7 +87,7 @@ const memberOf = ({
     clientId: caller.clientId,
     clientHost: hostText(caller),
     subscribedTopicNames: topics,
-    subscribedTopicRegex: topicPattern === '' ? null : topicPattern,
+    subscribedTopicRegex: topicPattern,
     assignment: assignmentOf(rest.owned),
     targetAssignment: assignmentOf(rest.target),
     memberType: rest.classic === undefined ? CONSUMER : CLASSIC,

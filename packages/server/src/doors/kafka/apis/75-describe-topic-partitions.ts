@@ -1,4 +1,6 @@
 /** DescribeTopicPartitions: topics with their partitions, page by page. */
+import { ApiError } from '@relevo/base/errors';
+import { isTopicName } from '@relevo/base/topic-name';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
@@ -43,6 +45,7 @@ export const describeTopicPartitions = (deps: DescribeTopicPartitionsDeps): Kafk
         'topics',
         request.topics.map(({ name }) => name),
       );
+      checkCursor(asked, request);
       if (asked.some((name) => !deps.image().topicsByName.has(name))) {
         await deps.standing.untilCurrent();
       }
@@ -71,6 +74,13 @@ export const describeTopicPartitions = (deps: DescribeTopicPartitionsDeps): Kafk
       }),
   });
 
+function checkCursor(asked: readonly string[], { cursor }: DescribeTopicPartitionsRequest): void {
+  if (cursor === null) return;
+  if (cursor.partitionIndex >= 0 && (asked.length === 0 || asked.includes(cursor.topicName)))
+    return;
+  throw new ApiError('INVALID_REQUEST', 'the cursor must be a partition of one of the topics');
+}
+
 interface Page {
   readonly name: string;
   /** Undefined: there is none with this name. */
@@ -91,7 +101,7 @@ function pageOf(
   const pages: Page[] = [];
   for (const name of names) {
     const topic = topicsByName.get(name);
-    const from = cursor?.topicName === name ? Math.max(cursor.partitionIndex, 0) : 0;
+    const from = cursor?.topicName === name ? cursor.partitionIndex : 0;
     if (room === 0) return { pages, nextCursor: { topicName: name, partitionIndex: from } };
     const count = topic?.partitions.length ?? 0;
     const to = Math.min(count, from + room);
@@ -104,7 +114,10 @@ function pageOf(
 
 const unknown = (name: string): DescribeTopicPartitionsResponseTopic =>
   describeTopicPartitionsResponseTopic({
-    errorCode: errorNumber('UNKNOWN_TOPIC_OR_PARTITION'),
+    errorCode: errorNumber(
+      isTopicName(name) ? 'UNKNOWN_TOPIC_OR_PARTITION' : 'INVALID_TOPIC_EXCEPTION',
+    ),
+    topicAuthorizedOperations: TOPIC_OPERATIONS,
     name,
     topicId: ZERO_UUID,
   });

@@ -6,6 +6,7 @@ import {
   shareGroupHeartbeatResponse,
 } from '@relevo/kafka/gen/share-group-heartbeat-response';
 import type { ShareGroupHeartbeatResponse } from '@relevo/kafka/gen/share-group-heartbeat-response';
+import { possibleTopics } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const SHARE_GROUP_HEARTBEAT: GroupApi<
@@ -22,7 +23,7 @@ export const SHARE_GROUP_HEARTBEAT: GroupApi<
     memberId,
     memberEpoch,
     rack: rackId ?? undefined,
-    topics: subscribedTopicNames ?? undefined,
+    topics: possibleTopics(subscribedTopicNames),
     caller,
   }),
   answer: ({ memberId, memberEpoch, heartbeatIntervalMs, assignment }) =>

@@ -30,7 +30,6 @@ export const shareGroupDescribe = (deps: ShareGroupDescribeDeps): KafkaApi =>
     response: ShareGroupDescribeResponseCodec,
     handle: async ({ groupIds, includeAuthorizedOperations }) => {
       const groups = await handleEntries(deps, distinct('groups', groupIds), {
-        keyOf: (group) => group,
         handle: async (group) => {
           const { state, epoch, members } = await withCoordinatorCodes(
             deps.groups.call('describeShareGroup', { group }),

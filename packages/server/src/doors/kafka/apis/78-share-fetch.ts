@@ -104,7 +104,6 @@ function checkRequest(request: ShareFetchRequest, acknowledges: boolean): void {
   if (mode !== BATCH_OPTIMIZED && mode !== RECORD_LIMIT) {
     throw invalid(`there is no acquire mode ${mode}: use 0 (whole batches) or 1 (record limit)`);
   }
-  if (maxRecords < 0) throw invalid(`MaxRecords must be at least 0, got ${maxRecords}`);
   if (request.isRenewAck && maxRecords > 0) {
     throw invalid('a request that renews locks cannot fetch records: set MaxRecords to 0');
   }

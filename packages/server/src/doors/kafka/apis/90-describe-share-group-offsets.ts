@@ -36,7 +36,6 @@ export const describeShareGroupOffsets = (deps: ShareOffsetsDeps): KafkaApi =>
     response: DescribeShareGroupOffsetsResponseCodec,
     handle: async (request) => {
       const groups = await handleEntries(deps, request.groups, {
-        keyOf: ({ groupId }) => groupId,
         handle: (group) => describe(deps, group),
         refuse: (error, { groupId }) => groupResult({ groupId, ...error }),
       });
