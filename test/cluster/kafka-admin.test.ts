@@ -356,9 +356,9 @@ describe('settings of a topic', () => {
     const described = await settingsOf(TOPIC, 'described');
     const entries = new Map(described.configs.map((entry) => [entry.name, entry]));
     expect(entries.get('cleanup.policy')).toMatchObject({
-      ...{ value: 'compact,delete', configSource: 1, configType: 7, readOnly: false },
+      ...{ value: 'delete,compact', configSource: 1, configType: 7, readOnly: false },
       synonyms: [
-        { name: 'cleanup.policy', value: 'compact,delete', source: 1 },
+        { name: 'cleanup.policy', value: 'delete,compact', source: 1 },
         { name: 'log.cleanup.policy', value: 'delete', source: 5 },
       ],
       documentation: expect.stringContaining('the latest record of each key is kept'),
@@ -396,7 +396,7 @@ describe('settings of a topic', () => {
     expect(await change([['retention.ms', SET, '1000']])).toEqual([0, null]);
     expect(await change([['cleanup.policy', APPEND, 'compact']])).toEqual([0, null]);
     expect(await present('retention.ms')).toBe('1000');
-    expect(await present('cleanup.policy')).toBe('compact,delete');
+    expect(await present('cleanup.policy')).toBe('delete,compact');
     expect(await change([['cleanup.policy', SUBTRACT, 'delete']])).toEqual([0, null]);
     expect(await change([['retention.ms', UNSET, null]])).toEqual([0, null]);
     expect(await present('cleanup.policy')).toBe('compact');

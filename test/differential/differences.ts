@@ -1,0 +1,180 @@
+/** The differences that are meant. Each has a row, with its reason, in docs/coming-from-kafka.md. */
+
+export interface Difference {
+  /** The first cell of the row. */
+  readonly row: string;
+  /** The names of the cases that may differ. */
+  readonly cases: RegExp;
+  /** How they may differ. */
+  readonly when: (kafka: string, relevo: string) => boolean;
+}
+
+type When = Difference['when'];
+
+const errorsIn = (text: string): string => [...new Set(text.match(/\b[A-Z]+_[A-Z_\d]+\b/g))].join();
+const refuses = (text: string): boolean => errorsIn(text.split(' → ')[0] ?? '') !== '';
+const effectOf = (text: string): string => text.split(' → ').slice(1).join();
+
+const bothRefuse: When = (kafka, relevo) =>
+  refuses(kafka) && refuses(relevo) && effectOf(kafka) === effectOf(relevo);
+const onlyKafkaRefuses: When = (kafka, relevo) => refuses(kafka) && !refuses(relevo);
+const FAILURE = /UNKNOWN_SERVER_ERROR|closes the connection/;
+const kafkaFails: When = (kafka, relevo) => FAILURE.test(kafka) && !FAILURE.test(relevo);
+const sameErrors: When = (kafka, relevo) => errorsIn(kafka) === errorsIn(relevo);
+const refusedWith =
+  (code: RegExp): When =>
+  (_, relevo) =>
+    code.test(errorsIn(relevo));
+const equalWithout =
+  (part: RegExp): When =>
+  (kafka, relevo) =>
+    kafka.replace(part, '') === relevo.replace(part, '');
+
+const rows = (row: string, ...rules: readonly (readonly [RegExp, When])[]): Difference[] =>
+  rules.map(([cases, when]) => ({ row, cases, when }));
+
+export const DIFFERENCES: readonly Difference[] = [
+  ...rows(
+    'Requests that make Kafka fail',
+    [/^DescribeTopicPartitions .*cursor.partitionIndex=max/, sameErrors],
+    [/^(Metadata|Fetch|ListOffsets|OffsetFetch|\w*Share\w+) .*=|32767 long/, kafkaFails],
+    [
+      /^batches /,
+      (kafka, relevo) =>
+        kafkaFails(kafka, relevo) && refuses(relevo) && effectOf(kafka) === effectOf(relevo),
+    ],
+  ),
+  ...rows('Fields beside an error', [
+    /^(Fetch|DescribeQuorum|Produce|batches) /,
+    (kafka, relevo) => bothRefuse(kafka, relevo) && sameErrors(kafka, relevo),
+  ]),
+  ...rows(
+    'Another code for a malformed request',
+    [/(250|32767) long|=\[?empty/, bothRefuse],
+    [/^Create(Topics|Partitions) .*(numPartitions|count)=(max|10001)/, bothRefuse],
+    [/^(UnregisterBroker|InitProducerId|ElectLeaders) .*=(-\d|min|max)$/, bothRefuse],
+    [/^ConsumerGroupHeartbeat .*memberEpoch=-2/, bothRefuse],
+    [/^Share\w+ .*(groupId|memberId|partitionIndex|lastOffset)=/, bothRefuse],
+    [/^Fetch .*lastFetchedEpoch=max/, bothRefuse],
+    [/^Produce .*transactionalId=null/, bothRefuse],
+    [/^batches (header (magic|attributes)|bytes|\w+: no bytes)/, bothRefuse],
+    [/^batches sequences: repeated after five others/, refusedWith(/DUPLICATE_SEQUENCE_NUMBER/)],
+  ),
+  ...rows(
+    'Requests that only Kafka refuses',
+    [/^Metadata v1[01] by id/, (kafka) => refuses(kafka)],
+    [/^(ListOffsets|OffsetForLeaderEpoch) .*currentLeaderEpoch=(-2|min)/, onlyKafkaRefuses],
+    [/^Fetch .*replicaId=/, onlyKafkaRefuses],
+    [/^ListConfigResources .*resourceTypes=/, onlyKafkaRefuses],
+    [/^CreatePartitions .*assignments=\[\]/, onlyKafkaRefuses],
+    [/^InitProducerId v5 idempotent: producer/, onlyKafkaRefuses],
+    [/^IncrementalAlterConfigs v1 append: .*value=empty/, onlyKafkaRefuses],
+    [
+      /^batches (header baseOffset=|size: the segment|times with log append time: marked)/,
+      onlyKafkaRefuses,
+    ],
+    [/^OffsetCommit v8 consumer/, onlyKafkaRefuses],
+    [/^Share\w+ .*(memberId=2\d\d long|memberEpoch=-1)/, onlyKafkaRefuses],
+  ),
+  ...rows(
+    'Repeated entries',
+    [/^Fetch .*forgottenTopicsData.partitions=\[0\]/, sameErrors],
+    [/=twice$/, (kafka, relevo) => !refuses(relevo) || sameErrors(kafka, relevo)],
+    [/^Share(Fetch|Acknowledge) .*=twice$/, refusedWith(/INVALID_REQUEST/)],
+  ),
+  ...rows('Topics without partitions', [
+    /\.(partitions|partitionData|partitionIndexes|acknowledgementBatches)=\[\]$|[tT]opics=\[\]$|topicPartitions=null/,
+    sameErrors,
+  ]),
+  ...rows(
+    'Unusual ids',
+    [/32767 long/, refusedWith(/INVALID_(GROUP_ID|REQUEST|REGULAR_EXPRESSION)/)],
+    [/^IncrementalAlterConfigs v1 group: .*resourceName=odd/, refusedWith(/INVALID_GROUP_ID/)],
+  ),
+  ...rows(
+    'Negative epochs',
+    [/OffsetCommit .*committedLeaderEpoch=(-2|min)/, equalWithout(/committedLeaderEpoch=-\d+/)],
+    [/^OffsetForLeaderEpoch .*\.leaderEpoch=(-2|min)/, sameErrors],
+  ),
+  ...rows(
+    'More topic settings and values',
+    [
+      /^settings (flush.mode|group.protects|message.downconversion|internal.segment.bytes by)/,
+      (_, relevo) => !refuses(relevo),
+    ],
+    [
+      /^settings (segment.bytes|remote.storage|compression.gzip.level="0|.*replicas=|.*="9223372036854775808)/,
+      onlyKafkaRefuses,
+    ],
+  ),
+  ...rows('A ratio of `NaN`', [/^settings .*"NaN"/, refusedWith(/INVALID_CONFIG/)]),
+  ...rows('`compression.type` of a topic', [
+    /^batches settings: compression.type/,
+    equalWithout(/attributes=\d| rewritten/g),
+  ]),
+  ...rows('Batches above 32 MiB', [/^batches size: 32 MiB \+ 1/, refusedWith(/MESSAGE_TOO_LARGE/)]),
+  ...rows(
+    'Batches that no client writes',
+    [
+      /^batches header (attributes=(64|128|-32768)|(producerId|producerEpoch|baseSequence)=-)/,
+      refusedWith(/INVALID_RECORD/),
+    ],
+    [
+      /^batches (records: (attributes|offsets|a negative offset)|bytes: one more after the batch|sequences: a negative epoch)/,
+      refusedWith(/INVALID_RECORD/),
+    ],
+  ),
+  ...rows('Damaged compressed data', [
+    /^batches (lz4: a wrong content|gzip: a reserved flag)/,
+    refusedWith(/CORRUPT_MESSAGE/),
+  ]),
+  ...rows('Batches that are written again', [
+    /^batches (times|header baseTimestamp|gzip|snappy|lz4|zstd)/,
+    equalWithout(/time=\S+?\.\.| rewritten/g),
+  ]),
+  ...rows('Times beyond the year 144,683', [
+    /^batches times without a limit for the future: (nano|the)/,
+    refusedWith(/INVALID_TIMESTAMP/),
+  ]),
+  ...rows('Unknown producers', [
+    /^batches sequences: an unknown producer/,
+    refusedWith(/LEADER_NOT_AVAILABLE/),
+  ]),
+  ...rows('Transactions without `acks=all`', [
+    /^Produce .*in a transaction: acks=1/,
+    refusedWith(/INVALID_REQUIRED_ACKS/),
+  ]),
+  ...rows('WriteTxnMarkers', [
+    /^WriteTxnMarkers /,
+    refusedWith(/INVALID_TXN_STATE|CLUSTER_AUTHORIZATION_FAILED/),
+  ]),
+  ...rows(
+    'Share groups',
+    [/^ShareGroupHeartbeat v1 (join: groupId|member: rackId)=/, equalWithout(/assignment=.*/)],
+    [/^ShareGroupHeartbeat v1 join: subscribedTopicNames=/, refusedWith(/INVALID_REQUEST/)],
+    [/^ShareFetch .*(maxBytes=0|maxRecords=(-|min)|batchSize=|acknowledgeTypes=\[\+1)/, sameErrors],
+    [/^Share(Fetch|Acknowledge) .*firstOffset=-1/, refusedWith(/INVALID_REQUEST/)],
+    [/^AlterShareGroupOffsets .*startOffset=(-|m)/, (kafka) => !refuses(kafka)],
+  ),
+  ...rows('Metadata that creates a topic', [
+    /^Metadata v0 by name: topics.name=/,
+    onlyKafkaRefuses,
+  ]),
+  ...rows('Unclean elections', [
+    /^ElectLeaders .*electionType=\+1/,
+    refusedWith(/INVALID_REQUEST/),
+  ]),
+  ...rows(
+    'Descriptions',
+    [/^DescribeLogDirs /, equalWithout(/totalBytes=\S+/)],
+    [/^DescribeQuorum /, equalWithout(/replicaDirectoryId=\S+/)],
+    [/^CreateTopics .*validateOnly/, equalWithout(/topicId=\S+/)],
+    [/^ShareGroupDescribe /, equalWithout(/assignorName=\w+/)],
+    [/^DescribeShareGroupOffsets /, equalWithout(/leaderEpoch=-?\d/)],
+    [/^DescribeConfigs .*includeSynonyms/, sameErrors],
+    [/^settings min.insync.replicas by default/, equalWithout(/configSource=\d/)],
+    [/^DeleteRecords .*offset=(-1|3)/, equalWithout(/leaderEpoch=-?\d/)],
+    [/^batches times .*: -1(, gzip)?$/, equalWithout(/ offset=-?\d/)],
+    [/^batches sequences: repeated$/, equalWithout(/logAppendTimeMs=\S+/g)],
+  ),
+];
