@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -77,6 +77,12 @@ describe('in bash', () => {
   test('words that bash splits at "=" and ":" count as one', () => {
     expect(offered('produce', 't', '--acks', '=', 'l')).toBe('leader');
     expect(offered('produce', '--bootstrap', 'localhost', ':', '9093', '--form')).toBe('--format');
+  });
+
+  test('a name is quoted, so that it is not executed later', () => {
+    mkdirSync(join(directory, '.config/relevo'), { recursive: true });
+    writeFileSync(join(directory, '.config/relevo/profiles.json'), '{"profiles":{"a;b c":{}}}');
+    expect(offered('profile', 'use', 'a')).toBe('a\\;b\\ c');
   });
 
   test('what is typed is not executed', () => {

@@ -46,8 +46,8 @@ async function doctor(context: CommandContext, options: DoctorOptions): Promise<
   const facts = await unlessStopped(examine(given), context.signal);
   const findings = judge(facts);
   const verdict = verdictOf(findings);
-  context.out.result({ checks: findings, verdict }, () =>
-    findingsText(findings, context.out.style),
+  context.out.result({ checks: findings, verdict }, ({ checks }) =>
+    findingsText(checks, context.out.style),
   );
   return verdict === 'fail' ? EXIT.failed : EXIT.ok;
 }

@@ -50,7 +50,7 @@ export function parseOffsets(text: string): readonly GroupOffset[] {
   for (const row of columns === undefined ? rows : rows.slice(headerAt + 1)) {
     const offset = offsetIn(row, columns?.map((at) => row.cells[at] ?? '') ?? row.cells);
     if (offset === undefined) continue;
-    const place = JSON.stringify([offset.group, offset.topic, offset.partition]);
+    const place = [offset.partition, offset.topic, offset.group].join();
     if ((found.get(place) ?? offset).offset !== offset.offset) {
       throw refusal(row, 'gives a second offset for its partition; remove one');
     }
