@@ -6,7 +6,7 @@
  * records, and checks types. Does the same with `npm install git+URL`. Prints a line for each thing that works. The first failure ends the
  * run. --keep keeps the projects.
  */
-import { spawn, spawnSync } from 'node:child_process';
+import { execFile, spawn, spawnSync } from 'node:child_process';
 import {
   cpSync,
   mkdirSync,
@@ -21,7 +21,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { parseArgs } from 'node:util';
+import { parseArgs, promisify } from 'node:util';
 import { transformSync } from 'esbuild';
 import { atExit } from '../lib/at-exit.ts';
 import { freeStartPort } from '../lib/ports.ts';
@@ -67,6 +67,7 @@ async function main(): Promise<void> {
   const seconds = (performance.now() - startedMs) / 1000;
   report(`${seconds.toFixed(1)} s from npm install to the first records read`);
   must(seconds <= FIRST_MESSAGE_MAX_S, `that is more than ${FIRST_MESSAGE_MAX_S} s`);
+  const fromGit = installFromGit();
   runProgram(project, 'program.cjs', broker);
   report('the client works as an ES module and as CommonJS');
 
@@ -90,11 +91,17 @@ async function main(): Promise<void> {
   await stop();
   report('Ctrl-C stops the cluster');
 
-  await installFromGit();
+  await useFromGit(await fromGit);
 }
 
-/** From a repository with the files of this folder, whether they are committed or not. */
-async function installFromGit(): Promise<void> {
+/** In the package from git, the libraries have other names. */
+const renamed = (source: string): string => source.replaceAll("'@relevo/", "'relevo/");
+
+/**
+ * From a repository with the files of this folder, whether they are committed or not. npm installs all tools and builds,
+ * so this runs in the background. Returns the project.
+ */
+async function installFromGit(): Promise<string> {
   const repository = join(home, 'relevo.git');
   run(home, ['git', 'init', '--bare', repository]);
   const git = ['git', '--git-dir', repository, '--work-tree', ROOT];
@@ -102,11 +109,21 @@ async function installFromGit(): Promise<void> {
   run(ROOT, [...git, 'add', '--all']);
   run(ROOT, [...git, ...author, 'commit', '--no-gpg-sign', '--message', 'test']);
 
-  const renamed = (source: string): string => source.replaceAll("'@relevo/", "'relevo/");
   const project = emptyProject('from-git', renamed);
-  const startedMs = performance.now();
-  install(project, `git+${pathToFileURL(repository).href}`);
-  report(`npm install git+URL: ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);
+  const args = ['install', '--no-audit', '--no-fund', `git+${pathToFileURL(repository).href}`];
+  const installing = promisify(execFile)('npm', args, {
+    cwd: project,
+    timeout: 2 * COMMAND_TIMEOUT_MS,
+  });
+  const cancel = atExit(() => void installing.child.kill());
+  // Warnings are expected: npm 11 names the script `prepare` of every package from git.
+  const { stdout } = await installing;
+  cancel();
+  report(`npm install git+URL: ${stdout.trim()}`);
+  return project;
+}
+
+async function useFromGit(project: string): Promise<void> {
   const { broker, stop } = await startCluster(project);
   for (const name of ['program.mjs', 'program.cjs']) runProgram(project, name, broker);
   await stop();
