@@ -92,7 +92,7 @@ function jsonEntries(project: Project): string[] {
           type === undefined ? [] : typeEntries(checker, `json ${name} $`, type, nameOf);
         // Whether the compiler calls a key optional depends on how the code is written.
         return entries
-          .filter((entry) => !/\$: |: (undefined|never|unknown)$/.test(entry))
+          .filter((entry) => !/\$[^.]*$|: (undefined|never|unknown)$/.test(entry))
           .map((entry) => entry.replaceAll('?', ''));
       });
   return program.getSourceFileNames().flatMap((path) => {
