@@ -10,7 +10,6 @@ import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 
 const recorded = recordingsIn(join(import.meta.dirname, '../upgrade'));
-const RECORD_TOPICS = ['orders', 'single'];
 /** The recorded records and offsets are older than the default retention. */
 const KEEP_FOREVER = { 'log.retention.ms': -1, 'offsets.retention.minutes': 2 ** 31 - 1 };
 
@@ -50,9 +49,10 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
       .map(({ topic }) => topic)
       .filter((topic) => !topic.startsWith('__'));
     const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
-    expect(topics.toSorted()).toEqual([...delivery, ...RECORD_TOPICS]);
+    const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
+    expect(topics.toSorted()).toEqual([...delivery, ...withRecords].toSorted());
     const { length } = earlier.records;
-    const found = await readAll(relevo, RECORD_TOPICS, length);
+    const found = await readAll(relevo, withRecords, length);
     expect(inOrder(found)).toEqual(inOrder(earlier.records));
     if (earlier.committed !== undefined) {
       const { partitions } = await relevo.admin.describeGroup('readers');

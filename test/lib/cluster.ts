@@ -111,12 +111,13 @@ export class BrokerProcess {
     );
   }
 
-  start(): void {
+  /** `program`: the arguments for node that run another version. */
+  start(program: readonly string[] = [this.#cli]): void {
     if (this.running) throw new Error(`broker ${this.id} is already running`);
     if (!existsSync(this.#cli)) throw new Error(`${this.#cli} is missing: run npm run build first`);
     const child = spawn(
       process.execPath,
-      [...this.#nodeArguments, this.#cli, 'broker', '--config', this.configFile],
+      [...this.#nodeArguments, ...program, 'broker', '--config', this.configFile],
       {
         stdio: ['ignore', 'pipe', 'pipe'],
         env: withoutSettings(process.env),

@@ -1,5 +1,5 @@
 /**
- * `npm run record` writes `test/upgrade/DATE.json.gz`: the data directories of three brokers as this commit leaves
+ * `npm run record` writes `test/upgrade/DATE-level-N.json.gz`: the data directories of three brokers as this commit leaves
  * them. Run it when a change of the formats on disk is complete; `test/cluster/upgrade.test.ts` and the swarm's
  * profile `upgrades` open all of them.
  */
@@ -14,6 +14,8 @@ import type { RecordedRecord } from './recorded-cluster.ts';
 /** Small, so that there are several segments. */
 const SEGMENT_BYTES = 65_536;
 const COUNT = 1_000;
+/** Above the limit of earlier versions. */
+const LARGE_BYTES = 8 * 1024 * 1024 + 1;
 
 const cluster = await TestCluster.start();
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
@@ -38,6 +40,23 @@ try {
     const headers = [['at', `${at}`]] as const;
     records.push({ topic, partition, offset, key, value, headers, timestamp });
   }
+  const anySize = { 'max.message.bytes': 2 ** 31 - 1 };
+  // Some disks cannot tell the first name from `orders`.
+  for (const [topic, value] of [
+    ['Orders', 'upper case'],
+    ['large', 'x'.repeat(LARGE_BYTES)],
+  ] as const) {
+    await admin.createTopic({
+      topic,
+      partitions: 1,
+      replicationFactor: topic === 'large' ? 1 : 3,
+      config: anySize,
+    });
+    const record = { topic, key: null, value, timestamp: 1_700_000_000_000 };
+    const producer = relevo.producer({ maxRecordBytes: 2 * LARGE_BYTES });
+    const { partition, offset } = await producer.send(record);
+    records.push({ ...record, partition, offset, headers: [] });
+  }
   await admin.deleteTopic('deleted');
   const readers = relevo.consumer({ group: 'readers', topics: ['orders'], from: 'earliest' });
   let read = 0;
@@ -47,6 +66,7 @@ try {
     ...{ topic, partition, offset },
   }));
   await recordDelivery(relevo);
+  const { features } = await admin.describeCluster();
   await relevo.close();
   // One crash, so that there is something to recover, and two orderly stops.
   await cluster.broker(3).kill();
@@ -59,7 +79,7 @@ try {
   );
   const commit = execFileSync('git', ['rev-parse', '--short', 'HEAD']).toString().trim();
   const date = execFileSync('git', ['log', '-1', '--format=%cs']).toString().trim();
-  const path = join(import.meta.dirname, `${date}.json.gz`);
+  const path = join(import.meta.dirname, `${date}-level-${features[0]?.level}.json.gz`);
   writeRecorded(path, {
     commit,
     records,

@@ -1,5 +1,5 @@
 /**
- * Data directories that earlier versions wrote, each in one file: `DATE.json.gz` holds the files of three brokers and
+ * Data directories that earlier versions wrote, each in one file: `DATE….json.gz` holds the files of three brokers and
  * the records that they must return. Data on disk can always be opened by later versions.
  */
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
