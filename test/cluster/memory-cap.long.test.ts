@@ -14,6 +14,7 @@ import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { atExit } from '../lib/at-exit.ts';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { consumeRaw, produceRaw } from '../lib/raw-records.ts';
 import { until } from '../lib/wait.ts';
@@ -30,6 +31,12 @@ let cluster: TestCluster;
 let relevo: Relevo;
 let container: string | undefined;
 let pid: string;
+
+function removeContainer(): void {
+  if (container !== undefined) docker('rm', '-f', container);
+  container = undefined;
+}
+atExit(removeContainer);
 
 function startLeader(): string {
   const leader = cluster.broker(1);
@@ -108,7 +115,7 @@ describe.skipIf(!existsSync('/proc/self/status'))('within 1 GiB', { timeout: 240
   });
 
   afterAll(async () => {
-    if (container !== undefined) docker('rm', '-f', container);
+    removeContainer();
     await relevo.close();
     await cluster.destroy();
   });
@@ -118,7 +125,9 @@ describe.skipIf(!existsSync('/proc/self/status'))('within 1 GiB', { timeout: 240
     async (type) => {
       await createTopic(type, 16);
       // Every fourth is within the limit, and so is decompressed, checked and stored.
-      const [valid, bomb] = [await batchOf(type, zeros(63)), await batchOf(type, zeros(250))];
+      // Snappy expands at most 21 times: its batches would be huge before they expand.
+      const bomb = await batchOf(type, zeros(type === 'snappy' ? 65 : 250));
+      const valid = await batchOf(type, zeros(63));
       const isValid = (at: number): boolean => at % 4 === 0;
       const large = await batchOf('none', [randomBytes(BATCH_BYTES_MAX - 100)]);
       const expanding = Promise.all(

@@ -1,7 +1,11 @@
 /**
- * Kafka's four codecs, using native libraries off the event loop. Each library is loaded on first
- * use. Only gzip's can stop at a limit; for the others the size is found out before.
+ * Kafka's four codecs, using native libraries. Each library is loaded on first use. Only gzip's can
+ * stop at a limit; for the others the size is found out before.
+ *
+ * gzip and zstd run off the event loop. LZ4 and snappy, at about 1 ms per MiB, are decompressed on
+ * it: their libraries keep the memory of old results in each thread, 64 MiB times 16 at worst.
  */
+import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import { messageOf } from '@relevo/base/errors';
@@ -25,6 +29,11 @@ const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 const ZSTD_LEVEL = 3;
 /** The output of gzip is collected in pieces of up to this size. */
 const GZIP_PIECE_BYTES = 1 << 20;
+/** Snappy's blocks give so much per event-loop turn. A call counts like so many more bytes. */
+const TURN_BYTES = 1 << 20;
+const SNAPPY_CALL_BYTES = 2048;
+/** From this size on, LZ4 also compresses on the event loop. */
+const LZ4_SYNC_BYTES = 2 << 20;
 
 const lz4 = onFirstUse('lz4', 'lz4-napi', () => import('lz4-napi'));
 const snappy = onFirstUse('snappy', 'snappy', () => import('snappy'));
@@ -53,10 +62,16 @@ function onFirstUse<Library>(
   return () => (library ??= loadOrExplain());
 }
 
+let snappyBytes = 0;
 const snappyBlocks: SnappyBlocks = {
   compress: async (block) => (await snappy()).compress(block),
   decompress: async (block) => {
-    const plain = await (await snappy()).uncompress(asBuffer(block), { asBuffer: true });
+    const plain = (await snappy()).uncompressSync(asBuffer(block), { asBuffer: true });
+    snappyBytes += plain.length + SNAPPY_CALL_BYTES;
+    if (snappyBytes >= TURN_BYTES) {
+      snappyBytes = 0;
+      await setImmediate();
+    }
     return typeof plain === 'string' ? Buffer.from(plain) : plain;
   },
 };
@@ -71,7 +86,9 @@ export const codecs: CompressionCodecs = {
       case 'snappy':
         return snappyCompress(bytes, snappyBlocks);
       case 'lz4':
-        return (await lz4()).compressFrame(bytes);
+        return bytes.length < LZ4_SYNC_BYTES
+          ? (await lz4()).compressFrame(bytes)
+          : (await lz4()).compressFrameSync(asBuffer(bytes));
       case 'zstd':
         return (await zstd()).compress(asBuffer(bytes), ZSTD_LEVEL);
     }
@@ -105,7 +122,7 @@ async function decompressNative(
     case 'lz4': {
       const { frame, size } = readLz4Frame(bytes, options.onFlaw);
       if (size > maxBytes) throw tooLarge(type, maxBytes);
-      return (await lz4()).decompressFrame(frame);
+      return (await lz4()).decompressFrameSync(frame);
     }
     case 'zstd':
       if (!(await zstdFits(bytes, maxBytes))) throw tooLarge(type, maxBytes);

@@ -9,7 +9,7 @@
  * copied, and no promise is created per batch.
  *
  * The files of a new log are created off the event loop before its first append. A compressed batch
- * is decompressed only to check it, off the event loop, after the CRC check and before the append;
+ * is decompressed only to check it, in later turns, after the CRC check and before the append;
  * see decompression-lanes.ts. The state of the partition is checked again right before the append.
  */
 import { defined } from '@relevo/base/assert';

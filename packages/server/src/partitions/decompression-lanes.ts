@@ -1,5 +1,5 @@
 /**
- * Decompresses and checks compressed batches before they are appended, off the event loop. The
+ * Decompresses and checks compressed batches before they are appended, in later turns. The
  * first batches of a new log also wait here until its files are created. Later batches of the same
  * partition must not overtake them, or a producer's sequence numbers would have gaps. So a
  * partition with pending checks has a lane, and all its batches go through it:
