@@ -1,5 +1,4 @@
 import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
-import { shareGroupHeartbeatRequest } from '@relevo/kafka/gen/share-group-heartbeat-request';
 import { describe, expect, test } from 'vitest';
 import { API } from './share-codecs.ts';
 import {
@@ -208,21 +207,12 @@ test('every broker has the settings of a group before the group exists', () =>
     expect(listed.configResources).toEqual([GROUP_RESOURCE]);
   }));
 
-test('a starting broker does not claim that the cluster has no share groups', () =>
+test('a broker that cannot finish its start answers nothing, and lets clients go', () =>
   ShareWorld.run({}, async (shares) => {
     const { cluster, world } = shares;
     await cluster.process(0).kill({ unsynced: 'keep' });
     cluster.cut(0, { out: true, into: true }, []);
     cluster.boot(0);
     await world.sleep(500);
-    const consumer = await shares.consumer('a');
-    expect(codeOf(await consumer.fetch())).toBe('SHARE_SESSION_NOT_FOUND');
-    const join = shareGroupHeartbeatRequest({
-      groupId: GROUP,
-      memberId: 'a',
-      subscribedTopicNames: ['jobs'],
-    });
-    expect(codeOf(await consumer.link.call(API.shareGroupHeartbeat, join))).toBe(
-      'COORDINATOR_NOT_AVAILABLE',
-    );
+    await expect(shares.connect(0)).rejects.toThrow('the connection has ended');
   }));
