@@ -31,11 +31,12 @@ withCluster([JAVA], (stage) => {
   test(what, { timeout: 3 * START_MS }, async ({ skip }) => {
     if ('missing' in libraries) return skip(libraries.missing);
     if ('missing' in client) return skip(client.missing);
-    const { cluster, relevo, program } = stage();
+    const { cluster, relevo } = stage();
     const java = new Java(libraries.command, cluster.directory);
     const kafka = await startKafka(java, cluster.directory);
-    const source = new Program(client.command, kafka);
-    onTestFinished(() => source.kill());
+    const roomy: Command = ['env', '_JAVA_OPTIONS=-Xmx512m', ...client.command];
+    const [source, target] = [new Program(roomy, kafka), new Program(roomy, cluster.kafka)];
+    for (const program of [source, target]) onTestFinished(() => program.kill());
     const topic = 'documents';
     await source.ask('createTopic', { topic, partitions: 1, replicas: 1, config: CONFIG });
     const records = [LIMIT - 1024, 4, LIMIT - 1024, LIMIT - 1024].map((size, at) => ({
@@ -60,9 +61,9 @@ withCluster([JAVA], (stage) => {
       async () => (await relevo.admin.listOffsets({ topic: copy, at: 'latest' }))[0]?.offset === 4,
       { deadlineMs: START_MS, everyMs: 500, state: () => java.errors },
     );
-    expect(await program.ask('getConfig', { topic: copy })).toMatchObject(CONFIG);
+    expect(await target.ask('getConfig', { topic: copy })).toMatchObject(CONFIG);
     expect((await relevo.admin.describeTopic(copy)).partitions[0]?.replicas).toHaveLength(3);
-    const read = await program.ask('read', { topic: copy, partition: 0, offset: 0, count: 4 });
+    const read = await target.ask('read', { topic: copy, partition: 0, offset: 0, count: 4 });
     expect(read.map(digestOf)).toEqual(records.map(digestOf));
     expect((await stage().read(copy, 4)).map(digestOf)).toEqual(records.map(digestOf));
   });
