@@ -19,7 +19,7 @@ import type {
 } from '@relevo/record/compression';
 import { asBuffer } from './as-buffer.ts';
 import { gzipMembersSize } from './gzip-members.ts';
-import { readLz4Frame } from './lz4-frame.ts';
+import { decodeLz4Frame, readLz4Frame } from './lz4-frame.ts';
 import { zstdFits } from './zstd-frame.ts';
 
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
@@ -32,8 +32,11 @@ const GZIP_PIECE_BYTES = 1 << 20;
 /** Snappy's blocks give so much per event-loop turn. A call counts like so many more bytes. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
-/** From this size on, LZ4 also compresses on the event loop. */
-const LZ4_SYNC_BYTES = 2 << 20;
+/**
+ * The LZ4 library frees large results too late. From this size on it is not used to decompress, and
+ * compresses on the event loop.
+ */
+const LZ4_LARGE_BYTES = 2 << 20;
 
 const lz4 = onFirstUse('lz4', 'lz4-napi', () => import('lz4-napi'));
 const snappy = onFirstUse('snappy', 'snappy', () => import('snappy'));
@@ -86,7 +89,7 @@ export const codecs: CompressionCodecs = {
       case 'snappy':
         return snappyCompress(bytes, snappyBlocks);
       case 'lz4':
-        return bytes.length < LZ4_SYNC_BYTES
+        return bytes.length < LZ4_LARGE_BYTES
           ? (await lz4()).compressFrame(bytes)
           : (await lz4()).compressFrameSync(asBuffer(bytes));
       case 'zstd':
@@ -122,6 +125,7 @@ async function decompressNative(
     case 'lz4': {
       const { frame, size } = readLz4Frame(bytes, options.onFlaw);
       if (size > maxBytes) throw tooLarge(type, maxBytes);
+      if (size >= LZ4_LARGE_BYTES) return decodeLz4Frame({ frame, size });
       return (await lz4()).decompressFrameSync(frame);
     }
     case 'zstd':

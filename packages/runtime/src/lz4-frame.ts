@@ -2,8 +2,10 @@
  * Reads the structure of an LZ4 frame as Kafka's Java client does, and its decompressed size from
  * its sequences (token, literals, match). See lz4 Frame Format 1.6.1 and Block Format.
  */
+import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
 import type { StreamFlaw } from '@relevo/record/compression';
+import { xxh32 } from './xxh32.ts';
 
 const MAGIC = 0x184d2204;
 const [HAS_DICTIONARY, HAS_CHECKSUM, HAS_SIZE, HAS_BLOCK_CHECKSUMS, IS_INDEPENDENT] = [
@@ -13,6 +15,10 @@ const UNCOMPRESSED_BIT = 0x8000_0000;
 const MIN_MATCH = 4;
 /** The format demands so many literals after the last match. Java relies on it. */
 const LAST_LITERALS = 5;
+/** Output per event-loop turn. */
+const TURN_BYTES = 1 << 20;
+/** Up to this length a loop is faster than a native call. */
+const SHORT_COPY = 32;
 
 export interface Lz4Frame {
   /** The first frame without its empty blocks, at which the library would stop. */
@@ -53,6 +59,75 @@ export function readLz4Frame(bytes: Buffer, onFlaw?: (flaw: StreamFlaw) => void)
   }
   if (frame !== bytes || at < bytes.length) onFlaw?.('irregular');
   return { frame: frame.subarray(0, kept), size };
+}
+
+/** Decompresses into one buffer of the right size, with the checks that the library makes. */
+export async function decodeLz4Frame({ frame, size }: Lz4Frame): Promise<Buffer> {
+  const [flags, sizeCode] = [frame.readUInt8(4), frame.readUInt8(5)];
+  const has = (flag: number): boolean => (flags & flag) !== 0;
+  const demand = (isRight: boolean, what: string): void => {
+    if (!isRight) throw malformed('lz4', `invalid ${what}`);
+  };
+  let at = has(HAS_SIZE) ? 14 : 6;
+  demand((flags & 0xc3) === 0x40 && (sizeCode & 0xcf) === 0x40, 'frame header');
+  demand(((xxh32(frame.subarray(4, at)) >>> 8) & 255) === frame[at++], 'header checksum');
+  demand(!has(HAS_SIZE) || frame.readBigUInt64LE(6) === BigInt(size), 'content size');
+  const blockBytesMax = 2 ** (8 + (sizeCode >> 3));
+  const plain = Buffer.alloc(size);
+  let pausedAt = 0;
+  for (let from = 0, word; (word = frame.readUInt32LE(at)) !== 0;) {
+    const block = frame.subarray(at + 4, at + 4 + (word & ~UNCOMPRESSED_BIT));
+    at += 4 + block.length;
+    if (has(HAS_BLOCK_CHECKSUMS)) {
+      demand(xxh32(block) === frame.readUInt32LE(at), 'block checksum');
+      at += 4;
+    }
+    const to =
+      word === block.length
+        ? decodeBlock(block, plain, { from, floor: has(IS_INDEPENDENT) ? from : 0 })
+        : from + block.copy(plain, from);
+    demand(Math.max(block.length, to - from) <= blockBytesMax, 'block size');
+    from = to;
+    if (from - pausedAt < TURN_BYTES) continue;
+    pausedAt = from;
+    await setImmediate();
+  }
+  demand(!has(HAS_CHECKSUM) || xxh32(plain) === frame.readUInt32LE(at + 4), 'content checksum');
+  return plain;
+}
+
+/** Writes at `from`, and returns the end. Matches must not reach below `floor`. */
+function decodeBlock(
+  block: Buffer,
+  plain: Buffer,
+  { from, floor }: { from: number; floor: number },
+): number {
+  let at = 0;
+  let to = from;
+  const extended = (nibble: number): number => {
+    let length = nibble;
+    for (let byte = nibble === 15 ? 255 : 0; byte === 255; length += byte) byte = block[at++] ?? 0;
+    return length;
+  };
+  for (;;) {
+    const token = block[at++] ?? 0;
+    const literals = extended(token >> 4);
+    const end = at + literals;
+    if (end > block.length) throw malformed('lz4', 'the block ends within a sequence');
+    if (literals > SHORT_COPY) to += block.copy(plain, to, at, end);
+    else while (at < end) plain[to++] = block[at++] ?? 0;
+    if (end === block.length) return to;
+    let source = to - block.readUInt16LE(end);
+    if (source < floor || source === to) throw malformed('lz4', 'invalid match offset');
+    at = end + 2;
+    const stop = to + extended(token & 15) + MIN_MATCH;
+    if (stop - to <= SHORT_COPY) while (to < stop) plain[to++] = plain[source++] ?? 0;
+    // A match may overlap its own output, which then doubles with each copy.
+    for (let length; to < stop; to += length) {
+      length = Math.min(to - source, stop - to);
+      plain.copyWithin(to, source, source + length);
+    }
+  }
 }
 
 function blockSize(

@@ -4,6 +4,7 @@
  */
 import { crc32 } from 'node:zlib';
 import type { CompressionType } from '@relevo/record/compression';
+import { xxh32 } from '@relevo/runtime/xxh32';
 
 export interface CodecStream {
   readonly type: CompressionType;
@@ -71,31 +72,6 @@ function lz4(blocks: readonly Buffer[], options: Lz4Options = {}): Buffer {
   });
   const head = join(little(0x184d2204, 4), descriptor, [(xxh32(descriptor) >>> 8) & 255]);
   return join(head, ...framed, little(0, 4), when(0x04, little(xxh32(content), 4)));
-}
-
-function xxh32(data: Buffer): number {
-  const [p1, p2, p3, p4, p5] = [2654435761, 2246822519, 3266489917, 668265263, 374761393];
-  const turn = (value: number, by: number): number => (value << by) | (value >>> (32 - by));
-  let at = 0;
-  let hash = p5;
-  if (data.length >= 16) {
-    let lanes = [p1 + p2, p2, 0, -p1];
-    for (; at + 16 <= data.length; at += 16) {
-      const words = data.subarray(at);
-      lanes = lanes.map((lane, index) =>
-        Math.imul(turn(lane + Math.imul(words.readUInt32LE(4 * index), p2), 13), p1),
-      );
-    }
-    hash = [1, 7, 12, 18].reduce((sum, by, index) => sum + turn(lanes[index] ?? 0, by), 0);
-  }
-  hash += data.length;
-  for (; at + 4 <= data.length; at += 4) {
-    hash = Math.imul(turn(hash + Math.imul(data.readUInt32LE(at), p3), 17), p4);
-  }
-  for (const byte of data.subarray(at)) hash = Math.imul(turn(hash + Math.imul(byte, p5), 11), p1);
-  hash = Math.imul(hash ^ (hash >>> 15), p2);
-  hash = Math.imul(hash ^ (hash >>> 13), p3);
-  return (hash ^ (hash >>> 16)) >>> 0;
 }
 
 /** `head`: the frame header. Default: no content size, a window of 1 MiB. */

@@ -8,9 +8,12 @@ import { crc32c as tableCrc32c } from '@relevo/record/crc32c';
 import { decompressRecords } from '@relevo/record/records';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
+import { decodeLz4Frame, readLz4Frame } from '@relevo/runtime/lz4-frame';
 import { zstdFits } from '@relevo/runtime/zstd-frame';
 import zstd from '@mongodb-js/zstd';
+import lz4 from 'lz4-napi';
 import snappy from 'snappy';
+import { CODEC_STREAMS } from './codec-streams.ts';
 
 const PACKED = COMPRESSION_TYPES.filter((type) => type !== 'none');
 const LIMIT = 1 << 20;
@@ -116,6 +119,43 @@ test('the size of zstd data is known to the byte before it is decompressed', asy
       ]).toEqual([false, true]);
     }),
     { numRuns: 60 },
+  );
+});
+
+test('the decoder for large LZ4 frames agrees with the library, also about damage', async () => {
+  const outcomes = (bytes: Buffer): Promise<string[]> =>
+    Promise.all(
+      [
+        async (): Promise<Buffer> => decodeLz4Frame(readLz4Frame(bytes)),
+        async (): Promise<Buffer> => lz4.decompressFrameSync(readLz4Frame(bytes).frame),
+      ].map((decode) =>
+        decode().then(
+          (plain) => plain.toString('hex'),
+          () => 'refused',
+        ),
+      ),
+    );
+  for (const { type, name, of } of CODEC_STREAMS) {
+    if (type !== 'lz4') continue;
+    const [own, library] = await outcomes(of(Buffer.from('some text, some text, some text')));
+    expect(own, name).toBe(library);
+  }
+  const runs = fc.array(fc.tuple(fc.string({ maxLength: 60 }), fc.nat(200)), {
+    maxLength: 60,
+    size: 'max',
+  });
+  await fc.assert(
+    fc.asyncProperty(runs, fc.boolean(), fc.nat(), async (parts, isChecked, where) => {
+      const plain = Buffer.from(parts.map(([text, count]) => text.repeat(count)).join(''));
+      const packed = lz4.compressFrameSync(plain, {
+        contentChecksum: isChecked,
+        blockChecksums: isChecked,
+      });
+      expect((await decodeLz4Frame(readLz4Frame(packed))).equals(plain)).toBe(true);
+      packed.writeUInt8(packed.readUInt8(where % packed.length) ^ 2, where % packed.length);
+      const [own, library] = await outcomes(packed);
+      expect(own === library).toBe(true);
+    }),
   );
 });
 
