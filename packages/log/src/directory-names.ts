@@ -34,8 +34,13 @@ export class DirectoryNames {
     if (this.#has(usual) || isMutated('directory-names-collide')) return usual;
     const other = digestDirectory(topic, partition);
     if (this.#has(other)) return other;
-    const isPortable = !this.#taken.has(usual.toLowerCase()) && !isDeviceName(usual);
-    return isPortable || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
+    return this.#isPortable(usual) || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
+  }
+
+  /** The log has no directory yet, and would get another name after `keepUsualWhile`. */
+  isProvisional(log: TopicPartition): boolean {
+    const directory = this.of(log);
+    return !this.#has(directory) && !this.#isPortable(directory);
   }
 
   /** Like `of`, and the partition keeps the name until `release`. Call it before creating anything. */
@@ -58,6 +63,10 @@ export class DirectoryNames {
    */
   keepUsualWhile(isNeeded: () => boolean): void {
     this.#isUsualNeeded = isNeeded;
+  }
+
+  #isPortable(directory: string): boolean {
+    return !this.#taken.has(directory.toLowerCase()) && !isDeviceName(directory);
   }
 
   #has(directory: string): boolean {

@@ -580,8 +580,9 @@ export class LogDirectory {
   /** Gives young logs that nobody has opened a normal directory. */
   #makeLeftovers(max: number): void {
     let made = 0;
-    for (const { name, isDamaged } of this.#youngLogs.found.values()) {
-      if (isDamaged || this.#opening.has(name)) continue;
+    for (const log of this.#youngLogs.found.values()) {
+      const { name, isDamaged } = log;
+      if (isDamaged || this.#opening.has(name) || this.names.isProvisional(log)) continue;
       if (made++ === max) return;
       runNow(this.#makeYoung(name));
     }

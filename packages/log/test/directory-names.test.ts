@@ -112,6 +112,18 @@ describe.each([true, false])('on a disk that ignores case: %s', (ignoresCase) =>
   });
 });
 
+test('a young log gets its directory only when the metadata allows the final name, or it is opened', async () => {
+  const disk = newDisk();
+  await write(start(disk, 2 ** 20), 'orders', 'Orders');
+  const directory = start(disk);
+  let isLevelKnown = false;
+  directory.names.keepUsualWhile(() => !isLevelKnown);
+  directory.leftovers();
+  isLevelKnown = true;
+  await expectIntact(directory, 'orders', 'Orders');
+  expect(directories(disk)).toEqual(['Orders~DIGEST-0', 'orders-0']);
+});
+
 test('a directory with another topic id is neither deleted nor set aside', async () => {
   const disk = newDisk();
   await write(start(disk), 'orders');
