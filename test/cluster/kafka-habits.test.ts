@@ -156,7 +156,15 @@ describe.each([
     await until('compaction', async () => !(await read(2 ** 20)).join().includes('a'));
     // The last one takes the consumer's position to the end.
     for (const maxBytes of [1, 2 ** 20]) expect(await read(maxBytes)).toEqual([['b'], ['']]);
-    await put(['z', 'new']);
+    // kafka-go cannot read it, and waits for a record instead.
+    const waiting = client.call(
+      FETCH,
+      { ...fetching(topic, 2), minBytes: 1, maxWaitMs: 30_000 },
+      10,
+    );
+    await relevo.producer().send({ topic, key: 'z', value: 'new' });
+    const records = (await waiting).responses[0]?.partitions[0]?.records ?? new Uint8Array(0);
+    expect(decodeRecords(records, 0)).toMatchObject([{ offset: 4 }]);
     for (const maxBytes of [1, 2 ** 20]) expect((await read(maxBytes)).flat()).toEqual(['b', 'z']);
   });
 

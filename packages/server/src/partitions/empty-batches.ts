@@ -2,7 +2,7 @@
  * Compaction leaves batches without records: the last one of a segment or of an epoch, and the last ones of a producer.
  * Replicas need them, but some Kafka clients cannot read them. kafka-go goes back to offset 1 after a response that has
  * nothing else, and misreads two in a row. So they are left out, and the read goes on until it finds records. If it
- * finds none, the last empty batch stays, because it takes the consumer's position to the end.
+ * finds none, the last empty batch can stay, because it takes the consumer's position to the end.
  */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
@@ -12,12 +12,20 @@ import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch
 const READS_MAX = 256;
 
 type Batches = Uint8Array | Promise<Uint8Array>;
-export type ReadFrom = (offset: Offset) => Batches;
 
-/** `batches`: whole ones, as `read` returns them. It has nothing from `end` on. */
-export function withoutEmpty(batches: Batches, end: Offset, read: ReadFrom, reads = 1): Batches {
+export type SkippedEmpty = 'all' | 'allButLast';
+
+export interface FurtherReads {
+  readonly skipsEmpty: SkippedEmpty;
+  /** Nothing is read from here on. */
+  readonly end: Offset;
+  readonly read: (offset: Offset) => Batches;
+}
+
+/** `batches`: whole ones, as `read` returns them. */
+export function withoutEmpty(batches: Batches, further: FurtherReads, reads = 1): Batches {
   if (batches instanceof Promise) {
-    return batches.then((bytes) => withoutEmpty(bytes, end, read, reads));
+    return batches.then((bytes) => withoutEmpty(bytes, further, reads));
   }
   const runs: Uint8Array[] = [];
   /** Where the last empty batch starts, and where it ends. */
@@ -31,6 +39,7 @@ export function withoutEmpty(batches: Batches, end: Offset, read: ReadFrom, read
   if (runAt < batches.length) runs.push(batches.subarray(runAt));
   if (runs.length > 0) return concatBytes(runs);
   const next = nextOffsetAt(batches, emptyAt);
-  if (next >= end || reads === READS_MAX) return batches.subarray(emptyAt);
-  return withoutEmpty(read(next), end, read, reads + 1);
+  if (next >= further.end) return batches.subarray(further.skipsEmpty === 'all' ? runAt : emptyAt);
+  if (reads === READS_MAX) return batches.subarray(emptyAt);
+  return withoutEmpty(further.read(next), further, reads + 1);
 }

@@ -7,6 +7,7 @@ import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { Allocate } from '@relevo/base/ports';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
+import type { SkippedEmpty } from './empty-batches.ts';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
 export interface PartitionAddress {
@@ -163,8 +164,8 @@ export interface ReadOptions {
    * read_committed. Default: committed.
    */
   readonly upTo?: ReadEnd | 'logEnd';
-  /** Leaves out batches that compaction has emptied; see `empty-batches.ts`. Default: false. */
-  readonly skipsEmpty?: boolean | undefined;
+  /** Leaves out batches that compaction has emptied; see `empty-batches.ts`. Default: none. */
+  readonly skipsEmpty?: SkippedEmpty | undefined;
   /** Returns the memory for the batches; it may be called more than once. Default: new memory. */
   readonly allocate?: Allocate;
 }

@@ -20,7 +20,7 @@ import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { DamageChecks } from './damage-checks.ts';
 import { withoutEmpty } from './empty-batches.ts';
-import type { ReadFrom } from './empty-batches.ts';
+import type { FurtherReads } from './empty-batches.ts';
 import { knownProducers } from './known-producers.ts';
 import { outOfTouch } from './lease.ts';
 import type { Lease } from './lease.ts';
@@ -123,11 +123,11 @@ export class Reads {
         isMutated('watermark-read-twice') && options.upTo === 'stable' && offset < lastStableOffset;
       const end = endOf(partition, readsAgain ? 'committed' : options.upTo);
       const isNothing = offset >= end || (options.maxBytes === 0 && !options.atLeastOne);
-      const { maxBytes, atLeastOne, allocate } = options;
-      const read: ReadFrom = (from) =>
+      const { maxBytes, atLeastOne, allocate, skipsEmpty } = options;
+      const read: FurtherReads['read'] = (from) =>
         partition.log.read(from, maxBytes, end, atLeastOne, allocate);
       let batches = isNothing ? NOTHING : read(offset);
-      if (options.skipsEmpty === true) batches = withoutEmpty(batches, end, read);
+      if (skipsEmpty !== undefined) batches = withoutEmpty(batches, { skipsEmpty, end, read });
       if (batches instanceof Promise) {
         return batches.then(
           (bytes) => this.#records(at, options, partition, start, bytes),

@@ -15,6 +15,7 @@ import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@rele
 import { FetchPurgatory } from '@relevo/broker/purgatory';
 import type { WaitingFetch } from '@relevo/broker/purgatory';
 import { endOffsetOf } from '@relevo/record/validate';
+import type { SkippedEmpty } from '../partitions/empty-batches.ts';
 import type {
   HeldPartition,
   PartitionAddress,
@@ -61,7 +62,7 @@ export interface FetchRequest {
   /** Default: committed. */
   readonly upTo?: ReadEnd;
   /** See `ReadOptions`. */
-  readonly skipsEmpty?: boolean;
+  readonly skipsEmpty?: SkippedEmpty;
 }
 
 export interface FetchedPart {
@@ -259,7 +260,7 @@ export class Fetches {
     const { request } = fetch;
     const isEnough =
       found.bytes >= Math.max(1, request.minBytes) ||
-      found.parts.some((part) => hasMore(request, part));
+      (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
     const isLate = this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);

@@ -22,6 +22,8 @@ import { readEndOf } from '../isolation.ts';
 import { codeForName } from '../topic-names.ts';
 
 const NO_RECORDS = new Uint8Array(0);
+/** kafka-go's Reader, which cannot read a response with only an empty batch, uses the version before. */
+const READS_EMPTY_FROM = 11;
 
 export interface FetchDeps extends FetchSessionsDeps {
   readonly fetches: Fetches;
@@ -44,8 +46,9 @@ export function fetch(deps: FetchDeps): KafkaApi {
       const { minBytes, maxBytes } = request;
       const maxWaitMs = minBytes > 0 ? request.maxWaitMs : 0;
       const upTo = readEndOf(request.isolationLevel);
+      const skipsEmpty = call.version >= READS_EMPTY_FROM ? 'allButLast' : 'all';
       const cancel = deps.fetches.fetch(
-        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty: true },
+        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty },
         (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
       );
       call.onGone(cancel);
