@@ -103,9 +103,10 @@ export const SARAMA: Client = {
 
 /** Like all versions up to 1.45.0, it sends -1 as the max timestamp of each batch. */
 export const OLD_SARAMA: Client = {
-  ...SARAMA,
   name: 'sarama 1.43',
   installation: fromGo('sarama', 'sarama-1.43.mod'),
+  // After a broken connection it repeats records in other batches, which brokers refuse (its issue 1070).
+  lacks: [...SARAMA.lacks, 'failover'],
 };
 
 export const KAFKA_GO: Client = {
