@@ -129,7 +129,7 @@ async function decompressNative(
       return (await lz4()).decompressFrameSync(frame);
     }
     case 'zstd':
-      if (!(await zstdFits(bytes, maxBytes))) throw tooLarge(type, maxBytes);
+      if (!(await zstdFits(bytes, maxBytes, options.onFlaw))) throw tooLarge(type, maxBytes);
       return (await zstd()).decompress(bytes);
   }
 }

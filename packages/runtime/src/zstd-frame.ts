@@ -4,6 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
+import type { StreamFlaw } from '@relevo/record/compression';
 import { ZstdBlocks } from './zstd-block.ts';
 
 const MAGIC = 0xfd2fb528;
@@ -16,11 +17,20 @@ const COMPRESSED_BLOCK = 2;
 /** So much output is measured per event-loop turn. A block counts with at least its tables. */
 const TURN_BYTES = 512 * 1024;
 const BLOCK_BYTES_MIN = 1024;
+/** Released SDKs count each compressed block with the maximum, and refuse a higher sum. */
+const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 
 /** Rejects with a BatchError if the data is malformed. */
-export async function zstdFits(bytes: Uint8Array, maxBytes: number): Promise<boolean> {
+export async function zstdFits(
+  bytes: Uint8Array,
+  maxBytes: number,
+  onFlaw?: (flaw: StreamFlaw) => void,
+): Promise<boolean> {
   // Usually it is enough that the largest possible blocks would fit.
-  return (await fits(bytes, maxBytes)) || fits(bytes, maxBytes, new ZstdBlocks());
+  if (await fits(bytes, maxBytes)) return true;
+  if (!(await fits(bytes, maxBytes, new ZstdBlocks()))) return false;
+  if (!(await fits(bytes, EARLIER_BOUND_BYTES_MAX))) onFlaw?.('irregular');
+  return true;
 }
 
 async function fits(bytes: Uint8Array, maxBytes: number, exact?: ZstdBlocks): Promise<boolean> {

@@ -159,6 +159,15 @@ test('the decoder for large LZ4 frames agrees with the library, also about damag
   );
 });
 
+test('zstd with more blocks than released SDKs read is marked, so that the leader writes it again', async () => {
+  const many = CODEC_STREAMS.find(({ name }) => name === '3,000 blocks')?.of(Buffer.from('text'));
+  const flaws: string[] = [];
+  await codecs.decompress('zstd', many ?? Buffer.alloc(0), LIMIT, {
+    onFlaw: (flaw) => flaws.push(flaw),
+  });
+  expect(flaws).toEqual(['irregular']);
+});
+
 test('plain snappy is accepted as well as xerial’s framing', async () => {
   const plain = Buffer.from('as librdkafka writes it, as librdkafka writes it');
   const packed = await snappy.compress(plain);
