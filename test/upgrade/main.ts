@@ -6,7 +6,7 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { TestCluster } from '../lib/cluster.ts';
+import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { recordDelivery } from './delivery.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
@@ -17,7 +17,8 @@ const COUNT = 1_000;
 /** Above the limit of earlier versions. */
 const LARGE_BYTES = 8 * 1024 * 1024 + 1;
 
-const cluster = await TestCluster.start();
+// The records are dated 2023.
+const cluster = await TestCluster.start({ settings: { ...PATIENT, 'log.retention.ms': -1 } });
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
 try {
   const { admin } = relevo;
