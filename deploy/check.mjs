@@ -62,11 +62,13 @@ function main(asked) {
 
 /** Runs a program from node_modules/.bin. */
 function tool(name, ...args) {
-  return run(join(ROOT, 'node_modules', '.bin', name), args);
+  // On Windows these are batch files, which only a shell can run.
+  return run([join('node_modules', '.bin', name), ...args].join(' '), [], { shell: true });
 }
 
-function run(program, args) {
+function run(program, args, options = {}) {
   const { status, stdout, stderr, error } = spawnSync(program, args, {
+    ...options,
     cwd: ROOT,
     encoding: 'utf8',
     maxBuffer: 64 * 1024 * 1024,

@@ -401,7 +401,7 @@ test('the README has the example for vitest', () => {
   const [readme, example] = ['README.md', 'examples/vitest.test.ts'].map((name) =>
     readFileSync(new URL(`../../packages/testing/${name}`, import.meta.url), 'utf8'),
   );
-  expect(readme).toContain(`\`\`\`ts\n${example}\`\`\`\n`);
+  expect(readme).toContain(`\`\`\`ts\n${example?.replaceAll("'@relevo/", "'relevo/")}\`\`\`\n`);
 });
 
 test('the example for node:test runs', async () => {

@@ -15,12 +15,12 @@ import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@rele
 import { FetchPurgatory } from '@relevo/broker/purgatory';
 import type { WaitingFetch } from '@relevo/broker/purgatory';
 import { endOffsetOf } from '@relevo/record/validate';
-import type { SkippedEmpty } from '../partitions/empty-batches.ts';
 import type {
   HeldPartition,
   PartitionAddress,
   PartitionIo,
   ReadEnd,
+  ReadOptions,
   ReadOutcome,
 } from '../partitions/partition-io.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
@@ -61,8 +61,7 @@ export interface FetchRequest {
   readonly maxBytes: number;
   /** Default: committed. */
   readonly upTo?: ReadEnd;
-  /** See `ReadOptions`. */
-  readonly skipsEmpty?: SkippedEmpty;
+  readonly skipsEmpty?: ReadOptions['skipsEmpty'];
 }
 
 export interface FetchedPart {
