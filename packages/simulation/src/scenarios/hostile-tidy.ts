@@ -1,7 +1,7 @@
 /** Checks which directories are on disk at the end of a `hostile` run. */
 import type { Relevo } from '@relevo/client/relevo';
 import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
-import { partitionDirectory } from '@relevo/log/partition-directory';
+import { digestDirectory, partitionDirectory } from '@relevo/log/partition-directory';
 import { readTopicId } from '@relevo/log/partition-metadata';
 import type { ReplicaOnDisk } from '../replica-checker.ts';
 import type { SimulatedDisk } from '../simulated-disk.ts';
@@ -37,7 +37,8 @@ export async function checkTidy(
   if (revived !== undefined) throw new Error(`${revived.topic} was deleted, but still exists`);
   const known = new Set<string>([QUORUM_DIRECTORY]);
   for (const { topic, partitions } of listed) {
-    for (let at = 0; at < partitions; at++) known.add(partitionDirectory(topic, at));
+    for (let at = 0; at < partitions; at++)
+      known.add(partitionDirectory(topic, at)).add(digestDirectory(topic, at));
   }
   const strange = (): string[] =>
     replicas.flatMap(({ broker, disk, dataDir }) =>
