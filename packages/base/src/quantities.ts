@@ -34,12 +34,16 @@ const GROUPED = /^[+-]?[1-9]\d{0,2}([,._'’\s])\d{3}(?:\1\d{3})*$/;
 /** The mark is a decimal point in some countries, and groups digits in others. */
 const THOUSANDS_OR_FRACTION = /^([+-]?[1-9]\d{0,2})[.,](\d{3})$/;
 
-export function parseNumber(given: string): number | undefined {
+/** `unit`: what follows the number, for the message. */
+export function parseNumber(given: string, unit = ''): number | undefined {
   const text = given.trim();
   const [, whole, rest] = THOUSANDS_OR_FRACTION.exec(text) ?? [];
   if (whole !== undefined) {
-    const fraction = Number(`${whole}.${rest}`);
-    throw new AmbiguityError(`${text} is ambiguous: write ${whole}${rest} or ${fraction}`);
+    // With three decimals, the fraction would be ambiguous again.
+    const fraction = rest?.endsWith('0') ? Number(`${whole}.${rest}`) : `${whole}.${rest}0`;
+    throw new AmbiguityError(
+      `${text}${unit} is ambiguous: write ${whole}${rest}${unit} or ${fraction}${unit}`,
+    );
   }
   if (GROUPED.test(text)) return Number(text.replaceAll(/[^\d-]/g, ''));
   return DECIMAL.test(text) ? Number(text) : undefined;
@@ -61,7 +65,7 @@ export function parseDuration(given: string): number | undefined {
       );
     }
     const [, ms = NaN] = TIME_UNITS.find(([name]) => name.test(unit)) ?? [];
-    sum += (parseNumber(amount) ?? NaN) * ms;
+    sum += (parseNumber(amount, unit) ?? NaN) * ms;
   }
   return counted(sum);
 }
@@ -78,7 +82,8 @@ function parseSize(given: string): number | undefined {
     );
   }
   const power = prefix === '' ? 0 : 'kmgtp'.indexOf(prefix.toLowerCase()) + 1;
-  return counted((parseNumber(amount) ?? NaN) * (binary === '' ? 1000 : 1024) ** power);
+  const unit = `${prefix}${binary}${bytes ?? ''}`;
+  return counted((parseNumber(amount, unit) ?? NaN) * (binary === '' ? 1000 : 1024) ** power);
 }
 
 /** Rounded, but not to 0, which often means "never" or "none". */

@@ -28,9 +28,10 @@ test.each<[string, Unit, number]>([
 
 test.each<[string, Unit, string]>([
   ['60.000', 'ms', 'write 60000 or 60'],
-  ['1,500s', 'ms', 'write 1500 or 1.5'],
+  ['1,500s', 'ms', '1,500s is ambiguous: write 1500s or 1.5s'],
   ['1M', 'ms', 'write 1m for minutes'],
-  ['1.024MB', 'bytes', 'write 1024 or 1.024'],
+  ['1.024MB', 'bytes', 'write 1024MB or 1.0240MB'],
+  ['1.500 GiB', 'bytes', 'write 1500GiB or 1.5GiB'],
   ['512m', 'bytes', 'write 512MB for powers of 1000, or 512MiB'],
 ])('%s in %s is ambiguous', (text, unit, message) => {
   expect(() => parseQuantity(text, unit)).toThrow(message);
