@@ -124,7 +124,9 @@ export class IsrProposals {
       (error: unknown) => {
         this.#isSending = false;
         const facts = { partitions: items.length, why: messageOf(error) };
-        this.#deps.logger.warn('could not send in-sync set changes to the controller', facts);
+        if (!this.#closed) {
+          this.#deps.logger.warn('could not send in-sync set changes to the controller', facts);
+        }
         markInDoubt(items);
         this.#retryLater(items);
         this.#send();
