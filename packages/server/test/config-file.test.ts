@@ -84,6 +84,7 @@ describe('a path in the configuration', () => {
     ['~bob/x', "another user's home directory"],
     ['/a,/b', 'a node has one data directory'],
     ['one,two', 'a node has one data directory'],
+    ['“/srv/data”', 'typographic quotes'],
   ])('%s is refused', (path, message) => {
     expect(() => read(configure(path))).toThrow(message);
   });
@@ -92,6 +93,7 @@ describe('a path in the configuration', () => {
     ['~/x', 1],
     ['${DATA}/x', 1],
     ['a,/b', 0],
+    ['“data”', 0],
   ])('%s keeps the data that an earlier version has put there', (path, warnings) => {
     const used = withData(path);
     expect(read(configure(path))).toMatchObject({ logDir: used, warnings: { length: warnings } });
@@ -111,6 +113,7 @@ describe('a configuration file', () => {
     ['UTF-16 and CRLF', Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, 'utf16le')],
     ['big-endian UTF-16', Buffer.from(`\uFEFF${text}`, 'utf16le').swap16()],
     ['UTF-16 without a mark', Buffer.from(text, 'utf16le')],
+    ['document marks', Buffer.from(`---\n${text}---\n# the end\n`)],
     ['a comment in Latin-1', Buffer.from(`# Zürich\n${text}`, 'latin1')],
   ])('with %s is read like a clean one', (_, bytes) => {
     expect(saved(bytes)).toEqual(saved(text));
@@ -134,6 +137,8 @@ describe('a configuration file', () => {
   test.each([
     ['log.retention.ms: 60.000', '("60.000"): 60.000 is ambiguous: write 60000 or 60'],
     ['log.level:\u00A0warn\nlog.pretty: true', 'no-break spaces'],
+    ['log.retention.ms=5', 'write "log.retention.ms: VALUE"'],
+    ['---\nlog.level: warn', 'remove the --- between them'],
     ['max.connections: 10.000', 'write 10000 or 10'],
     ['log.retention.bytes: 1G', 'write 1GB for powers of 1000, or 1GiB'],
     ['log.retention.bytes: 7d', 'or a size such as'],

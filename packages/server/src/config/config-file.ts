@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
-import { parseDocument, visit } from 'yaml';
+import { YAMLError, parseDocument, visit } from 'yaml';
 import { kafkaPropertiesAsYaml } from './kafka-properties.ts';
 import {
   ConfigError,
@@ -12,6 +12,9 @@ import {
   type NodeConfig,
 } from './node-config.ts';
 import { dataDirectory, secretFile, type PathContext } from './paths.ts';
+
+/** A `---` that only comments and blank lines follow. */
+const EMPTY_LAST_DOCUMENT = /\n--- *(?:\n *(?:#.*)?)*$/;
 
 /**
  * Throws a ConfigError that lists all mistakes. Without a file only the other sources are used. `warn` gets what works,
@@ -56,7 +59,7 @@ function settingsIn(file: string): unknown {
     );
   }
   try {
-    const document = parseDocument(text);
+    const document = parseDocument(text.replace(EMPTY_LAST_DOCUMENT, ''));
     if (document.errors[0] !== undefined) throw document.errors[0];
     visit(document, {
       // To YAML 60.000 is 60. The setting must see what was written.
@@ -67,9 +70,17 @@ function settingsIn(file: string): unknown {
     });
     return document.toJS();
   } catch (error) {
-    const hint = text.includes('\u00A0')
-      ? '\nIt has no-break spaces (U+00A0): replace them with spaces.'
-      : '';
-    throw new ConfigError(`${file} is not valid YAML: ${messageOf(error)}${hint}`);
+    throw new ConfigError(`${file} is not valid YAML: ${messageOf(error)}${hintFor(text, error)}`);
   }
+}
+
+/** The usual causes, which the parser's messages do not name. */
+function hintFor(text: string, error: unknown): string {
+  if (text.includes('\u00A0'))
+    return '\nIt has no-break spaces (U+00A0): replace them with spaces.';
+  if (error instanceof YAMLError && error.code === 'MULTIPLE_DOCS') {
+    return '\nAll settings must be in one document: remove the --- between them.';
+  }
+  const [, key] = /^([\w.]+) *=/m.exec(text) ?? [];
+  return key === undefined ? '' : `\nYAML has no key=value: write "${key}: VALUE".`;
 }

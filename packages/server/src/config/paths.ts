@@ -54,6 +54,7 @@ const located = (path: string, { file }: PathContext): string =>
 function expandedPath(name: string, path: string, environment: PathContext['environment']): string {
   const refusal = (why: string): ConfigError => new ConfigError(`${name} (${path}): ${why}`);
   if (path.includes('\uFFFD')) throw refusal('it is not UTF-8 text; save the file as UTF-8');
+  if (/^[“”„‘’«].*[“”‘’»]$/.test(path)) throw refusal('it is in typographic quotes: remove them');
   if (/^~[^/\\]/.test(path)) throw refusal("write the full path of another user's home directory");
   const home = (): string => environment['HOME'] || homedir();
   return path
