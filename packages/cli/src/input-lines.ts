@@ -46,6 +46,10 @@ export class InputLines {
     return this.#isCrlf && !this.#isText;
   }
 
+  get isText(): boolean {
+    return this.#isText;
+  }
+
   *push(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
     for (const line of this.#splitter.push(this.#utf8(chunk, false))) yield this.#cleaned(line);
   }

@@ -81,6 +81,13 @@ export function parseRecordJson(line: Uint8Array, lineNumber: number): JsonRecor
   if (!isUtf8(line)) throw fail('not JSON, because it is not UTF-8 text');
   const text = Buffer.from(line.buffer, line.byteOffset, line.byteLength).toString('utf8').trim();
   if (text === '') return undefined;
+  if (text.startsWith('[') || text === '{') {
+    const [what, filter] =
+      text === '{' ? ['an object on several lines', '.'] : ['a JSON array', "'.[]'"];
+    throw fail(
+      `the line must be an object like {"value":"paid"}, but begins ${what}; jq -c ${filter} converts the file`,
+    );
+  }
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);

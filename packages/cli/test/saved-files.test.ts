@@ -92,6 +92,27 @@ describe('produce', () => {
     expect(String((await stored('a\r\nb\r\n', ['--input', 'text'], '%v|')).records)).toBe('a|b|');
   });
 
+  test.each([
+    ['mixed line ends', 'k1:a\nk2:b\r\nk3:c\r\n', 2],
+    ['Windows-1252 in the first line', 'k1:café\r\nk2:b\r\n', 1],
+    ['Windows-1252 in a later line', 'k1:a\r\nk2:café\r\n', 2],
+  ])('says once that keys and values with %s keep a CR', async (_, text, line) => {
+    const { stderr } = await stored(Buffer.from(text, 'latin1'), ['-K', ':']);
+    expect(stderr.match(/line \d keeps the CR/g)).toEqual([`line ${line} keeps the CR`]);
+  });
+
+  test.each([
+    ['[{"value":"a"}]', "jq -c '.[]'"],
+    ['[\n  {"value":"a"}\n]', "jq -c '.[]'"],
+    ['{\n  "value": "a"\n}', 'jq -c .'],
+  ])('says how to turn %j into JSON lines', async (text, advice) => {
+    const argv = ['produce', await newTopic(), '--format', 'json', '--file', saved(text)];
+    expect(await relevo(argv)).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringContaining(advice),
+    });
+  });
+
   test('finds a file under ~, which shells do not expand after =', async () => {
     saved('a\n');
     const argv = ['produce', await newTopic(), '--file=~/saved'];

@@ -183,7 +183,7 @@ async function produce(
     if (showsProgress) context.out.progress(tally.progressText(ms));
   }).start();
   const splitter = new InputLines(expectedOf(options));
-  const warn = inputWarner(context.out, splitter);
+  const warn = inputWarner(context.out, splitter, options.format !== 'json');
   let unread: Error | null = null;
   const send = (line: Uint8Array): boolean => {
     tally.bytes += line.length;
@@ -291,14 +291,29 @@ async function checkFile(
   }
 }
 
+const endsWithCr = (value: unknown): boolean =>
+  value instanceof Uint8Array && value.at(-1) === 0x0d;
+
 /** Says once what is stored as it is given, but is probably not meant. */
-function inputWarner(out: Output, input: InputLines): (record: InputRecord | undefined) => void {
+function inputWarner(
+  out: Output,
+  input: InputLines,
+  isLines: boolean,
+): (record: InputRecord | undefined) => void {
+  let hasSeenCr = false;
   let hasSeenSeconds = false;
   return (record) => {
     if (input.lines === 1 && input.keepsCr) {
       out.note(
         'warning: line 1 ends with a CR, as Windows writes it, and the CR stays in the records; --input text removes it, --input binary ' +
           'keeps it without this warning',
+      );
+    }
+    if (isLines && input.isText && !hasSeenCr && endsWithCr(record?.value)) {
+      hasSeenCr = true;
+      out.note(
+        `warning: line ${input.lines} keeps the CR at its end, because it is not UTF-8 or line 1 ends differently: save ` +
+          'the input as UTF-8 with one kind of line end; --input binary keeps all bytes without this warning',
       );
     }
     const timestamp = Number(record?.timestamp ?? 0);
