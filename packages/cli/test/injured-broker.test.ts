@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { relevo } from './host.ts';
 import { freePorts } from './started-cluster.ts';
-import { QUORUM_FILE, RECORDS_FILE, StoredBroker, readAll, runBroker } from './injured-broker.ts';
+import { QUORUM_FILE, RECORDS_FILE, StoredBroker, runBroker } from './injured-broker.ts';
 
 describe.each(['stopped', 'killed'] as const)('the data of a %s broker', (end) => {
   let stored: StoredBroker;
@@ -43,18 +43,11 @@ describe.each(['stopped', 'killed'] as const)('the data of a %s broker', (end) =
   );
 
   test.runIf(end === 'stopped')(
-    'fails the doctor if records of its only replica cannot be read',
+    'fails the doctor if records of its only replica are damaged, and no consumer has noticed',
     async () => {
       stored.injure(RECORDS_FILE, 'flipped');
       const broker = await stored.start();
-      const stop = new AbortController();
-      const reading = readAll(broker.address, stop.signal).catch(() => undefined);
-      onTestFinished(async () => {
-        stop.abort();
-        await reading;
-        await broker.stop();
-      });
-      await broker.error;
+      onTestFinished(() => broker.stop());
       const diagnosis = await vi.waitUntil(async () => {
         const outcome = await relevo(['doctor', '--broker', broker.address]);
         return outcome.exitCode === 1 && outcome.stdout;

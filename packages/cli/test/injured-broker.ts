@@ -175,7 +175,7 @@ export class StoredBroker {
 }
 
 /** The client is closed when `signal` is aborted. */
-export async function readAll(address: string, signal: AbortSignal): Promise<void> {
+async function readAll(address: string, signal: AbortSignal): Promise<void> {
   const client = await Relevo.connect({ bootstrap: address, signal, logLevel: 'silent' });
   if (signal.aborted) return client.close();
   signal.addEventListener('abort', () => void client.close());

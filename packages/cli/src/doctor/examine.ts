@@ -14,7 +14,11 @@ import {
   getMetadataRequest,
   getNodeRequest,
 } from '@relevo/rpc/gen/client/metadata';
-import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import type {
+  ClusterMetadata,
+  NodeDescription,
+  TopicMetadata,
+} from '@relevo/rpc/gen/client/metadata';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { VERSION } from '@relevo/base/version';
 import { SILENT } from '../each-broker.ts';
@@ -25,12 +29,14 @@ import {
   Deadline,
   FURTHER_CONNECTIONS,
   IPS_MAX,
+  READING_MS,
   RECOGNISE_MS,
   RESOLVE_MS,
   RUN_MS,
   SAMPLES,
   SAMPLING_MS,
 } from './limits.ts';
+import { readOnlyCopies } from './only-copies.ts';
 import { recognise } from './recognise.ts';
 import { isNode } from './troubles.ts';
 import { hostAndPort, joined, resolveHost, tryConnection } from './reach.ts';
@@ -42,7 +48,8 @@ const TOPICS_MAX = 200;
 export async function examine(given: readonly string[]): Promise<Facts> {
   const examination = new Examination();
   const told = await Promise.all(given.map((address) => examination.begin(address)));
-  const addresses = await examination.addresses();
+  const topics = told.find(({ metadata }) => metadata !== undefined)?.metadata?.topics ?? [];
+  const addresses = await examination.addresses(topics);
   return { version: VERSION, given: told, addresses, minInSync: examination.minInSync };
 }
 
@@ -94,9 +101,24 @@ class Examination {
     await Promise.all(node.advertised.map(({ address }) => this.#look(address)));
   }
 
-  async addresses(): Promise<ReadonlyMap<string, AddressFacts>> {
+  async addresses(topics: readonly TopicMetadata[]): Promise<ReadonlyMap<string, AddressFacts>> {
     const looked = await Promise.all(this.#looks.values());
-    return new Map(looked.map((facts) => [facts.address, facts]));
+    const read = await Promise.all(looked.map((facts) => this.#withDamage(facts, topics)));
+    return new Map(read.map((facts) => [facts.address, facts]));
+  }
+
+  /** Adds the damage that the node finds when its only copies are read. */
+  async #withDamage(facts: AddressFacts, topics: readonly TopicMetadata[]): Promise<AddressFacts> {
+    if (facts.service?.kind !== 'relevo') return facts;
+    const { node } = facts.service;
+    return this.#over(facts.address, async (channel) => {
+      const limitMs = this.#deadline.left(READING_MS);
+      if (!(await readOnlyCopies(channel, node.nodeId, topics, limitMs))) return facts;
+      const { answer } = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
+      if (answer?.nodeId !== node.nodeId) return facts;
+      const { damagedReplicas } = answer;
+      return { ...facts, service: { kind: 'relevo', node: { ...node, damagedReplicas } } };
+    });
   }
 
   #look(address: string): Promise<AddressFacts> {

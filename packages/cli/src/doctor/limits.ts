@@ -12,6 +12,8 @@ export const CALL_MS = 2000;
 export const RECOGNISE_MS = 1000;
 /** For all samples of one broker. */
 export const SAMPLING_MS = 2000;
+/** For reading the records that only one broker has. */
+export const READING_MS = 1000;
 export const RUN_MS = 12_000;
 
 /** Samples of each broker's clock and round trip. */

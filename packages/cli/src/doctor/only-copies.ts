@@ -1,0 +1,45 @@
+/**
+ * A broker learns of damage in a log when the records are read. So the doctor reads those that no other broker has, as
+ * far as it gets in a short time, before it asks the broker what is damaged.
+ */
+import { RpcError, type Channel } from '@relevo/base/ports';
+import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
+import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
+import { Deadline } from './limits.ts';
+
+/** Reads the partitions whose only in-sync replica is on `nodeId`, one topic at a time. False: there are none. */
+export async function readOnlyCopies(
+  channel: Channel,
+  nodeId: number,
+  topics: readonly TopicMetadata[],
+  limitMs: number,
+): Promise<boolean> {
+  const requests = topics.flatMap(({ name, partitions: all }) => {
+    const partitions = all
+      .filter(({ leader, isr }) => leader === nodeId && isr.length === 1)
+      .map(({ partition }) => partition);
+    const from = { case: 'earliest', value: true } as const;
+    return partitions.length === 0
+      ? []
+      : [consumeRequest({ topic: name, partitions, from, stopAtEnd: true })];
+  });
+  const deadline = new Deadline(limitMs);
+  for (const request of requests) {
+    const leftMs = deadline.left(limitMs);
+    if (leftMs <= 1) break;
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(() => {
+        stream.cancel(new RpcError('CANCELLED', 'the doctor has read enough'));
+        resolve();
+      }, leftMs);
+      const stream = channel.subscribe(FetchService.consume, request, {
+        onMessage: () => undefined,
+        onEnd: () => {
+          clearTimeout(timer);
+          resolve();
+        },
+      });
+    });
+  }
+  return requests.length > 0;
+}
