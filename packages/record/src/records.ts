@@ -162,14 +162,19 @@ export class RecordCursor implements RecordView {
   }
 
   get headers(): readonly RecordHeaderView[] {
-    // Fast path: the header count is 0 for most records.
-    if (!this.hasHeaders) return NO_HEADERS;
-    return this.#withBatchError(() => this.#readHeaders());
+    return this.firstHeaders(Infinity);
   }
 
-  #readHeaders(): RecordHeaderView[] {
+  /** At most `countMax` of them. A header takes two bytes in a batch, and far more as an object. */
+  firstHeaders(countMax: number): readonly RecordHeaderView[] {
+    // Fast path: the header count is 0 for most records.
+    if (!this.hasHeaders) return NO_HEADERS;
+    return this.#withBatchError(() => this.#readHeaders(countMax));
+  }
+
+  #readHeaders(countMax: number): RecordHeaderView[] {
     const reader = new ByteReader(this.#bytes, this.#headersAt, this.#end);
-    const count = reader.varint();
+    const count = Math.min(reader.varint(), countMax);
     const headers: RecordHeaderView[] = [];
     for (let index = 0; index < count; index++) {
       const name = utf8Decode(reader.view(reader.varint()));

@@ -12,6 +12,8 @@ const MESSAGE_BYTES_AIM = 1024 * 1024;
 const MESSAGE_RECORDS_MAX = 4_000;
 /** Upper limit of the wire format's overhead for a record, and for each of its headers. */
 const FIELD_BYTES_MAX = 64;
+/** A record with this many headers is too large for any message. */
+export const TOO_MANY_HEADERS: number = Math.ceil(RPC_MESSAGE_BYTES_MAX / FIELD_BYTES_MAX);
 
 /**
  * Groups the records into messages, in order. Stops at the first record that is too large for any

@@ -8,11 +8,11 @@ import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { openRecords } from '@relevo/record/records';
-import type { RecordView } from '@relevo/record/records';
+import type { RecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { ConsumedRecord, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { recordHeader } from '@relevo/rpc/gen/client/produce';
-import { sizeOf } from './consumed-messages.ts';
+import { TOO_MANY_HEADERS, sizeOf } from './consumed-messages.ts';
 
 export interface DecodedBatch {
   /** Within the batch, if the rest of it is left for the next fetch. */
@@ -32,7 +32,7 @@ export interface DecodedBatches {
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
 export const RECORDS_PER_TURN = 2_000;
-/** Decoding of a response stops when its compressed batches have given this many bytes. */
+/** Decoding of a response stops when its batches have given this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
 export interface BatchDecoderDeps {
@@ -107,15 +107,14 @@ export class BatchDecoder {
     const hold = new Hold();
     try {
       const cursor = await openRecords(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX, { hold });
-      const isExpanded = compression !== 'none';
-      const isHuge = isExpanded && cursor.bytes.length > EXPANDED_BYTES_AIM;
+      const isHuge = compression !== 'none' && cursor.bytes.length > EXPANDED_BYTES_AIM;
       for (let count = 1; cursor.next(); count++) {
         if (count % RECORDS_PER_TURN === 0)
           await new Promise<void>((resume) => timers.soon(resume));
         if (cursor.offset < progress.from) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
         const record = plainRecord(cursor, origin);
-        const size = isExpanded ? sizeOf(record) : 0;
+        const size = sizeOf(record);
         progress.room -= size;
         // A view would keep the whole batch alive. A record that cannot be sent ends the call.
         records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyOf(record) : record);
@@ -134,15 +133,19 @@ function copyOf(record: ConsumedRecord): ConsumedRecord {
   return { ...record, key: copy(record.key), value: copy(record.value), headers };
 }
 
-export const plainRecord = (
-  { offset, timestamp, key, value, headers }: RecordView,
+/** Leaves out headers only if the record is too large to be sent even without them. */
+export function plainRecord(
+  cursor: RecordCursor,
   { partition, leaderEpoch }: Pick<ConsumedRecord, 'partition' | 'leaderEpoch'>,
-): ConsumedRecord => ({
-  partition,
-  leaderEpoch,
-  offset,
-  timestampMs: timestamp,
-  key: key ?? undefined,
-  value: value ?? undefined,
-  headers: headers.map(([name, of]) => recordHeader({ key: name, value: of ?? undefined })),
-});
+): ConsumedRecord {
+  const headers = cursor.firstHeaders(TOO_MANY_HEADERS);
+  return {
+    partition,
+    leaderEpoch,
+    offset: cursor.offset,
+    timestampMs: cursor.timestamp,
+    key: cursor.key ?? undefined,
+    value: cursor.value ?? undefined,
+    headers: headers.map(([name, of]) => recordHeader({ key: name, value: of ?? undefined })),
+  };
+}
