@@ -21,7 +21,7 @@ import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
 import { AnyBroker } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import { ClusterView } from './cluster-view.ts';
-import type { PartitionView, TopicView, ViewChange } from './cluster-view.ts';
+import type { KnownBroker, PartitionView, TopicView, ViewChange } from './cluster-view.ts';
 import { StatusKeeper } from './connection-status.ts';
 import type { Connections } from './connections.ts';
 import { RelevoError, abortedError, closedError } from './errors.ts';
@@ -70,6 +70,8 @@ export class Metadata {
   readonly #listeners = new Set<ViewListener>();
   /** Why the last watch of each address ended. */
   readonly #failures = new Map<string, string>();
+  /** The id of the other cluster that answered at an address, since the last update from this one. */
+  readonly #otherClusters = new Map<string, string>();
   readonly #ready: Deferred<void> = deferred();
   #isReady = false;
   /** Whether to fail when every address refuses the first connection. */
@@ -287,11 +289,19 @@ export class Metadata {
   #onUpdate(address: string, update: MetadataUpdate): void {
     const known = this.view.clusterId;
     if (known !== '' && update.clusterId !== '' && update.clusterId !== known) {
-      const reason = `it belongs to another cluster (${update.clusterId}, not ${known})`;
-      this.#ports.logger.error('this broker belongs to another cluster', { address, reason });
-      this.#watch?.cancel(reason);
-      return;
+      this.#otherClusters.set(address, update.clusterId);
+      if (!update.full || !this.#isReplacedBy(update.clusterId)) {
+        const reason = `it belongs to another cluster (${update.clusterId}, not ${known})`;
+        this.#ports.logger.error('this broker belongs to another cluster', { address, reason });
+        this.#watch?.cancel(reason);
+        return;
+      }
+      const ids = { before: known, now: update.clusterId };
+      this.#ports.logger.warn('another cluster has replaced all brokers, continuing with it', ids);
+      // Its versions start anew. The update then deletes the earlier topics.
+      this.view.version = 0;
     }
+    this.#otherClusters.clear();
     this.#failedInARow = 0;
     this.#failures.clear();
     this.contact.heard(address);
@@ -299,6 +309,14 @@ export class Metadata {
     if (!update.full || this.#isReady) return;
     this.#isReady = true;
     this.#ready.resolve();
+  }
+
+  /** A broker that does not answer may still belong to the known cluster. */
+  #isReplacedBy(clusterId: string): boolean {
+    const brokers = this.view.brokers();
+    const isReplaced = ({ address }: KnownBroker): boolean =>
+      this.#otherClusters.get(address) === clusterId;
+    return brokers.some(isReplaced) && brokers.every((each) => each.fenced || isReplaced(each));
   }
 
   #onWatchEnd(address: string, reason: string): void {

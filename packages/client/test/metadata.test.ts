@@ -116,6 +116,34 @@ describe('the watch', () => {
       cluster.brokers[0]?.resume();
     });
   });
+
+  test('moves to another cluster only when that has replaced every broker', async () => {
+    const world = new World({ seed: 3, limitMs: 60_000 });
+    await world.run(async () => {
+      const cluster = new ModelCluster(world);
+      cluster.version = 100;
+      cluster.createTopic('orders', 1);
+      const client = await cluster.connect();
+      const producer = client.producer({ lingerMs: 0, deliveryTimeoutMs: 5_000 });
+      await producer.send({ topic: 'orders', value: 'a' });
+      for (const broker of cluster.brokers) broker.pause();
+      await world.sleep(1_300);
+      cluster.version = 0;
+      cluster.deleteTopic('orders');
+      cluster.createTopic('orders', 1);
+      for (const broker of cluster.brokers) broker.clusterId = 'fresh';
+      for (const broker of cluster.brokers.slice(1)) broker.resume();
+      await world.sleep(10_000);
+      expect(client.clusterId).toBe('model');
+      cluster.brokers[0]?.resume();
+      await world.sleep(10_000);
+      await producer.send({ topic: 'orders', value: 'b' });
+      expect(cluster.values('orders', 0)).toEqual(['b']);
+      expect(client.clusterId).toBe('fresh');
+      // Each cluster has issued one id to the producer.
+      expect(cluster.nextProducerId()).toBe(102);
+    });
+  });
 });
 
 describe('the admin', () => {

@@ -194,6 +194,7 @@ export class ModelBroker {
   readonly id: number;
   readonly address: string;
   readonly #cluster: ModelCluster;
+  clusterId = 'model';
   #picture: Picture = { version: 0, topics: [] };
   #watchers = new Set<MessageStream<MetadataUpdate>>();
   #fetches = new Set<WaitingFetch>();
@@ -349,7 +350,7 @@ export class ModelBroker {
     const { version, topics } = this.#picture;
     const wanted = names.length === 0 ? topics : topics.filter(({ name }) => names.includes(name));
     const brokers = this.#brokers();
-    const clusterId = 'model';
+    const { clusterId } = this;
     return Promise.resolve(
       clusterMetadata({ clusterId, version, controllerId: 1, brokers, topics: wanted }),
     );
@@ -359,7 +360,14 @@ export class ModelBroker {
     const { version, topics } = this.#picture;
     const brokers = this.#brokers();
     stream.send(
-      metadataUpdate({ clusterId: 'model', version, full: true, controllerId: 1, brokers, topics }),
+      metadataUpdate({
+        clusterId: this.clusterId,
+        version,
+        full: true,
+        controllerId: 1,
+        brokers,
+        topics,
+      }),
     );
     this.#watchers.add(stream);
     return { onEnd: () => this.#watchers.delete(stream) };

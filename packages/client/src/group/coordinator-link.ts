@@ -245,7 +245,9 @@ export class CoordinatorLink {
 
   #onMetadata(): void {
     if (this.#isClosed) return;
-    const found = coordinatorIn(this.#deps.metadata.view, this.#group);
+    const { view } = this.#deps.metadata;
+    if (view.topic(GROUPS_TOPIC) === undefined) this.reopen('the cluster was replaced');
+    const found = coordinatorIn(view, this.#group);
     const before = this.#coordinator;
     if (found === undefined || found.address === before?.address) return;
     if (before !== undefined && !this.#tried.has(found.address)) this.#events.onNewCoordinator();

@@ -412,7 +412,7 @@ export class Accumulator {
       onReady: () => this.#drainAll(),
       onFailed: (error: RelevoError) => this.#onIdentityFailed(error),
     };
-    return new IdentitySource(this.#metadata.anyBroker, { timeoutMs }, events);
+    return new IdentitySource(this.#metadata, { timeoutMs }, events);
   }
 
   #newWaitingRoom(): WaitingRoom {

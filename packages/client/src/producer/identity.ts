@@ -1,14 +1,14 @@
 /**
  * The producer id. It is requested once, before the first batch, and used for all partitions. Each
  * partition counts its own epochs (KIP-360). A new id is requested if a partition cannot use this one
- * any more.
+ * any more, or if another cluster has replaced the one that issued it.
  */
 import type { ProducerId } from '@relevo/base/ids';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ProducerIdentity } from '@relevo/producer/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
-import type { AnyBroker } from '../any-broker.ts';
 import { RelevoError, callError } from '../errors.ts';
+import type { Metadata } from '../metadata.ts';
 
 /** Short, because batches are waiting: if a broker hangs, the next one is asked. */
 const ATTEMPT_MS = 1_000;
@@ -21,25 +21,23 @@ export interface IdentityEvents {
 }
 
 export class IdentitySource {
-  readonly #anyBroker: AnyBroker;
+  readonly #metadata: Metadata;
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
+  #issuer = '';
   #asking = false;
   readonly #abort = new AbortController();
 
-  constructor(
-    anyBroker: AnyBroker,
-    options: { readonly timeoutMs: number },
-    events: IdentityEvents,
-  ) {
-    this.#anyBroker = anyBroker;
+  constructor(metadata: Metadata, options: { readonly timeoutMs: number }, events: IdentityEvents) {
+    this.#metadata = metadata;
     this.#timeoutMs = options.timeoutMs;
     this.#events = events;
   }
 
   /** Returns an id other than `spent`. Undefined while it is being requested; then `onReady` is called. */
   get(spent: ProducerId | undefined): ProducerIdentity | undefined {
+    if (this.#issuer !== this.#metadata.view.clusterId) this.#current = undefined;
     if (this.#current !== undefined && this.#current.producerId !== spent) return this.#current;
     void this.#ask();
     return undefined;
@@ -53,6 +51,7 @@ export class IdentitySource {
     const { signal } = this.#abort;
     if (this.#asking || signal.aborted) return;
     this.#asking = true;
+    const { clusterId } = this.#metadata.view;
     const made = await this.#request().catch((error: unknown) =>
       callError('getting a producer id', error),
     );
@@ -62,6 +61,7 @@ export class IdentitySource {
       this.#events.onFailed(made);
     } else {
       this.#current = made;
+      this.#issuer = clusterId;
       this.#events.onReady();
     }
   }
@@ -74,7 +74,11 @@ export class IdentitySource {
       signal: this.#abort.signal,
     };
     const { initProducerId } = ProduceService;
-    const made = await this.#anyBroker.call(initProducerId, initProducerIdRequest(), options);
+    const made = await this.#metadata.anyBroker.call(
+      initProducerId,
+      initProducerIdRequest(),
+      options,
+    );
     return {
       producerId: producerId(made.producerId),
       producerEpoch: producerEpoch(made.producerEpoch),
