@@ -37,6 +37,8 @@ export class Standing {
     this.#publisher = deps.publisher;
     this.#controller = deps.controller;
     this.#lifecycle = deps.lifecycle;
+    // Also if no client asks before the broker is fenced again.
+    deps.lifecycle?.onFenced((fenced) => void (this.#isInformed ||= !fenced));
   }
 
   /** False until this node has caught up with the cluster after its start. */
