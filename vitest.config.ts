@@ -9,6 +9,9 @@ const SIMULATIONS = [
   'packages/*/test/**/*-{chaos,model,property}.test.ts',
 ];
 
+/** Real clusters that are upgraded, damaged or restarted. `npm run test:operations`. */
+const OPERATIONS = 'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits}.test.ts';
+
 const project = (name: string, include: string[], options: object = {}) => ({
   test: {
     name,
@@ -38,7 +41,12 @@ export default defineConfig({
         ...shared,
         exclude: [LONG, ...SIMULATIONS],
       }),
-      project('cluster', ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts']),
+      project(
+        'cluster',
+        ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts'],
+        { exclude: [LONG, OPERATIONS] },
+      ),
+      project('operations', [OPERATIONS]),
       project('simulations', SIMULATIONS, shared),
       project('interop', ['test/interop/*.test.ts', 'test/differential/*.test.ts'], {
         testTimeout: 180_000,

@@ -58,8 +58,10 @@ test('values that do not fit are rejected', () => {
   for (const run of refused) expect(run).toThrow(RelevoError);
 });
 
-test('the package exports what users need, and no tables of its own', () => {
+test('the package exports what users need, and what was released', () => {
   expect(Object.keys(api).toSorted()).toEqual([
+    'ClientError',
+    'OWN_ERRORS',
     'Relevo',
     'RelevoError',
     'serializers',
