@@ -17,7 +17,7 @@ const project = (name: string, include: string[], options: object = {}) => ({
     name,
     include,
     exclude: ['**/node_modules/**', LONG],
-    setupFiles: ['test/lib/property-seed.ts'],
+    setupFiles: ['test/lib/property-seed.ts', 'test/lib/real-paths.ts'],
     testTimeout: 120_000,
     hookTimeout: 120_000,
     // Tests wait much of the time, so there are more workers than cores.
