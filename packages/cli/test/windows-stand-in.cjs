@@ -6,7 +6,7 @@
 const { ChildProcess } = require('node:child_process');
 const fs = require('node:fs');
 const { syncBuiltinESMExports } = require('node:module');
-const { resolve } = require('node:path');
+const nodePath = require('node:path');
 
 const real = { ...fs };
 const { platform } = process;
@@ -41,7 +41,8 @@ const openPaths = () =>
   });
 
 fs.renameSync = (from, to) => {
-  const isHeld = (path) => path === resolve(to) || path.startsWith(`${resolve(from)}/`);
+  const isHeld = (path) =>
+    path === nodePath.resolve(to) || path.startsWith(`${nodePath.resolve(from)}/`);
   if (openPaths().some(isHeld)) throw denied('rename');
   real.renameSync(from, to);
 };
