@@ -564,10 +564,7 @@ test('a broker that is down is shown as such', async () => {
     const leader = response.topics[0]?.partitions[0]?.leaderId;
     return (leader === 1 || leader === 2) && response;
   });
-  // Clients that ask for a topic still see the broker for a few seconds; admin clients do not.
-  expect(new Set(brokers.map(({ nodeId }) => nodeId))).toEqual(new Set([1, 2, 3]));
-  const forAdmin = await client.call(METADATA, metadataRequest({ topics: [] }));
-  expect(new Set(forAdmin.brokers.map(({ nodeId }) => nodeId))).toEqual(new Set([1, 2]));
+  expect(new Set(brokers.map(({ nodeId }) => nodeId))).toEqual(new Set([1, 2]));
   expect(found[0]?.partitions[0]).toMatchObject({
     ...{ errorCode: 0, replicaNodes: [3, 1, 2], offlineReplicas: [3] },
   });

@@ -88,7 +88,6 @@ import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { SharesOfLeaders } from './proxy/shares-of-leaders.ts';
-import { RecentlyFenced } from './recently-fenced.ts';
 import { ShareSessions } from './shares/share-sessions.ts';
 
 export interface KafkaDoorDeps extends TransactionServices {
@@ -160,7 +159,6 @@ function apisOf(
   const parts = {
     ...deps,
     endpoints,
-    recentlyFenced: new RecentlyFenced(deps),
     brokerId: id,
     clusterId: config['cluster.id'],
     controllerId: () => deps.publisher.controller()?.id,

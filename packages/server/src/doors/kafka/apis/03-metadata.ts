@@ -23,12 +23,9 @@ import { CLUSTER_OPERATIONS, NOT_ASKED, TOPIC_OPERATIONS } from '../authorized-o
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
-import type { RecentlyFenced } from '../recently-fenced.ts';
 
 /** The version from which clients say whether missing topics may be created. */
 const ASKS_TO_CREATE_FROM = 4;
-/** The oldest version of the clients that need `RecentlyFenced`. */
-const LISTS_FENCED_FROM = 12;
 
 export interface MetadataDeps {
   readonly logger: Logger;
@@ -38,7 +35,6 @@ export interface MetadataDeps {
   /** The id of the active controller; undefined: none is known. */
   readonly controllerId: () => number | undefined;
   readonly endpoints: Endpoints;
-  readonly recentlyFenced: Pick<RecentlyFenced, 'has'>;
   readonly standing: Pick<Standing, 'untilCurrent'>;
   /** Undefined: `auto.create.topics.enable` is false. */
   readonly autoTopics: AutoTopics | undefined;
@@ -51,20 +47,11 @@ export const metadata = (deps: MetadataDeps): KafkaApi =>
     response: MetadataResponseCodec,
     handle: async (request, call) => {
       const topics = await topicsOf(deps, request, call);
-      // Admin clients name no topic when they want to call every broker, and a dead one would hold them up.
-      const listsFenced = call.version >= LISTS_FENCED_FROM && (request.topics ?? []).length > 0;
-      const brokers = deps.endpoints
-        .registered(call.client)
-        .filter(
-          ({ isFenced, nodeId }) => !isFenced || (listsFenced && deps.recentlyFenced.has(nodeId)),
-        );
+      const brokers = deps.endpoints.all(call.client);
       return metadataResponse({
         brokers: brokers.map((endpoint) => metadataResponseBroker(endpoint)),
         clusterId: deps.clusterId,
-        controllerId: controllerAmong(
-          brokers.filter(({ isFenced }) => !isFenced),
-          deps,
-        ),
+        controllerId: controllerAmong(brokers, deps),
         topics,
         clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
           ? CLUSTER_OPERATIONS
