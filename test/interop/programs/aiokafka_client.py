@@ -33,7 +33,7 @@ def record_of(record):
 
 async def producer_for(kind, **settings):
     if kind not in producers:
-        producers[kind] = AIOKafkaProducer(**SERVERS, **settings)
+        producers[kind] = AIOKafkaProducer(**SERVERS, acks="all", **settings)
         await producers[kind].start()
     return producers[kind]
 

@@ -138,9 +138,10 @@ func producerFor(asked Request) (sarama.SyncProducer, error) {
 	}
 	config := newConfig()
 	config.Net.MaxOpenRequests = 1
+	// By default it only waits for the leader, but the cases need committed records.
+	config.Producer.RequiredAcks = sarama.WaitForAll
 	if asked.Idempotent || asked.ID != "" {
 		config.Producer.Idempotent = true
-		config.Producer.RequiredAcks = sarama.WaitForAll
 		config.Producer.Transaction.ID = asked.ID
 	} else {
 		// What most programs use.
