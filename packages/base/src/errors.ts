@@ -58,6 +58,9 @@ export type ErrorCode =
   | 'NOT_ENOUGH_REPLICAS'
   | 'NOT_ENOUGH_REPLICAS_AFTER_APPEND'
   | 'INVALID_REQUIRED_ACKS'
+  | 'TOPIC_AUTHORIZATION_FAILED'
+  | 'GROUP_AUTHORIZATION_FAILED'
+  | 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'
   | 'CLUSTER_AUTHORIZATION_FAILED'
   | 'INVALID_TIMESTAMP'
   | 'UNSUPPORTED_VERSION'
@@ -174,11 +177,29 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'appended, but the in-sync set shrank before it was replicated; outcome unknown',
   ),
   INVALID_REQUIRED_ACKS: facts(21, false, 'INVALID_ARGUMENT', 'acks must be 0, 1 or -1 (all)'),
+  TOPIC_AUTHORIZATION_FAILED: facts(
+    29,
+    false,
+    'PERMISSION_DENIED',
+    'the caller lacks a right on the topic',
+  ),
+  GROUP_AUTHORIZATION_FAILED: facts(
+    30,
+    false,
+    'PERMISSION_DENIED',
+    'the caller lacks a right on the group or queue',
+  ),
+  TRANSACTIONAL_ID_AUTHORIZATION_FAILED: facts(
+    53,
+    false,
+    'PERMISSION_DENIED',
+    'the caller lacks a right on the transactional id',
+  ),
   CLUSTER_AUTHORIZATION_FAILED: facts(
     31,
     false,
     'PERMISSION_DENIED',
-    'only nodes of the cluster may make this call, and the caller has not authenticated as the right node',
+    'the caller lacks a right on the cluster, or has not authenticated as the node that may make this call',
   ),
   INVALID_TIMESTAMP: facts(32, false, 'INVALID_ARGUMENT', 'the timestamp is out of range'),
   UNSUPPORTED_VERSION: facts(

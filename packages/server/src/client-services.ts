@@ -19,6 +19,7 @@ import type { Standing } from './lifecycle/standing.ts';
 import type { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import type { NodeDeps, StartOptions } from './node-types.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
+import type { Access } from './services/access.ts';
 import type { Admin } from './services/admin.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
@@ -37,6 +38,7 @@ export interface ClientServicesDeps extends NodeDeps {
   readonly standing: Standing;
   readonly client: ControllerClient;
   readonly controller: ControllerAdminClient;
+  readonly access: Access;
   readonly admin: Admin;
   readonly logs: LogsOfNode;
   readonly topicDefaults: TopicSettings;

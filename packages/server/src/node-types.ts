@@ -7,6 +7,7 @@ import type { Component } from './component.ts';
 import type { ControllerAdminClient } from './controller/admin-client.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
+import type { Authorizer } from './services/access.ts';
 import type { InternalTopics } from './services/internal-topics.ts';
 import type { ProducerIds } from './services/producer-ids.ts';
 import type { ShareIo } from './shares/share-io.ts';
@@ -60,6 +61,8 @@ export interface BrokerParts {
 
 /** Options of a single start, which are not settings. */
 export interface StartOptions {
+  /** Decides what clients may do. Default: everything. */
+  readonly authorizer?: Authorizer;
   /**
    * An operator has decided that this voter continues without the others; see
    * `RaftDriverOptions.forceNewCluster`.

@@ -34,6 +34,7 @@ import { createPartitions, partitionsComponent } from './partitions/create-parti
 import { createQuorumNames } from './quorum/quorum-names.ts';
 import { quorumView } from './quorum/quorum-view.ts';
 import { createMembers } from './security/create-members.ts';
+import { Access } from './services/access.ts';
 import { Admin } from './services/admin.ts';
 import { logsOfNode } from './services/log-dirs.ts';
 import { StartError, startError } from './start-error.ts';
@@ -137,7 +138,8 @@ class RelevoNode implements Node {
     const transport = members?.transport ?? this.#deps.transport;
     const supported = supportedFeatures(config, this.#options.features);
     const ports = { ...this.#deps, transport, localHealth: new LocalHealth(this.#deps) };
-    const deps = { ...ports, publisher, image, directory, onFatal, supported };
+    const access = new Access(this.#options.authorizer);
+    const deps = { ...ports, publisher, image, directory, onFatal, supported, access };
     const measured = { ...deps, timers: deps.localHealth.timers };
 
     // Cluster metadata and membership.

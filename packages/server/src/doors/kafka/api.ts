@@ -2,8 +2,10 @@
 import { messageOf } from '@relevo/base/errors';
 import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { HostPort } from '@relevo/base/host-port';
+import { ANONYMOUS } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import type { MessageCodec } from '@relevo/kafka/wire';
+import type { Caller } from '../../services/caller.ts';
 import { wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
@@ -40,7 +42,17 @@ export interface KafkaClient {
   close(reason?: string): void;
 }
 
+/** Each request names its client id. */
+export const kafkaCaller = ({ listener, peer }: KafkaClient, clientId: string): Caller => ({
+  principal: ANONYMOUS,
+  listener,
+  address: peer,
+  clientId,
+  protocol: 'kafka',
+});
+
 export interface KafkaCall {
+  readonly caller: Caller;
   readonly client: KafkaClient;
   /** What the client calls itself; empty: nothing. */
   readonly clientId: string;

@@ -23,7 +23,7 @@ import { FrameReader, apiKeyOf, readRequestHeader, responseFrame } from '@relevo
 import type { RequestHeader } from '@relevo/kafka/frames';
 import { MalformedMessage } from '@relevo/kafka/versioned';
 import type { ProducerOutlet } from '../../services/produces.ts';
-import { MESSAGE_BYTES_MAX } from './api.ts';
+import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
 import { API_VERSIONS_KEY, unsupportedApiVersions } from './apis/18-api-versions.ts';
 import { UNCOUNTED_BYTES } from './arrivals.ts';
@@ -333,6 +333,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
       return;
     }
     const call: KafkaCall = {
+      caller: kafkaCaller(this.client, clientId ?? ''),
       client: this.client,
       clientId: clientId ?? '',
       version,

@@ -15,7 +15,7 @@ import {
 } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { Produces } from '../../../services/produces.ts';
-import { FORWARDING_BYTES } from '../api.ts';
+import { FORWARDING_BYTES, kafkaCaller } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
 
 export type Answer<Response> =
@@ -212,7 +212,8 @@ export class Forwarding {
         close,
       };
       const onGone = (stop: () => void): void => void stops.set(id, stop);
-      api.serve(request, { client, clientId, version, onGone }, (response, onSent) => {
+      const caller = kafkaCaller(client, clientId);
+      api.serve(request, { caller, client, clientId, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =
           response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;
