@@ -242,7 +242,7 @@ const FOLDER_RULES: readonly { from: RegExp; to: RegExp; why: string }[] = [
   },
   {
     from: /^(doors|coordinators|transactions|shares|services(?!\/log-dirs\.ts))\//,
-    to: /^partitions\/(?!(partition-io|refusals|floor-reports)\.ts)/,
+    to: /^partitions\/(?!(partition-io|refusals|cleanup\/floor-reports)\.ts)/,
     why: 'use PartitionIo',
   },
 ];

@@ -28,7 +28,7 @@ import { NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
-import { CLEANER_SLICE_MS } from '@relevo/server/partitions/cleaner';
+import { CLEANER_SLICE_MS } from '@relevo/server/partitions/cleanup/cleaner';
 import { TurnPace } from '@relevo/server/partitions/turn-pace';
 import Table from 'cli-table3';
 import { nowMs } from '../lib/cluster.ts';

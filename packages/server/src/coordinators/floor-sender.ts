@@ -20,7 +20,7 @@ import {
   type PartitionFloor,
   type TopicFloors,
 } from '@relevo/rpc/gen/cluster/group-floors';
-import { FLOORS_PER_REPORT_MAX } from '../partitions/floor-reports.ts';
+import { FLOORS_PER_REPORT_MAX } from '../partitions/cleanup/floor-reports.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
 
 /** Well below the time after which a leader forgets a report. */

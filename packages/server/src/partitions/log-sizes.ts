@@ -1,7 +1,7 @@
 import type { Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { NOTHING_KEPT } from './retention.ts';
-import type { Kept } from './retention.ts';
+import { NOTHING_KEPT } from './cleanup/retention.ts';
+import type { Kept } from './cleanup/retention.ts';
 
 export interface LogSize {
   readonly partition: number;

@@ -10,17 +10,17 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import { partitionImage } from '../metadata/partition-image.ts';
 import type { Appends } from './appends.ts';
-import type { IsrProposals } from './isr-proposals.ts';
+import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
-import type { RecordDeletions } from './record-deletions.ts';
+import type { RecordDeletions } from './cleanup/record-deletions.ts';
 import type { Reconciler } from './reconciler.ts';
-import type { Repairs } from './repairs.ts';
-import { warnOfWait } from './peer-wait.ts';
-import type { WaitNews } from './peer-wait.ts';
-import type { ReplicaReports } from './replica-reports.ts';
-import type { Retention } from './retention.ts';
+import type { Repairs } from './integrity/repairs.ts';
+import { warnOfWait } from './integrity/peer-wait.ts';
+import type { WaitNews } from './integrity/peer-wait.ts';
+import type { ReplicaReports } from './integrity/replica-reports.ts';
+import type { Retention } from './cleanup/retention.ts';
 import { TurnPace } from './turn-pace.ts';
 
 /** A sync that takes longer hangs: another replica should lead. */

@@ -29,9 +29,9 @@ import type { EpochEntry } from '@relevo/log/leader-epoch-cache';
 import type { PartitionLog } from '@relevo/log/partition-log';
 import type { AppendOutcome, HeldPartition } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import { endOfRecords, isAhead } from './log-ends.ts';
+import { endOfRecords, isAhead } from './integrity/log-ends.ts';
 import type { LoopTurn } from './loop-turn.ts';
-import { PeerWait } from './peer-wait.ts';
+import { PeerWait } from './integrity/peer-wait.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 import { VerificationGuards } from './verification-guards.ts';
 

@@ -18,7 +18,7 @@ import { rangesText } from '@relevo/log/offset-ranges';
 import { NONE_ABORTED } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
-import type { DamageChecks } from './damage-checks.ts';
+import type { DamageChecks } from './integrity/damage-checks.ts';
 import { withoutEmpty } from './empty-batches.ts';
 import type { FurtherReads } from './empty-batches.ts';
 import { knownProducers } from './known-producers.ts';

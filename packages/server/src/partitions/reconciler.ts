@@ -44,14 +44,14 @@ import type { LogConfig } from '@relevo/log/log-config';
 import type { LogDirectory } from '@relevo/log/log-directory';
 import { LogError } from '@relevo/log/log-error';
 import type { PartitionLog } from '@relevo/log/partition-log';
-import { stepOfCut } from './cut-replica.ts';
-import type { CutStep } from './cut-replica.ts';
+import { stepOfCut } from './integrity/cut-replica.ts';
+import type { CutStep } from './integrity/cut-replica.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { Recoveries } from './recoveries.ts';
-import type { RecoveryProgress } from './recoveries.ts';
-import type { StrayDirectories } from './stray-directories.ts';
+import { Recoveries } from './integrity/recoveries.ts';
+import type { RecoveryProgress } from './integrity/recoveries.ts';
+import type { StrayDirectories } from './cleanup/stray-directories.ts';
 
 /** Time for partitions per event-loop turn. Heartbeats and Raft run between the turns. */
 const TURN_MS = 10;

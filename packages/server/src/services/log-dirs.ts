@@ -7,7 +7,7 @@ import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicLogs } from '../partitions/log-sizes.ts';
 import type { PartitionManager } from '../partitions/partition-manager.ts';
-import type { Finding } from '../partitions/receipt-reader.ts';
+import type { Finding } from '../partitions/integrity/receipt-reader.ts';
 import { checkCount } from './request-limits.ts';
 
 export interface LogsOfNode {

@@ -1,7 +1,7 @@
 import { brokerId } from '@relevo/base/ids';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
-import { needOf } from '@relevo/server/partitions/needed-replica';
-import type { Need } from '@relevo/server/partitions/needed-replica';
+import { needOf } from '@relevo/server/partitions/integrity/needed-replica';
+import type { Need } from '@relevo/server/partitions/integrity/needed-replica';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from './partition-world.ts';
 import { ALL, inSync, replicated } from './replicated-world.ts';

@@ -17,9 +17,9 @@ import {
   type PartitionFloor,
   type ReportFloorsRequest,
 } from '@relevo/rpc/gen/cluster/group-floors';
-import { checkSpeaksFor } from '../security/caller.ts';
-import type { LeaderRole } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
+import { checkSpeaksFor } from '../../security/caller.ts';
+import type { LeaderRole } from '../partition.ts';
+import type { PartitionTable } from '../partition-table.ts';
 
 /** Partitions in one report. */
 export const FLOORS_PER_REPORT_MAX = 5_000;

@@ -17,9 +17,9 @@ import type { Dirt } from '@relevo/log/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
-import type { Partition } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
-import { TurnPace } from './turn-pace.ts';
+import type { Partition } from '../partition.ts';
+import type { PartitionTable } from '../partition-table.ts';
+import { TurnPace } from '../turn-pace.ts';
 
 /** After a failed pass, a log waits this long. */
 const RETRY_MS = 60_000;

@@ -17,8 +17,8 @@ import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/po
 import type { LogDirectory } from '@relevo/log/log-directory';
 import type { LogScrub } from '@relevo/log/log-scrub';
 import type { PartitionLog } from '@relevo/log/partition-log';
-import type { PartitionMetrics } from './partition-metrics.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+import type { PartitionTable } from '../partition-table.ts';
 
 /** Bytes read at a time; checking them takes a fraction of a millisecond. */
 export const SCRUB_PIECE_BYTES: number = 128 * 1024;

@@ -15,9 +15,9 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { LogError } from '@relevo/log/log-error';
 import { rangesText } from '@relevo/log/offset-ranges';
 import type { PartitionLog } from '@relevo/log/partition-log';
-import { partitionImage } from '../metadata/partition-image.ts';
-import type { Partition } from './partition.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
+import { partitionImage } from '../../metadata/partition-image.ts';
+import type { Partition } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
 import { RemoteReplica } from './repair-calls.ts';
 
 /** The pause between attempts doubles within these limits. */

@@ -50,10 +50,10 @@ import {
   mayLackMarkers,
 } from './leader-parts.ts';
 import type { LogStarts } from './log-starts.ts';
-import type { FollowerRole, Partition } from './partition.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
+import type { FollowerRole, Partition } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
 import { ALIVE_INTERVAL_MS } from './replication-session.ts';
-import type { LoopTurn } from './loop-turn.ts';
+import type { LoopTurn } from '../loop-turn.ts';
 
 /** How many bytes of batches the leader may send ahead of the appends here. */
 export const CREDIT_BYTES: number = 16 * 1024 * 1024;

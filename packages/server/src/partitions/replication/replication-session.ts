@@ -24,9 +24,9 @@ import type {
   LeaderPart,
 } from '@relevo/rpc/gen/cluster/replication';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
-import type { LeaderRole, Partition, Subscriber } from './partition.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
-import type { LoopTurn } from './loop-turn.ts';
+import type { LeaderRole, Partition, Subscriber } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+import type { LoopTurn } from '../loop-turn.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
 export const MESSAGE_BYTES_AIM: number = 1024 * 1024;

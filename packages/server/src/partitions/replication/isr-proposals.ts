@@ -23,10 +23,10 @@ import type {
   PartitionOutcome,
   PartitionProposal,
 } from '@relevo/rpc/gen/cluster/controller';
-import type { ControllerAnswer } from '../lifecycle/controller-client.ts';
-import { partitionImage } from '../metadata/partition-image.ts';
-import type { Partition } from './partition.ts';
-import type { LoopTurn } from './loop-turn.ts';
+import type { ControllerAnswer } from '../../lifecycle/controller-client.ts';
+import { partitionImage } from '../../metadata/partition-image.ts';
+import type { Partition } from '../partition.ts';
+import type { LoopTurn } from '../loop-turn.ts';
 
 /** Proposals in one request. */
 export const PROPOSALS_PER_REQUEST = 5_000;

@@ -13,12 +13,12 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/log-directory';
-import { outOfTouch } from './lease.ts';
-import type { Lease } from './lease.ts';
-import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from './partition-io.ts';
-import type { LeaderRole, Partition } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
-import { refusalOf } from './refusals.ts';
+import { outOfTouch } from '../lease.ts';
+import type { Lease } from '../lease.ts';
+import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from '../partition-io.ts';
+import type { LeaderRole, Partition } from '../partition.ts';
+import type { PartitionTable } from '../partition-table.ts';
+import { refusalOf } from '../refusals.ts';
 
 /** Deletions that wait for followers. More are refused. */
 const WAITING_MAX = 100_000;

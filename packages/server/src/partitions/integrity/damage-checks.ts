@@ -15,8 +15,8 @@
 import { LogError } from '@relevo/log/log-error';
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import type { Partition } from './partition.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
+import type { Partition } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
 
 /** Pause after a check that found no damage, before the next check of that partition. */
 export const INTACT_PAUSE_MS = 10_000;

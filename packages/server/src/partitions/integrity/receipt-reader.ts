@@ -13,8 +13,8 @@ import { recordCrcOf } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import { openRecords } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
-import type { PartitionTable } from './partition-table.ts';
-import type { Partition } from './partition.ts';
+import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
 
 /** Records skipped between two pauses. */
 const RECORDS_PER_TURN = 10_000;

@@ -5,7 +5,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { LeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
-import type { FollowerRole, Partition } from './partition.ts';
+import type { FollowerRole, Partition } from '../partition.ts';
 
 export class ReplicationClient {
   readonly #deps: LeaderLinkDeps;

@@ -16,8 +16,8 @@ import { isMutated } from '@relevo/base/mutations';
 import type { ClusterImage } from '@relevo/controller/image';
 import { minInSync, topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import { partitionImage } from '../metadata/partition-image.ts';
-import type { Partition } from './partition.ts';
+import { partitionImage } from '../../metadata/partition-image.ts';
+import type { Partition } from '../partition.ts';
 
 export type Need = 'leads' | 'follows' | 'none';
 

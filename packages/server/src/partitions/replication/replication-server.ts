@@ -30,15 +30,15 @@ import type {
   FollowerPosition,
   LeaderMessage,
 } from '@relevo/rpc/gen/cluster/replication';
-import { checkSpeaksFor } from '../security/caller.ts';
-import { partitionImage } from '../metadata/partition-image.ts';
-import type { DamageChecks } from './damage-checks.ts';
-import type { LeaderRole, Partition } from './partition.ts';
-import type { RecordDeletions } from './record-deletions.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
-import type { PartitionTable } from './partition-table.ts';
+import { checkSpeaksFor } from '../../security/caller.ts';
+import { partitionImage } from '../../metadata/partition-image.ts';
+import type { DamageChecks } from '../integrity/damage-checks.ts';
+import type { LeaderRole, Partition } from '../partition.ts';
+import type { RecordDeletions } from '../cleanup/record-deletions.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+import type { PartitionTable } from '../partition-table.ts';
 import { ReplicationSession } from './replication-session.ts';
-import type { LoopTurn } from './loop-turn.ts';
+import type { LoopTurn } from '../loop-turn.ts';
 
 /** Limit of subscriptions that wait for this broker's image. More are refused. */
 export const PARKED_MAX = 100_000;

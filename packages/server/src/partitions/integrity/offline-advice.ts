@@ -1,6 +1,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { PartitionImage } from '@relevo/controller/image';
-import type { Partition } from './partition.ts';
+import type { Partition } from '../partition.ts';
 
 /**
  * What to do about a replica on this broker whose log cannot be used. `isDamaged`: durable bytes

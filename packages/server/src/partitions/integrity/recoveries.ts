@@ -8,8 +8,8 @@ import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { LogDirectory, OpenLogOptions } from '@relevo/log/log-directory';
 import type { PartitionLog } from '@relevo/log/partition-log';
 import type { Pace } from '@relevo/log/steps';
-import type { Partition } from './partition.ts';
-import { TurnPace } from './turn-pace.ts';
+import type { Partition } from '../partition.ts';
+import { TurnPace } from '../turn-pace.ts';
 
 /** Logs opened at the same time: one computes while another waits for the disk. */
 const AT_ONCE = 3;

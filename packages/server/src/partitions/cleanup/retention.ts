@@ -23,10 +23,10 @@ import type { FreeSpace } from '@relevo/log/free-space';
 import { LogError } from '@relevo/log/log-error';
 import type { RetentionHold } from '@relevo/log/retention';
 import type { FloorReports } from './floor-reports.ts';
-import type { Lease } from './lease.ts';
-import type { LeaderRole, Partition } from './partition.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { Lease } from '../lease.ts';
+import type { LeaderRole, Partition } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+import type { PartitionTable } from '../partition-table.ts';
 
 /** Replicas per event-loop turn. */
 const PER_TURN = 100;

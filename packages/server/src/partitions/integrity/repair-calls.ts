@@ -5,8 +5,8 @@ import type { Channel, Route, Transport } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/log-error';
 import type { RepairPeer, ReplicaBatches } from '@relevo/log/peer-batches';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
-import type { Partition } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { Partition } from '../partition.ts';
+import type { PartitionTable } from '../partition-table.ts';
 
 const DEADLINE_MS = 5_000;
 /** Reads for other brokers at a time. Each broker sends one at a time. */

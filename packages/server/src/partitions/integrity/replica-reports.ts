@@ -18,10 +18,10 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import { partitionImage } from '../metadata/partition-image.ts';
+import { partitionImage } from '../../metadata/partition-image.ts';
 import type { CutStep } from './cut-replica.ts';
-import type { Partition } from './partition.ts';
-import type { LoopTurn } from './loop-turn.ts';
+import type { Partition } from '../partition.ts';
+import type { LoopTurn } from '../loop-turn.ts';
 
 /** Replicas in one request. */
 export const REPORTS_PER_REQUEST = 5_000;
