@@ -9,11 +9,11 @@ import type {
   FetchRequest,
   FetchResponse,
 } from '@relevo/rpc/gen/client/fetch';
-import { BatchDecoder, RECORDS_PER_TURN } from '@relevo/server/doors/grpc/gateway/decoded-batches';
-import { LeaderCalls } from '@relevo/server/doors/grpc/gateway/leader-calls';
-import { LeaderFetches } from '@relevo/server/doors/grpc/gateway/leader-fetches';
-import { LeaderOffsets } from '@relevo/server/doors/grpc/gateway/leader-offsets';
-import { PlainConsumer } from '@relevo/server/doors/grpc/gateway/plain-consumer';
+import { BatchDecoder, RECORDS_PER_TURN } from '@relevo/server/services/relay/decoded-batches';
+import { LeaderCalls } from '@relevo/server/peers/leader-calls';
+import { LeaderFetches } from '@relevo/server/services/relay/leader-fetches';
+import { LeaderOffsets } from '@relevo/server/services/relay/leader-offsets';
+import { PlainConsumer } from '@relevo/server/services/relay/plain-consumer';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../partitions/partition-world.ts';
 import { compactOn, leading } from '../partitions/replicated-world.ts';

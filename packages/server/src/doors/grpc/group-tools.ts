@@ -15,7 +15,7 @@ import { GroupMonitor } from '../../services/groups/group-monitor.ts';
 import { GroupStatuses } from '../../services/groups/group-status.ts';
 import type { LogOffsets } from '../../services/groups/log-offsets.ts';
 import { GroupConsumers } from './gateway/group-consumers.ts';
-import type { PlainRecords } from './gateway/plain-records.ts';
+import type { PlainRecords } from '../../services/relay/relay.ts';
 import { GroupAdminDoor } from './group-admin-door.ts';
 
 export interface GroupToolsDeps extends Omit<NodeDeps, 'transport'> {

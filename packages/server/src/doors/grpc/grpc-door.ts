@@ -17,7 +17,7 @@ import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
 import { AdminDoor } from './admin-door.ts';
 import { FetchDoor } from './fetch-door.ts';
-import { PlainRecords } from './gateway/plain-records.ts';
+import { PlainRecords } from '../../services/relay/relay.ts';
 import { MetadataDoor } from './metadata-door.ts';
 import { describeNode } from './node-description.ts';
 import { ProduceDoor } from './produce-door.ts';

@@ -28,7 +28,7 @@ import { GroupMember, isTemporary } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
 import { GroupReader } from './group-reader.ts';
 import type { GroupReaderDeps } from './group-reader.ts';
-import type { NextOffset } from './plain-consumer.ts';
+import type { NextOffset } from '../../../services/relay/plain-consumer.ts';
 
 const RECORDS_DEFAULT = 500;
 const UNPROCESSED_MAX = 1_000;

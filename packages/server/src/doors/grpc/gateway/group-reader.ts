@@ -10,8 +10,8 @@ import { consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecord, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { EARLIEST } from '../../../services/groups/log-offsets.ts';
 import type { LogOffsets } from '../../../services/groups/log-offsets.ts';
-import { LogTruncated } from './plain-consumer.ts';
-import type { NextOffset, PlainConsumer } from './plain-consumer.ts';
+import { LogTruncated } from '../../../services/relay/plain-consumer.ts';
+import type { NextOffset, PlainConsumer } from '../../../services/relay/plain-consumer.ts';
 
 export interface GroupReaderDeps {
   readonly clock: Clock;

@@ -10,8 +10,8 @@ import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import type { AcquiredRecords } from '../../../shares/share-io.ts';
-import { sizeOf } from '../gateway/consumed-messages.ts';
-import { plainRecord } from '../gateway/decoded-batches.ts';
+import { sizeOf } from '../../../services/relay/consumed-messages.ts';
+import { plainRecord } from '../../../services/relay/decoded-batches.ts';
 import { receiveAdvice } from '../receive-limits.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 

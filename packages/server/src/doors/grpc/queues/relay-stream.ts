@@ -17,7 +17,7 @@ import type { HeldJob, OnOutcome } from '@relevo/rpc/work/held-job';
 import { WorkSession } from '@relevo/rpc/work/work-session';
 import type { PartitionLeader, SessionDeps, SessionOptions } from '@relevo/rpc/work/work-session';
 import { checkCount } from '../../../services/request-limits.ts';
-import { sizeOf } from '../gateway/consumed-messages.ts';
+import { sizeOf } from '../../../services/relay/consumed-messages.ts';
 import { QueueMember } from './queue-member.ts';
 import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
 import type { QueueCall, QueueDoorDeps, QueueStream } from './queue-stream.ts';

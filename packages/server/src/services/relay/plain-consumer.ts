@@ -18,10 +18,10 @@ import {
   type EpochEnd,
   type FetchedPartition,
 } from '@relevo/rpc/gen/client/fetch';
-import { whyNoLeader } from '../../../metadata/no-leader.ts';
-import type { ReadEnd } from '../../../partitions/partition-io.ts';
-import { checkCount } from '../../../services/request-limits.ts';
-import { readEndOf } from '../isolation.ts';
+import { whyNoLeader } from '../../metadata/no-leader.ts';
+import type { ReadEnd } from '../../partitions/partition-io.ts';
+import { checkCount } from '../request-limits.ts';
+import { readEndOf } from '../../doors/grpc/isolation.ts';
 import { inMessages } from './consumed-messages.ts';
 import type { BatchDecoder } from './decoded-batches.ts';
 import type { LeaderFetches } from './leader-fetches.ts';

@@ -20,8 +20,8 @@ import type { BatchNumbers, Pending } from '@relevo/producer/partition-producer'
 import { tokensOf } from '@relevo/record/receipt-token';
 import { produceRequest } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
-import { answerWithin } from './leader-calls.ts';
-import type { LeaderCalls } from './leader-calls.ts';
+import { answerWithin } from '../../peers/leader-calls.ts';
+import type { LeaderCalls } from '../../peers/leader-calls.ts';
 import { buildBatch } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
 

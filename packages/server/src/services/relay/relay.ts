@@ -15,7 +15,7 @@ import {
 } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { BatchDecoder } from './decoded-batches.ts';
-import { LeaderCalls } from './leader-calls.ts';
+import { LeaderCalls } from '../../peers/leader-calls.ts';
 import { LeaderFetches } from './leader-fetches.ts';
 import { LeaderOffsets } from './leader-offsets.ts';
 import { PlainConsumer } from './plain-consumer.ts';

@@ -11,8 +11,8 @@ import {
   listOffsetsRequest,
   type ListedOffset,
 } from '@relevo/rpc/gen/client/fetch';
-import type { ReadEnd } from '../../../partitions/partition-io.ts';
-import { isolationOf } from '../isolation.ts';
+import type { ReadEnd } from '../../partitions/partition-io.ts';
+import { isolationOf } from '../../doors/grpc/isolation.ts';
 
 /** Lookups made within this time are sent in one request, ms. */
 const GATHER_MS = 1;

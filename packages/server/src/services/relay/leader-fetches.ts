@@ -24,9 +24,9 @@ import type {
   FetchResponse,
   FetchedPartition,
 } from '@relevo/rpc/gen/client/fetch';
-import type { ReadEnd } from '../../../partitions/partition-io.ts';
-import { isolationOf } from '../isolation.ts';
-import type { LeaderCalls } from './leader-calls.ts';
+import type { ReadEnd } from '../../partitions/partition-io.ts';
+import { isolationOf } from '../../doors/grpc/isolation.ts';
+import type { LeaderCalls } from '../../peers/leader-calls.ts';
 
 /** Long-poll time of the only request to a leader. */
 const LONG_WAIT_MS = 2000;

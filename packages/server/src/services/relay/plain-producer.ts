@@ -24,8 +24,8 @@ import {
   type SendRequest,
   type SendResponse,
 } from '@relevo/rpc/gen/client/produce';
-import type { NewProducer } from '../../../services/producer-ids.ts';
-import { LeaderCalls } from './leader-calls.ts';
+import type { NewProducer } from '../producer-ids.ts';
+import { LeaderCalls } from '../../peers/leader-calls.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import { NumberedSends, numbersOf } from './numbered-sends.ts';
 import type { CallNumbers } from './numbered-sends.ts';
