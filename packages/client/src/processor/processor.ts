@@ -11,7 +11,7 @@ import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import { isRecordRefused } from '@relevo/producer/partition-producer';
+import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { RelevoError, callError } from '../errors.ts';

@@ -5,7 +5,7 @@
  */
 import type { ProducerId } from '@relevo/base/ids';
 import { producerEpoch, producerId } from '@relevo/base/ids';
-import type { ProducerIdentity } from '@relevo/producer/partition-producer';
+import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
 import { RelevoError, callError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';

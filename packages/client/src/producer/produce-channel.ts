@@ -9,7 +9,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
-import type { Attempt } from '@relevo/producer/partition-producer';
+import type { Attempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
 import { deferred } from '../waiting.ts';

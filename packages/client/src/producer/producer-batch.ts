@@ -11,7 +11,7 @@ import type { CompressionType } from '@relevo/record/compression';
 import { tokensOf } from '@relevo/record/receipt-token';
 import { decodeRecords } from '@relevo/record/records';
 import type { Crc32c } from '@relevo/base/ports';
-import type { BatchNumbers } from '@relevo/producer/partition-producer';
+import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { RelevoError } from '../errors.ts';
 import type { Delivery, Receipt } from './producer-options.ts';

@@ -12,7 +12,7 @@
 import { assert } from '@relevo/base/assert';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
-import type { ProducerIdentity } from '@relevo/producer/partition-producer';
+import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
 import { RelevoError, callError } from '../errors.ts';

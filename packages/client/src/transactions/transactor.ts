@@ -4,8 +4,8 @@
  *   get the epoch --> run the function --> write records and offsets, at the same time --> commit | abort
  */
 import { messageOf } from '@relevo/base/errors';
-import { isRecordRefused } from '@relevo/producer/partition-producer';
-import type { ProducerIdentity } from '@relevo/producer/partition-producer';
+import { isRecordRefused } from '@relevo/client-core/partition-producer';
+import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { RelevoError, abortedError, closedError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
 import { Accumulator } from '../producer/accumulator.ts';

@@ -6,7 +6,7 @@ import type { SizeLimit } from '@relevo/controller/size-limits';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { whyBadDeliverAt } from '@relevo/record/deliver-at';
-import type { BatchNumbers } from '@relevo/producer/partition-producer';
+import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { PlainRecord, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 
 /** Target size of a batch made from several waiting jobs. */

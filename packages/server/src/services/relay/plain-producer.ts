@@ -13,7 +13,7 @@ import { checkNameLength } from '@relevo/controller/topic-names';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { partitionForKey } from '@relevo/record/murmur2';
-import type { BatchNumbers } from '@relevo/producer/partition-producer';
+import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import {
   ProduceService as methods,
   sendResponse,

@@ -1,7 +1,10 @@
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ErrorCode } from '@relevo/base/errors';
-import { PRODUCER_EPOCH_MAX, PartitionProducer } from '@relevo/producer/partition-producer';
-import type { LeaderAnswer, PartitionProducerOptions } from '@relevo/producer/partition-producer';
+import { PRODUCER_EPOCH_MAX, PartitionProducer } from '@relevo/client-core/partition-producer';
+import type {
+  LeaderAnswer,
+  PartitionProducerOptions,
+} from '@relevo/client-core/partition-producer';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { ModelLeader, answerOf, batchOf } from './model-leader.ts';

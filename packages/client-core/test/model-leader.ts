@@ -7,14 +7,14 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { offset, producerEpoch, producerId } from '@relevo/base/ids';
 import { LogError } from '@relevo/log/log-error';
 import { ProducerState } from '@relevo/log/producer-state';
-import { PartitionProducer } from '@relevo/producer/partition-producer';
+import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
   Attempt,
   BatchNumbers,
   Decision,
   LeaderAnswer,
   Pending,
-} from '@relevo/producer/partition-producer';
+} from '@relevo/client-core/partition-producer';
 import { sequenceAfter } from '@relevo/record/batch-header';
 
 /** Records are numbered in the order in which the user sends them. */
