@@ -30,6 +30,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 4: callers can choose the replicas of new partitions of an existing topic.
  * - 5: transactions; share groups; settings of groups; repairs of damaged segments.
  * - 6: batches above 8 MiB. Older brokers cannot replicate them. All of Kafka's values of topic settings.
+ * - 7: brokers relay the work of clients over the cluster service `Peers`, with the caller.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -62,9 +63,12 @@ export const ALL_SETTINGS_LEVEL = 6;
 /** From this level on, directories get names that are portable to macOS and Windows on every disk. */
 export const PORTABLE_NAMES_LEVEL = 6;
 
+/** From this level on, brokers call each other through the service `Peers`, and never through services for clients. */
+export const PEERS_LEVEL = 7;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 6 }],
+  [METADATA_VERSION, { min: 0, max: 7 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
