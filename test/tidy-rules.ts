@@ -260,6 +260,23 @@ const serverFoldersKeepTheirOrder: Rule = (files) =>
       );
   });
 
+/** Each folder of log/src imports only those before it. */
+const LOG_FOLDERS = [
+  ...['files', 'journal', 'segment', 'producers', 'recovery'],
+  ...['compaction', 'repair', 'partition', 'directory', 'tools'],
+];
+
+const logFoldersKeepTheirOrder: Rule = (files) =>
+  eachSource(files, /^packages\/log\/src\//, (path, text) => {
+    const rankOf = (file: string): number => LOG_FOLDERS.indexOf(file.split('/')[3] ?? '');
+    if (rankOf(path) < 0) return [`${path}: belongs in one of ${LOG_FOLDERS.join(', ')}`];
+    return importsOf(text)
+      .map((specifier) => specifier.replace('@relevo/log/', '../'))
+      .filter((specifier) => specifier.startsWith('.'))
+      .filter((specifier) => rankOf(posix.join(posix.dirname(path), specifier)) > rankOf(path))
+      .map((specifier) => `${path}: imports ${specifier}, which is in a later folder`);
+  });
+
 const HIDDEN_ERRORS = new RegExp(`@ts-${'(ignore|nocheck)'}\\b`);
 
 const noWaysAroundTheCompiler: Rule = (files) =>
@@ -302,6 +319,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   nodeOnlyListsComponents,
   onlyDoorsKnowClients,
   serverFoldersKeepTheirOrder,
+  logFoldersKeepTheirOrder,
   noWaysAroundTheCompiler,
   testsDoNotLimitRealTime,
 };

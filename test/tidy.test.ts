@@ -136,6 +136,12 @@ const BREAKS: readonly (readonly [
     'a coordinator goes around PartitionIo',
     inServer('coordinators', '../partitions/partition-manager.ts'),
   ],
+  ['logFoldersKeepTheirOrder', 'a file outside the folders', source('log', '')],
+  [
+    'logFoldersKeepTheirOrder',
+    'a segment imports recovery',
+    () => ['packages/log/src/segment/broken.ts', "import { x } from '../recovery/recovery.ts';\n"],
+  ],
   ['noWaysAroundTheCompiler', 'an ignored error', source('log', `// @ts${'-ignore'}`)],
   ['noWaysAroundTheCompiler', 'a default export', source('log', `export ${'default'} 1;`)],
   [

@@ -5,7 +5,7 @@
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { partitionDirectory } from '@relevo/log/partition-directory';
+import { partitionDirectory } from '@relevo/log/files/partition-directory';
 import recorded from './data-of-layout-1.json' with { type: 'json' };
 import { relevo } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';

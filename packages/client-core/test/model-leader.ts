@@ -5,8 +5,8 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { offset, producerEpoch, producerId } from '@relevo/base/ids';
-import { LogError } from '@relevo/log/log-error';
-import { ProducerState } from '@relevo/log/producer-state';
+import { LogError } from '@relevo/log/files/log-error';
+import { ProducerState } from '@relevo/log/producers/producer-state';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
   Attempt,

@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { LogDirectory } from '@relevo/log/log-directory';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { NOW_MS, appendValues, config, newDisk, readValues, recordingLogger } from './support.ts';

@@ -4,10 +4,10 @@
  */
 import { describe, expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
-import { acceptLoss } from '@relevo/log/accept-loss';
-import { LogDirectory } from '@relevo/log/log-directory';
-import { LogError } from '@relevo/log/log-error';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import { acceptLoss } from '@relevo/log/tools/accept-loss';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { EventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';

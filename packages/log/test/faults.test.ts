@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { FreeSpace } from '@relevo/log/free-space';
-import { GroupCommit } from '@relevo/log/group-commit';
-import type { LogError } from '@relevo/log/log-error';
-import type { RetentionHold } from '@relevo/log/retention';
+import { FreeSpace } from '@relevo/log/files/free-space';
+import { GroupCommit } from '@relevo/log/files/group-commit';
+import type { LogError } from '@relevo/log/files/log-error';
+import type { RetentionHold } from '@relevo/log/partition/retention';
 import {
   DIRECTORY,
   NOW_MS,

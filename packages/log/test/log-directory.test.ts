@@ -3,10 +3,10 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { LogDirectory } from '@relevo/log/log-directory';
-import type { LogDirectoryOptions } from '@relevo/log/log-directory';
-import { readMetaProperties } from '@relevo/log/meta-properties';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectoryOptions } from '@relevo/log/directory/log-directory';
+import { readMetaProperties } from '@relevo/log/directory/meta-properties';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {

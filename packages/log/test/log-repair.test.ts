@@ -1,12 +1,12 @@
 /** A repair restores the bytes that a segment had, or changes nothing. */
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '@relevo/base/ports';
-import { offsetFileName } from '@relevo/log/file-names';
-import type { RepairOutcome } from '@relevo/log/log-repair';
-import type { PartitionLog } from '@relevo/log/partition-log';
-import type { RepairPeer } from '@relevo/log/peer-batches';
-import { SegmentCache } from '@relevo/log/segment-cache';
-import { knownExtentOf, verifyLog } from '@relevo/log/verify-log';
+import { offsetFileName } from '@relevo/log/files/file-names';
+import type { RepairOutcome } from '@relevo/log/repair/log-repair';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { RepairPeer } from '@relevo/log/repair/peer-batches';
+import { SegmentCache } from '@relevo/log/segment/segment-cache';
+import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {

@@ -4,11 +4,11 @@
  */
 import { describe, expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
-import { notedLog } from '@relevo/log/durable-logs';
-import { LogDirectory } from '@relevo/log/log-directory';
-import { LogError } from '@relevo/log/log-error';
-import type { PartitionLog } from '@relevo/log/partition-log';
-import { knownExtentOf, verifyLog } from '@relevo/log/verify-log';
+import { notedLog } from '@relevo/log/directory/durable-logs';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { EventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';

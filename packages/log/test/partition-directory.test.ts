@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { brokerId } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
-import { LogDirectory } from '@relevo/log/log-directory';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
 import {
   ORDINARY_TOPIC_MAX,
   deletedDirectory,
@@ -11,8 +11,8 @@ import {
   isPartitionDirectory,
   partitionDirectory,
   setAsideDirectory,
-} from '@relevo/log/partition-directory';
-import { verifyLog, knownExtentOf } from '@relevo/log/verify-log';
+} from '@relevo/log/files/partition-directory';
+import { verifyLog, knownExtentOf } from '@relevo/log/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {

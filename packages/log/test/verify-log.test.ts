@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { encodeCheckpoint } from '@relevo/log/checkpoint-file';
-import { knownExtent } from '@relevo/log/known-extent';
-import { knownExtentOf, verifyLog } from '@relevo/log/verify-log';
-import type { KnownExtent } from '@relevo/log/known-extent';
-import type { LogReport } from '@relevo/log/verify-log';
+import { encodeCheckpoint } from '@relevo/log/files/checkpoint-file';
+import { knownExtent } from '@relevo/log/recovery/known-extent';
+import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
+import type { KnownExtent } from '@relevo/log/recovery/known-extent';
+import type { LogReport } from '@relevo/log/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {

@@ -6,8 +6,8 @@
 import { describe, expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { LogDirectory } from '@relevo/log/log-directory';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { crc32c } from '@relevo/record/crc32c';
 import { Prng } from '@relevo/simulation/prng';
 import type { EventOwner } from '@relevo/simulation/scheduler';

@@ -1,6 +1,6 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { LogDirectory } from '@relevo/log/log-directory';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeConfig } from './config/node-config.ts';
 
 /** Locks the node's data directory for this process, and creates it if it does not exist. */

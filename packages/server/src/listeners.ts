@@ -1,6 +1,6 @@
 /** The addresses that a node listens on, and what is served on each. */
 import type { Listener, Logger, Transport } from '@relevo/base/ports';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Component } from './component.ts';
 import { insecureListeners } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';

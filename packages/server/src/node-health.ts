@@ -1,4 +1,4 @@
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Standing } from './lifecycle/standing.ts';
 import type { PartitionManager, PartitionsStatus } from './partitions/partition-manager.ts';
 import type { Members } from './security/members.ts';

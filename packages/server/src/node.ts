@@ -4,7 +4,7 @@
  */
 import type { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { clientServices } from './client-services.ts';
 import type { Component } from './component.ts';

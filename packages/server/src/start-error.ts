@@ -1,6 +1,6 @@
 import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
-import { LogError } from '@relevo/log/log-error';
+import { LogError } from '@relevo/log/files/log-error';
 
 /** Why a node cannot start or has failed. `configuration`: a retry without a change cannot help. */
 export class StartError extends Error {

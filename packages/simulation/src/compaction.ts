@@ -5,7 +5,7 @@
  */
 import { ByteReader, concatBytes } from '@relevo/base/bytes';
 import type { Disk } from '@relevo/base/ports';
-import { readFile, replaceFileNow } from '@relevo/log/checkpoint-file';
+import { readFile, replaceFileNow } from '@relevo/log/files/checkpoint-file';
 import {
   LOG_SUFFIX,
   OFFSET_INDEX_SUFFIX,
@@ -13,8 +13,8 @@ import {
   TIME_INDEX_SUFFIX,
   offsetFileName,
   parseOffsetFileName,
-} from '@relevo/log/file-names';
-import { segmentBases } from '@relevo/log/verify-log';
+} from '@relevo/log/files/file-names';
+import { segmentBases } from '@relevo/log/tools/verify-log';
 import {
   BATCH_LENGTH_AT,
   BATCH_OVERHEAD,

@@ -2,9 +2,9 @@
 import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
-import { parseOffsetFileName, parsePartitionName } from '@relevo/log/file-names';
-import { partitionDirectory } from '@relevo/log/partition-directory';
-import { journalNumber, youngContents } from '@relevo/log/young-logs';
+import { parseOffsetFileName, parsePartitionName } from '@relevo/log/files/file-names';
+import { partitionDirectory } from '@relevo/log/files/partition-directory';
+import { journalNumber, youngContents } from '@relevo/log/journal/young-logs';
 import { partsOf } from './disk-paths.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 

@@ -8,14 +8,14 @@ import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
-import { storedAborts } from '@relevo/log/aborted-files';
-import { acceptLoss } from '@relevo/log/accept-loss';
-import type { AcceptedLoss } from '@relevo/log/accept-loss';
-import { DirectoryNames } from '@relevo/log/directory-names';
-import { DURABLE_LOGS_FILE, lostLogs, notedLog } from '@relevo/log/durable-logs';
-import { readYoungLogs } from '@relevo/log/young-logs';
-import { withYoungLogs } from '@relevo/log/young-logs-view';
-import type { YoungLogsView } from '@relevo/log/young-logs-view';
+import { storedAborts } from '@relevo/log/producers/aborted-files';
+import { acceptLoss } from '@relevo/log/tools/accept-loss';
+import type { AcceptedLoss } from '@relevo/log/tools/accept-loss';
+import { DirectoryNames } from '@relevo/log/files/directory-names';
+import { DURABLE_LOGS_FILE, lostLogs, notedLog } from '@relevo/log/directory/durable-logs';
+import { readYoungLogs } from '@relevo/log/journal/young-logs';
+import { withYoungLogs } from '@relevo/log/tools/young-logs-view';
+import type { YoungLogsView } from '@relevo/log/tools/young-logs-view';
 import {
   CLEAN_SHUTDOWN_FILE,
   LOG_SUFFIX,
@@ -24,12 +24,12 @@ import {
   RECOVERY_POINTS_FILE,
   offsetFileName,
   parsePartitionName,
-} from '@relevo/log/file-names';
-import { rangesText } from '@relevo/log/offset-ranges';
-import { identifyPartition, isPartitionDirectory } from '@relevo/log/partition-directory';
-import { LogError } from '@relevo/log/log-error';
-import { markerOf } from '@relevo/log/markers';
-import type { Marker } from '@relevo/log/markers';
+} from '@relevo/log/files/file-names';
+import { rangesText } from '@relevo/log/repair/offset-ranges';
+import { identifyPartition, isPartitionDirectory } from '@relevo/log/files/partition-directory';
+import { LogError } from '@relevo/log/files/log-error';
+import { markerOf } from '@relevo/log/segment/markers';
+import type { Marker } from '@relevo/log/segment/markers';
 import {
   knownExtentOf,
   recordedFailure,
@@ -37,8 +37,8 @@ import {
   segmentBases,
   storedBatches,
   verifyLog,
-} from '@relevo/log/verify-log';
-import type { Finding, LogReport, StoredBatch } from '@relevo/log/verify-log';
+} from '@relevo/log/tools/verify-log';
+import type { Finding, LogReport, StoredBatch } from '@relevo/log/tools/verify-log';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
 import { SystemClock } from '@relevo/runtime/clock';

@@ -12,7 +12,7 @@ import {
 } from '@relevo/controller/features';
 import { nearest } from '@relevo/base/nearest';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { YOUNG_BYTES_MAX } from '@relevo/log/young-logs';
+import { YOUNG_BYTES_MAX } from '@relevo/log/journal/young-logs';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';

@@ -4,7 +4,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LocalHealthDeps } from '../local-health.ts';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';

@@ -12,8 +12,12 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Crc32c, Timers } from '@relevo/base/ports';
-import { RECORDS_PER_STEP, withBaseTimestamp, withRecords } from '@relevo/log/compacted-batch';
-import type { OpenedBatch } from '@relevo/log/compacted-batch';
+import {
+  RECORDS_PER_STEP,
+  withBaseTimestamp,
+  withRecords,
+} from '@relevo/log/compaction/compacted-batch';
+import type { OpenedBatch } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX, Hold, tooLarge } from '@relevo/record/compression';

@@ -7,7 +7,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { partitionImage } from '../metadata/partition-image.ts';
 import type { Appends } from './appends.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';

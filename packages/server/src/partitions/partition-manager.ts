@@ -15,7 +15,7 @@ import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type {
   ReportReplicasRequest,

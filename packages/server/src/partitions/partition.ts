@@ -24,9 +24,9 @@ import type {
   PartitionState,
 } from '@relevo/broker/leader-replica';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
-import { LogError } from '@relevo/log/log-error';
-import type { EpochEntry } from '@relevo/log/leader-epoch-cache';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import { LogError } from '@relevo/log/files/log-error';
+import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { AppendOutcome, HeldPartition } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import { endOfRecords, isAhead } from './integrity/log-ends.ts';

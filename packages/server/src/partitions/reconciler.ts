@@ -40,10 +40,10 @@ import {
   topicSettings,
 } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import type { LogConfig } from '@relevo/log/log-config';
-import type { LogDirectory } from '@relevo/log/log-directory';
-import { LogError } from '@relevo/log/log-error';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import type { LogConfig } from '@relevo/log/files/log-config';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { stepOfCut } from './integrity/cut-replica.ts';
 import type { CutStep } from './integrity/cut-replica.ts';
 import { Partition } from './partition.ts';

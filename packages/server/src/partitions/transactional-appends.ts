@@ -4,7 +4,7 @@ import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { NO_COORDINATOR_EPOCH } from '@relevo/log/markers';
+import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
 import { BatchError } from '@relevo/record/batch-error';
 import { NO_SEQUENCE } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';

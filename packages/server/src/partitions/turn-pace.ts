@@ -1,5 +1,5 @@
 import type { Clock, Timers } from '@relevo/base/ports';
-import type { Pace } from '@relevo/log/steps';
+import type { Pace } from '@relevo/log/files/steps';
 
 const SLICE_MS = 8;
 

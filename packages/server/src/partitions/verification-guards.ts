@@ -7,7 +7,7 @@
  * The guards belong to one leadership of one partition. A leader never truncates its log, so no
  * guard outlives a truncation.
  */
-import { EPOCH_BUMP_VERSION } from '@relevo/log/markers';
+import { EPOCH_BUMP_VERSION } from '@relevo/log/segment/markers';
 import type { TransactionMarker, VerificationGuard } from './partition-io.ts';
 
 /** Above this number the oldest guard is void. Guards of refused batches are never used. */

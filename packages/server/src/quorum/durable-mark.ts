@@ -14,7 +14,7 @@ import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 import { logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
-import { readFile, replaceFileNow } from '@relevo/log/checkpoint-file';
+import { readFile, replaceFileNow } from '@relevo/log/files/checkpoint-file';
 
 export const MARK_FILE = 'durable-mark';
 const SLOT_BYTES = 512;

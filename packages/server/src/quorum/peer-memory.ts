@@ -16,7 +16,7 @@ import {
   encodeCheckpoint,
   readHint,
   replaceFileDurably,
-} from '@relevo/log/checkpoint-file';
+} from '@relevo/log/files/checkpoint-file';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 
 const FILE = 'peer-starts';

@@ -14,8 +14,8 @@ import { brokerId, logIndex, term as toTerm, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { readFile, replaceFileDurably, replaceFileNow } from '@relevo/log/checkpoint-file';
-import { LogError } from '@relevo/log/log-error';
+import { readFile, replaceFileDurably, replaceFileNow } from '@relevo/log/files/checkpoint-file';
+import { LogError } from '@relevo/log/files/log-error';
 import {
   decodeConfiguration,
   decodeMembers,

@@ -2,8 +2,8 @@
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
-import { LogError } from '@relevo/log/log-error';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { LogError } from '@relevo/log/files/log-error';
 import { makeConfiguration, withAddresses } from '@relevo/raft/configuration';
 import type { Configuration } from '@relevo/raft/configuration';
 import type { RaftOptions } from '@relevo/raft/options';

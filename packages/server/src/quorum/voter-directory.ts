@@ -32,9 +32,9 @@ import {
   encodeCheckpoint,
   readHint,
   replaceFileNow,
-} from '@relevo/log/checkpoint-file';
-import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
-import { LogError } from '@relevo/log/log-error';
+} from '@relevo/log/files/checkpoint-file';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { LogError } from '@relevo/log/files/log-error';
 import type { Member } from '@relevo/raft/configuration';
 import { STATE_FILE, damaged, isFull } from './quorum-files.ts';
 import type { VoterIdentity } from './quorum-files.ts';

@@ -5,7 +5,7 @@
 import { brokerId, logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Term, Uuid } from '@relevo/base/ids';
 import type { Logger, Random } from '@relevo/base/ports';
-import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import {
   encodeConfiguration,
   findMember,

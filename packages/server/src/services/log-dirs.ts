@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import type { Disk } from '@relevo/base/ports';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicLogs } from '../partitions/log-sizes.ts';

@@ -1,6 +1,6 @@
 /** Several replicas of a compacted partition lose sectors at once, and repair each other. */
 import { defined } from '@relevo/base/assert';
-import { offsetFileName } from '@relevo/log/file-names';
+import { offsetFileName } from '@relevo/log/files/file-names';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from './partition-world.ts';

@@ -1,8 +1,8 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
-import { acceptLoss } from '@relevo/log/accept-loss';
-import { RESERVE_BYTES } from '@relevo/log/free-space';
-import { writeTopicId } from '@relevo/log/partition-metadata';
+import { acceptLoss } from '@relevo/log/tools/accept-loss';
+import { RESERVE_BYTES } from '@relevo/log/files/free-space';
+import { writeTopicId } from '@relevo/log/files/partition-metadata';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from './partition-world.ts';
 import type { TestClient } from './partition-world.ts';

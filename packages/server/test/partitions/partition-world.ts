@@ -32,7 +32,7 @@ import { violationsOf } from '@relevo/controller/invariants';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { ImageDelta, difference } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
-import { LogDirectory } from '@relevo/log/log-directory';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { BatchOptions } from '@relevo/record/batch-builder';
 import type { CompressionCodecs } from '@relevo/record/compression';

@@ -1,4 +1,4 @@
-import { overwrite } from '@relevo/log/checkpoint-file';
+import { overwrite } from '@relevo/log/files/checkpoint-file';
 import { expect, test } from 'vitest';
 import { METADATA, QuorumWorld } from './quorum-world.ts';
 import type { Voter } from './quorum-world.ts';

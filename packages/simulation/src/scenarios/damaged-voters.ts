@@ -11,7 +11,7 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { LogDirectory } from '@relevo/log/log-directory';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { RaftDriver } from '@relevo/server/quorum/raft-driver';
 import type { AppliedEntry, QuorumLeadership } from '@relevo/server/quorum/quorum-types';
 import type { RunFigures, RunOptions } from '../failover-run.ts';

@@ -2,7 +2,7 @@
  * Damages files of a broker: partition logs, the quorum's files, or those of the data directory
  * itself.
  */
-import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { SECTOR_BYTES } from '../disk-image.ts';
 import type { Prng } from '../prng.ts';
 import type { DiskFault, SimulatedDisk } from '../simulated-disk.ts';

@@ -1,8 +1,8 @@
 /** Checks which directories are on disk at the end of a `hostile` run. */
 import type { Relevo } from '@relevo/client/relevo';
-import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
-import { digestDirectory, partitionDirectory } from '@relevo/log/partition-directory';
-import { readTopicId } from '@relevo/log/partition-metadata';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { digestDirectory, partitionDirectory } from '@relevo/log/files/partition-directory';
+import { readTopicId } from '@relevo/log/files/partition-metadata';
 import type { ReplicaOnDisk } from '../replica-checker.ts';
 import type { SimulatedDisk } from '../simulated-disk.ts';
 import type { World } from '../world.ts';

@@ -7,7 +7,7 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client/relevo';
-import { journalNumber } from '@relevo/log/young-logs';
+import { journalNumber } from '@relevo/log/journal/young-logs';
 import { batchesOf } from '@relevo/record/validate';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
 import { MetadataWatcher, show } from '../metadata-watcher.ts';

@@ -4,7 +4,7 @@ import { partitionName } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
 import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
-import { scanEntries } from '@relevo/log/young-entries';
+import { scanEntries } from '@relevo/log/journal/young-entries';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';

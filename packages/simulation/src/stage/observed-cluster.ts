@@ -1,6 +1,6 @@
 /** A cluster with short timeouts and tiny segments, and what the checkers can see of them. */
 import { defined } from '@relevo/base/assert';
-import { parsePartitionName } from '@relevo/log/file-names';
+import { parsePartitionName } from '@relevo/log/files/file-names';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type {
   LedPartition,

@@ -3,7 +3,7 @@
  * broker. The power may fail during the first start, which converts the files.
  */
 import { Buffer } from 'node:buffer';
-import { parentOf } from '@relevo/log/checkpoint-file';
+import { parentOf } from '@relevo/log/files/checkpoint-file';
 import type { World } from '../world.ts';
 import type { Place, Recording } from './recording-format.ts';
 import { crash } from './steps/process-faults.ts';

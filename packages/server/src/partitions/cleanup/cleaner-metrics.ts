@@ -1,6 +1,6 @@
 /** Prometheus metrics of compaction, for all logs of a broker together. */
 import type { Counter, Gauge, Metrics } from '@relevo/base/ports';
-import type { PassEnd } from '@relevo/log/compaction-pass';
+import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
 
 export class CleanerMetrics {
   readonly readBytes: Counter;

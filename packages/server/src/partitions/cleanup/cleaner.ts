@@ -1,6 +1,6 @@
 /**
  * Compacts the logs of topics with `cleanup.policy=compact` in the background, leaders and followers
- * independently of each other (`log/src/log-compaction.ts`). One log at a time: first those whose
+ * independently of each other (`log/src/compaction/log-compaction.ts`). One log at a time: first those whose
  * records have waited longer than `max.compaction.lag.ms`, then the one with the largest share of new
  * bytes.
  *
@@ -10,11 +10,11 @@
  * A pass works for a few milliseconds, and then lets the event loop turn.
  */
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
-import { SECRET_BYTES } from '@relevo/log/key-digest';
-import { LogError } from '@relevo/log/log-error';
-import type { PassEnd } from '@relevo/log/compaction-pass';
-import type { Dirt } from '@relevo/log/compaction-plan';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import { SECRET_BYTES } from '@relevo/log/compaction/key-digest';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
+import type { Dirt } from '@relevo/log/compaction/compaction-plan';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';

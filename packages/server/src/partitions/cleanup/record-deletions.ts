@@ -12,7 +12,7 @@ import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { outOfTouch } from '../lease.ts';
 import type { Lease } from '../lease.ts';
 import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from '../partition-io.ts';

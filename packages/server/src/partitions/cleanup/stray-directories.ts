@@ -11,8 +11,8 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { DeletedTopics } from '@relevo/controller/deleted-topics';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LogDirectory } from '@relevo/log/log-directory';
-import type { Leftover } from '@relevo/log/partition-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { Leftover } from '@relevo/log/files/partition-directory';
 
 /** Shortest interval between two scans of the data directory. */
 const SCAN_INTERVAL_MS = 1_000;

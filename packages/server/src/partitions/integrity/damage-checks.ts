@@ -12,7 +12,7 @@
  * clients have separate pauses, so that clients with false reports cannot suppress a follower's
  * report.
  */
-import { LogError } from '@relevo/log/log-error';
+import { LogError } from '@relevo/log/files/log-error';
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Partition } from '../partition.ts';

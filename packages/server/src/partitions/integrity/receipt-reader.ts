@@ -2,7 +2,7 @@
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Crc32c } from '@relevo/base/ports';
-import { LogError } from '@relevo/log/log-error';
+import { LogError } from '@relevo/log/files/log-error';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';

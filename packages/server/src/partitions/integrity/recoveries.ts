@@ -5,9 +5,9 @@
  * come first.
  */
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
-import type { LogDirectory, OpenLogOptions } from '@relevo/log/log-directory';
-import type { PartitionLog } from '@relevo/log/partition-log';
-import type { Pace } from '@relevo/log/steps';
+import type { LogDirectory, OpenLogOptions } from '@relevo/log/directory/log-directory';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { Pace } from '@relevo/log/files/steps';
 import type { Partition } from '../partition.ts';
 import { TurnPace } from '../turn-pace.ts';
 

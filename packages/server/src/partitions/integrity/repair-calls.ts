@@ -2,8 +2,8 @@
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Channel, Route, Transport } from '@relevo/base/ports';
-import { LogError } from '@relevo/log/log-error';
-import type { RepairPeer, ReplicaBatches } from '@relevo/log/peer-batches';
+import { LogError } from '@relevo/log/files/log-error';
+import type { RepairPeer, ReplicaBatches } from '@relevo/log/repair/peer-batches';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';

@@ -12,7 +12,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type {
   ReplicaReport,
   ReportReplicasRequest,

@@ -14,9 +14,9 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import type { LogDirectory } from '@relevo/log/log-directory';
-import type { LogScrub } from '@relevo/log/log-scrub';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogScrub } from '@relevo/log/segment/log-scrub';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
 

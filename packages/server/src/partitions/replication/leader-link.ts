@@ -27,7 +27,7 @@ import type {
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { FollowerEffect } from '@relevo/broker/follower-replica';
-import { LogError } from '@relevo/log/log-error';
+import { LogError } from '@relevo/log/files/log-error';
 import {
   ReplicationService as methods,
   followerMessage,

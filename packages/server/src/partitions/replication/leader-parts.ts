@@ -1,7 +1,7 @@
 /** What a follower does with the batches of its leader. */
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { LogError } from '@relevo/log/log-error';
-import type { PartitionLog } from '@relevo/log/partition-log';
+import type { LogError } from '@relevo/log/files/log-error';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 

@@ -5,7 +5,7 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Partition } from '../partition.ts';
 
 export interface LogStartsDeps {

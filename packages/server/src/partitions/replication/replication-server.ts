@@ -21,7 +21,7 @@ import type {
 } from '@relevo/base/ports';
 import { judgeFollower } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LogDirectory } from '@relevo/log/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,

@@ -16,7 +16,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
-import { LogError } from '@relevo/log/log-error';
+import { LogError } from '@relevo/log/files/log-error';
 import { leaderPart } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DivergingEpoch,

@@ -1,6 +1,6 @@
 /** Compares what a voter believes with the disks of all voters (K1, K2, K5). */
 import { bytesEqual, utf8Decode } from '@relevo/base/bytes';
-import { QUORUM_DIRECTORY } from '@relevo/log/file-names';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import type { QuorumView } from '@relevo/server/metadata/cluster-description';
 import { batchesIn } from '../../replica-checker.ts';
 import type { ReplicaOnDisk } from '../../replica-checker.ts';

@@ -1,0 +1,46 @@
+/**
+ * What a pass of compaction knows about transactions. It only handles batches below the last stable
+ * offset, so each one is committed or aborted. Aborted records are removed and replace nothing.
+ *
+ * A marker is needed while any batch of its transaction is left, even an empty one: without the
+ * marker, a replica that reads the batch would take the transaction for open. After that the marker
+ * expires like a tombstone (mistake 30).
+ */
+import type { ProducerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { BatchFilter, NONE_ABORTED } from '@relevo/record/batch-filter';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type { AbortedIndex } from '../producers/aborted-index.ts';
+
+export class CompactedTransactions {
+  readonly #index: AbortedIndex;
+  /** Producers with a batch that stays, whose marker the pass has not reached yet. */
+  readonly #withBatches: Set<ProducerId> = new Set();
+  #filter: BatchFilter = new BatchFilter(NONE_ABORTED);
+
+  constructor(index: AbortedIndex) {
+    this.#index = index;
+  }
+
+  /** Call it before `isAborted` is asked about these batches. */
+  prepare(piece: readonly { readonly header: BatchHeader }[]): void {
+    const from = piece[0]?.header.baseOffset ?? 0;
+    const to = piece.at(-1)?.header.nextOffset ?? 0;
+    this.#filter = new BatchFilter(this.#index.between(from, to));
+  }
+
+  /** Whether the index lists the transaction of this batch or marker. */
+  isAborted(header: BatchHeader): boolean {
+    return this.#filter.isAborted(header);
+  }
+
+  /** Call it for each batch that stays, in order, from the start of the log on. */
+  kept({ isTransactional, isControl, producerId }: BatchHeader): void {
+    if (isTransactional && !isControl) this.#withBatches.add(producerId);
+  }
+
+  /** Call it for each marker. True if a batch of its transaction stays. */
+  end({ producerId }: BatchHeader): boolean {
+    return this.#withBatches.delete(producerId) && !isMutated('needed-markers-compacted');
+  }
+}

@@ -1,0 +1,416 @@
+/**
+ * One pass of compaction over a log (`log-compaction.ts`), in small pieces: the caller pauses between
+ * them, to let the event loop turn and to limit the rate. Between two pieces it computes for a few
+ * milliseconds at most.
+ */
+import { defined } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
+import type { Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import { BatchError } from '@relevo/record/batch-error';
+import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import type { Durability } from '../segment/durability.ts';
+import {
+  RECORDS_PER_STEP,
+  Scratch,
+  compactMarker,
+  compactRecords,
+  noteKeys,
+  withRecords,
+  withoutRecords,
+} from './compacted-batch.ts';
+import type {
+  CompactionRules,
+  LeftRecords,
+  OpenedBatch,
+  SomeRecords,
+  Work,
+} from './compacted-batch.ts';
+import { CompactedFile } from '../segment/compacted-file.ts';
+import { CompactedTransactions } from './compacted-transactions.ts';
+import { groupSegments } from './compaction-plan.ts';
+import type { Dirt } from './compaction-plan.ts';
+import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
+import type { FreeSpace } from '../files/free-space.ts';
+import type { GapsFile } from './gaps-file.ts';
+import { LastBatches } from './last-batches.ts';
+import type { LogConfig } from '../files/log-config.ts';
+import { LogError } from '../files/log-error.ts';
+import type { LogHealth } from '../segment/log-health.ts';
+import { OffsetMap } from './offset-map.ts';
+import type { ProducerState } from '../producers/producer-state.ts';
+import { ReadFault } from '../segment/read-plan.ts';
+import type { RecoveryPoint } from '../recovery/recovery-point.ts';
+import type { RecoveryStarts } from '../files/recovery-start.ts';
+import type { ScrubHost } from '../segment/log-scrub.ts';
+import { SegmentBatches } from './segment-batches.ts';
+import type { Segment } from '../segment/segment.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { SyncedSegment } from '../files/synced-segment.ts';
+
+/** What compaction needs of its log. */
+export interface CompactionHost extends ScrubHost {
+  readonly health: LogHealth;
+  readonly durability: Durability;
+  readonly gapsFile: GapsFile;
+  readonly producers: ProducerState;
+  readonly starts: RecoveryStarts;
+  readonly recoveryPoint: RecoveryPoint;
+  readonly syncedSegment: SyncedSegment;
+  readonly deps: ScrubHost['deps'] & { readonly space?: FreeSpace };
+  readonly config: () => LogConfig;
+  /** Makes all changes of the log durable. */
+  sync(): Promise<void>;
+  /** Starts a new segment. */
+  roll(): void;
+  /** Segments were replaced: running reads must start again. */
+  replaced(): void;
+  /** See `LogCheckpoints`. */
+  dropAbortedBelow(offset: Offset): void;
+}
+
+export interface CompactionTools {
+  readonly codecs: CompressionCodecs;
+  /** 16 random bytes, different for each pass. */
+  readonly secret: Uint8Array;
+  /** The most memory for the offsets of keys. */
+  readonly mapBytes: number;
+  readonly nowMs: number;
+  /**
+   * Whether tombstones may be removed when their time is over. False while a replica is missing: it
+   * would keep older records of the key, and never learn that they were deleted. The same holds for markers.
+   */
+  readonly dropsTombstones: boolean;
+}
+
+/** What was done since the last piece. */
+export interface CompactedPiece {
+  readonly bytesRead: number;
+  readonly bytesWritten: number;
+}
+
+export type PassEnd =
+  /** `upTo`: the end of the compacted part. Below the end of the dirt if there were too many keys. */
+  | { readonly kind: 'done'; readonly upTo: Offset; readonly bytes: number; readonly left: number }
+  /** The log was truncated, closed or shortened. Segments that were replaced already stay so. */
+  | { readonly kind: 'interrupted' }
+  /** The log itself is unchanged. */
+  | { readonly kind: 'failed'; readonly why: string };
+
+/** How a pass hands over its results. */
+interface PassResults {
+  /** Returns the new generation of the log; undefined: nothing was replaced. */
+  replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined>;
+  /** `horizonMs`: when the first of the remaining tombstones can go; Infinity: there are none. */
+  done(horizonMs: number): void;
+}
+
+/** What is written if a batch must stay. A marker always stays whole. */
+interface Remnant {
+  readonly header: BatchHeader;
+  readonly bytes: Uint8Array;
+}
+
+type Pieces<Result> = AsyncGenerator<CompactedPiece, Result, void>;
+
+const NOTHING: CompactedPiece = { bytesRead: 0, bytesWritten: 0 };
+
+/** Thrown to leave a pass whose log has changed. */
+class Interruption extends Error {}
+
+export class CompactionPass {
+  readonly #host: CompactionHost;
+  readonly #dirt: Dirt;
+  readonly #tools: CompactionTools;
+  readonly #results: PassResults;
+  readonly #check: BatchCheck;
+  readonly #map: OffsetMap;
+  readonly #lastBatches: LastBatches;
+  readonly #transactions: CompactedTransactions;
+  readonly #scratch: Scratch = new Scratch();
+  #generation: number;
+  #reading: Segment | undefined;
+  readonly #removed = { markersRemovedBelow: 0, tombstonesRemovedBelow: 0 };
+
+  constructor(host: CompactionHost, dirt: Dirt, tools: CompactionTools, results: PassResults) {
+    this.#host = host;
+    this.#dirt = dirt;
+    this.#tools = tools;
+    this.#results = results;
+    this.#check = { crc32c: host.deps.crc32c, epochAt: (offset) => host.epochAt(offset) };
+    const keysMax = dirt.upTo - dirt.from;
+    const bytes = Math.min(tools.mapBytes, OffsetMap.bytesFor(keysMax));
+    this.#map = new OffsetMap(bytes, tools.secret);
+    this.#lastBatches = new LastBatches(host.producers, dirt.upTo);
+    this.#transactions = new CompactedTransactions(host.producers.transactions.aborted);
+    this.#generation = host.generation();
+  }
+
+  /** The share of the map that is in use, from 0 to 1. */
+  get mapShare(): number {
+    return this.#map.size / this.#map.capacity;
+  }
+
+  async *run(): Pieces<PassEnd> {
+    try {
+      return yield* this.#run();
+    } catch (error) {
+      return this.#endAfter(error);
+    }
+  }
+
+  #endAfter(error: unknown): PassEnd {
+    // What looks like damage may be a truncated segment.
+    if (error instanceof Interruption || !this.#isCurrent()) return { kind: 'interrupted' };
+    if (error instanceof ReadFault) {
+      const damage = this.#host.damaged(
+        'the log is damaged',
+        error,
+        defined(this.#reading, 'a segment'),
+      );
+      return { kind: 'failed', why: damage.message };
+    }
+    // A batch that matches its CRC but cannot be decompressed is not a fault of the disk.
+    const isExpected = [DiskError, LogError, BatchError].some((kind) => error instanceof kind);
+    if (!isExpected) throw error;
+    return { kind: 'failed', why: messageOf(error) };
+  }
+
+  async *#run(): Pieces<PassEnd> {
+    const { gapsFile, segments } = this.#host;
+    const { from, upTo: end } = this.#dirt;
+    const all = segments.all.filter(({ nextOffset }) => nextOffset <= end);
+    const upTo = yield* this.#noteKeys(all.filter(({ nextOffset }) => nextOffset > from));
+    await gapsFile.allow({ below: end });
+    this.#assertCurrent();
+    const { nowMs, dropsTombstones } = this.#tools;
+    const { deleteRetentionMs, segmentBytes } = this.#host.config();
+    let firstHorizonMs = Infinity;
+    const rules: CompactionRules = {
+      ...{ map: this.#map, from, upTo, nowMs, deleteRetentionMs, dropsTombstones },
+      onTombstonesKept: (horizonMs) => {
+        firstHorizonMs = Math.min(firstHorizonMs, horizonMs);
+      },
+      onTombstoneExpired: (offset) => {
+        this.#removed.tombstonesRemovedBelow = offset + 1;
+      },
+    };
+    let bytes = 0;
+    let left = 0;
+    for (const group of groupSegments(
+      all.filter(({ baseOffset }) => baseOffset < upTo),
+      segmentBytes,
+    )) {
+      bytes += sizeOf(group);
+      left += yield* this.#rewrite(group, rules);
+    }
+    this.#assertCurrent();
+    await gapsFile.noteCompacted(upTo);
+    this.#assertCurrent();
+    this.#host.dropAbortedBelow(upTo);
+    this.#results.done(firstHorizonMs);
+    return { kind: 'done', upTo, bytes, left };
+  }
+
+  /** The log is as it was when the pass began, except for what the pass did. */
+  #isCurrent(): boolean {
+    const { health } = this.#host;
+    return health.state === 'online' && this.#host.generation() === this.#generation;
+  }
+
+  #assertCurrent(): void {
+    if (!this.#isCurrent()) throw new Interruption();
+  }
+
+  #beginPiece(segment: Segment, piece: readonly { readonly header: BatchHeader }[]): void {
+    this.#assertCurrent();
+    // Retention has deleted it, and the index no longer says which of its batches are aborted.
+    if (segment.isRemoved) throw new Interruption();
+    this.#transactions.prepare(piece);
+  }
+
+  // ------------------------------------------------------------------------------ the keys
+
+  /** Returns the offset up to which all keys are in the map. */
+  async *#noteKeys(segments: readonly Segment[]): Pieces<Offset> {
+    const { from, upTo } = this.#dirt;
+    let end = from;
+    const isNew = ({ nextOffset }: BatchHeader): boolean => nextOffset > from;
+    for (const segment of segments) {
+      const stored = this.#read(segment, (header) => isNew(header) && !header.isControl);
+      try {
+        for (let piece = await stored.next(); piece.length > 0; piece = await stored.next()) {
+          this.#beginPiece(segment, piece);
+          let records = 0;
+          for (const [at, { header }] of piece.entries()) {
+            if (!isNew(header)) continue;
+            this.#lastBatches.note(header);
+            records += header.recordCount;
+            const counts = !this.#transactions.isAborted(header) || isMutated('aborted-keys-count');
+            if (!header.isControl && counts) {
+              const work = noteKeys(await stored.open(at), from, this.#map);
+              let next = work.next();
+              for (; next.done !== true; next = work.next()) yield NOTHING;
+              // A batch with more keys than fit into the map is compacted as far as they do.
+              if (next.value !== undefined) return end > from ? end : next.value;
+            }
+            end = header.nextOffset;
+            if (records < RECORDS_PER_STEP) continue;
+            records = 0;
+            yield NOTHING;
+          }
+          stored.release();
+          yield { bytesRead: stored.pieceBytes, bytesWritten: 0 };
+        }
+      } finally {
+        stored.close();
+      }
+    }
+    return upTo;
+  }
+
+  // -------------------------------------------------------------------------- the segments
+
+  /** Replaces the segments with one. Returns its size. */
+  async *#rewrite(group: readonly Segment[], rules: CompactionRules): Pieces<number> {
+    const first = defined(group[0], 'a segment to compact');
+    const { deps } = this.#host;
+    const replacedBytes = sizeOf(group);
+    if (deps.space?.hasRoomFor(replacedBytes) === false) {
+      throw new LogError('diskFull', `no room to compact ${replacedBytes} bytes`);
+    }
+    const file = new CompactedFile({
+      disk: deps.disk,
+      path: `${first.path(LOG_SUFFIX)}.compacted${TEMPORARY_SUFFIX}`,
+      baseOffset: first.baseOffset,
+      indexIntervalBytes: this.#host.config().indexIntervalBytes,
+      replacedBytes,
+    });
+    try {
+      for (const segment of group) yield* this.#copy(segment, rules, file);
+      if (file.indexes.latest === undefined) {
+        if (group.some(({ isRemoved }) => isRemoved)) throw new Interruption();
+        file.backdate(Math.max(...group.map((segment) => segment.writtenMs(rules.nowMs))));
+      }
+      await file.sync();
+      await this.#host.gapsFile.allow(this.#removed);
+      this.#assertCurrent();
+      const generation = await this.#results.replace(group, file);
+      if (generation === undefined) throw new Interruption();
+      this.#generation = generation;
+      return file.sizeBytes;
+    } finally {
+      this.#discard(file);
+    }
+  }
+
+  /** Ignores errors: the next start removes the file too. */
+  #discard(file: CompactedFile): void {
+    try {
+      file.discard();
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+    }
+  }
+
+  async *#copy(segment: Segment, rules: CompactionRules, file: CompactedFile): Pieces<void> {
+    const { crc32c } = this.#host.deps;
+    const isCompacted = (header: BatchHeader): boolean =>
+      (!header.isControl || header.isTransactional) && header.baseOffset < rules.upTo;
+    const keep = ({ header, bytes }: Remnant): void => {
+      file.add(bytes);
+      this.#transactions.kept(header);
+    };
+    /** The last batch, if its records are gone. */
+    let dropped: Remnant | undefined;
+    const stored = this.#read(segment, isCompacted);
+    try {
+      for (let piece = await stored.next(); piece.length > 0; piece = await stored.next()) {
+        this.#beginPiece(segment, piece);
+        const before = file.sizeBytes;
+        let records = 0;
+        for (const [at, { header, bytes }] of piece.entries()) {
+          const { partitionLeaderEpoch: epoch } = header;
+          // The last batch of an epoch stays.
+          if (dropped !== undefined && dropped.header.partitionLeaderEpoch !== epoch) keep(dropped);
+          dropped = undefined;
+          if (!isCompacted(header)) {
+            file.add(bytes);
+            continue;
+          }
+          const work = this.#compact(await stored.open(at), rules);
+          let next = work.next();
+          for (; next.done !== true; next = work.next()) yield NOTHING;
+          const left = next.value;
+          if (left.kind === 'all') keep({ header, bytes });
+          else if (left.kind === 'some') {
+            await file.addChanged(bytes, this.#changed(bytes, header, left));
+            this.#transactions.kept(header);
+          } else {
+            const rest = header.isControl
+              ? Uint8Array.from(bytes)
+              : withoutRecords(bytes, header, crc32c);
+            if (this.#lastBatches.has(header)) keep({ header, bytes: rest });
+            else dropped = { header, bytes: rest };
+          }
+          records += header.recordCount;
+          if (records < RECORDS_PER_STEP) continue;
+          records = 0;
+          yield NOTHING;
+        }
+        stored.release();
+        await file.settle();
+        await file.syncSome();
+        yield { bytesRead: stored.pieceBytes, bytesWritten: file.sizeBytes - before };
+      }
+      // The last batch of a segment stays.
+      if (dropped !== undefined && !isMutated('compacted-ends-dropped')) keep(dropped);
+    } finally {
+      stored.close();
+    }
+  }
+
+  *#compact(batch: OpenedBatch, rules: CompactionRules): Work<LeftRecords> {
+    const { header } = batch;
+    const isAborted = this.#transactions.isAborted(header);
+    if (!header.isControl) {
+      return isAborted ? { kind: 'none' } : yield* compactRecords(batch, rules, this.#scratch);
+    }
+    if (this.#transactions.end(header)) return { kind: 'all' };
+    const left = yield* compactMarker(batch, rules, isAborted);
+    if (left.kind === 'none') this.#removed.markersRemovedBelow = header.nextOffset;
+    return left;
+  }
+
+  /** The batch with the records that are left, compressed as before. */
+  #changed(
+    bytes: Uint8Array,
+    { compression }: BatchHeader,
+    left: SomeRecords,
+  ): Uint8Array | Promise<Uint8Array> {
+    const { crc32c } = this.#host.deps;
+    if (compression === 'none') return withRecords(bytes, left, crc32c);
+    const records = left.batch.subarray(BATCH_OVERHEAD);
+    const compressing = this.#tools.codecs.compress(compression, records);
+    return compressing.then((compressed) => withRecords(bytes, left, crc32c, compressed));
+  }
+
+  #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): SegmentBatches {
+    // Retention has deleted it.
+    if (segment.isRemoved) throw new Interruption();
+    this.#reading = segment;
+    const { disk } = this.#host.deps;
+    return new SegmentBatches(segment, {
+      ...this.#check,
+      disk,
+      codecs: this.#tools.codecs,
+      isOpened,
+    });
+  }
+}
+
+const sizeOf = (segments: readonly Segment[]): number =>
+  segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);

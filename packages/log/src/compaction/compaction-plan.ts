@@ -1,0 +1,108 @@
+/**
+ * Which part of a log can be compacted, and whether it is worth it.
+ *
+ *     │ compacted before │ new      │ too young, not committed, or not synced │ active segment │
+ *     first segment      from       upTo
+ *
+ * Only whole segments are compacted, and never the active one.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { LogConfig } from '../files/log-config.ts';
+import type { Segment } from '../segment/segment.ts';
+
+/** Offsets in a segment are relative to its base offset, as 31-bit numbers. */
+const OFFSETS_MAX = 2 ** 31 - 1;
+
+/** The part of a log that waits for compaction. */
+export interface Dirt {
+  readonly from: Offset;
+  readonly upTo: Offset;
+  /** Bytes that were compacted before, and bytes that were not. */
+  readonly cleanBytes: number;
+  readonly dirtyBytes: number;
+  /** From 0 to 1. */
+  readonly dirtyShare: number;
+  /** The time of the first new batch; undefined if nothing is new. */
+  readonly oldestMs: number | undefined;
+  /** The oldest new records have waited for `max.compaction.lag.ms`. */
+  readonly isOverdue: boolean;
+  /** The log should be compacted now. */
+  readonly isDue: boolean;
+  /** A pass that may remove tombstones is worth it, even if nothing is new. */
+  readonly areTombstonesDue: boolean;
+}
+
+export interface CompactionLimits {
+  readonly config: LogConfig;
+  /** Everything below was compacted before. */
+  readonly compactedTo: Offset;
+  /** Segments that end above it stay as they are. */
+  readonly end: Offset;
+  /** When the first tombstone in the compacted part can go. */
+  readonly horizonMs: number;
+  readonly nowMs: number;
+}
+
+export function findDirt(segments: readonly Segment[], limits: CompactionLimits): Dirt {
+  const { config, compactedTo, end, horizonMs, nowMs } = limits;
+  const from = Math.max(compactedTo, segments[0]?.baseOffset ?? 0) as Offset;
+  let upTo = from;
+  let cleanBytes = 0;
+  let dirtyBytes = 0;
+  let oldestMs: number | undefined;
+  for (const segment of segments) {
+    if (segment.isActive || segment.nextOffset > end) break;
+    if (segment.nextOffset <= from) {
+      cleanBytes += segment.sizeBytes;
+      continue;
+    }
+    if (isTooYoung(segment, config, nowMs)) break;
+    oldestMs ??= segment.beginsMs(nowMs);
+    dirtyBytes += segment.sizeBytes;
+    upTo = segment.nextOffset;
+  }
+  const dirtyShare = dirtyBytes === 0 ? 0 : dirtyBytes / (cleanBytes + dirtyBytes);
+  const isOverdue = oldestMs !== undefined && nowMs - oldestMs >= config.maxCompactionLagMs;
+  const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
+  const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
+  // New records wait until they are due. Otherwise their tombstones would cause pass after pass.
+  if (areTombstonesDue && !isDue) upTo = from;
+  return {
+    from,
+    upTo,
+    cleanBytes,
+    dirtyBytes,
+    dirtyShare,
+    oldestMs,
+    isOverdue,
+    isDue,
+    areTombstonesDue,
+  };
+}
+
+function isTooYoung(segment: Segment, { minCompactionLagMs }: LogConfig, nowMs: number): boolean {
+  if (minCompactionLagMs === 0) return false;
+  return segment.endsMs(nowMs) > nowMs - minCompactionLagMs;
+}
+
+/** Small neighbouring segments become one. */
+export function groupSegments(
+  segments: readonly Segment[],
+  segmentBytes: number,
+): readonly (readonly Segment[])[] {
+  const groups: Segment[][] = [];
+  let bytes = 0;
+  for (const segment of segments) {
+    const group = groups.at(-1);
+    const base = group?.[0]?.baseOffset ?? segment.baseOffset;
+    const fits = bytes + segment.sizeBytes <= segmentBytes;
+    if (group !== undefined && fits && segment.nextOffset - base <= OFFSETS_MAX) {
+      group.push(segment);
+      bytes += segment.sizeBytes;
+    } else {
+      groups.push([segment]);
+      bytes = segment.sizeBytes;
+    }
+  }
+  return groups;
+}

@@ -1,0 +1,80 @@
+/** Keeps the file `compaction-checkpoint` ahead of the gaps in a log: see `gaps.ts`. */
+import type { Offset } from '@relevo/base/ids';
+import type { Disk } from '@relevo/base/ports';
+import { replaceFileDurably, replaceFileNow } from '../files/checkpoint-file.ts';
+import { COMPACTION_FILE } from '../files/file-names.ts';
+import { encodeGaps, higherLimits } from '../files/gaps.ts';
+import type { GapLimits, Gaps } from '../files/gaps.ts';
+import { GroupCommit } from '../files/group-commit.ts';
+import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import type { LogFiles } from '../segment/log-files.ts';
+import type { LogHealth } from '../segment/log-health.ts';
+
+export interface GapsFileHost {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly gaps: Gaps;
+  readonly files: LogFiles;
+  readonly health: LogHealth;
+}
+
+export class GapsFile {
+  readonly gaps: Gaps;
+  readonly #host: GapsFileHost;
+  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  #wanted: GapLimits;
+
+  constructor(host: GapsFileHost) {
+    this.gaps = host.gaps;
+    this.#host = host;
+    this.#wanted = higherLimits(host.gaps, {});
+  }
+
+  /** Notes where the next pass of compaction begins. Rejects like `allow`. */
+  async noteCompacted(to: Offset): Promise<void> {
+    this.gaps.compactedTo = to;
+    this.#host.health.assertOnline();
+    await this.#commit.request();
+  }
+
+  /**
+   * Call it before everything from `end` on is removed. If that was compacted, the next pass must
+   * begin again, because a leader's records replace it. Blocking, but rare. Throws a DiskError.
+   */
+  beforeTruncatingTo(end: Offset): void {
+    if (end >= this.gaps.compactedTo) return;
+    const { disk, directory } = this.#host;
+    this.gaps.compactedTo = 0 as Offset;
+    replaceFileNow(disk, `${directory}/${COMPACTION_FILE}`, encodeGaps(this.#wanted, 0 as Offset));
+  }
+
+  /** Raises the limits. They are durable when it resolves. Rejects like `PartitionLog.make`. */
+  async allow(limits: Partial<GapLimits>): Promise<void> {
+    if (this.gaps.covers(limits)) return;
+    const { files, health } = this.#host;
+    health.assertOnline();
+    await files.make('ends');
+    health.assertOnline();
+    // A truncation in the meantime may have kept a young log from getting its own files.
+    files.makeNow();
+    this.#wanted = higherLimits(this.#wanted, limits);
+    await this.#commit.request();
+  }
+
+  async #write(): Promise<void> {
+    const { disk, directory, health } = this.#host;
+    const path = `${directory}/${COMPACTION_FILE}`;
+    const limits = this.#wanted;
+    const { compactedTo } = this.gaps;
+    const isCurrent = (): boolean => this.gaps.compactedTo === compactedTo;
+    try {
+      await replaceFileDurably(disk, path, encodeGaps(limits, compactedTo), isCurrent);
+    } catch (error) {
+      if (isDiskError(error, 'FULL')) throw noRoomFor(path, error);
+      throw health.fail('could not write compaction-checkpoint', error);
+    }
+    // The log was truncated in the meantime.
+    if (!isCurrent()) await this.#write();
+    this.gaps.raise(limits);
+  }
+}

@@ -1,0 +1,58 @@
+/**
+ * The batches whose headers compaction keeps for the producer state: the last five of each producer,
+ * and its last marker (`producer-state.ts`). The state is rebuilt from the batches, on followers too, and at any offset
+ * from the end of the compacted part on, because the log may be truncated to there.
+ */
+import type { Offset, ProducerId } from '@relevo/base/ids';
+import { NO_PRODUCER_ID } from '@relevo/base/ids';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { REMEMBERED_BATCHES, hasSequence } from '../producers/producer-state.ts';
+import type { ProducerState } from '../producers/producer-state.ts';
+
+type Batch = Pick<BatchHeader, 'producerId' | 'isControl' | 'lastOffset' | 'baseSequence'>;
+
+export class LastBatches {
+  readonly #producers: ProducerState;
+  readonly #end: Offset;
+  /** The last offsets of the last batches that were noted, by producer. */
+  readonly #noted: Map<ProducerId, Offset[]> = new Map();
+  /** The offset of the last marker that was noted, by producer. */
+  readonly #markers: Map<ProducerId, Offset> = new Map();
+
+  /** `end`: the end of the compacted part. */
+  constructor(producers: ProducerState, end: Offset) {
+    this.#producers = producers;
+    this.#end = end;
+  }
+
+  /** Call it for all batches from some offset up to the end, in order. */
+  note(batch: Batch): void {
+    const { producerId, isControl, lastOffset } = batch;
+    // Bounds the maps: the state has a limited number of producers.
+    if (producerId === NO_PRODUCER_ID || !this.#producers.knows(producerId)) return;
+    if (isControl) this.#markers.set(producerId, lastOffset);
+    if (!hasSequence(batch)) return;
+    const offsets = this.#noted.get(producerId);
+    if (offsets === undefined) this.#noted.set(producerId, [lastOffset]);
+    else if (offsets.push(lastOffset) > REMEMBERED_BATCHES) offsets.shift();
+  }
+
+  /** May return true for more batches, if a producer has few new ones. */
+  has(batch: Batch): boolean {
+    const { producerId, isControl, lastOffset } = batch;
+    const entry = producerId === NO_PRODUCER_ID ? undefined : this.#producers.entryOf(producerId);
+    // The producer has expired.
+    if (entry === undefined) return false;
+    const { batches, marker } = entry;
+    const markerOffset = marker?.offset ?? 0;
+    if (isControl) {
+      const last = markerOffset < this.#end ? markerOffset : this.#markers.get(producerId);
+      return lastOffset >= (last ?? 0);
+    }
+    if (!hasSequence(batch)) return false;
+    const isSilent = (batches.at(-1)?.lastOffset ?? markerOffset) < this.#end;
+    if (isSilent) return lastOffset >= (batches[0]?.lastOffset ?? Infinity);
+    const noted = this.#noted.get(producerId) ?? [];
+    return noted.length < REMEMBERED_BATCHES || lastOffset >= (noted[0] ?? 0);
+  }
+}

@@ -1,0 +1,180 @@
+/**
+ * Compaction of one log: of all records with the same key, the latest stays. A pass reads the new
+ * part of the log and notes the latest offset of each key (`offset-map.ts`). Then it rewrites all
+ * segments from the first one on, without the records that have a later one, a few small segments
+ * at a time:
+ *
+ *     1  write the records that stay to BASE.log.compacted.tmp, and sync it
+ *     2  delete the index files of the first segment; sync the directory
+ *     3  rename the new file to BASE.log: it replaces the first segment; sync the directory
+ *     4  delete the other segments one by one, the oldest first, each durably
+ *
+ * After a power cut between 3 and 4, the new file contains the records of segments that still exist.
+ * It has a batch that ends where each of them starts, so recovery cuts it off there, as it does with
+ * a truncation that was undone (`Segment.cutToNext`). So the log is complete at any time, and needs
+ * no other recovery. See README.md for what else must stay.
+ */
+import { defined } from '@relevo/base/assert';
+import type { Offset } from '@relevo/base/ids';
+import { findDirt } from './compaction-plan.ts';
+import type { Dirt } from './compaction-plan.ts';
+import type { CompactedFile } from '../segment/compacted-file.ts';
+import { CompactionPass } from './compaction-pass.ts';
+import type { CompactionHost, CompactionTools } from './compaction-pass.ts';
+import { LOG_SUFFIX } from '../files/file-names.ts';
+import { runInSlices } from '../files/steps.ts';
+import type { Segment } from '../segment/segment.ts';
+
+const NO_PACE = { breathe: (): undefined => undefined };
+
+export class LogCompaction {
+  readonly #host: CompactionHost;
+  /** Their records are in the segment before them, but their files still exist. */
+  #leftover: Segment[] = [];
+  /** When the first tombstone can go. Undefined: there was no pass since the log was opened. */
+  #horizonMs: number | undefined;
+  #firstLookMs: number | undefined;
+  #isReplacing = false;
+
+  constructor(host: CompactionHost) {
+    this.#host = host;
+  }
+
+  /** Compaction, here or on a leader that this log was copied from, may have removed markers below it. */
+  get markersRemovedBelow(): Offset {
+    return this.#host.gapsFile.gaps.markersRemovedBelow;
+  }
+
+  /** The same for expired tombstones. */
+  get tombstonesRemovedBelow(): Offset {
+    return this.#host.gapsFile.gaps.tombstonesRemovedBelow;
+  }
+
+  /** Segments that end above it must keep their batches: after a crash, they must look as they were synced. */
+  get changeableBelow(): Offset {
+    const { syncedSegment, recoveryPoint } = this.#host;
+    return Math.min(syncedSegment.offset ?? 0, recoveryPoint.durableOffset) as Offset;
+  }
+
+  /**
+   * What could be compacted. Compaction stops at the last stable offset.
+   * Throws a LogError if the log is not online.
+   */
+  dirt(highWatermark: Offset, nowMs: number): Dirt {
+    const { segments, gapsFile, config } = this.#host;
+    this.#host.range();
+    const stable = this.#host.producers.transactions.lastStableOffset(highWatermark);
+    const end = Math.min(stable, this.changeableBelow) as Offset;
+    const { compactedTo } = gapsFile.gaps;
+    this.#firstLookMs ??= nowMs;
+    // Passes of an earlier run may have left tombstones. By then their time is over.
+    const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
+    return this.#host.health.reading(() =>
+      findDirt(segments.all, { config: config(), compactedTo, end, horizonMs, nowMs }),
+    );
+  }
+
+  /**
+   * Starts a new segment if the records of the active one have waited for compaction long enough
+   * (`max.compaction.lag.ms`). Throws like an append.
+   */
+  rollIfOld(nowMs: number): void {
+    const { active } = this.#host.segments;
+    const { maxCompactionLagMs } = this.#host.config();
+    if (active.sizeBytes === 0) return;
+    const beginsMs = this.#host.health.reading(() => active.beginsMs(nowMs));
+    if (nowMs - beginsMs < maxCompactionLagMs) return;
+    this.#host.roll();
+    // Compaction waits until the new segment is synced, and no append may follow. If the sync
+    // fails, the log goes offline and reports it.
+    this.#host.sync().catch(() => undefined);
+  }
+
+  /** Begins a pass over `dirt`. One at a time. */
+  begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
+    return new CompactionPass(this.#host, dirt, tools, {
+      replace: (old, by) => this.replace(old, by),
+      done: (horizonMs) => {
+        this.#horizonMs = horizonMs;
+      },
+    });
+  }
+
+  /**
+   * Call it before everything from `end` on is removed: files that compaction has yet to delete must
+   * not undo that. Blocking, but only if compaction is just replacing segments, or if it has handled
+   * what is removed. Throws a DiskError.
+   */
+  beforeTruncatingTo(end: Offset): void {
+    const { deps, directory, durability, gapsFile } = this.#host;
+    gapsFile.beforeTruncatingTo(end);
+    if (this.#leftover.length === 0) return;
+    deps.disk.syncDirectoryNow(directory);
+    for (const segment of this.#leftover.splice(0)) {
+      segment.markDeleted();
+      deps.disk.syncDirectoryNow(directory);
+      durability.removed(segment);
+    }
+  }
+
+  /**
+   * Steps 2 to 4. Returns the new generation of the log; undefined, and nothing is replaced, if the
+   * log was closed, truncated or shortened in the meantime. A repair uses it too: if both try at
+   * once, the second one gets undefined.
+   */
+  async replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
+    if (this.#isReplacing) return undefined;
+    this.#isReplacing = true;
+    try {
+      return await this.#replace(old, by);
+    } finally {
+      this.#isReplacing = false;
+    }
+  }
+
+  async #replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
+    const { deps, durability, segments, starts } = this.#host;
+    const first = defined(old[0], 'a segment to replace');
+    const end = defined(old.at(-1), 'a segment to replace').nextOffset;
+    const generation = this.#host.generation();
+    const isCurrent = (): boolean =>
+      this.#host.health.state === 'online' &&
+      this.#host.generation() === generation &&
+      old.every((segment) => !segment.isRemoved);
+    await runInSlices(first.prepareIndexes(), NO_PACE);
+    if (!isCurrent()) return undefined;
+    first.dropIndexFiles();
+    starts.forget(first.baseOffset, end);
+    await this.#syncNames();
+    if (!isCurrent()) return undefined;
+
+    const compacted = segments.compacted(first.baseOffset);
+    // If it were open, its space would be freed when it is closed, which blocks.
+    first.close();
+    deps.disk.rename(by.path, first.path(LOG_SUFFIX));
+    compacted.adoptCompacted(by, end);
+    segments.replace(old, compacted);
+    this.#leftover = old.slice(1);
+    this.#host.replaced();
+    const replaced = this.#host.generation();
+    await this.#syncNames();
+
+    while (this.#leftover.length > 0 && this.#host.health.state === 'online') {
+      const next = defined(this.#leftover[0], 'a segment to delete');
+      next.markDeleted();
+      durability.removed(next);
+      this.#leftover.shift();
+      await this.#syncNames();
+    }
+    if (!compacted.isActive && !compacted.isRemoved && this.#host.health.state === 'online') {
+      compacted.writeIndexes();
+      segments.indexesWritten(compacted);
+    }
+    return replaced;
+  }
+
+  async #syncNames(): Promise<void> {
+    this.#host.durability.namesChanged();
+    await this.#host.sync();
+  }
+}

@@ -1,0 +1,191 @@
+/** Reads all batches of a sealed segment in order, with the checks of every other read (L5). */
+import { defined } from '@relevo/base/assert';
+import type { Offset } from '@relevo/base/ids';
+import type { Disk, DiskFile } from '@relevo/base/ports';
+import { BatchError } from '@relevo/record/batch-error';
+import { BATCH_OVERHEAD, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { recordsSection } from '@relevo/record/records';
+import type { OpenedBatch } from './compacted-batch.ts';
+import { LOG_SUFFIX } from '../files/file-names.ts';
+import { ReadFault } from '../segment/read-plan.ts';
+import type { Segment } from '../segment/segment.ts';
+import { flawOfBatch } from '../segment/stored-batch.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+const PIECE_BYTES = 2 ** 19;
+
+export interface StoredBatchView {
+  readonly bytes: Uint8Array;
+  readonly header: BatchHeader;
+}
+
+export interface SegmentBatchesOptions extends BatchCheck {
+  readonly disk: Disk;
+  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+  /** The batches that the caller will open. */
+  readonly isOpened: (header: BatchHeader) => boolean;
+}
+
+interface Opening {
+  /** The index in the piece. */
+  readonly at: number;
+  readonly batch: Promise<OpenedBatch>;
+  readonly hold: Hold;
+}
+
+export class SegmentBatches {
+  readonly #segment: Segment;
+  readonly #options: SegmentBatchesOptions;
+  readonly #file: DiskFile;
+  readonly #end: number;
+  #position = 0;
+  #expected: Offset;
+  #atLeast = BATCH_OVERHEAD;
+  /** Two buffers: one has the last piece, and the next is read into the other. */
+  #memory: [Uint8Array, Uint8Array] = [new Uint8Array(PIECE_BYTES), new Uint8Array(PIECE_BYTES)];
+  #reading: { readonly length: number; readonly bytes: Promise<Uint8Array> } | undefined;
+  #piece: readonly StoredBatchView[] = [];
+  #pieceBytes = 0;
+  #opened: Opening | undefined;
+  #ahead: Opening | undefined;
+
+  /** Opens the file by its name, so that readers of the log keep theirs. Throws a DiskError. */
+  constructor(segment: Segment, options: SegmentBatchesOptions) {
+    this.#segment = segment;
+    this.#options = options;
+    this.#file = options.disk.open(segment.path(LOG_SUFFIX), 'readOnly');
+    this.#end = segment.sizeBytes;
+    this.#expected = segment.baseOffset;
+  }
+
+  /** The size of the last piece. */
+  get pieceBytes(): number {
+    return this.#pieceBytes;
+  }
+
+  close(): void {
+    this.release();
+    this.#file.close();
+  }
+
+  /**
+   * The next batches, which are valid until the next call; none at the end. Rejects with a ReadFault
+   * if the segment is damaged, and with a DiskError.
+   */
+  async next(): Promise<readonly StoredBatchView[]> {
+    this.release();
+    const from = this.#position;
+    this.#piece = await this.#next();
+    this.#pieceBytes = this.#position - from;
+    return this.#piece;
+  }
+
+  /** Gives the memory of the opened batches back to the broker's budget. */
+  release(): void {
+    this.#opened?.hold.end();
+    this.#ahead?.hold.end();
+    this.#opened = this.#ahead = undefined;
+  }
+
+  /**
+   * The batch with this index in the last piece, decompressed, until the next call. The next one is
+   * decompressed in the meantime: only one, because a small batch may become large.
+   */
+  open(at: number): OpenedBatch | Promise<OpenedBatch> {
+    const batch = defined(this.#piece[at], 'a batch of the piece');
+    const ahead = this.#ahead?.at === at ? this.#ahead : undefined;
+    if (ahead !== undefined) this.#ahead = undefined;
+    this.release();
+    if (batch.header.compression === 'none') return { ...batch, decompressed: undefined };
+    this.#opened = ahead ?? this.#decompress(at, batch);
+    return this.#opened.batch.then((opened) => {
+      // Not earlier: the next batch could take the memory for which this one waits.
+      const next = this.#piece[at + 1];
+      if (next !== undefined && next.header.compression !== 'none') {
+        if (this.#options.isOpened(next.header)) this.#ahead = this.#decompress(at + 1, next);
+      }
+      return opened;
+    });
+  }
+
+  #decompress(at: number, { bytes, header }: StoredBatchView): Opening {
+    const hold = new Hold();
+    const section = recordsSection(bytes, 0, header);
+    const batch = this.#options.codecs
+      .decompress(header.compression, section, DECOMPRESSED_BYTES_MAX, { hold })
+      .then((decompressed) => ({ bytes, header, decompressed }));
+    // If nobody asks for it, its error does not matter.
+    batch.catch(() => undefined);
+    return { at, batch, hold };
+  }
+
+  async #next(): Promise<readonly StoredBatchView[]> {
+    if (this.#position >= this.#end) {
+      if (this.#expected !== this.#segment.nextOffset) this.#fault(`it ends at ${this.#expected}`);
+      return [];
+    }
+    const reading = this.#reading ?? this.#read();
+    this.#reading = undefined;
+    const { length } = reading;
+    const bytes = await reading.bytes;
+    if (bytes.length < length) this.#fault(`only ${bytes.length} of ${length} bytes could be read`);
+    const found = this.#split(bytes);
+    if (found.length > 0) {
+      this.#atLeast = BATCH_OVERHEAD;
+      if (this.#position < this.#end) this.#reading = this.#read();
+      return found;
+    }
+    this.#atLeast = length < BATCH_OVERHEAD ? Infinity : sizeInBytesAt(bytes);
+    if (this.#atLeast > this.#end - this.#position) this.#fault('unexpected end of the segment');
+    return this.#next();
+  }
+
+  /** Starts to read the next piece. */
+  #read(): { readonly length: number; readonly bytes: Promise<Uint8Array> } {
+    const length = Math.min(Math.max(PIECE_BYTES, this.#atLeast), this.#end - this.#position);
+    const [free, last] = this.#memory;
+    const next = free.length < length ? new Uint8Array(length) : free;
+    this.#memory = [last, next];
+    const bytes = this.#file.read(this.#position, length, next.subarray(0, length));
+    // If nobody asks for the piece, an error does not matter.
+    bytes.catch(() => undefined);
+    return { length, bytes };
+  }
+
+  #split(bytes: Uint8Array): StoredBatchView[] {
+    const found: StoredBatchView[] = [];
+    const from = this.#position;
+    for (let at = 0; bytes.length - at >= BATCH_OVERHEAD; at = this.#position - from) {
+      const header = this.#headerAt(bytes, at);
+      const { sizeInBytes, baseOffset, nextOffset } = header;
+      if (sizeInBytes > bytes.length - at) break;
+      const { gaps } = this.#segment;
+      if (!gaps.allow(this.#expected, baseOffset, nextOffset)) {
+        this.#fault(`found offset ${baseOffset}, expected ${this.#expected}`);
+      }
+      const flaw = flawOfBatch(bytes, at, sizeInBytes, this.#options);
+      if (flaw !== undefined) this.#fault(flaw);
+      found.push({ bytes: bytes.subarray(at, at + sizeInBytes), header });
+      this.#expected = nextOffset;
+      this.#position += sizeInBytes;
+    }
+    return found;
+  }
+
+  #headerAt(bytes: Uint8Array, at: number): BatchHeader {
+    try {
+      return readBatchHeader(bytes, at);
+    } catch (error) {
+      if (error instanceof BatchError) this.#fault(error.message);
+      throw error;
+    }
+  }
+
+  #fault(what: string): never {
+    const { baseOffset } = this.#segment;
+    throw new ReadFault(`segment ${baseOffset} at byte ${this.#position}: ${what}`, false);
+  }
+}

@@ -1,0 +1,93 @@
+/**
+ * The layout of a data directory, and the migration from an older one.
+ *
+ *     layout 1   the quorum's files are in `__cluster_metadata-0`, among the partition directories
+ *     layout 2   they are in `quorum`, which cannot be the name of a partition directory; partition
+ *                directories of topics with long names have short names (`partition-directory.ts`)
+ *
+ * A migration first writes the new version to `meta.properties`. Otherwise a program that only
+ * knows layout 1 could start an empty quorum log beside the moved one. Then it renames, and syncs
+ * the data directory before anything in it is opened. Every start looks for old names, whatever the
+ * version: if a migration crashes, the next start completes it.
+ */
+import { QUORUM_LOG_ID } from '@relevo/base/ids';
+import type { Disk, Logger } from '@relevo/base/ports';
+import { QUORUM_DIRECTORY, parsePartitionName } from '../files/file-names.ts';
+import { LogError } from '../files/log-error.ts';
+import { writeMetaProperties } from './meta-properties.ts';
+import type { FoundProperties } from './meta-properties.ts';
+import { isOrdinaryTopic, partitionDirectory } from '../files/partition-directory.ts';
+import { readTopicId, replaceMetadataNow } from '../files/partition-metadata.ts';
+
+/** The quorum's directory in layout 1. */
+const OLD_QUORUM_DIRECTORY = '__cluster_metadata-0';
+const QUORUM_FILE = /^quorum-state$|\.checkpoint$/;
+
+/** Maximum number of renames listed in the log message. */
+const NAMES_MAX = 5;
+
+interface Move {
+  readonly from: string;
+  readonly to: string;
+  /** Set for partition directories. */
+  readonly topic?: string;
+}
+
+/**
+ * Renames directories in `root` from old to new names, durably. `root` must be locked and belong to
+ * this broker. Throws a LogError (`foreign`) if both the old and the new name exist.
+ */
+export function migrateLayout(
+  disk: Disk,
+  root: string,
+  found: FoundProperties,
+  logger: Logger,
+): void {
+  const moves = movesOf(disk, root);
+  for (const move of moves) assertFree(disk, root, move);
+  if (found.isOldLayout) writeMetaProperties(disk, root, found);
+  if (moves.length === 0) return;
+  for (const { from, to, topic } of moves) {
+    const topicId = readTopicId(disk, `${root}/${from}`);
+    // The new directory name does not contain the topic name, so store it first.
+    if (topic !== undefined && topicId !== undefined) {
+      replaceMetadataNow(disk, `${root}/${from}`, { topicId, topic });
+    }
+    disk.rename(`${root}/${from}`, `${root}/${to}`);
+  }
+  disk.syncDirectoryNow(root);
+  logger.info('data directory migrated to the current layout', {
+    directory: root,
+    renamed: moves.length,
+    names: moves.slice(0, NAMES_MAX).map(({ from, to }) => `${from} to ${to}`),
+  });
+}
+
+function movesOf(disk: Disk, root: string): Move[] {
+  const moves: Move[] = [];
+  if (isOldQuorum(disk, `${root}/${OLD_QUORUM_DIRECTORY}`)) {
+    moves.push({ from: OLD_QUORUM_DIRECTORY, to: QUORUM_DIRECTORY });
+  }
+  for (const { name, directory } of disk.list(root)) {
+    const parsed = directory ? parsePartitionName(name) : undefined;
+    if (parsed === undefined || isOrdinaryTopic(parsed.topic)) continue;
+    const { topic, partition } = parsed;
+    moves.push({ from: name, to: partitionDirectory(topic, partition), topic });
+  }
+  return moves;
+}
+
+/** False if it is a partition directory of a topic that has this name. */
+const isOldQuorum = (disk: Disk, directory: string): boolean =>
+  disk.exists(directory) &&
+  (readTopicId(disk, directory) === QUORUM_LOG_ID ||
+    disk.list(directory).some(({ name }) => QUORUM_FILE.test(name)));
+
+function assertFree(disk: Disk, root: string, { from, to }: Move): void {
+  if (!disk.exists(`${root}/${to}`)) return;
+  throw new LogError(
+    'foreign',
+    `${root} contains both ${from} (old layout) and ${to} (new layout): an older version of relevo ran ` +
+      `here after a newer one. Nothing was changed. To continue with ${to}, move ${from} out of ${root}`,
+  );
+}

@@ -1,0 +1,288 @@
+/**
+ * Remembers which logs went offline and why, in the file `failed-logs`. It has the checkpoint
+ * format with a line `topic partition topic-id why` for each log:
+ *
+ *     failed     a write or sync failed: the log is not trusted
+ *     other      any other reason: opening the log shows what it is
+ *     accepted   an operator accepted the loss of what is damaged or missing: the log is trusted
+ *     cut        recovery truncated it: it may lack synced records, if the disk lost them
+ *
+ * After a failed sync the page cache may hold data that the disk does not have, but treats it as
+ * written. Reads then look correct and the next sync succeeds, so a restart proves nothing. A
+ * failed log is not opened until it is copied again from a peer or an operator accepts the loss
+ * (`accept-loss.ts`). If this file is damaged, any log may have failed. Then it is rewritten with
+ * all existing logs, as failed.
+ *
+ * A power cut and a disk that loses synced sectors look the same: the log ends with invalid data.
+ * Recovery truncates that, but first adds a `cut` line here, because afterwards nothing else shows
+ * it. The owner of the log decides what to do about it.
+ *
+ * A failing disk may also lose this file or refuse to write it. So the cluster metadata also
+ * records which replicas are offline. If a replica is offline there and has no line here, the line
+ * was lost, and the log counts as failed.
+ *
+ * If all syncs fail, a new list never gets past its temporary file, and the node may stop before it
+ * can tell the controller. That draft is in the page cache, like the data that it warns of. So its
+ * `failed` lines count too.
+ */
+import { uuid } from '@relevo/base/ids';
+import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import type { Disk, Logger } from '@relevo/base/ports';
+import { messageOf } from '@relevo/base/errors';
+import {
+  decodeCheckpoint,
+  encodeCheckpoint,
+  readHint,
+  replaceFileDurably,
+  replaceFileNow,
+} from '../files/checkpoint-file.ts';
+import { TEMPORARY_SUFFIX, parsePartitionName } from '../files/file-names.ts';
+import { GroupCommit } from '../files/group-commit.ts';
+import { LogError } from '../files/log-error.ts';
+import type { Step } from '../files/steps.ts';
+
+export const FAILED_LOGS_FILE = 'failed-logs';
+
+export interface FailedLog {
+  readonly topicId: Uuid;
+  readonly why: 'failed' | 'other' | 'accepted' | 'cut';
+}
+
+/** By partition name. Undefined if the file is damaged: then any log may have failed. */
+export function readFailedLogs(disk: Disk, root: string): Map<string, FailedLog> | undefined {
+  const logs = readList(disk, `${root}/${FAILED_LOGS_FILE}`);
+  return logs && new Map([...logs, ...draftedFailures(disk, root)]);
+}
+
+/** Replaces the list durably, blocking. Throws a DiskError. */
+export function writeFailedLogs(
+  disk: Disk,
+  root: string,
+  logs: ReadonlyMap<string, FailedLog>,
+): void {
+  replaceFileNow(disk, `${root}/${FAILED_LOGS_FILE}`, encodeFailedLogs(logs));
+  if (removeDraft(disk, root)) disk.syncDirectoryNow(root);
+}
+
+const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
+
+/** A torn draft is ignored: a power cut has also emptied the page cache. */
+function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
+  const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
+  return [...(draft ?? [])].filter(([, { why }]) => why === 'failed');
+}
+
+/** An outdated draft would distrust a log that was replaced. Returns whether there was one. */
+function removeDraft(disk: Disk, root: string): boolean {
+  const exists = disk.exists(draftPath(root));
+  if (exists) disk.remove(draftPath(root));
+  return exists;
+}
+
+function readList(disk: Disk, path: string): Map<string, FailedLog> | undefined {
+  const bytes = readHint(disk, path);
+  if (bytes === undefined) return disk.exists(path) ? undefined : new Map();
+  const lines = decodeCheckpoint(bytes);
+  if (lines === undefined) return undefined;
+  const found = new Map<string, FailedLog>();
+  for (const line of lines) {
+    const match = /^(\S+) (\d+) ([A-Za-z0-9_-]{22}) (failed|other|accepted|cut)$/.exec(line);
+    const [, topic, partition, id, stated] = match ?? [];
+    const why = WHYS.find((each) => each === stated);
+    if (topic === undefined || id === undefined || why === undefined) return undefined;
+    found.set(partitionName(topic, Number(partition)), { topicId: uuid(id), why });
+  }
+  return found;
+}
+
+const WHYS = ['failed', 'other', 'accepted', 'cut'] as const;
+
+function encodeFailedLogs(logs: ReadonlyMap<string, FailedLog>): Uint8Array {
+  const lines: string[] = [];
+  for (const [name, { topicId, why }] of logs) {
+    const parsed = parsePartitionName(name);
+    if (parsed !== undefined) lines.push(`${parsed.topic} ${parsed.partition} ${topicId} ${why}`);
+  }
+  return encodeCheckpoint(lines.sort());
+}
+
+export class FailedLogs {
+  readonly #disk: Disk;
+  readonly #root: string;
+  readonly #logger: Logger;
+  readonly #logs: Map<string, FailedLog>;
+  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  #changes = 0;
+  #durableChanges = 0;
+
+  /** `present`: the logs that exist at start-up. */
+  constructor(
+    disk: Disk,
+    root: string,
+    logger: Logger,
+    present: Iterable<{ readonly name: string; readonly topicId: Uuid | undefined }>,
+  ) {
+    this.#disk = disk;
+    this.#root = root;
+    this.#logger = logger;
+    const found = readFailedLogs(disk, root);
+    this.#logs = found ?? new Map();
+    if (found === undefined) this.#distrustAll(present);
+    if (found === undefined || draftedFailures(disk, root).length > 0) this.#rewrite();
+  }
+
+  #distrustAll(
+    present: Iterable<{ readonly name: string; readonly topicId: Uuid | undefined }>,
+  ): void {
+    for (const { name, topicId } of present) {
+      if (topicId !== undefined) this.#logs.set(name, { topicId, why: 'failed' });
+    }
+    this.#logger.error('the list of failed logs is damaged: no log is trusted', {
+      path: `${this.#root}/${FAILED_LOGS_FILE}`,
+      logs: this.#logs.size,
+      do:
+        'the list is rewritten and now contains all logs. A log with another in-sync replica is copied ' +
+        'again from there. For each log without one: stop the broker and run relevo log accept-loss ' +
+        `${this.#root} PARTITION`,
+    });
+  }
+
+  #rewrite(): void {
+    this.#changes++;
+    try {
+      this.writeNow();
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#logger.error('could not rewrite the list of failed logs; will retry', {
+        why: error.message,
+      });
+    }
+  }
+
+  has(name: string, topicId: Uuid): boolean {
+    const log = this.#logs.get(name);
+    return log?.topicId === topicId && log.why === 'failed';
+  }
+
+  /** Whether the log has a line, whatever the reason. */
+  isNoted(name: string, topicId: Uuid): boolean {
+    return this.has(name, topicId) || this.#logs.get(name)?.topicId === topicId;
+  }
+
+  /** There are changes that are not durable yet. */
+  get isChanged(): boolean {
+    return this.#changes !== this.#durableChanges;
+  }
+
+  /**
+   * Takes effect immediately. The file is written in the background; if that fails, call `write` to
+   * retry.
+   */
+  note(name: string, topicId: Uuid, why: 'failed' | 'other' | 'cut'): void {
+    const known = this.#logs.get(name);
+    if (known?.topicId === topicId) {
+      if (known.why === why || why === 'other' || known.why === 'failed') return;
+    }
+    this.#logs.set(name, { topicId, why });
+    this.#writeLater(name);
+  }
+
+  #writeLater(name: string): void {
+    this.#changes++;
+    this.#commit.request().catch((error: unknown) => {
+      const facts = { log: name, why: messageOf(error) };
+      this.#logger.error('could not write the list of failed logs; will retry', facts);
+    });
+  }
+
+  /**
+   * Removes the line, because the log was replaced or deleted. Takes effect immediately; durable
+   * when this resolves.
+   */
+  remove(name: string): Promise<void> {
+    if (!this.#logs.delete(name)) return Promise.resolve();
+    this.#changes++;
+    return this.#commit.request();
+  }
+
+  /**
+   * The log is healthy, and the cluster metadata agree. Removes the line, unless it is `failed` or
+   * `cut`.
+   */
+  settled(name: string): void {
+    const why = this.#logs.get(name)?.why;
+    if (why === undefined || why === 'failed' || why === 'cut') return;
+    this.removeLater(name);
+  }
+
+  /** See `accepted` at the top of this file. */
+  isAccepted(name: string, topicId: Uuid): boolean {
+    const log = this.#logs.get(name);
+    return log?.topicId === topicId && log.why === 'accepted';
+  }
+
+  /** See `cut` at the top of this file. */
+  isCut(name: string, topicId: Uuid): boolean {
+    const log = this.#logs.get(name);
+    return log?.topicId === topicId && log.why === 'cut';
+  }
+
+  /** The truncation can do no harm any more. The log keeps a line until `settled`. */
+  mended(name: string): void {
+    const log = this.#logs.get(name);
+    if (log?.why !== 'cut') return;
+    this.#logs.set(name, { ...log, why: 'other' });
+    this.#writeLater(name);
+  }
+
+  /** Like `remove`, but does not wait. If the write fails, the next one includes the change. */
+  removeLater(name: string): void {
+    this.remove(name).catch((error: unknown) => {
+      const facts = { log: name, why: messageOf(error) };
+      this.#logger.warn('could not remove a log from the list of failed logs; will retry', facts);
+    });
+  }
+
+  /** Durable when this resolves. Rejects with a DiskError. */
+  write(): Promise<void> {
+    return this.isChanged ? this.#commit.request() : this.#commit.idle();
+  }
+
+  /** Like `write`, but blocking. */
+  writeNow(): void {
+    if (!this.isChanged) return;
+    writeFailedLogs(this.#disk, this.#root, this.#logs);
+    this.#durableChanges = this.#changes;
+  }
+
+  /** A step for opening a log: the log is changed only after this is durable. */
+  writeStep(): Step {
+    return { isShort: false, now: () => this.writeNow(), later: () => this.write() };
+  }
+
+  async #write(): Promise<void> {
+    const changes = this.#changes;
+    if (changes === this.#durableChanges) return;
+    const path = `${this.#root}/${FAILED_LOGS_FILE}`;
+    if (this.#logs.size === 0) {
+      removeDraft(this.#disk, this.#root);
+      this.#disk.remove(path);
+      await this.#disk.syncDirectory(this.#root);
+    } else {
+      const isCurrent = (): boolean => this.#durableChanges < changes;
+      await replaceFileDurably(this.#disk, path, encodeFailedLogs(this.#logs), isCurrent);
+    }
+    this.#durableChanges = Math.max(this.#durableChanges, changes);
+  }
+}
+
+export const notTrusted = (root: string, name: string): LogError =>
+  new LogError(
+    'corrupt',
+    `the log of ${name} in ${root} is not trusted: a write or sync failed, so data that can be read may ` +
+      'not be on the disk. If there is another in-sync replica, the log is copied again from there. If ' +
+      'not, the partition stays offline until you accept that records may be lost: stop the broker and ' +
+      `run relevo log accept-loss ${root} ${name}`,
+  );

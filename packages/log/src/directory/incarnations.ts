@@ -1,0 +1,63 @@
+/**
+ * The starts of a data directory, in its file `incarnations`: one per line, the newest last. A
+ * start is recorded before the broker acknowledges anything. So an old copy of the directory can be
+ * recognised: it lacks the later starts (`@relevo/base/incarnation`).
+ *
+ * A broker that forgets its starts looks like an old copy, and the others reject it. So the file has
+ * a CRC, and there is a second one: the one with more starts counts.
+ */
+import type { Uuid } from '@relevo/base/ids';
+import { makeIncarnation, numberOfStart, parseIncarnation } from '@relevo/base/incarnation';
+import type { Incarnation } from '@relevo/base/incarnation';
+import { DiskError } from '@relevo/base/ports';
+import type { Disk } from '@relevo/base/ports';
+import { utf8Decode } from '@relevo/base/bytes';
+import {
+  decodeCheckpoint,
+  encodeCheckpoint,
+  readHint,
+  replaceFileNow,
+} from '../files/checkpoint-file.ts';
+
+const FILES = ['incarnations', 'incarnations.copy'] as const;
+/** How many starts the files keep. */
+const NAMED_MAX = 200;
+
+/** Records a new start durably and returns the latest starts, this one last. */
+export function beginIncarnation(disk: Disk, root: string, id: Uuid): readonly Incarnation[] {
+  const [first = [], second = []] = FILES.map((name) => readIncarnations(disk, `${root}/${name}`));
+  const before = lastNumber(second) > lastNumber(first) ? second : first;
+  const named = [...before, makeIncarnation(lastNumber(before) + 1, id)].slice(-NAMED_MAX);
+  const errors: DiskError[] = [];
+  for (const name of FILES) {
+    try {
+      replaceFileNow(disk, `${root}/${name}`, encodeCheckpoint(named));
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      errors.push(error);
+    }
+  }
+  if (errors.length === FILES.length && errors[0] !== undefined) throw errors[0];
+  return named;
+}
+
+const lastNumber = (starts: readonly Incarnation[]): number =>
+  numberOfStart(starts.at(-1) ?? '') ?? 0;
+
+/** Empty if the file is missing or damaged. */
+function readIncarnations(disk: Disk, path: string): Incarnation[] {
+  const bytes = readHint(disk, path);
+  if (bytes === undefined) return [];
+  // Older versions wrote the starts alone.
+  const lines =
+    decodeCheckpoint(bytes) ??
+    utf8Decode(bytes)
+      .split('\n')
+      .filter((line) => line !== '');
+  try {
+    return lines.map(parseIncarnation);
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    return [];
+  }
+}

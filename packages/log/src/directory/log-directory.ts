@@ -1,0 +1,720 @@
+/**
+ * A broker's data directory: one directory per partition replica, and files for all of them.
+ *
+ *     .lock                             only one process may use the directory
+ *     meta.properties                   which cluster and broker it belongs to
+ *     incarnations                      its latest starts; identifies old copies of the directory
+ *     .kafka_cleanshutdown              all logs were closed properly; deleted before any is opened
+ *     recovery-point-offset-checkpoint  what needs no check after a crash
+ *     replication-offset-checkpoint     high watermarks
+ *     log-start-offset-checkpoint       log start offsets
+ *     durable-logs                      logs that have records: if one is missing, it was lost
+ *     failed-logs                       logs with a failed write: they are not trusted
+ *     young-logs.N                      first records of logs that have no directory yet
+ *     quorum                            the controller's files; not used here
+ *
+ * The owner calls `checkpoint` regularly. The more often, the less must be read after a crash, and
+ * the better damage can be told from a torn tail.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
+import { partitionName } from '@relevo/base/ids';
+import type { Offset, Uuid } from '@relevo/base/ids';
+import type { Incarnation } from '@relevo/base/incarnation';
+import { DiskError } from '@relevo/base/ports';
+import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { utf8Encode } from '@relevo/base/bytes';
+import { replaceFileDurably } from '../files/checkpoint-file.ts';
+import { DirectoryNames } from '../files/directory-names.ts';
+import { DirectoryOffsets } from './directory-offsets.ts';
+import {
+  makeDurably,
+  sweep,
+  takeCleanMark,
+  takeOwnership,
+  listPartitions,
+} from './directory-start.ts';
+import type { DirectoryOwner } from './directory-start.ts';
+import { DurableLogs, lostLogs } from './durable-logs.ts';
+import type { LostLog } from './durable-logs.ts';
+import { CLEAN_SHUTDOWN_FILE, parsePartitionName } from '../files/file-names.ts';
+import { FailedLogs, notTrusted } from './failed-logs.ts';
+import { FreeSpace } from '../files/free-space.ts';
+import { GroupCommit } from '../files/group-commit.ts';
+import { Leftovers } from './leftovers.ts';
+import type { LogConfig } from '../files/log-config.ts';
+import type { LogCheckpoint, YoungHome } from '../segment/log-types.ts';
+import { LogError } from '../files/log-error.ts';
+import { YoungLogs } from '../journal/young-logs.ts';
+import { beginIncarnation } from './incarnations.ts';
+import type { PartitionOffsets } from './offset-checkpoint.ts';
+import {
+  deletedDirectory,
+  metadataIn,
+  setAsideDirectory,
+  statedTopic,
+} from '../files/partition-directory.ts';
+import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
+import { PartitionLog } from '../partition/partition-log.ts';
+import { WriteCount } from '../files/recent-writes.ts';
+import { SegmentCache } from '../segment/segment-cache.ts';
+import { Settling } from './settling.ts';
+import { Slots } from '../files/slots.ts';
+import { runInSlices, runNow } from '../files/steps.ts';
+import type { Pace, Step, Steps } from '../files/steps.ts';
+import type { Decompressor } from '../segment/time-lookup.ts';
+
+const LOGS_AT_A_TIME = 32;
+/**
+ * How many new logs are created or first synced at once. The rest of the disk threads stay free for
+ * others.
+ */
+const YOUNG_LOGS_AT_A_TIME = 6;
+
+/**
+ * How many unopened young logs from before the restart each call of `leftovers` gives a directory.
+ */
+const LEFTOVERS_MADE_MAX = 20;
+/** After this many calls of `settleSome`, every log that is still needed should be open. */
+const LEFT_AFTER_CALLS = 300;
+
+const ZERO = 0 as Offset;
+
+export interface LogDirectoryOptions extends DirectoryOwner {
+  /** Disk space to keep free. Default: 64 MiB. */
+  readonly reserveBytes?: number;
+  /** How many old segments of all logs are kept open. Default: 256. */
+  readonly openSegmentsMax?: number;
+  /**
+   * Maximum size of the journal of young logs. Default: 32 MiB. 0: every log gets its own files
+   * immediately.
+   */
+  readonly youngBytesMax?: number | undefined;
+}
+
+export interface LogDirectoryDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly codecs?: Decompressor;
+}
+
+export interface OpenLogOptions {
+  readonly topic: string;
+  readonly partition: number;
+  readonly topicId: Uuid;
+  readonly config: LogConfig;
+  readonly nowMs: number;
+  readonly onOffline?: (reason: LogError) => void;
+  /** See `PartitionLogDeps`. */
+  readonly goesOnDamaged?: (damage: LogError) => boolean;
+}
+
+export class LogDirectory {
+  readonly root: string;
+  readonly clusterId: string;
+  readonly directoryId: Uuid;
+  /** The last starts of this directory, oldest first; this one is the last. */
+  readonly incarnations: readonly Incarnation[];
+  /** The last shutdown was clean: logs are opened without recovery. */
+  readonly wasCleanShutdown: boolean;
+  /** The partitions found at start-up, opened or not. */
+  readonly partitions: readonly PartitionDirectory[];
+  /** Logs that had records but no directory at start-up; see `openLog`. */
+  readonly lost: readonly LostLog[];
+  /** The owner must call its `check` regularly. */
+  readonly space: FreeSpace;
+  readonly names: DirectoryNames;
+  readonly #deps: LogDirectoryDeps;
+  readonly #durableLogs: DurableLogs;
+  /** Running deletions. `close` waits for them. */
+  readonly #deleting: Set<Promise<void>> = new Set();
+  readonly #failedLogs: FailedLogs;
+  readonly #lock: { release(): void };
+  readonly #cache: SegmentCache;
+  readonly #writes: WriteCount = new WriteCount();
+  readonly #young: Slots = new Slots(YOUNG_LOGS_AT_A_TIME);
+  readonly #youngLogs: YoungLogs;
+  readonly #settling: Settling = new Settling((name) => this.#logs.get(name));
+  readonly #leftovers: Leftovers;
+  readonly #namesSync: GroupCommit;
+  readonly #logs: Map<string, PartitionLog> = new Map();
+  readonly #offsets: DirectoryOffsets;
+  readonly #opening: Map<string, Promise<PartitionLog>> = new Map();
+  readonly #found: Map<string, PartitionDirectory>;
+  #closing = false;
+  #checkpointing: Promise<void> = Promise.resolve();
+  /** Logs that were not opened or closed properly: the next start must recover them. */
+  readonly #outOfOrder: Set<string> = new Set();
+
+  /**
+   * Throws a LogError: `locked`, `foreign` if the directory belongs to another cluster or broker,
+   * `offline` if the disk fails.
+   */
+  static open(options: LogDirectoryOptions, deps: LogDirectoryDeps): LogDirectory {
+    let lock: { release(): void } | undefined;
+    try {
+      makeDurably(options.root, deps.disk);
+      lock = deps.disk.lock(options.root);
+      return new LogDirectory(options, deps, lock);
+    } catch (error) {
+      lock?.release();
+      if (!(error instanceof DiskError)) throw error;
+      const kind = error.code === 'LOCKED' ? 'locked' : 'offline';
+      const message = `cannot use the data directory ${options.root}: ${error.message}`;
+      throw new LogError(kind, message, { cause: error });
+    }
+  }
+
+  private constructor(
+    options: LogDirectoryOptions,
+    deps: LogDirectoryDeps,
+    lock: { release(): void },
+  ) {
+    const { root } = options;
+    const { disk } = deps;
+    this.root = root;
+    this.#deps = deps;
+    this.#lock = lock;
+    this.#cache = new SegmentCache(options.openSegmentsMax);
+    this.#namesSync = new GroupCommit(() => disk.syncDirectory(root));
+    this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger);
+    const { clusterId, directoryId } = takeOwnership(options, disk, deps.logger);
+    this.clusterId = clusterId;
+    this.directoryId = directoryId;
+    this.incarnations = beginIncarnation(disk, root, options.newDirectoryId());
+    this.wasCleanShutdown = takeCleanMark(root, disk);
+    sweep(root, disk, deps.logger);
+    this.names = new DirectoryNames(disk, root);
+    this.#youngLogs = new YoungLogs(root, { ...deps, names: this.names }, options.youngBytesMax);
+    this.partitions = [
+      ...listPartitions(root, disk),
+      ...youngPartitions(this.#youngLogs, this.names),
+    ];
+    this.#durableLogs = new DurableLogs(disk, root);
+    this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
+    for (const { name, topicId, mayLack } of this.#youngLogs.found.values()) {
+      if (mayLack) this.#failedLogs.note(name, topicId, 'cut');
+    }
+    this.lost = lostLogs(disk, root, this.#youngLogs.found);
+    // Include lost logs: an operator may restore them.
+    const found = [...this.partitions, ...this.lost];
+    this.#found = new Map(this.partitions.map((each) => [each.name, each]));
+    const names = new Set(found.map(({ name }) => name));
+    this.#offsets = new DirectoryOffsets(disk, root, names, deps.logger);
+    this.#leftovers = new Leftovers({
+      ...{ disk, root, durableLogs: this.#durableLogs, offsets: this.#offsets },
+      isOpen: (name) => this.#logs.has(name),
+      onRemoved: (name) => this.#outOfOrder.delete(name),
+      onGone: (name, directory) => this.#release(name, directory),
+    });
+  }
+
+  /**
+   * Opens the log of a partition, or creates it; see `PartitionLog.open` for errors. If a log with
+   * this topic id had records and its directory is missing or empty, it is not created again: this
+   * throws `corrupt` until the directory is restored or `forget` is called.
+   */
+  openLog(options: OpenLogOptions): PartitionLog {
+    const name = this.#nameOf(options);
+    try {
+      return runNow(this.#openSteps(name, options));
+    } catch (error) {
+      throw openError(name, error);
+    }
+  }
+
+  /**
+   * Like `openLog`, but does not block the event loop: reads and syncs are asynchronous, and `pace`
+   * decides about pauses. If the data directory is closed meanwhile, it rejects with a LogError,
+   * `closed`.
+   */
+  async openLogInSlices(options: OpenLogOptions, pace: Pace): Promise<PartitionLog> {
+    const name = this.#nameOf(options);
+    const breathe = (): Promise<void> | undefined => {
+      if (this.#closing) throw new LogError('closed', `${this.root} is closed`);
+      return pace.breathe();
+    };
+    const opening = runInSlices(this.#openSteps(name, options), { breathe });
+    this.#opening.set(name, opening);
+    try {
+      return await opening;
+    } catch (error) {
+      throw openError(name, error);
+    } finally {
+      this.#opening.delete(name);
+    }
+  }
+
+  #nameOf({ topic, partition }: OpenLogOptions): string {
+    const name = partitionName(topic, partition);
+    const isOpen = this.#logs.has(name) || this.#opening.has(name);
+    if (isOpen) throw new RangeError(`the log of ${name} is open already`);
+    return name;
+  }
+
+  /** The partition as found at start-up, if it was there. */
+  found(name: string): PartitionDirectory | undefined {
+    return this.#found.get(name);
+  }
+
+  *#openSteps(name: string, options: OpenLogOptions): Steps<PartitionLog> {
+    const { topic, partition, onOffline, goesOnDamaged, ...rest } = options;
+    if (parsePartitionName(name) === undefined) {
+      const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
+      throw new LogError('foreign', message);
+    }
+    const directoryName = this.names.claim({ topic, partition });
+    const directory = `${this.root}/${directoryName}`;
+    const { topicId } = options;
+    const heldRecords = this.#durableLogs.has(name, topicId);
+    const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
+    const isYoung = this.#youngLogs.has(name, topicId);
+    const acceptsLoss = this.#failedLogs.isAccepted(name, topicId);
+    const isThere = this.#youngLogs.found.has(name) || this.#deps.disk.exists(directory);
+    if (!isTrusted && isThere) throw notTrusted(this.root, name);
+    if (!heldRecords && !isThere) {
+      this.#offsets.forget(name);
+      this.#failedLogs.removeLater(name);
+    }
+    this.#outOfOrder.add(name);
+    yield* this.#makeYoung(name);
+    const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
+    const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
+    const beforeCut = (): Step => {
+      this.#failedLogs.note(name, topicId, 'cut');
+      return this.#failedLogs.writeStep();
+    };
+    const beginsAt = (start: Offset): Promise<void> => {
+      this.#offsets.logStarts.set(name, start);
+      return this.#offsets.logStarts.write();
+    };
+    const log = yield* PartitionLog.openSteps(
+      {
+        ...rest,
+        directory,
+        topic: statedTopic(directoryName, topic),
+        makeLater: true,
+        // A log from the journal has no indexes.
+        cleanShutdown: this.wasCleanShutdown && !isYoung && !acceptsLoss,
+        acceptsLoss,
+        heldRecords,
+        recoveryPoint: this.#offsets.recoveryPoints.get(name),
+        highWatermark: this.#offsets.highWatermarks.proof(name),
+        logStartOffset: this.#offsets.logStarts.get(name),
+        startProof: this.#offsets.logStarts.proof(name),
+      },
+      {
+        ...this.#deps,
+        cache: this.#cache,
+        writes: this.#writes,
+        space: this.space,
+        young: this.#young,
+        youngLogs: this.#youngHome(options, name),
+        syncParent: () => this.#namesSync.request(),
+        holdsRecords,
+        beginsAt,
+        // The line `accepted` must stay until the log has been opened.
+        ...(!acceptsLoss && { beforeCut }),
+        writeFailed,
+        ...(onOffline === undefined ? {} : { onOffline }),
+        ...(goesOnDamaged === undefined ? {} : { goesOnDamaged }),
+      },
+    );
+    this.#outOfOrder.delete(name);
+    this.#logs.set(name, log);
+    if (log.logEndOffset > log.logStartOffset) {
+      // Only needed after an upgrade from an older version. If it fails, the next append retries
+      // it.
+      holdsRecords().catch((error: unknown) => {
+        const facts = { log: name, why: messageOf(error) };
+        this.#deps.logger.warn(
+          'could not add a log to the file durable-logs; the next append retries',
+          facts,
+        );
+      });
+    }
+    return log;
+  }
+
+  /**
+   * If the journal may have lost entries, record that durably before the log leaves the journal.
+   */
+  *#makeYoung(name: string): Steps<void> {
+    const mayLack = this.#youngLogs.found.get(name)?.mayLack === true;
+    if (mayLack && this.#failedLogs.isChanged) yield this.#failedLogs.writeStep();
+    yield* this.#youngLogs.makeDirectory(name);
+  }
+
+  #youngHome({ topic, partition, topicId }: OpenLogOptions, name: string): YoungHome {
+    const young = this.#youngLogs;
+    const key = { name, topic, partition, topicId };
+    return {
+      takes: (bytes) => young.takes(bytes),
+      hasRoomFor: (file, bytes) => young.hasRoomFor(file, bytes),
+      begin: (path) => {
+        this.#settling.add(name);
+        return young.begin(key, path);
+      },
+      settled: (file) => young.settled(file),
+      gone: (file) => young.gone(file),
+    };
+  }
+
+  /**
+   * Drops everything that is known about a log that is not open. If its directory is missing, the
+   * next `openLog` may create an empty log. For logs that other replicas have, or that are not
+   * needed any more. Takes effect immediately; durable when this resolves.
+   */
+  async forget(name: string): Promise<void> {
+    if (this.#logs.has(name)) throw new RangeError(`the log of ${name} is open`);
+    this.#outOfOrder.delete(name);
+    const removed = Promise.all([
+      this.#durableLogs.remove(name),
+      this.#failedLogs.remove(name),
+      this.#youngLogs.drop(name),
+    ]);
+    try {
+      if (!this.#deps.disk.exists(this.pathOf(name))) this.#offsets.forget(name);
+    } finally {
+      await removed;
+    }
+  }
+
+  /** The directory of a partition. It need not exist. */
+  pathOf(name: string): string {
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined) throw new RangeError(`"${name}" is not a partition name`);
+    return `${this.root}/${this.names.of(parsed)}`;
+  }
+
+  /** False if what is stored under this partition name has another topic id. */
+  #isOf(name: string, topicId: Uuid): boolean {
+    const found =
+      this.#logs.get(name)?.topicId ??
+      this.#youngLogs.found.get(name)?.topicId ??
+      metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
+    return found === undefined || found === topicId;
+  }
+
+  /** Frees the name of a directory that is durably gone, unless a new log uses it. */
+  #release(name: string, directory: string): void {
+    const isUsed = this.#logs.has(name) || this.#opening.has(name);
+    if (!isUsed && !this.#deps.disk.exists(`${this.root}/${directory}`)) {
+      this.names.release(directory);
+    }
+  }
+
+  /**
+   * Records that the replica is offline for any reason, so that `isNoted` is true after a restart.
+   * A failed write is already recorded.
+   */
+  noteOffline(name: string, topicId: Uuid): void {
+    this.#failedLogs.note(name, topicId, 'other');
+  }
+
+  /** Resolves when the notes so far are durable; see `mustWrite`. Rejects with a DiskError. */
+  writeNotes(): Promise<void> {
+    return this.#failedLogs.write();
+  }
+
+  /**
+   * `failed-logs` has a line for the log: it went offline, now or earlier, or an operator accepted
+   * its loss.
+   */
+  isNoted(name: string, topicId: Uuid): boolean {
+    return this.#failedLogs.isNoted(name, topicId);
+  }
+
+  /**
+   * The cluster metadata say that the log is offline, but this directory has lost that information.
+   * So the log is not trusted any more.
+   */
+  distrust(name: string, topicId: Uuid): void {
+    const isThere = this.#youngLogs.has(name, topicId) || this.#deps.disk.exists(this.pathOf(name));
+    if (isThere) this.#failedLogs.note(name, topicId, 'failed');
+  }
+
+  /**
+   * The replica is healthy, and the cluster metadata agree. Removes the line from `noteOffline`.
+   */
+  settled(name: string): void {
+    this.#failedLogs.settled(name);
+  }
+
+  /**
+   * Recovery has truncated the log, now or before a restart, so it may lack synced records. True
+   * until `mended` is called.
+   */
+  isCut(name: string, topicId: Uuid): boolean {
+    return this.#failedLogs.isCut(name, topicId);
+  }
+
+  /**
+   * The log has caught up with the other replicas, or no other replica has more. `isCut` becomes
+   * false.
+   */
+  mended(name: string): void {
+    this.#failedLogs.mended(name);
+  }
+
+  /** Whether this log has had durable records. */
+  heldRecords(name: string, topicId: Uuid): boolean {
+    return this.#durableLogs.has(name, topicId);
+  }
+
+  /** Undefined if it is not open. */
+  log(name: string): PartitionLog | undefined {
+    return this.#logs.get(name);
+  }
+
+  /** The high watermark from the last checkpoint, but never above the end of an open log. */
+  highWatermark(name: string): Offset {
+    const stored = this.#offsets.highWatermarks.get(name) ?? ZERO;
+    const end = this.#logs.get(name)?.logEndOffset ?? stored;
+    return Math.min(stored, end) as Offset;
+  }
+
+  /** The log durably starts there or later. */
+  savedStart(name: string): Offset {
+    return this.#offsets.logStarts.proof(name) ?? ZERO;
+  }
+
+  /** Durably records where the log starts now. Otherwise the next checkpoint does, and a crash may bring records back. */
+  saveStart(name: string): Promise<void> {
+    const log = this.#logs.get(name);
+    if (log !== undefined) this.#offsets.logStarts.set(name, log.logStartOffset);
+    return this.#offsets.logStarts.write();
+  }
+
+  /** Writes damaged checkpoints again, and returns their paths. Rejects with a DiskError. */
+  repairCheckpoints(): Promise<string[]> {
+    return this.#offsets.repair();
+  }
+
+  /**
+   * Deletes an open log, or a directory from `partitions` that is not needed any more. Does nothing
+   * if it belongs to another topic id.
+   */
+  async delete(name: string, topicId: Uuid): Promise<void> {
+    const deleting = this.#deleteIfOf(name, topicId);
+    this.#deleting.add(deleting);
+    try {
+      await deleting;
+    } finally {
+      this.#deleting.delete(deleting);
+    }
+  }
+
+  async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
+    if (this.#opening.has(name)) await this.#opening.get(name)?.catch(() => undefined);
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined || !this.#isOf(name, topicId)) return;
+    const directory = this.names.of(parsed);
+    await this.#delete(name, topicId);
+    this.#release(name, directory);
+  }
+
+  async #delete(name: string, topicId: Uuid): Promise<void> {
+    const log = this.#logs.get(name);
+    this.#outOfOrder.delete(name);
+    if (log !== undefined) {
+      this.#logs.delete(name);
+      // Remove it from `durable-logs` only when no sync is running that could add it again. While
+      // it is listed, the name of the directory must show that the log was deleted, not lost.
+      try {
+        await log.delete(async () => {
+          await this.#forgetYoung(name, topicId);
+          await this.#durableLogs.remove(name);
+        });
+      } finally {
+        await this.#durableLogs.remove(name);
+        await this.#failedLogs.remove(name);
+      }
+      return;
+    }
+    const { disk } = this.#deps;
+    const directory = this.pathOf(name);
+    if (disk.exists(directory)) {
+      const deleted = deletedDirectory(directory, topicId);
+      disk.removeTree(deleted);
+      disk.rename(directory, deleted);
+      await disk.syncDirectory(this.root);
+      await this.#forgetYoung(name, topicId);
+      await this.#durableLogs.remove(name);
+      disk.removeTree(deleted);
+    }
+    await this.#youngLogs.drop(name);
+    await this.#durableLogs.remove(name);
+    await this.#failedLogs.remove(name);
+  }
+
+  async #forgetYoung(name: string, topicId: Uuid): Promise<void> {
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined) return;
+    await this.#youngLogs.forget({ ...parsed, topicId });
+  }
+
+  /**
+   * Creates files for some of the young logs, without blocking the event loop. Call it every
+   * second. About a hundred logs get files soon, thousands only gradually, because that costs more
+   * than writing their records.
+   */
+  settleSome(): void {
+    const isDone = this.#settling.step();
+    if (isDone && this.#settling.steps > LEFT_AFTER_CALLS) this.#makeLeftovers(1);
+  }
+
+  /** There are unwritten changes that are not offsets. */
+  get mustWrite(): boolean {
+    return this.#failedLogs.isChanged;
+  }
+
+  /** Partition directories whose logs are not open, and directories that were set aside. */
+  leftovers(): Leftover[] {
+    this.#makeLeftovers(LEFTOVERS_MADE_MAX);
+    return this.#leftovers.list();
+  }
+
+  /** Gives young logs that nobody has opened a normal directory. */
+  #makeLeftovers(max: number): void {
+    let made = 0;
+    for (const log of this.#youngLogs.found.values()) {
+      const { name, isDamaged } = log;
+      if (isDamaged || this.#opening.has(name) || this.names.isProvisional(log)) continue;
+      if (made++ === max) return;
+      runNow(this.#makeYoung(name));
+    }
+  }
+
+  /**
+   * Renames the directory of a closed log durably, and returns both paths. Undefined if there is
+   * none, or if it belongs to another topic id.
+   */
+  setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
+    const { disk } = this.#deps;
+    // If `durable-logs` has the log with this topic id, another id in its directory is damage.
+    if (!this.heldRecords(name, topicId) && !this.#isOf(name, topicId)) return undefined;
+    if (this.#youngLogs.found.get(name)?.isDamaged === false) runNow(this.#makeYoung(name));
+    const from = this.pathOf(name);
+    if (!disk.exists(from)) return undefined;
+    const to = setAsideDirectory(from, topicId, nowMs);
+    disk.rename(from, to);
+    disk.syncDirectoryNow(this.root);
+    return { from, to };
+  }
+
+  /**
+   * Removes a directory returned by `leftovers`. False if it is gone or in use now. Durable when it
+   * resolves.
+   */
+  removeLeftover(leftover: Leftover): Promise<boolean> {
+    return this.#leftovers.remove(leftover);
+  }
+
+  /** Closes a log that went offline, so that it can be opened again. */
+  async drop(name: string): Promise<void> {
+    const log = this.#logs.get(name);
+    if (log === undefined) return;
+    this.#logs.delete(name);
+    this.#outOfOrder.add(name);
+    if (await log.close()) this.#outOfOrder.delete(name);
+  }
+
+  /**
+   * Writes the checkpoints: the given high watermarks, and recovery points up to them. Logs that
+   * are not in the map keep their values. Calls run one after the other. A failing log does not
+   * affect the others. Default of `pace`: no pauses.
+   */
+  checkpoint(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
+    const run = (): Promise<void> => this.#checkpoint(highWatermarks, pace);
+    const next = this.#checkpointing.then(run, run);
+    this.#checkpointing = next;
+    return next;
+  }
+
+  /**
+   * Closes all logs and writes the checkpoints. If all logs were closed properly, it also writes
+   * the clean-shutdown file, so that the next start needs no recovery. Logs that were found but
+   * never opened do not prevent that after a clean start. Rejects with a DiskError if a file cannot be written.
+   */
+  async close(highWatermarks: PartitionOffsets): Promise<void> {
+    this.#closing = true;
+    await Promise.allSettled(this.#opening.values());
+    await Promise.allSettled(this.#deleting);
+    await this.#checkpointing.catch(() => undefined);
+    this.#settling.clear();
+    const logs = [...this.#logs];
+    const inOrder: boolean[] = [];
+    await forSome(logs, async ([, log]) => {
+      inOrder.push(await log.close());
+    });
+    this.#logs.clear();
+    const noted = logs.map(([name, log]) =>
+      this.#offsets.note(name, log, highWatermarks.get(name)),
+    );
+    await this.#writeAll();
+    for (const { written } of noted) written();
+    await this.#durableLogs.close();
+    await this.#youngLogs.close();
+    // A log that was found but not opened was not recovered either, unless the last shutdown was
+    // clean.
+    const opened = new Set(logs.map(([name]) => name));
+    const isDone = ({ name, directory }: PartitionDirectory): boolean =>
+      opened.has(name) || !this.#deps.disk.exists(`${this.root}/${directory}`);
+    const allDone = this.wasCleanShutdown || this.partitions.every(isDone);
+    if (allDone && inOrder.every(Boolean) && this.#outOfOrder.size === 0) {
+      const path = `${this.root}/${CLEAN_SHUTDOWN_FILE}`;
+      await replaceFileDurably(this.#deps.disk, path, utf8Encode('{"version":0}\n'));
+    }
+    this.#lock.release();
+  }
+
+  async #checkpoint(highWatermarks: PartitionOffsets, pace: Pace | undefined): Promise<void> {
+    const noted: LogCheckpoint[] = [];
+    const note = async ([name, log]: readonly [string, PartitionLog]): Promise<void> => {
+      const highWatermark = highWatermarks.get(name);
+      if (highWatermark === undefined || log.state !== 'online') return;
+      try {
+        await log.advanceRecoveryPoint(highWatermark);
+      } catch (error) {
+        if (!(error instanceof LogError)) throw error;
+      }
+      if (this.#logs.get(name) === log) noted.push(this.#offsets.note(name, log, highWatermark));
+    };
+    await forSome([...this.#logs], note, pace);
+    await this.#writeAll();
+    for (const { written } of noted) written();
+  }
+
+  /** Writes all files, even if one of them fails. */
+  async #writeAll(): Promise<void> {
+    const written = await Promise.allSettled([this.#failedLogs.write(), this.#offsets.write()]);
+    for (const outcome of written) if (outcome.status === 'rejected') throw outcome.reason;
+  }
+}
+
+function openError(name: string, error: unknown): unknown {
+  if (!(error instanceof DiskError)) return error;
+  const message = `cannot open the log of ${name}: ${error.message}`;
+  return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
+}
+
+/** Only a few at a time, because each has open files and pending syncs. */
+async function forSome<Item>(
+  items: readonly Item[],
+  run: (item: Item) => Promise<void>,
+  pace?: Pace,
+): Promise<void> {
+  for (let from = 0; from < items.length; from += LOGS_AT_A_TIME) {
+    await Promise.all(items.slice(from, from + LOGS_AT_A_TIME).map(run));
+    await pace?.breathe();
+  }
+}
+
+const youngPartitions = (young: YoungLogs, names: DirectoryNames): PartitionDirectory[] =>
+  [...young.found.values()].map(({ name, topic, partition, topicId }) => {
+    const directory = names.of({ topic, partition });
+    return { name, directory, topic, partition, topicId };
+  });

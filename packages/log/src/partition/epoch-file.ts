@@ -1,0 +1,58 @@
+/**
+ * Keeps the file `leader-epoch-checkpoint` up to date. After a crash, segments before the one with
+ * the last record below the recovery point are not read. So the file must contain their epochs
+ * before the recovery point is raised. While a log has one segment, the file may be missing or
+ * outdated.
+ */
+import type { Disk } from '@relevo/base/ports';
+import { decodeCheckpoint, readHint, replaceFileDurably } from '../files/checkpoint-file.ts';
+import { EPOCH_FILE } from '../files/file-names.ts';
+import { GroupCommit } from '../files/group-commit.ts';
+import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
+import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import type { LogHealth } from '../segment/log-health.ts';
+
+export class EpochFile {
+  readonly #disk: Disk;
+  readonly #path: string;
+  readonly #epochs: LeaderEpochCache;
+  readonly #health: LogHealth;
+  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  /** The version in the file. Initially that of the epochs read from it. */
+  #version = 0;
+
+  constructor(disk: Disk, directory: string, epochs: LeaderEpochCache, health: LogHealth) {
+    this.#disk = disk;
+    this.#path = `${directory}/${EPOCH_FILE}`;
+    this.#epochs = epochs;
+    this.#health = health;
+  }
+
+  /**
+   * Resolves when the file durably contains all current epochs. Rejects with a LogError: after
+   * `diskFull` it can be called again, after any other the log is offline.
+   */
+  async write(): Promise<void> {
+    if (this.#epochs.version !== this.#version) await this.#commit.request();
+  }
+
+  /** Writes the file again if it is damaged or lost, and returns true then. Rejects like `write`. */
+  async repair(): Promise<boolean> {
+    const bytes = readHint(this.#disk, this.#path);
+    const isFine =
+      bytes === undefined ? this.#version === 0 : decodeCheckpoint(bytes) !== undefined;
+    if (!isFine) await this.#commit.request();
+    return !isFine;
+  }
+
+  async #write(): Promise<void> {
+    const { version } = this.#epochs;
+    try {
+      await replaceFileDurably(this.#disk, this.#path, this.#epochs.encoded());
+    } catch (error) {
+      if (isDiskError(error, 'FULL')) throw noRoomFor(this.#path, error);
+      throw this.#health.fail('could not write the leader epochs', error);
+    }
+    this.#version = version;
+  }
+}

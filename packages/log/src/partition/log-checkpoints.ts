@@ -1,0 +1,209 @@
+/**
+ * Writes what makes recovery after a crash fast: the recovery point, and the files that cover what
+ * is below it: leader epochs, producer snapshots, recovery starts. The recovery point is raised
+ * only after these files are durable.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { Durability } from '../segment/durability.ts';
+import type { EpochFile } from './epoch-file.ts';
+import type { GroupCommit } from '../files/group-commit.ts';
+import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
+import type { LogConfig } from '../files/log-config.ts';
+import { isDiskError } from '../files/log-error.ts';
+import type { LogHealth } from '../segment/log-health.ts';
+import type { LogCheckpoint } from '../segment/log-types.ts';
+import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
+import type { ProducerState } from '../producers/producer-state.ts';
+import type { RecoveryPoint } from '../recovery/recovery-point.ts';
+import type { RecoveryStarts } from '../files/recovery-start.ts';
+import { safeSnapshotOffset } from '../recovery/recovery.ts';
+import type { SegmentList } from '../segment/segment-list.ts';
+import { runNow } from '../files/steps.ts';
+
+const ZERO = 0 as Offset;
+/**
+ * A new recovery start is written when the segment has grown by this much, or by an eighth of its
+ * maximum size if that is less, and at least by an eighth of its current size.
+ */
+const START_BYTES = 8 * 2 ** 20;
+const START_SHARE = 1 / 8;
+
+export interface LogCheckpointsHost {
+  readonly segments: SegmentList;
+  readonly epochs: LeaderEpochCache;
+  readonly producers: ProducerState;
+  readonly snapshots: ProducerSnapshots;
+  readonly starts: RecoveryStarts;
+  readonly recoveryPoint: RecoveryPoint;
+  readonly epochFile: EpochFile;
+  readonly durability: Durability;
+  readonly commit: GroupCommit;
+  readonly health: LogHealth;
+  /** False while its records are only in the journal. */
+  readonly hasOwnFiles: () => boolean;
+  readonly config: () => LogConfig;
+  readonly logEnd: () => Offset;
+  /** Changes with every truncation. */
+  readonly generation: () => number;
+}
+
+export class LogCheckpoints {
+  readonly #host: LogCheckpointsHost;
+  /** The highest one that the owner has reported. */
+  #highWatermark: Offset = ZERO;
+  /** Position of the last recovery start. It may not be written yet. */
+  #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
+  #isWritingStart = false;
+
+  constructor(host: LogCheckpointsHost) {
+    this.#host = host;
+  }
+
+  /** See `PartitionLog.advanceRecoveryPoint`. */
+  async advance(highWatermark: Offset): Promise<void> {
+    const { health, recoveryPoint, durability, commit, segments, epochFile } = this.#host;
+    health.assertOnline();
+    this.noteHighWatermark(highWatermark);
+    // Later appends may have epochs that are not in the file yet.
+    const upTo = Math.min(highWatermark, this.#host.logEnd()) as Offset;
+    const generation = this.#host.generation();
+    if (upTo <= recoveryPoint.offset) return;
+    if (durability.end < upTo) await commit.request();
+    // Not needed with one segment: after a crash its epochs come from the batches or a recovery
+    // start.
+    if (segments.all.length > 1) await epochFile.write();
+    // The log was truncated in the meantime: what replaced the removed part is neither synced nor
+    // in the file.
+    if (generation !== this.#host.generation()) return;
+    recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
+    if (this.#isStartDue()) await this.#writeStart();
+  }
+
+  noteHighWatermark(highWatermark: Offset): void {
+    if (highWatermark > this.#highWatermark) this.#highWatermark = highWatermark;
+  }
+
+  /** Values for the checkpoints of the data directory. */
+  checkpoint(logStartOffset: Offset): LogCheckpoint {
+    const { health } = this.#host;
+    const { offset, lowerings } = this.#host.recoveryPoint;
+    const written = (): void => {
+      if (health.state === 'offline') return;
+      try {
+        this.#host.recoveryPoint.written(offset, lowerings);
+      } catch (error) {
+        health.fail('could not remove a checkpoint', error);
+      }
+    };
+    return { recoveryPoint: offset, logStartOffset, written };
+  }
+
+  /** Writes the producer state at the end of the log. Throws a DiskError. */
+  writeSnapshot(): void {
+    const { snapshots, producers, durability } = this.#host;
+    for (const path of snapshots.write(this.#host.logEnd(), producers)) durability.replaced(path);
+    this.prune();
+  }
+
+  /** Writes everything that the next start trusts after a clean shutdown. Throws a LogError. */
+  async writeAll(): Promise<void> {
+    const { segments, health, durability, commit, epochFile } = this.#host;
+    const segment = segments.active;
+    if (segment.indexesChanged) {
+      try {
+        segment.writeIndexes();
+        segments.indexesWritten(segment);
+        this.writeSnapshot();
+      } catch (error) {
+        if (!isDiskError(error, 'FULL')) throw health.fail('could not write the indexes', error);
+      }
+    }
+    if (durability.hasWork) await commit.request();
+    await commit.idle();
+    await epochFile.write();
+  }
+
+  /**
+   * Keeps what is needed for a truncation to the high watermark or a recovery from the recovery
+   * point.
+   */
+  prune(): void {
+    const { recoveryPoint, segments, snapshots, starts } = this.#host;
+    const point = Math.min(recoveryPoint.durableOffset, this.#highWatermark) as Offset;
+    snapshots.prune(safeSnapshotOffset(point, segments.first.baseOffset));
+    starts.prune(point);
+    this.dropAbortedBelow(segments.first.baseOffset);
+  }
+
+  /** The log durably has no aborted records below `offset`. Throws a DiskError. */
+  dropAbortedBelow(offset: Offset): void {
+    const { aborted } = this.#host.producers.transactions;
+    aborted.dropBelow(offset);
+    this.#host.snapshots.indexFiles.removeUnused(aborted);
+  }
+
+  /** Loads the producer state for the end of a log that was truncated. Blocking. */
+  reloadProducers(): void {
+    const { snapshots, producers, segments, logEnd } = this.#host;
+    runNow(snapshots.load(producers, segments.first, segments.all, logEnd()));
+    this.dropAbortedBelow(segments.first.baseOffset);
+  }
+
+  /** The log was truncated and now ends at `end`. */
+  truncatedTo(end: Offset): void {
+    this.#highWatermark = Math.min(this.#highWatermark, end) as Offset;
+    this.#start = undefined;
+    this.#host.starts.truncateTo(end);
+  }
+
+  /** The log was emptied. */
+  emptied(): void {
+    this.#host.snapshots.clear();
+    this.#host.producers.clear();
+    this.dropAbortedBelow(ZERO);
+    this.#host.starts.clear();
+    this.#highWatermark = ZERO;
+    this.#start = undefined;
+  }
+
+  #isStartDue(): boolean {
+    const { active } = this.#host.segments;
+    if (this.#isWritingStart || active.sizeBytes === 0 || !this.#host.hasOwnFiles()) return false;
+    const { baseOffset, position } = this.#start ?? { baseOffset: -1, position: 0 };
+    const from = baseOffset === active.baseOffset ? position : 0;
+    const share = Math.max(active.sizeBytes * START_SHARE, this.#smallestStep);
+    return active.sizeBytes - from >= share;
+  }
+
+  get #smallestStep(): number {
+    return Math.min(START_BYTES, this.#host.config().segmentBytes * START_SHARE);
+  }
+
+  /**
+   * Writes a recovery start for the current end of the log. It is used once the recovery point
+   * reaches that offset.
+   */
+  async #writeStart(): Promise<void> {
+    const { segments, epochs, starts, health } = this.#host;
+    const { active } = segments;
+    const generation = this.#host.generation();
+    const start = active.recoveryStart();
+    this.#start = { baseOffset: active.baseOffset, position: active.sizeBytes };
+    this.#isWritingStart = true;
+    try {
+      this.writeSnapshot();
+    } catch (error) {
+      this.#isWritingStart = false;
+      throw health.fail('could not write a producer snapshot', error);
+    }
+    try {
+      const isCurrent = (): boolean =>
+        health.state === 'online' && generation === this.#host.generation();
+      const known = epochs.entries.filter(({ startOffset }) => startOffset < start.offset);
+      await starts.write({ ...start, epochs: known }, isCurrent);
+      this.prune();
+    } finally {
+      this.#isWritingStart = false;
+    }
+  }
+}

@@ -1,0 +1,109 @@
+import type { Offset } from '@relevo/base/ids';
+import { NO_TIMESTAMP } from '@relevo/record/batch-header';
+import { scanBatches } from '../segment/batch-scan.ts';
+import type { LogConfig } from '../files/log-config.ts';
+import type { Segment } from '../segment/segment.ts';
+
+export interface RetentionLimits {
+  readonly config: LogConfig;
+  readonly nowMs: number;
+  /** Segments that end above it are kept. */
+  readonly highWatermark: Offset;
+  readonly logStartOffset: Offset;
+  /** Undefined: nobody needs to read records before they are deleted. */
+  readonly hold: RetentionHold | undefined;
+}
+
+/** Keeps segments that exceed the retention time or size, because somebody still has to read them. */
+export interface RetentionHold {
+  /** Records from this offset on are needed. */
+  readonly from: Offset;
+  /** At most so much is kept. */
+  readonly bytesMax: number;
+  /** Records that are older than this are deleted all the same. */
+  readonly ageMaxMs: number;
+  /** Segments that exceed the retention size are deleted all the same. Default: false. */
+  readonly yieldsToSize?: boolean;
+  /** Called with the size of the segments that are kept only because of this. */
+  readonly kept: (bytes: number) => void;
+}
+
+/** Whether all records of the segment exceed the retention time. `next`: the segment after it. */
+export function isOverAge(
+  segment: Segment,
+  config: LogConfig,
+  nowMs: number,
+  next?: Segment,
+): boolean {
+  if (config.retentionMs < 0) return false;
+  return isOlderThan(config.retentionMs, segment, nowMs, next);
+}
+
+/**
+ * Whether the segment ends more than `ageMs` ago. The time index is only a hint. Before records are
+ * deleted because of it, it is compared with the last batch, which usually has the latest
+ * timestamp. If damage hides that batch, the timestamps of the next segment decide.
+ */
+function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
+  const limit = nowMs - ageMs;
+  const isBefore = (one?: Segment): boolean =>
+    one !== undefined && one.sizeBytes > 0 && one.endsMs(nowMs) < limit;
+  if (!isBefore(segment)) return false;
+  const { offsets } = segment.indexes;
+  const entry = offsets.entries - 1;
+  let last = NO_TIMESTAMP;
+  const from = entry < 0 ? 0 : offsets.positionAt(entry);
+  const options = { file: segment.file(), from, to: segment.sizeBytes };
+  const { error } = scanBatches(options, (header) => {
+    last = header.maxTimestamp;
+  });
+  if (error !== undefined && !isBefore(next)) return false;
+  if (last <= (segment.latest?.timestamp ?? NO_TIMESTAMP)) return true;
+  segment.rebuildIndexes();
+  return isBefore(segment) && last < limit;
+}
+
+/**
+ * How many of the oldest segments exceed the retention time or size or are below the log start,
+ * without those on hold. Never includes the active one.
+ */
+export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLimits): number {
+  const due = segmentsDue(segments, limits);
+  const bySize = { ...limits, config: { ...limits.config, retentionMs: -1 } };
+  const first = limits.hold?.yieldsToSize === true ? segmentsDue(segments, bySize) : 0;
+  return due - segmentsOnHold(segments.slice(first, due), limits);
+}
+
+function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): number {
+  const { config, nowMs, highWatermark, logStartOffset } = limits;
+  const sizeBytes = segments.reduce((sum, segment) => sum + segment.sizeBytes, 0);
+  let spareBytes = config.retentionBytes < 0 ? -1 : sizeBytes - config.retentionBytes;
+  let count = 0;
+  for (const segment of segments.slice(0, -1)) {
+    if (segment.nextOffset > highWatermark) break;
+    const isOverSize = spareBytes >= segment.sizeBytes;
+    const isBelow = segment.nextOffset <= logStartOffset;
+    if (!isOverSize && !isBelow && !isOverAge(segment, config, nowMs, segments[count + 1])) break;
+    count++;
+    spareBytes -= segment.sizeBytes;
+  }
+  return count;
+}
+
+/** How many of these are kept. If the limits do not allow all, the oldest go first. */
+function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): number {
+  const { hold, nowMs, logStartOffset } = limits;
+  if (hold === undefined) return 0;
+  const from = Math.max(hold.from, logStartOffset);
+  let bytes = 0;
+  let count = 0;
+  for (const segment of due.toReversed()) {
+    const isTooOld = isOlderThan(hold.ageMaxMs, segment, nowMs);
+    if (segment.nextOffset <= from || isTooOld) break;
+    if (bytes + segment.sizeBytes > hold.bytesMax) break;
+    bytes += segment.sizeBytes;
+    count++;
+  }
+  hold.kept(bytes);
+  return count;
+}

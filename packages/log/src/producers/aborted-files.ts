@@ -1,0 +1,125 @@
+/**
+ * The `.txnindex` files of a log (`aborted-index.ts`). Kafka's format has no checksum, and a missing
+ * file looks like a segment without aborts. So each producer snapshot lists the files with their
+ * lengths and CRCs, and only what it lists is read. Later entries come from the batches.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { ABORTED_ENTRY_BYTES, AbortedPart } from './aborted-index.ts';
+import type { AbortedEntry, AbortedIndex } from './aborted-index.ts';
+import { readHint, replaceFile } from '../files/checkpoint-file.ts';
+import { TRANSACTION_INDEX_SUFFIX, offsetFileName, offsetsOf } from '../files/file-names.ts';
+import { isDiskError } from '../files/log-error.ts';
+import { readHintSteps } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+
+/** What a snapshot says about one file. */
+export interface ListedIndex {
+  readonly baseOffset: Offset;
+  /** The offset of the last marker. */
+  readonly lastOffset: number;
+  readonly count: number;
+  /** CRC-32C of the first `count` entries. */
+  readonly crc: number;
+}
+
+interface AbortedFilesDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+}
+
+export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedIndex[] =>
+  parts.map((part) => {
+    const { baseOffset, lastOffset, count } = part;
+    return { baseOffset, lastOffset, count, crc: crc32c(part.encoded()) };
+  });
+
+/** The listed entries of a file. Undefined if it is missing, too short or damaged. */
+export function listedPart(
+  { baseOffset, count, crc }: ListedIndex,
+  bytes: Uint8Array | undefined,
+  crc32c: Crc32c,
+): AbortedPart | undefined {
+  const length = count * ABORTED_ENTRY_BYTES;
+  if (bytes === undefined || bytes.length < length) return undefined;
+  const part = new AbortedPart(baseOffset, bytes.subarray(0, length));
+  part.isSaved = bytes.length === length;
+  return crc32c(part.encoded()) === crc ? part : undefined;
+}
+
+/** The entries of all files of a log, as they are stored and without checks. For `relevo log dump`. */
+export function* storedAborts(
+  disk: Disk,
+  directory: string,
+): Generator<AbortedEntry & { readonly file: string }> {
+  for (const base of offsetsOf(disk, directory, TRANSACTION_INDEX_SUFFIX)) {
+    const file = offsetFileName(base, TRANSACTION_INDEX_SUFFIX);
+    const part = new AbortedPart(base, readHint(disk, `${directory}/${file}`));
+    for (let index = 0; index < part.count; index++) yield { file, ...part.entry(index) };
+  }
+}
+
+export class AbortedFiles {
+  readonly #directory: string;
+  readonly #deps: AbortedFilesDeps;
+  /** The numbers of the existing files. */
+  #bases: readonly Offset[];
+
+  constructor(directory: string, bases: readonly Offset[], deps: AbortedFilesDeps) {
+    this.#directory = directory;
+    this.#bases = bases;
+    this.#deps = deps;
+  }
+
+  /**
+   * Undefined if a file does not match: the index must be rebuilt. Files for offsets below
+   * `neededFrom` may be missing, because retention and compaction delete them.
+   */
+  *read(listed: readonly ListedIndex[], neededFrom: number): Steps<AbortedPart[] | undefined> {
+    const { disk, crc32c, logger } = this.#deps;
+    const parts: AbortedPart[] = [];
+    for (const index of listed) {
+      if (index.lastOffset < neededFrom && !this.#bases.includes(index.baseOffset)) continue;
+      const path = this.#path(index.baseOffset);
+      const part = listedPart(index, yield* readHintSteps(disk, path), crc32c);
+      if (part === undefined) {
+        logger.warn('rebuilding a missing or damaged transaction index', { path });
+        return undefined;
+      }
+      parts.push(part);
+    }
+    return parts;
+  }
+
+  /** Writes the changed parts and returns their paths, for a sync. Skips them if the disk is full. */
+  write(index: AbortedIndex): string[] {
+    this.removeUnused(index);
+    const paths: string[] = [];
+    for (const part of index.parts.filter(({ isSaved }) => !isSaved)) {
+      const path = this.#path(part.baseOffset);
+      try {
+        replaceFile(this.#deps.disk, path, part.encoded());
+      } catch (error) {
+        if (isDiskError(error, 'FULL')) break;
+        throw error;
+      }
+      part.isSaved = true;
+      if (!this.#bases.includes(part.baseOffset)) this.#bases = [...this.#bases, part.baseOffset];
+      paths.push(path);
+    }
+    return paths;
+  }
+
+  /** Deletes the files of parts that the index no longer has. */
+  removeUnused({ parts }: AbortedIndex): void {
+    if (this.#bases.length === 0) return;
+    const used = new Set(parts.map(({ baseOffset }) => baseOffset));
+    for (const base of this.#bases) if (!used.has(base)) this.#deps.disk.remove(this.#path(base));
+    this.#bases = this.#bases.filter((base) => used.has(base));
+  }
+
+  #path(base: Offset): string {
+    return `${this.#directory}/${offsetFileName(base, TRANSACTION_INDEX_SUFFIX)}`;
+  }
+}

@@ -1,0 +1,232 @@
+/**
+ * Producer state in a file: `00000000000000000042.snapshot` covers all batches below offset 42. The
+ * format is Kafka's, version 1, with our own data at the end. Kafka's reader skips that, but its
+ * CRC covers it:
+ *
+ *     version int16 (1), crc uint32 (CRC-32C of all that follows), count int32, then per producer
+ *       producerId int64, epoch int16, lastSequence int32, lastOffset int64, offsetDelta int32,
+ *       timestamp int64, coordinatorEpoch int32, currentTransactionFirstOffset int64 (-1: none)
+ *     tail: mark "RLV2", then per producer, in the same order
+ *       count int8 of batches before the last, and for each, oldest first,
+ *         firstSequence int32, lastSequence int32, firstOffset int64, lastOffset int64, timestamp int64
+ *     only if the log has transactions:
+ *       per producer, its last marker: offset int64 (-1: none, and nothing follows),
+ *         producerEpoch int16, isCommit int8, timestamp int64
+ *       count int32 of ended transactions that may not be stable: firstOffset int64, markerOffset int64
+ *       count int32 of .txnindex files: baseOffset int64, lastOffset int64, entries int32, crc uint32
+ *
+ * Kafka remembers one batch per producer across a restart; with the tail it is five. Older versions
+ * wrote the mark "RLV1", followed by an int64, and an int64 before each count. Both are skipped.
+ *
+ * Append times are not stored. A producer's expiration starts again when the snapshot is read.
+ */
+import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
+import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
+import type { Crc32c } from '@relevo/base/ports';
+import { SEQUENCE_MAX } from '@relevo/record/batch-header';
+import type { ListedIndex } from './aborted-files.ts';
+import { NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
+import type { LastMarker } from '../segment/markers.ts';
+import { REMEMBERED_BATCHES } from './producer-state.ts';
+import type { ProducerBatch, ProducerState, SnapshotEntry } from './producer-state.ts';
+import { PAUSE, runNow } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import type { EndedTransaction } from './transaction-state.ts';
+
+const VERSION = 1;
+const CRC_AT = 2;
+const BODY_AT = 6;
+const TAIL_MARK = 0x524c5632;
+/** Written by older versions, with times that are not used any more. */
+const OLD_TAIL_MARK = 0x524c5631;
+/** Entries between two pauses: about a millisecond. */
+const PAUSE_ENTRIES = 2_000;
+
+/** In place of an offset, a sequence number or a timestamp. */
+const NONE = -1;
+
+export interface Snapshot {
+  readonly entries: readonly SnapshotEntry[];
+  readonly ended: readonly EndedTransaction[];
+  readonly indexes: readonly ListedIndex[];
+}
+
+/** Only the producers, which are equal on all replicas. */
+export const encodeSnapshot = (entries: readonly SnapshotEntry[], crc32c: Crc32c): Uint8Array =>
+  runNow(encodeSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
+
+/** At most this many producers are in `snapshotBelow`: a few megabytes, which fit into one message. */
+const HANDED_ON_MAX = 20_000;
+
+/** The producers with batches below `offset`. Empty if there are none. */
+export function snapshotBelow(state: ProducerState, offset: Offset, crc32c: Crc32c): Uint8Array {
+  const entries = state.entriesBelow(offset).slice(-HANDED_ON_MAX);
+  return entries.length === 0 ? new Uint8Array(0) : encodeSnapshot(entries, crc32c);
+}
+
+/** The entries may not change meanwhile. */
+export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<Uint8Array> {
+  const { entries } = snapshot;
+  const writer = new ByteWriter(64 + entries.length * 256);
+  writer.int16(VERSION).uint32(0).int32(entries.length);
+  for (const [at, entry] of entries.entries()) {
+    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield PAUSE;
+    writeEntry(writer, entry);
+  }
+  writer.uint32(TAIL_MARK);
+  for (const [at, entry] of entries.entries()) {
+    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield PAUSE;
+    const older = entry.batches.slice(0, -1);
+    writer.int8(older.length);
+    for (const batch of older) writeBatch(writer, batch);
+  }
+  yield* writeTransactions(writer, snapshot);
+  writer.setUint32(CRC_AT, crc32c(writer.written().subarray(BODY_AT)));
+  return writer.finish();
+}
+
+/** Undefined if the bytes are damaged or have another version. */
+export const decodeSnapshot = (
+  bytes: Uint8Array,
+  crc32c: Crc32c,
+): readonly SnapshotEntry[] | undefined => runNow(decodeSnapshotSteps(bytes, crc32c))?.entries;
+
+export function* decodeSnapshotSteps(
+  bytes: Uint8Array,
+  crc32c: Crc32c,
+): Steps<Snapshot | undefined> {
+  try {
+    const reader = new ByteReader(bytes);
+    if (reader.int16() !== VERSION) return undefined;
+    if (reader.uint32() !== crc32c(bytes.subarray(BODY_AT))) return undefined;
+    const count = reader.int32();
+    const last: KafkaEntry[] = [];
+    for (let index = 0; index < count; index++) {
+      if (index % PAUSE_ENTRIES === 0) yield PAUSE;
+      last.push(readEntry(reader));
+    }
+    const mark = reader.uint32();
+    if (mark !== TAIL_MARK && mark !== OLD_TAIL_MARK) return undefined;
+    const timeBytes = mark === OLD_TAIL_MARK ? 8 : 0;
+    reader.skip(timeBytes);
+    for (const [at, { entry }] of last.entries()) {
+      if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+      reader.skip(timeBytes);
+      const olderCount = reader.int8();
+      if (olderCount < 0 || olderCount >= REMEMBERED_BATCHES) return undefined;
+      const older = Array.from({ length: olderCount }, () => readBatch(reader));
+      entry.batches.unshift(...older);
+    }
+    const snapshot = yield* readTransactions(reader, last);
+    return reader.remaining === 0 ? snapshot : undefined;
+  } catch (error) {
+    if (error instanceof BytesError) return undefined;
+    throw error;
+  }
+}
+
+function writeEntry(writer: ByteWriter, entry: SnapshotEntry): void {
+  const last = entry.batches.at(-1);
+  const { producerId, epoch, marker, openFrom } = entry;
+  writer
+    .int64(producerId)
+    .int16(epoch)
+    .int32(last?.lastSequence ?? NONE);
+  writer.int64(last?.lastOffset ?? NONE);
+  writer.int32(last === undefined ? 0 : last.lastOffset - last.firstOffset);
+  writer.int64(last?.timestamp ?? marker?.timestamp ?? NONE);
+  writer.int32(marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH).int64(openFrom ?? NONE);
+}
+
+/** Writes nothing for a log without transactions, so older versions can read its snapshots. */
+function* writeTransactions(
+  writer: ByteWriter,
+  { entries, ended, indexes }: Snapshot,
+): Steps<void> {
+  const hasMarkers = entries.some(({ marker }) => marker !== undefined);
+  if (!hasMarkers && ended.length === 0 && indexes.length === 0) return;
+  for (const [at, { marker }] of entries.entries()) {
+    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield PAUSE;
+    writer.int64(marker?.offset ?? NONE);
+    if (marker === undefined) continue;
+    const isCommit = marker.result === 'commit' ? 1 : 0;
+    writer.int16(marker.producerEpoch).int8(isCommit).int64(marker.timestamp);
+  }
+  writer.int32(ended.length);
+  for (const { firstOffset, markerOffset } of ended) writer.int64(firstOffset).int64(markerOffset);
+  writer.int32(indexes.length);
+  for (const { baseOffset, lastOffset, count, crc } of indexes) {
+    writer.int64(baseOffset).int64(lastOffset).int32(count).uint32(crc);
+  }
+}
+
+// The casts below are safe, because the CRC was checked.
+
+function* readTransactions(reader: ByteReader, read: readonly KafkaEntry[]): Steps<Snapshot> {
+  const entries = read.map(({ entry }) => entry);
+  if (reader.remaining === 0) return { entries, ended: [], indexes: [] };
+  for (const [at, { entry, coordinatorEpoch }] of read.entries()) {
+    if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+    entry.marker = readMarker(reader, coordinatorEpoch);
+  }
+  const ended = Array.from({ length: reader.int32() }, () => ({
+    firstOffset: reader.int64() as Offset,
+    markerOffset: reader.int64() as Offset,
+  }));
+  const indexes = Array.from({ length: reader.int32() }, () => ({
+    baseOffset: reader.int64() as Offset,
+    lastOffset: reader.int64(),
+    count: reader.int32(),
+    crc: reader.uint32(),
+  }));
+  return { entries, ended, indexes };
+}
+
+function readMarker(reader: ByteReader, coordinatorEpoch: number): LastMarker | undefined {
+  const offset = reader.int64() as Offset;
+  if (offset === NONE) return undefined;
+  const producerEpoch = reader.int16();
+  const result = reader.int8() === 1 ? 'commit' : 'abort';
+  return { result, coordinatorEpoch, producerEpoch, offset, timestamp: reader.int64() };
+}
+
+/** What Kafka's part of the file says about a producer. */
+interface KafkaEntry {
+  readonly entry: SnapshotEntry;
+  readonly coordinatorEpoch: number;
+}
+
+function readEntry(reader: ByteReader): KafkaEntry {
+  const producerId = reader.int64() as ProducerId;
+  const epoch = reader.int16() as ProducerEpoch;
+  const lastSequence = reader.int32();
+  const lastOffset = reader.int64() as Offset;
+  const delta = reader.int32();
+  const timestamp = reader.int64();
+  const coordinatorEpoch = reader.int32();
+  const first = reader.int64() as Offset;
+  const behind = lastSequence - delta;
+  const last: ProducerBatch = {
+    firstSequence: behind >= 0 ? behind : behind + SEQUENCE_MAX + 1,
+    lastSequence,
+    firstOffset: (lastOffset - delta) as Offset,
+    lastOffset,
+    timestamp,
+  };
+  const batches = lastOffset === NONE ? [] : [last];
+  const openFrom = first === NONE ? undefined : first;
+  return { entry: { producerId, epoch, batches, openFrom }, coordinatorEpoch };
+}
+
+function writeBatch(writer: ByteWriter, batch: ProducerBatch): void {
+  writer.int32(batch.firstSequence).int32(batch.lastSequence);
+  writer.int64(batch.firstOffset).int64(batch.lastOffset).int64(batch.timestamp);
+}
+
+const readBatch = (reader: ByteReader): ProducerBatch => ({
+  firstSequence: reader.int32(),
+  lastSequence: reader.int32(),
+  firstOffset: reader.int64() as Offset,
+  lastOffset: reader.int64() as Offset,
+  timestamp: reader.int64(),
+});

@@ -1,0 +1,178 @@
+/**
+ * The producer snapshot files of a log. The number in a name is the offset up to which the snapshot
+ * covers the log. The `.txnindex` files are written and loaded with them (`aborted-files.ts`).
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { AbortedFiles, listIndexes } from './aborted-files.ts';
+import { replaceFile } from '../files/checkpoint-file.ts';
+import { SNAPSHOT_SUFFIX, offsetFileName } from '../files/file-names.ts';
+import { isDiskError } from '../files/log-error.ts';
+import { decodeSnapshotSteps, encodeSnapshotSteps } from './producer-snapshot.ts';
+import type { Snapshot } from './producer-snapshot.ts';
+import { WHOLE_LOG } from './producer-state.ts';
+import type { ProducerState, ReplayStart } from './producer-state.ts';
+import type { Segment } from '../segment/segment.ts';
+import { walkHeaders } from '../segment/segment-walk.ts';
+import { readHintSteps, runNow } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import { storedIn } from './transaction-state.ts';
+
+export interface SnapshotDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+}
+
+/** The numbers of the existing files, ascending. */
+export interface SnapshotFiles {
+  readonly snapshots: readonly Offset[];
+  readonly indexes: readonly Offset[];
+}
+
+/** The first segment of the log. It shows what retention and compaction have removed. */
+type FirstSegment = Pick<Segment, 'baseOffset' | 'gaps'>;
+
+export class ProducerSnapshots {
+  readonly indexFiles: AbortedFiles;
+  readonly #directory: string;
+  readonly #deps: SnapshotDeps;
+  /** Offsets of the existing files, ascending. */
+  #offsets: Offset[];
+  #hasDropped = false;
+
+  constructor(directory: string, files: SnapshotFiles, deps: SnapshotDeps) {
+    this.#directory = directory;
+    this.#deps = deps;
+    this.#offsets = [...files.snapshots];
+    this.indexFiles = new AbortedFiles(directory, files.indexes, deps);
+  }
+
+  /**
+   * `load` has deleted files. They may come back after a power cut until the directory is synced.
+   */
+  get hasDropped(): boolean {
+    return this.#hasDropped;
+  }
+
+  get latest(): Offset | undefined {
+    return this.#offsets.at(-1);
+  }
+
+  /**
+   * Writes the state at offset `at` and returns the paths of the new files. If the disk is full,
+   * recovery uses an older snapshot.
+   */
+  write(at: Offset, state: ProducerState): string[] {
+    return runNow(this.writeSteps(at, state));
+  }
+
+  /** Like `write`, in steps. The state must not change until this is done. */
+  *writeSteps(at: Offset, state: ProducerState): Steps<string[]> {
+    const { aborted, ended } = state.transactions;
+    const paths = this.indexFiles.write(aborted);
+    if (this.latest === at) return paths;
+    const { disk, crc32c } = this.#deps;
+    const entries = state.entriesBelow(Infinity);
+    const indexes = listIndexes(aborted, crc32c);
+    const bytes = yield* encodeSnapshotSteps({ entries, ended, indexes }, crc32c);
+    try {
+      replaceFile(disk, this.#path(at), bytes);
+    } catch (error) {
+      if (isDiskError(error, 'FULL')) return paths;
+      throw error;
+    }
+    this.#offsets.push(at);
+    return [...paths, this.#path(at)];
+  }
+
+  /**
+   * Keeps the latest snapshot below `safe`, which `load` may need after a crash, and all later ones.
+   * One at `safe` may not be synced yet: it is written after everything below it was.
+   */
+  prune(safe: Offset): void {
+    for (;;) {
+      const [oldest, next] = this.#offsets;
+      if (oldest === undefined || next === undefined || next >= safe) return;
+      this.#offsets.shift();
+      this.#deps.disk.remove(this.#path(oldest));
+    }
+  }
+
+  clear(): void {
+    for (const at of this.#offsets.splice(0)) this.#deps.disk.remove(this.#path(at));
+  }
+
+  /**
+   * Restores `state` from the latest valid snapshot up to `atMost` and the batches of `segments`
+   * after it. Returns where the replay began. Deletes snapshots above `atMost`, because they
+   * may cover records that are gone. Throws a LogError if a batch after the snapshot is damaged:
+   * state from a damaged header would outlast the repair of its batch.
+   */
+  *load(
+    state: ProducerState,
+    first: FirstSegment,
+    segments: readonly Segment[],
+    atMost: Offset,
+  ): Steps<ReplayStart> {
+    const { crc32c } = this.#deps;
+    const replay = yield* this.#restore(state, first, atMost);
+    const from = replay.transactions;
+    for (const segment of segments) {
+      if (segment.nextOffset <= from) continue;
+      yield* segment.prepareIndexes();
+      const start = from <= segment.baseOffset ? 0 : segment.locate(from).position;
+      yield* walkHeaders(
+        segment,
+        start,
+        (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
+        // Below the snapshot only transactions are replayed. That may be the whole log.
+        segment.nextOffset > replay.producers ? { crc32c } : { markerCrc32c: crc32c },
+      );
+    }
+    return replay;
+  }
+
+  *#restore(state: ProducerState, first: FirstSegment, atMost: Offset): Steps<ReplayStart> {
+    const { disk, crc32c, logger } = this.#deps;
+    state.clear();
+    for (let at = this.latest; at !== undefined; at = this.latest) {
+      const path = this.#path(at);
+      if (at <= atMost) {
+        const bytes = yield* readHintSteps(disk, path);
+        const snapshot =
+          bytes === undefined ? undefined : yield* decodeSnapshotSteps(bytes, crc32c);
+        if (snapshot !== undefined) return yield* this.#use(state, first, snapshot, at);
+        logger.warn('ignored a damaged producer snapshot', { path });
+      }
+      this.#offsets.pop();
+      disk.remove(path);
+      this.#hasDropped = true;
+    }
+    return WHOLE_LOG;
+  }
+
+  *#use(
+    state: ProducerState,
+    { baseOffset, gaps }: FirstSegment,
+    { entries, ended, indexes }: Snapshot,
+    at: Offset,
+  ): Steps<ReplayStart> {
+    const { transactions } = state;
+    yield* state.restoreSteps(entries, ended);
+    const parts = yield* this.indexFiles.read(indexes, Math.max(baseOffset, gaps.compactedTo));
+    // Retention or compaction may have removed the marker of a transaction that was open then.
+    const mayLackMarkers =
+      transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
+    if (parts === undefined || mayLackMarkers) {
+      transactions.clear();
+      return { ...WHOLE_LOG, producers: at };
+    }
+    transactions.aborted.restore(parts);
+    return { producers: at, transactions: at };
+  }
+
+  #path(at: Offset): string {
+    return `${this.#directory}/${offsetFileName(at, SNAPSHOT_SUFFIX)}`;
+  }
+}

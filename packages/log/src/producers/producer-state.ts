@@ -1,0 +1,423 @@
+/**
+ * The state of idempotent producers (KIP-98): the epoch and the last five batches of each, to
+ * recognise repeated batches (I2) and reject gaps (I1). It depends only on the log. At the same offset it is
+ * equal on all replicas, except for expired producers (I3).
+ *
+ * A producer expires when this replica has received no batch from it for the expiration time, on
+ * the monotonic clock of this process. Record timestamps are not used: producers choose them, and
+ * one may copy records that are days old while another sends new ones. A replica that did not see
+ * the append (a follower, or a log that was opened again) counts from the moment when it read the
+ * batch. So it never forgets a producer earlier than the leader that accepted the batch.
+ * Markers count as batches, and a producer with an open transaction never expires.
+ */
+import { NO_PRODUCER_ID } from '@relevo/base/ids';
+import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { NO_SEQUENCE, SEQUENCE_MAX, sequenceAfter } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { LogError } from '../files/log-error.ts';
+import type { Duplicate } from '../segment/log-types.ts';
+import { EPOCH_BUMP_VERSION, NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
+import type { LastMarker, NewMarker } from '../segment/markers.ts';
+import { PAUSE, runNow } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import { TransactionState } from './transaction-state.ts';
+import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
+
+/** How many batches a producer may have in flight, and repeat. */
+export const REMEMBERED_BATCHES = 5;
+/**
+ * Maximum number of producers per partition. Above it, the one that was silent longest is removed.
+ */
+export const PRODUCERS_MAX = 50_000;
+/** Maximum number of open transactions per partition. Their producers cannot be removed. */
+const OPEN_TRANSACTIONS_MAX = 20_000;
+
+/** Entries between two pauses of a restore: about a millisecond. */
+const PAUSE_ENTRIES = 5_000;
+
+export interface ProducerBatch {
+  readonly firstSequence: number;
+  readonly lastSequence: number;
+  readonly firstOffset: Offset;
+  readonly lastOffset: Offset;
+  readonly timestamp: number;
+}
+
+export interface ProducerEntry {
+  readonly producerId: ProducerId;
+  readonly epoch: ProducerEpoch;
+  /** Oldest first, up to five. Only those of this epoch that have sequence numbers. */
+  readonly batches: ProducerBatch[];
+  marker?: LastMarker | undefined;
+  /** When this replica received the last batch, on the monotonic clock. */
+  receivedMs: number;
+}
+
+/** A producer as a snapshot stores it. */
+export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
+  /** The first offset of its open transaction. */
+  readonly openFrom?: Offset | undefined;
+}
+
+/** What the owner of a log may do with its producers. */
+export type LogProducers = Pick<
+  ProducerState,
+  | 'admit'
+  | 'checkMarker'
+  | 'entries'
+  | 'entryOf'
+  | 'isInTransaction'
+  | 'isNew'
+  | 'knows'
+  | 'hasOnlyMarker'
+>;
+
+export type ProducerBatchHeader = Pick<
+  BatchHeader,
+  | 'producerId'
+  | 'producerEpoch'
+  | 'baseSequence'
+  | 'lastSequence'
+  | 'baseOffset'
+  | 'lastOffset'
+  | 'maxTimestamp'
+  | 'isControl'
+  | 'isTransactional'
+>;
+
+/** From which offsets on the batches must be replayed after a snapshot was restored. */
+export interface ReplayStart {
+  readonly producers: Offset;
+  /** Lower than `producers` if the transactions must be rebuilt. */
+  readonly transactions: Offset;
+}
+
+export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 as Offset };
+
+export class ProducerState {
+  readonly transactions: TransactionState = new TransactionState();
+  readonly #expirationMs: number;
+  readonly #monotonicMs: () => number;
+  /** Least recently appended first, so in the order of `receivedMs`. */
+  readonly #entries: Map<ProducerId, ProducerEntry> = new Map();
+  #admitted: ProducerBatchHeader | undefined;
+
+  constructor(expirationMs: number, monotonicMs: () => number) {
+    this.#expirationMs = expirationMs;
+    this.#monotonicMs = monotonicMs;
+  }
+
+  /** Number of entries. Includes expired ones until the next sweep. */
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  /** Producers that have not expired, least recently appended first. */
+  entries(): ProducerEntry[] {
+    const nowMs = this.#monotonicMs();
+    return [...this.#entries.values()].filter((entry) => !this.#isExpired(entry, nowMs));
+  }
+
+  /** Like `entries`, for a snapshot: only with what is below `offset`. */
+  entriesBelow(offset: number): SnapshotEntry[] {
+    return this.entries().flatMap(({ producerId, epoch, batches: all, marker: last }) => {
+      const batches = all.filter(({ lastOffset }) => lastOffset < offset);
+      const marker = last !== undefined && last.offset < offset ? last : undefined;
+      const first = this.transactions.open.get(producerId)?.firstOffset;
+      const openFrom = first !== undefined && first < offset ? first : undefined;
+      if (batches.length === 0 && marker === undefined && openFrom === undefined) return [];
+      return [{ producerId, epoch, batches, marker, openFrom }];
+    });
+  }
+
+  /** Undefined: the producer is unknown or has expired. */
+  entryOf(producerId: number): ProducerEntry | undefined {
+    return this.#live(producerId as ProducerId, this.#monotonicMs());
+  }
+
+  /** Whether it has an open transaction at this epoch. Throws a LogError if the epoch is old. */
+  isInTransaction(producerId: number, epoch: number): boolean {
+    const entry = this.entryOf(producerId);
+    if (entry === undefined) return false;
+    if (epoch < entry.epoch) throw oldEpoch(`producer ${producerId} (epoch ${epoch})`, entry);
+    return epoch === entry.epoch && this.transactions.open.has(entry.producerId);
+  }
+
+  /** Whether it has appended something and has not expired. */
+  knows(producerId: ProducerId): boolean {
+    return this.#live(producerId, this.#monotonicMs()) !== undefined;
+  }
+
+  /** Whether only a marker is known of this epoch. Its batches may have expired before the marker came. */
+  hasOnlyMarker({ producerId, producerEpoch }: ProducerBatchHeader): boolean {
+    const entry = this.#live(producerId, this.#monotonicMs());
+    return entry?.epoch === producerEpoch && entry.batches.length === 0;
+  }
+
+  /** From a snapshot; in the order that `entries` gave. */
+  restore(entries: readonly SnapshotEntry[]): void {
+    runNow(this.restoreSteps(entries, []));
+  }
+
+  *restoreSteps(
+    entries: readonly SnapshotEntry[],
+    ended: readonly EndedTransaction[],
+  ): Steps<void> {
+    this.clear();
+    const receivedMs = this.#monotonicMs();
+    const open: [ProducerId, OpenTransaction][] = [];
+    for (const [at, { producerId, epoch, batches, marker, openFrom }] of entries.entries()) {
+      if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+      this.#entries.set(producerId, { producerId, epoch, batches, marker, receivedMs });
+      if (openFrom !== undefined) open.push([producerId, { firstOffset: openFrom, receivedMs }]);
+    }
+    this.transactions.restore(open, ended);
+  }
+
+  clear(): void {
+    this.#entries.clear();
+    this.transactions.clear();
+  }
+
+  /**
+   * Checks whether a batch may be appended next. If it repeats one of the last five, returns that
+   * one. Throws a LogError for a gap, an old epoch, an older repeat, or an unknown producer that
+   * does not start at 0, unless the batch was admitted. Also if the batch does not fit the
+   * producer's open transaction. Markers are checked by `checkMarker`, and batches without sequence
+   * numbers by the coordinator that writes them.
+   */
+  check(batch: ProducerBatchHeader): ProducerBatch | undefined {
+    if (batch.producerId === NO_PRODUCER_ID || batch.isControl || !hasSequence(batch))
+      return undefined;
+    const entry = this.#live(batch.producerId, this.#monotonicMs());
+    if (entry !== undefined && batch.producerEpoch < entry.epoch)
+      throw oldEpoch(nameOf(batch), entry);
+    const repeat = this.#checkOrder(batch, entry);
+    if (repeat === undefined) this.#checkTransaction(batch, entry);
+    return repeat;
+  }
+
+  /**
+   * Checks whether a marker may be appended next. If it repeats the producer's last one, returns
+   * that. Throws a LogError: `oldProducerEpoch` or `oldCoordinator`.
+   */
+  checkMarker(marker: NewMarker): Duplicate | undefined {
+    const { producerId, producerEpoch, coordinatorEpoch } = marker;
+    const entry = this.entryOf(producerId);
+    if (entry === undefined) return undefined;
+    const name = (): string => `the marker of producer ${producerId} (epoch ${producerEpoch})`;
+    if (producerEpoch < entry.epoch) throw oldEpoch(name(), entry);
+    const last = entry.marker;
+    const latest = last?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
+    if (coordinatorEpoch !== NO_COORDINATOR_EPOCH && coordinatorEpoch < latest) {
+      const message = `${name()} has coordinator epoch ${coordinatorEpoch}, the latest is ${latest}`;
+      throw new LogError('oldCoordinator', message);
+    }
+    if (producerEpoch > entry.epoch) return undefined;
+    const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
+    if (marker.transactionVersion >= EPOCH_BUMP_VERSION && !isMutated('late-marker-ends-next')) {
+      // An open transaction at the marker's epoch is the next one, and must stay open.
+      if (isSame) return repeatOf(last);
+      throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
+    }
+    // A new coordinator's marker is appended, so that the old one cannot end the next transaction.
+    const isNeeded = this.transactions.open.has(entry.producerId) || coordinatorEpoch > latest;
+    return isSame && !isNeeded ? repeatOf(last) : undefined;
+  }
+
+  #checkTransaction(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): void {
+    const { open } = this.transactions;
+    const from = open.get(batch.producerId)?.firstOffset;
+    if (from === undefined) {
+      if (!batch.isTransactional || open.size < OPEN_TRANSACTIONS_MAX) return;
+      const message = `${open.size} transactions are open, which is the limit: try again later`;
+      throw new LogError('mustWait', message);
+    }
+    if (batch.isTransactional && batch.producerEpoch === entry?.epoch) return;
+    const what = `${nameOf(batch)} has an open transaction from offset ${from} on`;
+    throw batch.isTransactional
+      ? new LogError('mustWait', `${what}, at an older epoch: try again when it has ended`)
+      : new LogError('inTransaction', `${what}: end it before you write without a transaction`);
+  }
+
+  #checkOrder(
+    batch: ProducerBatchHeader,
+    entry: ProducerEntry | undefined,
+  ): ProducerBatch | undefined {
+    if (entry === undefined) {
+      if (batch.baseSequence === 0 || this.#isAdmitted(batch)) return undefined;
+      throw new LogError(
+        'unknownProducer',
+        `${nameOf(batch)} is unknown and must start at sequence 0`,
+      );
+    }
+    const last = entry.batches.at(-1);
+    if (batch.producerEpoch > entry.epoch || last === undefined) {
+      if (batch.baseSequence === 0 || this.#isAdmitted(batch)) return undefined;
+      throw new LogError(
+        'outOfOrderSequence',
+        `${nameOf(batch)} must start a new producer epoch at sequence 0`,
+      );
+    }
+    return this.#checkSequence(batch, entry, sequenceAfter(last.lastSequence, 1));
+  }
+
+  /**
+   * This state has forgotten the producer, which goes on with this batch. The caller must know that no earlier batch
+   * is still to come: it would be taken for a repeat.
+   */
+  admit(batch: ProducerBatchHeader): void {
+    this.#admitted = batch;
+  }
+
+  #isAdmitted({ producerId, producerEpoch, baseSequence }: ProducerBatchHeader): boolean {
+    const admitted = this.#admitted;
+    return (
+      admitted?.producerId === producerId &&
+      admitted.producerEpoch === producerEpoch &&
+      admitted.baseSequence === baseSequence
+    );
+  }
+
+  /** False: the batch repeats one that was appended. `check` reports other errors. */
+  isNew(batch: ProducerBatchHeader): boolean {
+    try {
+      return this.check(batch) === undefined;
+    } catch (error) {
+      if (error instanceof LogError) return error.kind !== 'duplicateSequence';
+      throw error;
+    }
+  }
+
+  #checkSequence(
+    batch: ProducerBatchHeader,
+    entry: ProducerEntry,
+    expected: number,
+  ): ProducerBatch | undefined {
+    if (batch.baseSequence === expected) return undefined;
+    const repeat = entry.batches.find(
+      ({ firstSequence, lastSequence }) =>
+        firstSequence === batch.baseSequence && lastSequence === batch.lastSequence,
+    );
+    if (repeat !== undefined) return repeat;
+    if (isBefore(batch.baseSequence, expected) && isBefore(batch.lastSequence, expected)) {
+      const message = `${nameOf(batch)} was appended before, the next sequence is ${expected}`;
+      throw new LogError('duplicateSequence', message);
+    }
+    throw new LogError('outOfOrderSequence', `${nameOf(batch)}: expected sequence ${expected}`);
+  }
+
+  /** Records a batch that is in the log, without checks. Batches must come in offset order. */
+  note(batch: ProducerBatchHeader, marker?: StoredMarker): void {
+    const { producerId, producerEpoch: epoch, maxTimestamp: timestamp } = batch;
+    if (producerId === NO_PRODUCER_ID || (batch.isControl && marker === undefined)) return;
+    this.#admitted = undefined;
+    const receivedMs = this.#monotonicMs();
+    const known = this.#live(producerId, receivedMs);
+    const entry: ProducerEntry =
+      known?.epoch === epoch
+        ? known
+        : { producerId, epoch, batches: [], marker: known?.marker, receivedMs };
+    const isIgnored = isMutated('expiry-ignores-markers') && marker !== undefined;
+    entry.receivedMs = isIgnored ? (known?.receivedMs ?? 0) : receivedMs;
+    if (marker !== undefined) {
+      const before = entry.marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH;
+      entry.marker = {
+        result: marker.result,
+        coordinatorEpoch: Math.max(marker.coordinatorEpoch, before),
+        producerEpoch: epoch,
+        offset: batch.baseOffset,
+        timestamp,
+      };
+    } else if (hasSequence(batch)) {
+      const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
+      entry.batches.push({
+        firstSequence,
+        lastSequence,
+        firstOffset: baseOffset,
+        lastOffset,
+        timestamp,
+      });
+      if (entry.batches.length > REMEMBERED_BATCHES) entry.batches.shift();
+    }
+    this.#entries.delete(producerId);
+    this.#entries.set(producerId, entry);
+    this.transactions.note(batch, marker, receivedMs);
+    this.#evict(receivedMs);
+  }
+
+  /** Like `note`, while a log is loaded: skips what a snapshot has provided. */
+  replay(batch: ProducerBatchHeader, marker: StoredMarker | undefined, from: ReplayStart): void {
+    if (batch.baseOffset >= from.producers) this.note(batch, marker);
+    else if (batch.baseOffset >= from.transactions) {
+      this.transactions.note(batch, marker, this.#monotonicMs());
+    }
+  }
+
+  /** Removes expired producers. Call it regularly, because otherwise only appends do this. */
+  sweep(): void {
+    this.#evict(this.#monotonicMs());
+  }
+
+  #live(producerId: ProducerId, nowMs: number): ProducerEntry | undefined {
+    const entry = this.#entries.get(producerId);
+    return entry === undefined || this.#isExpired(entry, nowMs) ? undefined : entry;
+  }
+
+  #isExpired(entry: ProducerEntry, nowMs: number): boolean {
+    return this.#isSilent(entry, nowMs) && !this.transactions.open.has(entry.producerId);
+  }
+
+  #isSilent(entry: ProducerEntry, nowMs: number): boolean {
+    if (isMutated('producers-expire-by-record-time')) {
+      const newest = Math.max(...[...this.#entries.values()].map(timestampOf));
+      return timestampOf(entry) < newest - this.#expirationMs;
+    }
+    return entry.receivedMs < nowMs - this.#expirationMs;
+  }
+
+  /** Expired entries come first. */
+  #evict(nowMs: number): void {
+    for (const [producerId, entry] of this.#entries) {
+      if (this.#entries.size <= PRODUCERS_MAX && !this.#isSilent(entry, nowMs)) return;
+      if (!this.transactions.open.has(producerId)) this.#entries.delete(producerId);
+    }
+  }
+}
+
+/** Markers have no sequence numbers, and neither have the transactional batches of coordinators. */
+export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
+  baseSequence !== NO_SEQUENCE;
+
+const oldEpoch = (name: string, { epoch }: ProducerEntry): LogError =>
+  new LogError('oldProducerEpoch', `${name} has an old producer epoch, the latest is ${epoch}`);
+
+const repeatOf = ({ offset, timestamp }: LastMarker): Duplicate => ({
+  kind: 'duplicate',
+  baseOffset: offset,
+  nextOffset: (offset + 1) as Offset,
+  timestamp,
+});
+
+const timestampOf = (entry: ProducerEntry): number => entry.batches.at(-1)?.timestamp ?? 0;
+
+/** The result of an append that repeats the batch. */
+export const duplicateOf = ({ firstOffset, lastOffset, timestamp }: ProducerBatch): Duplicate => ({
+  kind: 'duplicate',
+  baseOffset: firstOffset,
+  nextOffset: (lastOffset + 1) as Offset,
+  timestamp,
+});
+
+/**
+ * Whether `sequence` comes before `other`. Sequences wrap after 2^31-1, so it must be less than
+ * half the range away.
+ */
+function isBefore(sequence: number, other: number): boolean {
+  const distance = (other - sequence + SEQUENCE_MAX + 1) % (SEQUENCE_MAX + 1);
+  return distance > 0 && distance <= SEQUENCE_MAX / 2;
+}
+
+const nameOf = (batch: ProducerBatchHeader): string =>
+  `producer ${batch.producerId} (epoch ${batch.producerEpoch}, sequence ${batch.baseSequence})`;

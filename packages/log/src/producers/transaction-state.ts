@@ -1,0 +1,109 @@
+/**
+ * The transactions of one log (KIP-98). Like the producer state, they depend only on the batches.
+ *
+ *     first transactional batch ──> open ──marker──> ended ──high watermark passes it──> stable
+ *
+ * An ended transaction still holds the last stable offset back, because a new leader may not have
+ * its marker.
+ */
+import type { Offset, ProducerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { AbortedIndex } from './aborted-index.ts';
+import type { Marker } from '../segment/markers.ts';
+
+export interface OpenTransaction {
+  readonly firstOffset: Offset;
+  /** When this replica appended or loaded its first batch, on the monotonic clock. */
+  readonly receivedMs: number;
+}
+
+export interface EndedTransaction {
+  readonly firstOffset: Offset;
+  readonly markerOffset: Offset;
+}
+
+/** What the state needs to know about a marker in the log. */
+export interface StoredMarker extends Marker {
+  /** The base offset of its segment. */
+  readonly segment: Offset;
+}
+
+export const storedIn = (segment: Offset, marker: Marker | undefined): StoredMarker | undefined =>
+  marker && { ...marker, segment };
+
+type Batch = Pick<BatchHeader, 'producerId' | 'baseOffset' | 'isControl' | 'isTransactional'>;
+
+const NONE_OPEN: ReadonlyMap<ProducerId, OpenTransaction> = new Map();
+
+export class TransactionState {
+  readonly aborted: AbortedIndex = new AbortedIndex();
+  /** Undefined until the first transaction, because most logs have none. */
+  #open: Map<ProducerId, OpenTransaction> | undefined;
+  /** Both offsets ascend: a transaction that lies within another one is left out. */
+  #ended: EndedTransaction[] = [];
+
+  /** In the order of their first offsets. */
+  get open(): ReadonlyMap<ProducerId, OpenTransaction> {
+    return this.#open ?? NONE_OPEN;
+  }
+
+  /** Those whose markers are not known to be committed. */
+  get ended(): readonly EndedTransaction[] {
+    return this.#ended;
+  }
+
+  clear(): void {
+    this.restore([], []);
+    this.aborted.restore([]);
+  }
+
+  restore(
+    open: readonly (readonly [ProducerId, OpenTransaction])[],
+    ended: readonly EndedTransaction[],
+  ): void {
+    const sorted = open.toSorted(([, one], [, other]) => one.firstOffset - other.firstOffset);
+    this.#open = sorted.length === 0 ? undefined : new Map(sorted);
+    this.#ended = [...ended];
+  }
+
+  /** Records a batch of the log. Batches must come in offset order. */
+  note(batch: Batch, marker: StoredMarker | undefined, receivedMs: number): void {
+    const { producerId, baseOffset } = batch;
+    if (marker !== undefined) this.#end(producerId, baseOffset, marker);
+    else if (batch.isTransactional && !batch.isControl && !this.open.has(producerId)) {
+      this.#open ??= new Map();
+      this.#open.set(producerId, { firstOffset: baseOffset, receivedMs });
+    }
+  }
+
+  /** Forgets the ended transactions that are stable. Call it when the high watermark moves. */
+  noteHighWatermark(highWatermark: Offset): void {
+    let count = 0;
+    while ((this.#ended[count]?.markerOffset ?? Infinity) < highWatermark) count++;
+    if (count > 0) this.#ended.splice(0, count);
+  }
+
+  /** Where the first transaction without a committed marker begins, or else the high watermark (T2). */
+  lastStableOffset(highWatermark: Offset): Offset {
+    this.noteHighWatermark(highWatermark);
+    const firstEnded = this.#ended[0]?.firstOffset ?? highWatermark;
+    return Math.min(highWatermark, firstEnded, this.#firstOpen ?? highWatermark) as Offset;
+  }
+
+  get #firstOpen(): Offset | undefined {
+    return this.#open?.values().next().value?.firstOffset;
+  }
+
+  #end(producerId: ProducerId, markerOffset: Offset, { result, segment }: StoredMarker): void {
+    const firstOffset = this.open.get(producerId)?.firstOffset;
+    if (firstOffset === undefined) return;
+    this.#open?.delete(producerId);
+    while ((this.#ended.at(-1)?.firstOffset ?? -1) > firstOffset) this.#ended.pop();
+    if (!isMutated('unreplicated-marker-counts')) this.#ended.push({ firstOffset, markerOffset });
+    if (result === 'commit') return;
+    const lastStableOffset = this.#firstOpen ?? markerOffset + 1;
+    const entry = { producerId, firstOffset, lastOffset: markerOffset, lastStableOffset };
+    this.aborted.add(entry, segment);
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Everything below the recovery point was synced and is not checked after a crash. It is stored in
+ * the data directory's checkpoint, which is written only from time to time. A truncation cannot
+ * wait for that: after a crash, the removed records would count as damage. So it first writes the
+ * file `truncation-checkpoint` to the log's directory, durably. The file limits what the log must
+ * contain (`known-extent.ts`) until the checkpoints are written. Its lines:
+ *
+ *     to 300           everything from offset 300 on may be missing
+ *     anew             the log may have been emptied and may start at any offset
+ *
+ * Older versions wrote only the offset.
+ */
+import type { Offset } from '@relevo/base/ids';
+import type { Disk } from '@relevo/base/ports';
+import {
+  decodeCheckpoint,
+  encodeCheckpoint,
+  parentOf,
+  readHint,
+  replaceFileNow,
+} from '../files/checkpoint-file.ts';
+import { TRUNCATION_FILE } from '../files/file-names.ts';
+import { isDiskError, noRoomFor } from '../files/log-error.ts';
+
+export class RecoveryPoint {
+  readonly #disk: Disk;
+  readonly #path: string;
+  #offset: Offset;
+  #isLowered: boolean;
+  /** The log was emptied after the last checkpoint. */
+  #isEmptied: boolean;
+  #written: Offset;
+  /** Counts calls that lowered the offset, to detect one while a checkpoint is written. */
+  #lowerings = 0;
+
+  constructor(
+    disk: Disk,
+    directory: string,
+    found: { readonly recoveryPoint: Offset; readonly truncation: Truncation | undefined },
+  ) {
+    this.#disk = disk;
+    this.#path = `${directory}/${TRUNCATION_FILE}`;
+    this.#offset = found.recoveryPoint;
+    this.#isLowered = found.truncation !== undefined;
+    this.#isEmptied = found.truncation?.isEmptied === true;
+    // The file is ignored after a clean shutdown, but not after a crash.
+    this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
+  }
+
+  get offset(): Offset {
+    return this.#offset;
+  }
+  get lowerings(): number {
+    return this.#lowerings;
+  }
+
+  /** The recovery point that a crash would leave now. */
+  get durableOffset(): Offset {
+    return Math.min(this.#written, this.#offset) as Offset;
+  }
+
+  raise(offset: Offset): void {
+    if (offset > this.#offset) this.#offset = offset;
+  }
+
+  /**
+   * Call it before everything from `offset` on is removed. Durable on return. `known`: the end of
+   * the log according to files other than the checkpoints. Throws a LogError `diskFull` and changes
+   * nothing, or a DiskError.
+   */
+  lower(offset: Offset, known: number): void {
+    if (offset < Math.max(this.#offset, known)) this.#lower(offset, this.#isEmptied);
+  }
+
+  /** Like `lower`, but for a log that is emptied and may then start at any offset. */
+  beforeEmptying(): void {
+    this.#lower(0 as Offset, true);
+  }
+
+  #lower(offset: Offset, isEmptied: boolean): void {
+    // An earlier truncation may have gone further, and the checkpoints may still be older than it.
+    const to = Math.min(offset, this.#offset) as Offset;
+    const lines = [`to ${to}`, ...(isEmptied ? ['anew'] : [])];
+    try {
+      replaceFileNow(this.#disk, this.#path, encodeCheckpoint(lines));
+    } catch (error) {
+      throw isDiskError(error, 'FULL') ? noRoomFor(this.#path, error) : error;
+    }
+    this.#lowerings++;
+    this.#isLowered = true;
+    this.#isEmptied = isEmptied;
+    this.#offset = to;
+    if (to < this.#written) this.#written = to;
+  }
+
+  /**
+   * The checkpoints now durably contain `offset`, as of the given `lowerings`. Deletes the
+   * truncation file, unless there was another truncation since.
+   */
+  written(offset: Offset, lowerings: number): void {
+    if (lowerings !== this.#lowerings) return;
+    if (this.#isLowered) {
+      const directory = parentOf(this.#path);
+      // First make the truncation itself durable, including deleted file names.
+      this.#disk.syncDirectoryNow(directory);
+      this.#disk.remove(this.#path);
+      this.#disk.syncDirectoryNow(directory);
+      this.#isLowered = false;
+      this.#isEmptied = false;
+    }
+    this.#written = offset;
+  }
+}
+
+/** What may be missing because of a truncation that is not in the checkpoints yet. */
+export interface Truncation {
+  /** Everything from this offset on. */
+  readonly to: Offset;
+  /** The log was emptied and may start at any offset. */
+  readonly isEmptied: boolean;
+}
+
+/** Reads the file. If it is damaged, everything may be missing. */
+export function readTruncation(disk: Disk, directory: string): Truncation {
+  const [first = '', ...more] =
+    decodeCheckpoint(readHint(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];
+  const stated = /^(to )?(\d+)$/.exec(first);
+  const to = Number(stated?.[2] ?? 0) as Offset;
+  // In older versions a single 0 meant that the log was emptied.
+  const isOlder = stated?.[1] === undefined;
+  return { to, isEmptied: more.includes('anew') || (isOlder && to === 0) };
+}
+
+const NOTHING = new Uint8Array(0);

@@ -1,0 +1,584 @@
+/**
+ * Opens a log from its directory, in steps (`steps.ts`).
+ *
+ * After a clean shutdown everything is used as it is. Otherwise, data below the *recovery point* is
+ * used without checks, because it was synced. Reading starts in the segment with the last record
+ * below it, at its last recovery start (`recovery-start.ts`). From there on all batches are read
+ * and their CRCs checked. If a batch is invalid and below the recovery point, the log is corrupt
+ * and does not open. If it is above, `torn-tail.ts` decides: damage is corruption too, but a torn
+ * tail is truncated. Everything that is kept is synced before it is used. `known-extent.ts` defines
+ * what the log must contain. Batches that no producer snapshot covers are always checked.
+ */
+import { isMutated } from '@relevo/base/mutations';
+import type { Offset } from '@relevo/base/ids';
+import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type { ScanEnd } from '../segment/batch-scan.ts';
+import { parentOf } from '../files/checkpoint-file.ts';
+import {
+  DELETED_SUFFIX,
+  EPOCH_FILE,
+  LOG_SUFFIX,
+  METADATA_FILE,
+  OFFSET_INDEX_SUFFIX,
+  RECOVERY_SUFFIX,
+  SNAPSHOT_SUFFIX,
+  SYNCED_SUFFIX,
+  TEMPORARY_SUFFIX,
+  TIME_INDEX_SUFFIX,
+  TRANSACTION_INDEX_SUFFIX,
+  TRUNCATION_FILE,
+  offsetFileName,
+  parseOffsetFileName,
+} from '../files/file-names.ts';
+import { Gaps, readGaps } from '../files/gaps.ts';
+import { knownExtent } from './known-extent.ts';
+import type { KnownExtent } from './known-extent.ts';
+import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
+import { LogError } from '../files/log-error.ts';
+import type { RecoveryOptions } from '../segment/log-types.ts';
+import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
+import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
+import { ProducerState, WHOLE_LOG } from '../producers/producer-state.ts';
+import type { ReplayStart } from '../producers/producer-state.ts';
+import { loadEpochs } from './recovered-epochs.ts';
+import type { SegmentCache } from '../segment/segment-cache.ts';
+import { RecoveryStarts } from '../files/recovery-start.ts';
+import { readTruncation } from './recovery-point.ts';
+import type { Truncation } from './recovery-point.ts';
+import { Segment } from '../segment/segment.ts';
+import type { AcceptBatch } from '../segment/segment.ts';
+import { corrupt } from '../segment/segment-walk.ts';
+import { syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
+import type { Step, Steps } from '../files/steps.ts';
+import { judgeTailSteps } from './torn-tail.ts';
+import { storedIn } from '../producers/transaction-state.ts';
+
+export interface RecoveryDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+  readonly cache: SegmentCache;
+  /** For the expiration of producers. Default: they never expire. */
+  readonly clock?: Pick<Clock, 'monotonicMs'>;
+  /** See `PartitionLogDeps`. */
+  readonly beforeCut?: () => Step;
+}
+
+export interface RecoveredLog {
+  /** In order, at least one. The last one is active. */
+  readonly segments: Segment[];
+  readonly epochs: LeaderEpochCache;
+  readonly producers: ProducerState;
+  readonly snapshots: ProducerSnapshots;
+  readonly starts: RecoveryStarts;
+  /** The log is new and has no files yet. */
+  readonly hasNoFiles: boolean;
+  /** Everything in the log is synced, including the directory entries. */
+  readonly isDurable: boolean;
+  /** From the data directory's checkpoint, lowered by truncations. */
+  readonly recoveryPoint: Offset;
+  readonly startOffset: Offset;
+  /** From `truncation-checkpoint`. */
+  readonly truncation: Truncation | undefined;
+  /** See `synced-segment.ts`. */
+  readonly syncedSegment: Offset | undefined;
+  readonly gaps: Gaps;
+}
+
+const ZERO = 0 as Offset;
+
+export const recoverLog = (options: RecoveryOptions, deps: RecoveryDeps): Steps<RecoveredLog> =>
+  new Recovery(options, deps).run();
+
+/**
+ * Producer snapshots up to this offset are certain to match the log, and are not from before a
+ * truncation. That is the recovery point, or the start of the first segment: everything before it
+ * was below the high watermark when it was deleted.
+ */
+export const safeSnapshotOffset = (recoveryPoint: Offset, firstBase: Offset): Offset =>
+  Math.max(recoveryPoint, firstBase) as Offset;
+
+class Recovery {
+  readonly #options: RecoveryOptions;
+  readonly #deps: RecoveryDeps;
+  readonly #producers: ProducerState;
+  #epochs: LeaderEpochCache = new LeaderEpochCache();
+  #snapshots: ProducerSnapshots;
+  #starts: RecoveryStarts;
+  /** File names in the directory. Avoids the cost of opening files that do not exist. */
+  readonly #names: Set<string> = new Set();
+  /** A snapshot has already provided the producer state below these offsets. */
+  #replay: ReplayStart = WHOLE_LOG;
+  #known: KnownExtent;
+  #truncation: Truncation | undefined;
+  #gaps: Gaps = new Gaps();
+  /** Recovery starts were deleted. */
+  #hasDropped = false;
+  /** From the names of `N.synced` files, ascending. */
+  #syncedSegments: Offset[] = [];
+
+  constructor(options: RecoveryOptions, deps: RecoveryDeps) {
+    this.#options = options;
+    this.#deps = deps;
+    const { clock } = deps;
+    this.#producers = new ProducerState(
+      options.config.producerIdExpirationMs,
+      clock === undefined ? () => 0 : () => clock.monotonicMs(),
+    );
+    this.#snapshots = new ProducerSnapshots(
+      options.directory,
+      { snapshots: [], indexes: [] },
+      deps,
+    );
+    this.#starts = new RecoveryStarts(options.directory, [], deps);
+    this.#known = this.#extent();
+  }
+
+  *run(): Steps<RecoveredLog> {
+    const { directory, topicId, cleanShutdown, heldRecords } = this.#options;
+    const { disk } = this.#deps;
+    if (!disk.exists(directory)) {
+      if (this.#held) throw this.#lost('the directory is missing');
+      return this.#options.makeLater === true ? this.#createLater() : this.#create();
+    }
+    const bases = this.#listFiles();
+    this.#known = this.#extent();
+    const found = readTopicId(disk, directory);
+    if (found !== undefined && found !== topicId) {
+      // The data directory has this log listed with the expected topic id, so the file is damaged.
+      const says = `partition.metadata has topic id ${found} instead of ${topicId}`;
+      if (heldRecords === true) throw corrupt(directory, says);
+      const message = `${directory} belongs to topic id ${found}, not ${topicId}: move it away`;
+      throw new LogError('foreign', message);
+    }
+    if (found === undefined && bases.length > 0 && this.#options.acceptsLoss === true) {
+      writeTopicId(disk, directory, topicId, this.#options.topic);
+    } else if (found === undefined || bases.length === 0) return yield* this.#startAgain(bases);
+    this.#assertSegments(bases);
+    this.#removeOldest(bases);
+    const taken = cleanShutdown ? yield* this.#openClosed(bases) : undefined;
+    const recovered = taken ?? (yield* this.#scan(bases));
+    const { aborted } = this.#producers.transactions;
+    for (const path of this.#snapshots.indexFiles.write(aborted)) yield syncFileStep(disk, path);
+    return recovered;
+  }
+
+  #extent(): KnownExtent {
+    const { startProof, recoveryPoint, highWatermark } = this.#options;
+    return knownExtent({
+      logStart: startProof,
+      recoveryPoint,
+      highWatermark,
+      syncedSegment: this.#syncedSegments.at(-1),
+      truncation: this.#truncation,
+    });
+  }
+
+  /** Checks that no segment is missing, before anything is changed. */
+  #assertSegments(bases: readonly Offset[]): void {
+    const { directory } = this.#options;
+    const { start, segment } = this.#known;
+    const first = bases[0] ?? ZERO;
+    if (start !== undefined && first > start && !isMutated('missing-segment-passes')) {
+      const what = `the log starts at offset ${start}, but its first segment at ${first}`;
+      throw corrupt(directory, `${what}: older segments are missing`);
+    }
+    if (segment !== undefined && !bases.includes(segment)) {
+      const name = offsetFileName(segment, LOG_SUFFIX);
+      throw corrupt(directory, `${name} is missing, although it was synced`);
+    }
+  }
+
+  /** Deletes old segments again that a power cut brought back. */
+  #removeOldest(bases: Offset[]): void {
+    const { directory } = this.#options;
+    const start = this.#known.start ?? ZERO;
+    while (bases[1] !== undefined && bases[1] <= start) {
+      const base = bases.shift() ?? ZERO;
+      for (const suffix of [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, LOG_SUFFIX]) {
+        this.#deps.disk.remove(`${directory}/${offsetFileName(base, suffix)}`);
+      }
+    }
+  }
+
+  // ------------------------------------------------------------------------------------- a new log
+
+  #createLater(): RecoveredLog {
+    const { logStartOffset } = this.#options;
+    const segment = this.#segment(logStartOffset ?? ZERO);
+    segment.begin();
+    return { ...this.#result([segment], false, logStartOffset ?? ZERO), hasNoFiles: true };
+  }
+
+  #create(): RecoveredLog {
+    const { directory, topicId, topic, logStartOffset } = this.#options;
+    this.#deps.disk.makeDirectory(directory);
+    writeTopicId(this.#deps.disk, directory, topicId, topic);
+    const segment = this.#segment(logStartOffset ?? ZERO);
+    segment.create();
+    return this.#result([segment], false, logStartOffset ?? ZERO);
+  }
+
+  /**
+   * The metadata or the only segment is missing. So the directory was created but never synced, and
+   * nothing in it was acknowledged.
+   */
+  *#startAgain(bases: readonly Offset[]): Steps<RecoveredLog> {
+    const { directory } = this.#options;
+    const { disk, logger } = this.#deps;
+    if (this.#held) {
+      throw this.#lost(
+        bases.length === 0 ? 'it has no segment' : 'partition.metadata is missing or damaged',
+      );
+    }
+    if (bases.length > 0) {
+      if (this.#deps.beforeCut !== undefined) yield this.#deps.beforeCut();
+      logger.warn('removed a log that was never synced', { directory });
+    }
+    for (const base of bases) disk.remove(`${directory}/${offsetFileName(base, LOG_SUFFIX)}`);
+    disk.remove(`${directory}/${METADATA_FILE}`);
+    this.#snapshots.clear();
+    this.#starts.clear();
+    // They must not come back after new records are appended.
+    disk.syncDirectoryNow(directory);
+    return this.#create();
+  }
+
+  get #held(): boolean {
+    if (this.#options.acceptsLoss === true) return false;
+    return this.#known.syncedEnd > ZERO || this.#options.heldRecords === true;
+  }
+
+  #lost(what: string): LogError {
+    const { syncedEnd } = this.#known;
+    const held =
+      syncedEnd > ZERO
+        ? `all records below offset ${syncedEnd} were synced`
+        : 'it had synced records';
+    return new LogError(
+      'corrupt',
+      `${this.#options.directory} is lost: ${what}, but ${held}. It is not replaced with an empty log. If ` +
+        'there is another in-sync replica, the log is copied again from there. If not, restore the ' +
+        'directory and restart the broker',
+    );
+  }
+
+  // ----------------------------------------------------------------------------- directory listing
+
+  /**
+   * Lists the files and returns the base offsets of the segments. Deletes files whose creation or
+   * deletion was interrupted.
+   */
+  #listFiles(): Offset[] {
+    const { directory } = this.#options;
+    const { disk } = this.#deps;
+    const bases: Offset[] = [];
+    const snapshots: Offset[] = [];
+    const starts: Offset[] = [];
+    const indexes: Offset[] = [];
+    for (const { name } of disk.list(directory)) {
+      if (name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX)) {
+        disk.remove(`${directory}/${name}`);
+        continue;
+      }
+      this.#names.add(name);
+      const parsed = parseOffsetFileName(name);
+      if (parsed?.suffix === LOG_SUFFIX) bases.push(parsed.offset);
+      if (parsed?.suffix === SNAPSHOT_SUFFIX) snapshots.push(parsed.offset);
+      if (parsed?.suffix === TRANSACTION_INDEX_SUFFIX) indexes.push(parsed.offset);
+      if (parsed?.suffix === RECOVERY_SUFFIX) starts.push(parsed.offset);
+      if (parsed?.suffix === SYNCED_SUFFIX) this.#syncedSegments.push(parsed.offset);
+    }
+    this.#syncedSegments.sort(ascending);
+    if (this.#names.has(TRUNCATION_FILE)) this.#truncation = readTruncation(disk, directory);
+    this.#gaps = readGaps(disk, directory);
+    const files = { snapshots: snapshots.sort(ascending), indexes: indexes.sort(ascending) };
+    this.#snapshots = new ProducerSnapshots(directory, files, this.#deps);
+    this.#starts = new RecoveryStarts(directory, starts.sort(ascending), this.#deps);
+    return bases.sort(ascending);
+  }
+
+  // ------------------------------------------------------------------------ after a clean shutdown
+
+  /** Undefined if the log is not as a clean shutdown leaves it. */
+  *#openClosed(bases: readonly Offset[]): Steps<RecoveredLog | undefined> {
+    // The checkpoint was written after all logs were closed, so it includes all truncations.
+    const { directory, recoveryPoint } = this.#options;
+    const segments = bases.map((base) => this.#segment(base));
+    const active = adoptSealed(segments, segments.length - 1);
+    yield* this.#checkSealed(segments.slice(0, -1));
+    const whole = yield* active.adoptClosed();
+    const end = active.nextOffset;
+    if (!whole || end !== (recoveryPoint ?? end)) {
+      const facts = { directory, logEndOffset: end, recoveryPoint };
+      // A log that has just left the journal has no indexes yet.
+      const hasIndex = this.#names.has(offsetFileName(active.baseOffset, OFFSET_INDEX_SUFFIX));
+      this.#deps.logger[whole || hasIndex ? 'warn' : 'info'](
+        'log does not match its clean-shutdown checkpoint; scanning it',
+        facts,
+      );
+      for (const segment of segments) segment.close();
+      return undefined;
+    }
+    yield* this.#loadEpochs(segments);
+    this.#epochs.truncateTo(end);
+    yield* this.#snapshots.load(this.#producers, segments[0] ?? active, segments, end);
+    this.#starts.truncateTo(end);
+    this.#dropMarks(end);
+    return this.#result(segments, true, end);
+  }
+
+  // --------------------------------------------------------------------------------- after a crash
+
+  *#scan(bases: readonly Offset[]): Steps<RecoveredLog> {
+    const { directory } = this.#options;
+    const { logger } = this.#deps;
+    const { recoveryPoint, syncedEnd } = this.#known;
+    const segments = bases.map((base) => this.#segment(base));
+    const firstScanned = firstToScan(bases, recoveryPoint);
+    const below = segments.slice(0, firstScanned);
+    const first = adoptSealed(segments, firstScanned);
+    yield* this.#checkSealed(below);
+    const resumed = yield* this.#resume(first, recoveryPoint);
+    if (resumed) below.push(first);
+    else {
+      yield* this.#loadEpochs(below);
+      this.#epochs.truncateTo(first.baseOffset);
+    }
+    const safe = safeSnapshotOffset(recoveryPoint, bases[0] ?? ZERO);
+    this.#replay = yield* this.#snapshots.load(this.#producers, segments[0] ?? first, below, safe);
+    const kept = segments.slice(0, firstScanned);
+    let foundBytes = 0;
+    let keptBytes = 0;
+    for (const segment of segments.slice(firstScanned)) {
+      foundBytes += segment.file().size();
+      const previous = kept.at(-1);
+      const isTornBefore =
+        kept.length > firstScanned && previous?.nextOffset !== segment.baseOffset;
+      if (isTornBefore) continue;
+      const next = segments[kept.length + 1];
+      const take: AcceptBatch = (header, marker) => {
+        if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
+        this.#producers.replay(header, storedIn(segment.baseOffset, marker), this.#replay);
+        return true;
+      };
+      const { crc32c } = this.#deps;
+      const end = yield* segment === first && resumed
+        ? segment.scanRest(crc32c, take)
+        : segment.scan(crc32c, take);
+      yield* this.#judge(segment, end, next);
+      if (next !== undefined) yield* this.#snapshotAt(segment.nextOffset);
+      kept.push(segment);
+      keptBytes += segment.sizeBytes;
+    }
+    const end = kept.at(-1)?.nextOffset ?? ZERO;
+    if (end < syncedEnd && !isMutated('damage-is-torn-tail')) {
+      const message = `it ends at offset ${end}, but all records below ${syncedEnd} were synced`;
+      throw corrupt(directory, message);
+    }
+    if (keptBytes < foundBytes) {
+      const facts = { directory, fromBytes: foundBytes, toBytes: keptBytes, logEndOffset: end };
+      if (this.#deps.beforeCut !== undefined) yield this.#deps.beforeCut();
+      logger.warn('removed an incomplete write at the end of a log', facts);
+    }
+    yield* this.#makeDurable(segments, kept, firstScanned, recoveryPoint);
+    this.#dropMarks(end);
+    logger.info('recovered', {
+      directory,
+      logEndOffset: end,
+      recoveryPoint,
+      segments: kept.length,
+    });
+    return this.#result(kept, end > ZERO, recoveryPoint);
+  }
+
+  /**
+   * Uses the latest recovery start in `segment`, the first one to read. False if there is none: the
+   * whole segment must be read.
+   */
+  *#resume(segment: Segment, recoveryPoint: Offset): Steps<boolean> {
+    const start = yield* this.#starts.load(recoveryPoint);
+    // Later ones are not reliable: those records may be truncated and replaced.
+    this.#hasDropped = this.#starts.truncateTo(recoveryPoint);
+    if (start === undefined || start.baseOffset !== segment.baseOffset) return false;
+    if (!(yield* segment.resumeAt(start))) {
+      const facts = { directory: this.#options.directory, offset: start.offset };
+      this.#deps.logger.warn(
+        'the log does not match its .recovery file; scanning the whole segment',
+        facts,
+      );
+      return false;
+    }
+    this.#epochs = LeaderEpochCache.of(start.epochs);
+    return true;
+  }
+
+  /**
+   * Same as when a segment is sealed: retention may delete the segment before the next snapshot.
+   */
+  *#snapshotAt(end: Offset): Steps<void> {
+    if (end < this.#replay.producers) return;
+    const paths = yield* this.#snapshots.writeSteps(end, this.#producers);
+    for (const path of paths) yield syncFileStep(this.#deps.disk, path);
+  }
+
+  /** Deletes N.synced files of truncated segments. They must not become valid again. */
+  #dropMarks(end: Offset): void {
+    const { directory } = this.#options;
+    const latest = this.#known.segment;
+    for (const at of this.#syncedSegments) {
+      if (at === latest && at <= end) continue;
+      this.#deps.disk.remove(`${directory}/${offsetFileName(at, SYNCED_SUFFIX)}`);
+    }
+  }
+
+  /**
+   * Checks that each segment ends where the next one starts. Otherwise synced records are missing.
+   */
+  *#checkSealed(segments: readonly Segment[]): Steps<void> {
+    for (const segment of segments) {
+      if (yield* segment.cutToNext()) continue;
+      const message = `its batches do not end at offset ${segment.nextOffset}, where the next segment starts`;
+      throw corrupt(segment.path(LOG_SUFFIX), message);
+    }
+  }
+
+  /** Accepts a valid batch if it continues the log. `after`: where the batch before ends. */
+  #acceptBatch(header: BatchHeader, after: Offset, next: Segment | undefined): boolean {
+    if (next !== undefined && header.nextOffset > next.baseOffset) return false;
+    if (header.partitionLeaderEpoch < this.#epochs.latestEpoch) return false;
+    this.#epochs.begin(header.partitionLeaderEpoch, after);
+    return true;
+  }
+
+  /**
+   * Throws if the scan ended early because of damage. Returns if the segment is complete or may be
+   * truncated there.
+   */
+  *#judge(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
+    const fileBytes = segment.file().size();
+    if (end.position === fileBytes || isMutated('damage-is-torn-tail')) return;
+    const expected = segment.nextOffset;
+    // After a truncation a new segment is started. A power cut may have undone the truncation, so
+    // old bytes can follow here.
+    if (expected === next?.baseOffset) return;
+    const place = `${segment.path(LOG_SUFFIX)} at byte ${end.position} (offset ${expected})`;
+    const what = end.error?.message ?? 'the batch does not continue the log';
+    const { syncedEnd } = this.#known;
+    if (this.#options.acceptsLoss === true) {
+      const why = 'an operator has accepted the loss';
+      this.#deps.logger.warn('removing damaged records and all after them', { place, what, why });
+      return;
+    }
+    if (expected < syncedEnd) {
+      throw corrupt(place, `${what}, but all records below offset ${syncedEnd} were synced`);
+    }
+    const { crc32c } = this.#deps;
+    const bad = { file: segment.file(), position: end.position, fileBytes, expected, crc32c };
+    if ((yield* judgeTailSteps({ ...bad, gaps: this.#gaps })) === 'damaged') {
+      throw corrupt(place, `${what}, and no disk sector is missing, so this is not a torn write`);
+    }
+  }
+
+  /** Removes what was not kept, and syncs what was kept above the recovery point. */
+  *#makeDurable(
+    found: Segment[],
+    kept: Segment[],
+    firstScanned: number,
+    recoveryPoint: Offset,
+  ): Steps<void> {
+    const { directory } = this.#options;
+    const dropped = found.slice(kept.length).reverse();
+    for (const segment of dropped) segment.markDeleted();
+    let changed = dropped.length > 0;
+    for (const segment of kept.slice(firstScanned)) {
+      const isCut = segment.file().size() > segment.sizeBytes;
+      if (isCut) segment.cutTail();
+      if (isCut || segment.nextOffset > recoveryPoint) {
+        yield syncStep(segment.file());
+        changed = true;
+      }
+      if (segment === kept.at(-1)) continue;
+      segment.seal();
+      for (const suffix of [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX]) {
+        yield syncFileStep(this.#deps.disk, segment.path(suffix));
+      }
+    }
+    if (changed) {
+      // With recovery point 0 the log may never have been synced, so the metadata may not be
+      // either.
+      const { disk } = this.#deps;
+      if (recoveryPoint === ZERO) yield syncFileStep(disk, `${directory}/${METADATA_FILE}`);
+      yield syncDirectoryStep(disk, directory);
+      yield syncDirectoryStep(disk, parentOf(directory));
+    } else if (this.#hasDropped || this.#snapshots.hasDropped) {
+      yield syncDirectoryStep(this.#deps.disk, directory);
+    }
+    for (const segment of dropped) segment.purge();
+  }
+
+  // ---------------------------------------------------------------------------- epochs and results
+
+  *#loadEpochs(segments: readonly Segment[]): Steps<void> {
+    const place = { directory: this.#options.directory, hasFile: this.#names.has(EPOCH_FILE) };
+    this.#epochs = yield* loadEpochs(place, segments, this.#deps);
+  }
+
+  /** The log start. If the log was emptied, the checkpoint is outdated. */
+  #startOffset(segments: readonly Segment[]): Offset {
+    const first = segments[0]?.baseOffset ?? ZERO;
+    if (this.#truncation?.isEmptied === true) return first;
+    return Math.max(this.#options.logStartOffset ?? first, first) as Offset;
+  }
+
+  #segment(baseOffset: Offset): Segment {
+    const { directory, config } = this.#options;
+    const { disk, cache } = this.#deps;
+    const { indexIntervalBytes } = config;
+    const gaps = this.#gaps;
+    return new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache, gaps });
+  }
+
+  #result(segments: Segment[], isDurable: boolean, recoveryPoint: Offset): RecoveredLog {
+    this.#gaps.limitTo(segments.at(-1)?.nextOffset ?? ZERO);
+    return {
+      segments,
+      gaps: this.#gaps,
+      epochs: this.#epochs,
+      producers: this.#producers,
+      snapshots: this.#snapshots,
+      starts: this.#starts,
+      hasNoFiles: false,
+      isDurable,
+      recoveryPoint,
+      startOffset: this.#startOffset(segments),
+      truncation: this.#truncation,
+      syncedSegment: this.#known.segment,
+    };
+  }
+}
+
+const ascending = (a: number, b: number): number => a - b;
+
+/**
+ * Index of the segment with the last record below the recovery point. A segment that starts exactly
+ * at the recovery point is not enough: the one before may have been the only one when the point was
+ * raised, and then its epochs may not be in the file (`epoch-file.ts`).
+ */
+export function firstToScan(bases: readonly Offset[], recoveryPoint: Offset): number {
+  const mayBeginThere = isMutated('only-segment-not-read') ? 1 : 0;
+  const last = bases.findLastIndex((base) => base < recoveryPoint + mayBeginThere);
+  return Math.max(0, last);
+}
+
+/** Accepts the first `count` segments without checks and returns the next one. */
+function adoptSealed(segments: readonly Segment[], count: number): Segment {
+  for (let at = 0; at < count; at++) {
+    const next = segments[at + 1];
+    if (next !== undefined) segments[at]?.adoptSealed(next.baseOffset);
+  }
+  const rest = segments[count];
+  if (rest === undefined) throw new RangeError(`no segment ${count} of ${segments.length}`);
+  return rest;
+}

@@ -1,0 +1,177 @@
+/**
+ * Distinguishes a torn tail from damage. A power cut loses unsynced writes: whole disk sectors, in
+ * any order. In an append-only file a lost sector reads as zeros or is beyond the end of the file.
+ * So an invalid batch is *torn* if the file ends within it, or if one of its sectors is missing:
+ * all zeros where a batch cannot have them. Valid batches may follow. If no sector is missing but
+ * bytes have changed, the batch is *damaged*. A power cut cannot do that, and the batch may have
+ * been acknowledged (L4).
+ *
+ * This is only used above the recovery point, because everything below it was synced. Zeros that a
+ * producer wrote can look like a missing sector. Then a damaged batch is taken for a torn one.
+ */
+import { BatchError } from '@relevo/record/batch-error';
+import {
+  BATCH_OVERHEAD,
+  LOG_OVERHEAD,
+  MAGIC,
+  MAGIC_AT,
+  baseOffsetAt,
+  nextOffsetAt,
+  readBatchHeader,
+  sizeInBytesAt,
+} from '@relevo/record/batch-header';
+import { setInt64 } from '@relevo/record/ints';
+import { verifyCrc } from '@relevo/record/validate';
+import type { Offset } from '@relevo/base/ids';
+import type { Crc32c, DiskFile } from '@relevo/base/ports';
+import { FileWindow } from '../segment/batch-scan.ts';
+import type { Gaps } from '../files/gaps.ts';
+import { PAUSE, runNow } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+
+const SECTOR_BYTES = 512;
+/** A batch cannot have this many zeros in a row in its header or records. It may have fewer. */
+const TELLING_ZEROS = 16;
+const WINDOW_BYTES = 2 ** 20;
+/** Bytes searched for a batch between two pauses: about a millisecond. */
+const SEARCHED_BYTES = 2 ** 18;
+/** Sectors checked for zeros between two pauses. */
+const PAUSE_SECTORS = 1_000;
+/** More than any version has allowed: the highest limit was 64 MiB plus the header. */
+const PLAUSIBLE_BATCH_BYTES_MAX = 2 ** 27;
+/** Offsets in a segment are 31-bit numbers relative to its base offset. */
+const SEGMENT_OFFSETS_MAX = 2 ** 31;
+
+export interface BadBatch {
+  readonly file: DiskFile;
+  readonly position: number;
+  readonly fileBytes: number;
+  /** Where the batch before ends: the offset that this one should have, unless there is a gap. */
+  readonly expected: Offset;
+  readonly gaps: Gaps;
+  readonly crc32c: Crc32c;
+}
+
+export type TailVerdict = 'torn' | 'damaged';
+
+/** Like `judgeTailSteps`, but blocking. */
+export const judgeTail = (bad: BadBatch): TailVerdict => runNow(judgeTailSteps(bad));
+
+export function* judgeTailSteps(bad: BadBatch): Steps<TailVerdict> {
+  const window = new FileWindow(bad.file, bad.fileBytes);
+  const stated = yield* statedEnd(bad, window);
+  if (stated !== undefined && stated <= bad.fileBytes) {
+    return (yield* lacksSector(bad, window, stated)) ? 'torn' : 'damaged';
+  }
+  const next = yield* findNextBatch(bad, window);
+  if (yield* lacksSector(bad, window, next ?? bad.fileBytes)) return 'torn';
+  if (next !== undefined) return 'damaged';
+  const isCutOff = stated !== undefined || bad.fileBytes - bad.position < BATCH_OVERHEAD;
+  return isCutOff && !(yield* isWhole(bad, window)) ? 'torn' : 'damaged';
+}
+
+/** Like `FileWindow.view`, but reads in steps. */
+function* viewOf(window: FileWindow, position: number, length: number): Steps<Uint8Array> {
+  const missing = window.missing(position, length, WINDOW_BYTES);
+  if (missing !== undefined) yield missing;
+  return window.view(position, length, WINDOW_BYTES);
+}
+
+/**
+ * Where the batch ends according to its header. Undefined if the header is missing or obviously
+ * wrong.
+ */
+function* statedEnd(bad: BadBatch, window: FileWindow): Steps<number | undefined> {
+  const header = yield* viewOf(window, bad.position, BATCH_OVERHEAD);
+  if (header.length < BATCH_OVERHEAD || header[MAGIC_AT] !== MAGIC) return undefined;
+  const size = sizeInBytesAt(header);
+  const isNext = bad.gaps.allow(bad.expected, baseOffsetAt(header), nextOffsetAt(header));
+  if (!isNext || size < BATCH_OVERHEAD) return undefined;
+  return bad.position + size;
+}
+
+/** Whether the last batch is complete and only its length field is wrong: that is damage. */
+function* isWhole(bad: BadBatch, window: FileWindow): Steps<boolean> {
+  const rest = bad.fileBytes - bad.position;
+  // Too small or too large for a batch.
+  if (rest < BATCH_OVERHEAD || rest > PLAUSIBLE_BATCH_BYTES_MAX) return false;
+  const all = yield* viewOf(window, bad.position, rest);
+  return verifyCrc(all, 0, rest, bad.crc32c);
+}
+
+/** The position of the next valid batch that can belong to this log. */
+function* findNextBatch(bad: BadBatch, window: FileWindow): Steps<number | undefined> {
+  const probe = new FileWindow(bad.file, bad.fileBytes);
+  const last = bad.fileBytes - BATCH_OVERHEAD;
+  for (let from = bad.position + 1; from <= last;) {
+    const bytes = yield* viewOf(window, from, SEARCHED_BYTES);
+    // Skip candidates whose header is cut off here: the next round checks them.
+    const candidates = bytes.length - BATCH_OVERHEAD + 1;
+    let at = bytes.indexOf(MAGIC, MAGIC_AT) - MAGIC_AT;
+    for (; at >= 0 && at < candidates; at = bytes.indexOf(MAGIC, at + 1 + MAGIC_AT) - MAGIC_AT) {
+      if (!mayBeNext(bad, bytes.subarray(at, at + BATCH_OVERHEAD), from + at)) continue;
+      if (yield* isIntact(bad, probe, from + at)) return from + at;
+    }
+    from += candidates;
+    yield PAUSE;
+  }
+  return undefined;
+}
+
+function mayBeNext(bad: BadBatch, header: Uint8Array, at: number): boolean {
+  const size = sizeInBytesAt(header);
+  if (size < BATCH_OVERHEAD || size > Math.min(PLAUSIBLE_BATCH_BYTES_MAX, bad.fileBytes - at))
+    return false;
+  const offset = baseOffsetAt(header);
+  if (offset <= bad.expected || offset > bad.expected + SEGMENT_OFFSETS_MAX) return false;
+  try {
+    readBatchHeader(header);
+    return true;
+  } catch (error) {
+    if (error instanceof BatchError) return false;
+    throw error;
+  }
+}
+
+function* isIntact(bad: BadBatch, probe: FileWindow, at: number): Steps<boolean> {
+  const size = sizeInBytesAt(yield* viewOf(probe, at, BATCH_OVERHEAD));
+  return verifyCrc(yield* viewOf(probe, at, size), 0, size, bad.crc32c);
+}
+
+function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boolean> {
+  const { position } = bad;
+  if (isZero(yield* viewOf(window, position, TELLING_ZEROS))) return true;
+  let sectors = 0;
+  for (let from = position; from < end;) {
+    if (++sectors > PAUSE_SECTORS) {
+      yield PAUSE;
+      sectors = 0;
+    }
+    const to = Math.min(end, (Math.floor(from / SECTOR_BYTES) + 1) * SECTOR_BYTES);
+    if (isZero(yield* viewOf(window, from, to - from))) {
+      if (to - from >= TELLING_ZEROS) return true;
+      if (from === position && headIsMissing(bad.expected, to - from)) return true;
+      // Batches often end with one zero, the header count of the last record, but rarely with two.
+      if (to === end && (to === bad.fileBytes || to - from >= 2)) return true;
+    }
+    from = to;
+  }
+  return false;
+}
+
+/**
+ * Whether a batch with this offset or a higher one must have a byte other than zero in its first
+ * `length` (< 16) bytes.
+ */
+function headIsMissing(expected: Offset, length: number): boolean {
+  // The length field is never zero.
+  if (length >= LOG_OVERHEAD) return true;
+  const offset = new Uint8Array(8);
+  setInt64(offset, 0, expected);
+  return !isZero(offset.subarray(0, length));
+}
+
+function isZero(bytes: Uint8Array): boolean {
+  for (let at = 0; at < bytes.length; at++) if (bytes[at] !== 0) return false;
+  return true;
+}

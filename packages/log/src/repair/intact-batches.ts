@@ -1,0 +1,137 @@
+/**
+ * Finds the intact batches of a damaged segment. Bytes that are missing or cannot be read count as
+ * zeros, so they fail the checks like any other damage.
+ */
+import type { Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import {
+  BATCH_OVERHEAD,
+  LOG_OVERHEAD,
+  MAGIC,
+  MAGIC_AT,
+  baseOffsetAt,
+  nextOffsetAt,
+  sizeInBytesAt,
+} from '@relevo/record/batch-header';
+import type { Segment } from '../segment/segment.ts';
+import { flawOfBatch, mayFollow } from '../segment/stored-batch.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+const WINDOW_BYTES = 2 ** 18;
+/** After a failed read, pieces of this size are read one by one. */
+const PAGE_BYTES = 4096;
+
+/** A batch boundary: the position in the file, and the offset at which the log continues there. */
+export interface Boundary {
+  readonly position: number;
+  readonly offset: Offset;
+}
+
+interface IntactBatch {
+  readonly batch: Uint8Array;
+  readonly end: Boundary;
+  /** Damaged bytes were skipped directly before it. */
+  readonly followsDamage: boolean;
+}
+
+export class IntactBatches {
+  /** The end of the segment when this object was created. */
+  readonly end: Boundary;
+  readonly #segment: Segment;
+  readonly #check: BatchCheck;
+  #window: Uint8Array = new Uint8Array(0);
+  #windowAt = 0;
+
+  constructor(segment: Segment, check: BatchCheck) {
+    this.end = { position: segment.sizeBytes, offset: segment.nextOffset };
+    this.#segment = segment;
+    this.#check = check;
+  }
+
+  /** The batch at the boundary. Undefined if it is damaged. */
+  async at({ position, offset }: Boundary): Promise<Uint8Array | undefined> {
+    const header = await this.bytes(position, BATCH_OVERHEAD);
+    if (header.length < BATCH_OVERHEAD) return undefined;
+    const size = sizeInBytesAt(header, 0);
+    if (size < BATCH_OVERHEAD || size > this.end.position - position) return undefined;
+    if (nextOffsetAt(header, 0) > this.end.offset) return undefined;
+    const bytes = await this.bytes(position, size + LOG_OVERHEAD);
+    if (!mayFollow(offset, bytes, 0, size, this.#segment.gaps)) return undefined;
+    return flawOfBatch(bytes, 0, size, this.#check) === undefined
+      ? bytes.subarray(0, size)
+      : undefined;
+  }
+
+  /** The intact batches from the boundary on. */
+  async *from(start: Boundary): AsyncGenerator<IntactBatch, undefined, void> {
+    let followsDamage = false;
+    for (let place = start; place.position < this.end.position;) {
+      const batch = await this.at(place);
+      if (batch === undefined) {
+        place = await this.search({ ...place, position: place.position + 1 });
+      } else {
+        place = after(place, batch);
+        yield { batch, end: place, followsDamage };
+      }
+      followsDamage = batch === undefined;
+    }
+    return undefined;
+  }
+
+  /** The first intact batch at or after the position and the offset; else the end of the segment. */
+  async search(from: Boundary): Promise<Boundary> {
+    const last = this.end.position - BATCH_OVERHEAD;
+    for (let start = from.position; start <= last; start += WINDOW_BYTES) {
+      if (this.#segment.isRemoved) break;
+      const bytes = await this.bytes(start, WINDOW_BYTES + BATCH_OVERHEAD);
+      for (let at = 0; at < WINDOW_BYTES && start + at <= last; at++) {
+        if (bytes[at + MAGIC_AT] !== MAGIC) continue;
+        const found = { position: start + at, offset: baseOffsetAt(bytes, at) };
+        const isInRange = found.offset >= from.offset && found.offset < this.end.offset;
+        if (isInRange && (await this.#isConfirmed(found))) return found;
+      }
+    }
+    return this.end;
+  }
+
+  /** The CRC does not cover the base offset, so what follows the batch must confirm it. */
+  async #isConfirmed(found: Boundary): Promise<boolean> {
+    const batch = await this.at(found);
+    if (batch === undefined) return false;
+    const { position, offset } = after(found, batch);
+    const next = await this.bytes(position, BATCH_OVERHEAD);
+    if (next.length < BATCH_OVERHEAD) return next.length === 0 && offset === this.end.offset;
+    return this.#segment.gaps.allow(offset, baseOffsetAt(next, 0), nextOffsetAt(next, 0));
+  }
+
+  /** Unchecked bytes; fewer at the end of the segment. Later calls do not change them. */
+  async bytes(position: number, wanted: number): Promise<Uint8Array> {
+    const rest = this.end.position - position;
+    const length = Math.min(wanted, rest);
+    if (position < this.#windowAt || position + length > this.#windowAt + this.#window.length) {
+      this.#window = new Uint8Array(Math.min(Math.max(length, WINDOW_BYTES), rest));
+      this.#windowAt = position;
+      await this.#fill(this.#window, position);
+    }
+    return this.#window.subarray(position - this.#windowAt, position - this.#windowAt + length);
+  }
+
+  async #fill(into: Uint8Array, position: number): Promise<void> {
+    if (this.#segment.isRemoved) return;
+    try {
+      into.set(await this.#segment.file().read(position, into.length));
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      if (error.code !== 'IO' || into.length <= PAGE_BYTES) return;
+      for (let at = 0; at < into.length; at += PAGE_BYTES) {
+        await this.#fill(into.subarray(at, at + PAGE_BYTES), position + at);
+      }
+    }
+  }
+}
+
+/** The boundary after `batch`, which is at `before`. */
+export const after = (before: Boundary, batch: Uint8Array): Boundary => ({
+  position: before.position + batch.length,
+  offset: nextOffsetAt(batch, 0),
+});

@@ -1,0 +1,240 @@
+/**
+ * Repairs the damaged segments of an open log, one at a time. Appends and reads go on meanwhile.
+ *
+ *     1  if the segment is the active one, start a new one; sync the log
+ *     2  write BASE.log.repaired.tmp: the intact batches from here, the others from peers; sync it
+ *     3  replace the segment and its indexes, as compaction does (`log-compaction.ts`)
+ *
+ * The new file has exactly the bytes that the segment had before the damage (`peer-batches.ts`), so
+ * epochs and producer state stay valid. If compaction has made the peers differ, it gets their
+ * batches for the damaged range instead (`peer-range.ts`). A power cut leaves the damaged file or the
+ * repaired one.
+ */
+import type { Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import { baseOffsetAt } from '@relevo/record/batch-header';
+import { CompactedFile } from '../segment/compacted-file.ts';
+import type { CompactionHost } from '../compaction/compaction-pass.ts';
+import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
+import { IntactBatches } from './intact-batches.ts';
+import type { LogCompaction } from '../compaction/log-compaction.ts';
+import { LogError } from '../files/log-error.ts';
+import type { LogReads } from '../segment/log-reads.ts';
+import type { OffsetRange } from './offset-ranges.ts';
+import { PeerBatches } from './peer-batches.ts';
+import type { RepairPeer, ReplicaBatches } from './peer-batches.ts';
+import type { PeerRange } from './peer-range.ts';
+import { SegmentCopy } from './segment-copy.ts';
+import type { CopyEnd, CopyStop } from './segment-copy.ts';
+import type { Segment } from '../segment/segment.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+/** Bytes in an answer to a peer, unless one batch is larger. */
+const ANSWER_BYTES = 2 ** 18;
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+
+export type RepairOutcome =
+  /** `fetched` is empty if the batches could be read here after all. */
+  | { readonly kind: 'repaired'; readonly fetched: readonly OffsetRange[]; readonly bytes: number }
+  /** No peer has returned some of the records: see `LogRepair.missing`. Nothing was replaced. */
+  | { readonly kind: 'incomplete' }
+  /** The log has changed in the meantime. Try again. */
+  | { readonly kind: 'interrupted' }
+  /** Only a new copy of the whole log helps. */
+  | { readonly kind: 'impossible'; readonly why: string };
+
+const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
+const INCOMPLETE: RepairOutcome = { kind: 'incomplete' };
+const FAILURES: Readonly<Record<Exclude<CopyEnd, 'done'>, RepairOutcome>> = {
+  interrupted: INTERRUPTED,
+  incomplete: INCOMPLETE,
+  differs: { kind: 'impossible', why: 'the batches of the other replicas do not fit this log' },
+  tooLarge: { kind: 'impossible', why: 'there is no room for the batches of the other replicas' },
+};
+
+type Found = Pick<ReplicaBatches, 'batches' | 'damagedTo'>;
+
+/** What the last attempt could not get for a segment. */
+interface Missing {
+  readonly generation: number;
+  readonly stop: CopyStop;
+  readonly ranges: readonly OffsetRange[];
+}
+
+export class LogRepair {
+  readonly #host: CompactionHost;
+  readonly #compaction: LogCompaction;
+  readonly #reads: LogReads;
+  #damaged: Map<Segment, Missing | undefined> | undefined;
+
+  constructor(host: CompactionHost, compaction: LogCompaction, reads: LogReads) {
+    this.#host = host;
+    this.#compaction = compaction;
+    this.#reads = reads;
+  }
+
+  /** The log calls this when a read of the segment has failed. */
+  note(segment: Segment): void {
+    this.#damaged ??= new Map();
+    if (!this.#damaged.has(segment)) this.#damaged.set(segment, undefined);
+  }
+
+  /** The offsets of the damaged segments, in order. If none is left, the log is intact again. */
+  review(): OffsetRange[] {
+    for (const segment of this.#damaged?.keys() ?? []) {
+      if (segment.isRemoved || segment.sizeBytes === 0) this.#damaged?.delete(segment);
+    }
+    const left = [...(this.#damaged?.keys() ?? [])];
+    if (left.length === 0) this.#host.health.repaired();
+    return left.map(({ baseOffset: from, nextOffset: to }) => ({ from, to })).sort(byStart);
+  }
+
+  /** The damaged records that no peer has returned, in order. */
+  get missing(): OffsetRange[] {
+    return [...(this.#damaged ?? [])]
+      .flatMap(([segment, missing]) => (segment.isRemoved ? [] : (missing?.ranges ?? [])))
+      .sort(byStart);
+  }
+
+  /** Throws within a damaged segment: a truncation takes the new end and the producers from unchecked headers. */
+  beforeTruncatingTo(offset: Offset): void {
+    const segment = this.#host.segments.of(offset);
+    if (offset <= segment.baseOffset || this.#damaged?.has(segment) !== true) return;
+    throw new LogError('corrupt', `${segment.path(LOG_SUFFIX)} is damaged and not yet repaired`);
+  }
+
+  /** Step 1: no more records go into a damaged file. Rejects with a LogError. */
+  async seal(): Promise<void> {
+    this.#host.health.assertOnline();
+    const { active } = this.#host.segments;
+    if (this.#damaged?.has(active) === true && active.sizeBytes > 0) this.#host.roll();
+    await this.#host.sync();
+  }
+
+  /** Repairs the damaged segment with this base offset. One call at a time. */
+  async run(baseOffset: Offset, peers: readonly RepairPeer[]): Promise<RepairOutcome> {
+    const { segments, health } = this.#host;
+    const segment = segments.all.find((each) => each.baseOffset === baseOffset);
+    if (segment === undefined || this.#damaged?.has(segment) !== true) return INTERRUPTED;
+    const generation = this.#host.generation();
+    const isCurrent = (): boolean =>
+      health.state === 'online' && !segment.isRemoved && this.#host.generation() === generation;
+    try {
+      if (await this.#isStillMissing(segment, peers)) return INCOMPLETE;
+      await this.seal();
+      if (!isCurrent() || segment.isActive) return INTERRUPTED;
+      return await this.#rewrite(segment, peers, isCurrent);
+    } catch (error) {
+      if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      return { kind: 'impossible', why: error.message };
+    }
+  }
+
+  /** For a peer that repairs its log: the batches from `from` on. Rejects like a read. */
+  async read(wanted: Offset): Promise<ReplicaBatches> {
+    const { start, end: upTo } = this.#host.range();
+    const from = Math.min(Math.max(wanted, start), upTo) as Offset;
+    const { gaps } = this.#host.gapsFile;
+    const compactedBefore = gaps.compactedTo;
+    let found: Found;
+    try {
+      const wish = { from, upTo, maxBytes: ANSWER_BYTES, atLeastOne: true };
+      found = { batches: await this.#reads.read(wish), damagedTo: 0 };
+    } catch (error) {
+      if (!(error instanceof LogError) || error.kind !== 'corrupt') throw error;
+      if (from < this.#host.range().start) throw error;
+      found = await this.#readPastDamage(from);
+    }
+    const { below: gapsBelow, markersRemovedBelow, tombstonesRemovedBelow } = gaps;
+    // During the read, a compaction may have raised it, or a repair may have lowered it.
+    const compactedTo = Math.min(compactedBefore, gaps.compactedTo);
+    const logStartOffset = this.#host.range().start;
+    const compaction = { logStartOffset, compactedTo, markersRemovedBelow, tombstonesRemovedBelow };
+    return { ...found, gapsBelow, compaction };
+  }
+
+  /** A normal read also fails if a header before the batch is damaged. */
+  async #readPastDamage(from: Offset): Promise<Found> {
+    const segment = this.#host.segments.of(from);
+    const own = new IntactBatches(segment, this.#check);
+    const { position } = this.#host.health.reading(() => segment.locate(from));
+    const start = await own.search({ position, offset: segment.baseOffset });
+    for await (const { batch, end, followsDamage } of own.from(start)) {
+      if (end.offset <= from) continue;
+      const baseOffset = baseOffsetAt(batch, 0);
+      const isFirst = end.position - batch.length === start.position;
+      // Only after an intact batch is it certain that a gap was left by compaction.
+      const isDamaged = baseOffset > from && (isFirst ? start.position > position : followsDamage);
+      return isDamaged
+        ? { batches: NO_BYTES, damagedTo: baseOffset }
+        : { batches: batch, damagedTo: 0 };
+    }
+    return { batches: NO_BYTES, damagedTo: own.end.offset };
+  }
+
+  get #check(): BatchCheck {
+    return { crc32c: this.#host.deps.crc32c, epochAt: (offset) => this.#host.epochAt(offset) };
+  }
+
+  /** Asks only where the last attempt has stopped, so that a segment is not copied again and again in vain. */
+  async #isStillMissing(segment: Segment, peers: readonly RepairPeer[]): Promise<boolean> {
+    const missing = this.#damaged?.get(segment);
+    if (missing?.generation !== this.#host.generation()) return false;
+    const own = new IntactBatches(segment, this.#check);
+    const { place, inRange } = missing.stop;
+    if ((await own.at(place)) !== undefined) return false;
+    const batch = await new PeerBatches(peers, own, segment.gaps, this.#check).at(place);
+    if (batch !== 'differs' || inRange === undefined) return batch === 'none';
+    return (await inRange.range.at(inRange.offset, peers)) === 'none';
+  }
+
+  async #rewrite(
+    segment: Segment,
+    peers: readonly RepairPeer[],
+    isCurrent: () => boolean,
+  ): Promise<RepairOutcome> {
+    const { disk, space } = this.#host.deps;
+    if (space?.hasRoomFor(segment.sizeBytes) === false) {
+      return { kind: 'impossible', why: `there is no room for ${segment.sizeBytes} bytes` };
+    }
+    const file = new CompactedFile({
+      disk,
+      path: `${segment.path(LOG_SUFFIX)}.repaired${TEMPORARY_SUFFIX}`,
+      baseOffset: segment.baseOffset,
+      indexIntervalBytes: this.#host.config().indexIntervalBytes,
+      replacedBytes: segment.sizeBytes,
+    });
+    const generation = this.#host.generation();
+    const isChangeable = (): boolean => segment.nextOffset <= this.#compaction.changeableBelow;
+    const copy = new SegmentCopy({
+      ...{ segment, peers, file, space, isCurrent, isChangeable },
+      earlier: this.#host.segments.all.filter(({ baseOffset }) => baseOffset < segment.baseOffset),
+      check: this.#check,
+    });
+    try {
+      const end = await copy.run();
+      if (!isCurrent()) return INTERRUPTED;
+      const { stop, missing: ranges, range } = copy;
+      this.#damaged?.set(segment, stop && { generation, stop, ranges });
+      if (end !== 'done') return FAILURES[end];
+      await file.sync();
+      if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
+      // A compaction that has ended meanwhile has not seen the new batches.
+      const isStale = range !== undefined && segment.gaps.compactedTo > range.compactedToMax;
+      if (!isCurrent() || isStale) return INTERRUPTED;
+      if ((await this.#compaction.replace([segment], file)) === undefined) return INTERRUPTED;
+      return { kind: 'repaired', fetched: copy.fetched, bytes: copy.fetchedBytes };
+    } finally {
+      file.discard();
+    }
+  }
+
+  /** Makes `compaction-checkpoint` true for the old file and for the new one. */
+  async #makeReadyFor({ limits, compactedToMax }: PeerRange): Promise<void> {
+    const { gapsFile } = this.#host;
+    await gapsFile.allow(limits);
+    await gapsFile.noteCompacted(Math.min(gapsFile.gaps.compactedTo, compactedToMax) as Offset);
+  }
+}
+
+const byStart = (a: OffsetRange, b: OffsetRange): number => a.from - b.from;

@@ -1,0 +1,64 @@
+/** The transactions that are open where the new file of a repair ends. See `peer-range.ts` for why they matter. */
+import type { Offset } from '@relevo/base/ids';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import { IntactBatches } from './intact-batches.ts';
+import type { Segment } from '../segment/segment.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+/** The base offset of each producer's latest transactional batch; undefined: that was a marker. */
+type Latest = Map<number, Offset | undefined>;
+
+export class OpenTransactions {
+  readonly #check: BatchCheck;
+  readonly #ofPeers = new Set<number>();
+  #latest: Latest = new Map();
+  #unread: readonly Segment[];
+
+  /** `earlier`: the segments before the damaged one. */
+  constructor(earlier: readonly Segment[], check: BatchCheck) {
+    this.#unread = earlier;
+    this.#check = check;
+  }
+
+  /** Whether the latest batch of an open transaction is one that this log may have removed. */
+  get hasOneOfPeers(): boolean {
+    return this.#ofPeers.size > 0;
+  }
+
+  /** Call it for each batch of the new file. `isOwn`: the damaged file had this batch. */
+  note(batch: Uint8Array, isOwn: boolean): void {
+    const producerId = noteIn(this.#latest, batch);
+    if (producerId === undefined) return;
+    if (isOwn || this.#latest.get(producerId) === undefined) this.#ofPeers.delete(producerId);
+    else this.#ofPeers.add(producerId);
+  }
+
+  /**
+   * The base offset of the latest batch of each open transaction. The first call reads the earlier
+   * segments. Undefined: one of them is damaged.
+   */
+  async latestBatches(): Promise<Offset[] | undefined> {
+    const earlier: Latest = new Map();
+    for (const segment of this.#unread) {
+      const start = { position: 0, offset: segment.baseOffset };
+      let bytes = 0;
+      for await (const { batch } of new IntactBatches(segment, this.#check).from(start)) {
+        noteIn(earlier, batch);
+        bytes += batch.length;
+      }
+      if (bytes < segment.sizeBytes && !segment.isRemoved) return undefined;
+    }
+    this.#unread = [];
+    const all = [...new Map([...earlier, ...this.#latest])];
+    this.#latest = new Map(all.filter(([, offset]) => offset !== undefined));
+    return [...this.#latest.values()].filter((offset) => offset !== undefined);
+  }
+}
+
+/** Returns the producer; undefined: the batch is not part of a transaction. */
+function noteIn(latest: Latest, batch: Uint8Array): number | undefined {
+  const { isTransactional, isControl, producerId, baseOffset } = readBatchHeader(batch);
+  if (!isTransactional) return undefined;
+  latest.set(producerId, isControl ? undefined : baseOffset);
+  return producerId;
+}

@@ -1,0 +1,146 @@
+/**
+ * Gets the batches that are damaged here from other replicas. A batch is accepted only if it is the
+ * one that this log had:
+ *
+ *     neither log was compacted there   it has the expected offset and leader epoch (P2)
+ *     one of them was                   also, the damaged bytes still show its offset, and its CRC or content
+ *
+ * Replicas compact at different times, so a peer may have other batches: see `peer-range.ts`.
+ */
+import type { Offset } from '@relevo/base/ids';
+import {
+  BATCH_OVERHEAD,
+  CRC_AT,
+  baseOffsetAt,
+  leaderEpochAt,
+  nextOffsetAt,
+  sizeInBytesAt,
+} from '@relevo/record/batch-header';
+import { uint32At } from '@relevo/record/ints';
+import { Gaps } from '../files/gaps.ts';
+import type { Boundary, IntactBatches } from './intact-batches.ts';
+import { addRange } from './offset-ranges.ts';
+import type { OffsetRange } from './offset-ranges.ts';
+import { flawOfBatch } from '../segment/stored-batch.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+const CRC_END = CRC_AT + 4;
+
+/** What a replica has removed. See `Gaps`. */
+export interface CompactionState {
+  readonly logStartOffset: number;
+  readonly compactedTo: number;
+  readonly markersRemovedBelow: number;
+  readonly tombstonesRemovedBelow: number;
+}
+
+/** What a replica has from an offset on. */
+export interface ReplicaBatches {
+  /** Whole batches. Empty if it has none there, or if they are damaged. */
+  readonly batches: Uint8Array;
+  /** Its log may be compacted below this offset. */
+  readonly gapsBelow: number;
+  /** Its records are damaged from the offset up to this one; 0: they are not. */
+  readonly damagedTo: number;
+  /** Undefined: its version does not tell. */
+  readonly compaction: CompactionState | undefined;
+}
+
+/** Another replica of the partition. */
+export interface RepairPeer {
+  /** It has all committed records, so the whole log could be copied from it. */
+  readonly isInSync: boolean;
+  /** Undefined: it does not answer. */
+  read(from: Offset): Promise<ReplicaBatches | undefined>;
+}
+
+export class PeerBatches {
+  readonly #peers: readonly RepairPeer[];
+  readonly #own: IntactBatches;
+  readonly #gaps: Gaps;
+  readonly #check: BatchCheck;
+  /** What is left of the last useful answer. */
+  #rest: ReplicaBatches | undefined;
+
+  constructor(peers: readonly RepairPeer[], own: IntactBatches, gaps: Gaps, check: BatchCheck) {
+    this.#peers = peers;
+    this.#own = own;
+    this.#gaps = gaps;
+    this.#check = check;
+  }
+
+  /** The batch that belongs there. `differs`: a peer has other batches. */
+  async at(place: Boundary): Promise<Uint8Array | 'differs' | 'none'> {
+    const known = this.#rest && (await this.#take(this.#rest, place));
+    if (known !== undefined) return known;
+    let differs = false;
+    for (const peer of this.#peers) {
+      const answer = await peer.read(place.offset);
+      if (answer === undefined || answer.batches.length === 0) continue;
+      const batch = await this.#take(answer, place);
+      if (batch !== undefined) return batch;
+      differs = true;
+    }
+    return differs ? 'differs' : 'none';
+  }
+
+  /** The parts of the range that no peer returns. */
+  async missing({ from, to }: OffsetRange): Promise<OffsetRange[]> {
+    const missing: OffsetRange[] = [];
+    for (let at = from; at < to;) {
+      let intactTo = at;
+      let damagedTo = to;
+      for (const peer of this.#peers) {
+        const answer = await peer.read(at);
+        if (answer === undefined) continue;
+        if (answer.damagedTo > at) damagedTo = Math.min(damagedTo, answer.damagedTo) as Offset;
+        const gaps = new Gaps({ below: answer.gapsBelow });
+        for (const { batch } of agreeingBatches(answer.batches, this.#check)) {
+          const next = nextOffsetAt(batch, 0);
+          if (gaps.allow(intactTo, baseOffsetAt(batch, 0), next)) intactTo = next;
+        }
+      }
+      if (intactTo <= at) addRange(missing, at, damagedTo);
+      at = intactTo > at ? intactTo : damagedTo;
+    }
+    return missing;
+  }
+
+  async #take(answer: ReplicaBatches, place: Boundary): Promise<Uint8Array | undefined> {
+    const { end } = this.#own;
+    const isCompacted = place.offset < Math.max(answer.gapsBelow, this.#gaps.below);
+    for (const { batch, rest } of agreeingBatches(answer.batches, this.#check)) {
+      const next = nextOffsetAt(batch, 0);
+      if (!this.#gaps.allow(place.offset, baseOffsetAt(batch, 0), next)) continue;
+      if (next > end.offset || place.position + batch.length > end.position) continue;
+      if (isCompacted && !isSame(batch, await this.#own.bytes(place.position, batch.length))) {
+        continue;
+      }
+      this.#rest = { ...answer, batches: rest };
+      return batch;
+    }
+    return undefined;
+  }
+}
+
+/** The first batches, as long as they are valid and have the leader epochs of this log. */
+export function* agreeingBatches(
+  bytes: Uint8Array,
+  check: BatchCheck,
+): Generator<{ batch: Uint8Array; rest: Uint8Array }> {
+  for (let rest = bytes; rest.length >= BATCH_OVERHEAD;) {
+    const size = sizeInBytesAt(rest, 0);
+    if (size < BATCH_OVERHEAD || size > rest.length) return;
+    if (flawOfBatch(rest, 0, size, check) !== undefined) return;
+    if (leaderEpochAt(rest) !== check.epochAt(nextOffsetAt(rest, 0) - 1)) return;
+    const batch = rest.subarray(0, size);
+    rest = rest.subarray(size);
+    yield { batch, rest };
+  }
+}
+
+/** Whether the bytes, which may be damaged, were this batch. */
+export const isSame = (batch: Uint8Array, damaged: Uint8Array): boolean =>
+  baseOffsetAt(batch, 0) === baseOffsetAt(damaged, 0) &&
+  (uint32At(batch, CRC_AT) === uint32At(damaged, CRC_AT) ||
+    batch.every((byte, at) => at < CRC_END || byte === damaged[at]));

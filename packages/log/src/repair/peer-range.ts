@@ -1,0 +1,139 @@
+/**
+ * Gets the batches of a damaged range from replicas that may have compacted it differently. The result is
+ * a mix of two logs, and each may rely on what it has removed elsewhere. So a peer's batch is refused if:
+ *
+ *     this log has removed a tombstone that the peer has not applied    the deleted key would come back
+ *     the peer has removed a tombstone that this log has not applied    the same
+ *     the peer may have removed the marker of an open transaction       the transaction would never end
+ *     the batch may be aborted, and this log has forgotten its aborts   readers would see the records
+ *
+ * A log has applied a tombstone when it has removed the older records of the key. A log keeps a marker
+ * as long as it has a batch of the transaction. Replicas that have compacted equally far accept each
+ * other's batches.
+ */
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { BATCH_OVERHEAD, baseOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { withoutRecords } from '../compaction/compacted-batch.ts';
+import { Gaps, higherLimits } from '../files/gaps.ts';
+import type { GapLimits } from '../files/gaps.ts';
+import type { OpenTransactions } from './open-transactions.ts';
+import { agreeingBatches } from './peer-batches.ts';
+import type { CompactionState, RepairPeer } from './peer-batches.ts';
+import type { Segment } from '../segment/segment.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+/** An answer of a peer. Its batches from `start` up to `offset` have been taken. */
+interface Answer {
+  readonly peer: RepairPeer;
+  readonly gaps: Gaps;
+  readonly compaction: CompactionState;
+  readonly start: Offset;
+  offset: Offset;
+  rest: Uint8Array;
+  /** The base offsets of earlier batches that the peer is known to have. */
+  readonly kept: Set<Offset>;
+}
+
+export class PeerRange {
+  /** What the log's `compaction-checkpoint` must allow before it gets the batches. */
+  limits: GapLimits = higherLimits(new Gaps(), {});
+  /** The next compaction must begin here or earlier: the batches may have outdated records. */
+  compactedToMax: number = Infinity;
+  readonly #end: Offset;
+  readonly #own: Gaps;
+  readonly #open: OpenTransactions;
+  readonly #check: BatchCheck;
+  #answer: Answer | undefined;
+
+  constructor(segment: Segment, open: OpenTransactions, check: BatchCheck) {
+    this.#end = segment.nextOffset;
+    this.#own = segment.gaps;
+    this.#open = open;
+    this.#check = check;
+  }
+
+  /** The batch that continues the log at `from`. `differs`: an in-sync peer has one, but it is refused. */
+  async at(from: Offset, peers: readonly RepairPeer[]): Promise<Uint8Array | 'differs' | 'none'> {
+    const known = this.#answer?.offset === from ? await this.#take(this.#answer) : undefined;
+    if (known !== undefined) return known;
+    let differs = false;
+    for (const peer of peers) {
+      const found = await peer.read(from);
+      if (found === undefined || found.batches.length === 0) continue;
+      const { compaction, batches: rest, gapsBelow: below } = found;
+      const place = { start: from, offset: from, kept: new Set<Offset>() };
+      this.#answer = compaction && { peer, gaps: new Gaps({ below }), compaction, rest, ...place };
+      const batch = this.#answer && (await this.#take(this.#answer));
+      if (batch !== undefined) return batch;
+      differs ||= peer.isInSync;
+    }
+    this.#answer = undefined;
+    return differs ? 'differs' : 'none';
+  }
+
+  async #take(answer: Answer): Promise<Uint8Array | undefined> {
+    const { offset: from, compaction: peer, gaps } = answer;
+    const [first] = agreeingBatches(answer.rest, this.#check);
+    if (first === undefined) return undefined;
+    const { baseOffset, nextOffset, maxTimestamp } = readBatchHeader(first.batch);
+    if (!gaps.allow(from, baseOffset, nextOffset)) return undefined;
+    if (baseOffset < this.#end && nextOffset > this.#end) return undefined;
+    const batch = nextOffset <= this.#end ? first.batch : this.#emptyLastBatch(maxTimestamp);
+    const header = readBatchHeader(batch);
+    const to = header.nextOffset;
+    const mayLackMarkers = baseOffset > from && peer.markersRemovedBelow > from;
+    const fits =
+      this.#fits(peer, from, header) && (!mayLackMarkers || (await this.#hasMarkers(answer)));
+    if (!fits && !isMutated('repair-mixes-any-logs')) return undefined;
+    const within = (below: number): number => (below > from ? Math.min(below, to) : 0);
+    this.limits = higherLimits(this.limits, {
+      below: within(gaps.below),
+      markersRemovedBelow: within(peer.markersRemovedBelow),
+      tombstonesRemovedBelow: within(peer.tombstonesRemovedBelow),
+    });
+    this.compactedToMax = Math.min(this.compactedToMax, Math.max(peer.compactedTo, from));
+    answer.offset = to;
+    answer.rest = first.rest;
+    return batch;
+  }
+
+  /** The rules about tombstones and aborts. */
+  #fits(peer: CompactionState, from: Offset, header: BatchHeader): boolean {
+    const own = this.#own;
+    const { isTransactional, isControl, recordCount, nextOffset: to } = header;
+    const ownCompactedTo = Math.min(own.compactedTo, this.compactedToMax);
+    if (peer.logStartOffset > from) return false;
+    if (own.tombstonesRemovedBelow > Math.max(from, peer.compactedTo)) return false;
+    if (Math.min(peer.tombstonesRemovedBelow, to) > Math.max(from, ownCompactedTo)) return false;
+    const mayBeAborted = isTransactional && !isControl && recordCount > 0 && to > peer.compactedTo;
+    return !mayBeAborted || to > own.below;
+  }
+
+  /** Whether the peer has a batch of each open transaction, and so its marker. */
+  async #hasMarkers({ peer, start, kept }: Answer): Promise<boolean> {
+    const offsets = await this.#open.latestBatches();
+    if (offsets === undefined) return false;
+    for (const offset of offsets) {
+      if (offset >= start || kept.has(offset)) continue;
+      const batches = (await peer.read(offset))?.batches;
+      if (batches === undefined || batches.length < BATCH_OVERHEAD) return false;
+      if (baseOffsetAt(batches, 0) !== offset) return false;
+      kept.add(offset);
+    }
+    return true;
+  }
+
+  /** A segment must end where the next one starts (`gaps.ts`), but the peer has a gap there. */
+  #emptyLastBatch(timestampMs: number): Uint8Array {
+    const { crc32c, epochAt } = this.#check;
+    const baseOffset = (this.#end - 1) as Offset;
+    const builder = new BatchBuilder();
+    builder.append(null, null, NO_HEADERS, 0);
+    const leaderEpoch = epochAt(baseOffset) as LeaderEpoch;
+    const batch = builder.build({ baseOffset, leaderEpoch }, crc32c);
+    return withoutRecords(batch, { ...readBatchHeader(batch), maxTimestamp: timestampMs }, crc32c);
+  }
+}

@@ -1,0 +1,161 @@
+/** Step 2 of a repair (`log-repair.ts`): fills the new file with intact batches, from here and from peers. */
+import type { Offset } from '@relevo/base/ids';
+import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
+import { SIZE_MAX } from '../segment/compacted-file.ts';
+import type { CompactedFile } from '../segment/compacted-file.ts';
+import type { FreeSpace } from '../files/free-space.ts';
+import { IntactBatches, after } from './intact-batches.ts';
+import type { Boundary } from './intact-batches.ts';
+import { addRange } from './offset-ranges.ts';
+import type { OffsetRange } from './offset-ranges.ts';
+import { OpenTransactions } from './open-transactions.ts';
+import { PeerBatches, isSame } from './peer-batches.ts';
+import type { RepairPeer } from './peer-batches.ts';
+import { PeerRange } from './peer-range.ts';
+import type { Segment } from '../segment/segment.ts';
+import type { BatchCheck } from '../segment/stored-batch.ts';
+
+export interface SegmentCopyOptions {
+  readonly segment: Segment;
+  /** The segments before it. */
+  readonly earlier: readonly Segment[];
+  readonly peers: readonly RepairPeer[];
+  readonly file: CompactedFile;
+  readonly check: BatchCheck;
+  readonly space: FreeSpace | undefined;
+  /** False: the log has changed since the repair began. */
+  readonly isCurrent: () => boolean;
+  /** Whether the segment may get other batches than it had. */
+  readonly isChangeable: () => boolean;
+}
+
+export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLarge';
+
+/** Where an incomplete copy has stopped. */
+export interface CopyStop {
+  /** The first damaged batch that was not replaced. */
+  readonly place: Boundary;
+  /** Set if peers gave other batches from there on, but only up to `offset`. */
+  readonly inRange?: { readonly range: PeerRange; readonly offset: Offset };
+}
+
+export class SegmentCopy {
+  /** The offsets that came from peers, and their size. */
+  readonly fetched: OffsetRange[] = [];
+  fetchedBytes = 0;
+  stop: CopyStop | undefined;
+  readonly missing: OffsetRange[] = [];
+  /** Set if the file may have other batches than the segment had. */
+  range: PeerRange | undefined;
+  readonly #options: SegmentCopyOptions;
+  readonly #own: IntactBatches;
+  readonly #others: PeerBatches;
+  readonly #open: OpenTransactions;
+
+  constructor(options: SegmentCopyOptions) {
+    const { segment, earlier, peers, check } = options;
+    this.#options = options;
+    this.#own = new IntactBatches(segment, check);
+    this.#others = new PeerBatches(peers, this.#own, segment.gaps, check);
+    this.#open = new OpenTransactions(earlier, check);
+  }
+
+  /** After a batch that nobody has, it only looks for what else is missing. */
+  async run(): Promise<CopyEnd> {
+    const { segment, isCurrent } = this.#options;
+    const { end } = this.#own;
+    let place: Boundary = { position: 0, offset: segment.baseOffset };
+    while (place.offset < end.offset) {
+      const intact = await this.#own.at(place);
+      const batch = intact ?? (await this.#others.at(place));
+      if (!isCurrent()) return 'interrupted';
+      if (typeof batch !== 'string') {
+        if (!this.#hasRoomFor(batch)) return 'tooLarge';
+        if (intact === undefined) this.#noteFetched(place.offset, batch);
+        if (this.stop === undefined) await this.#add(batch, true);
+        place = after(place, batch);
+        continue;
+      }
+      const triesRange = batch === 'differs' && this.stop === undefined;
+      const next: Boundary | CopyEnd = triesRange ? await this.#copyRange(place) : 'incomplete';
+      if (next === 'incomplete') place = await this.#skip(place);
+      else if (typeof next === 'string') return next;
+      else place = next;
+    }
+    if (this.stop !== undefined) return 'incomplete';
+    return place.position === end.position ? 'done' : 'differs';
+  }
+
+  /**
+   * Takes batches from peers until one of them equals an intact batch behind the damage. That confirms
+   * its base offset, which the CRC does not cover. Returns where the damaged file continues.
+   */
+  async #copyRange(damage: Boundary): Promise<Boundary | CopyEnd> {
+    const { segment, peers, check, isCurrent, isChangeable } = this.#options;
+    const range = (this.range ??= new PeerRange(segment, this.#open, check));
+    const intact = this.#own.from(damage);
+    let own = (await intact.next()).value;
+    const ownAt = async (baseOffset: Offset): Promise<typeof own> => {
+      while (own !== undefined && baseOffsetAt(own.batch, 0) < baseOffset)
+        own = (await intact.next()).value;
+      return own !== undefined && baseOffsetAt(own.batch, 0) === baseOffset ? own : undefined;
+    };
+    for (let { offset } = damage; offset < this.#own.end.offset;) {
+      const batch = await range.at(offset, peers);
+      if (!isCurrent()) return 'interrupted';
+      if (batch === 'differs') return 'differs';
+      if (batch === 'none') {
+        // The peers may be damaged here. A batch that follows without a gap has the right base offset.
+        const next =
+          offset === damage.offset || this.#needsMarker(offset) ? undefined : await ownAt(offset);
+        if (next !== undefined) return { position: next.end.position - next.batch.length, offset };
+        this.stop = { place: damage, inRange: { range, offset } };
+        return 'incomplete';
+      }
+      if (!isChangeable()) return 'interrupted';
+      if (!this.#hasRoomFor(batch)) return 'tooLarge';
+      const baseOffset = baseOffsetAt(batch, 0);
+      const found = await ownAt(baseOffset);
+      const isOwn = found !== undefined && isSame(batch, found.batch);
+      if (!isOwn) this.#noteFetched(offset, batch);
+      else if (baseOffset > offset) addRange(this.fetched, offset, baseOffset);
+      await this.#add(batch, isOwn);
+      offset = nextOffsetAt(batch, 0);
+      if (isOwn && !this.#needsMarker(offset)) return found.end;
+    }
+    return this.#needsMarker(this.#own.end.offset) ? 'differs' : this.#own.end;
+  }
+
+  /** A batch of a transaction has come back, and this log may have removed its marker from `offset` on. */
+  #needsMarker(offset: Offset): boolean {
+    return this.#open.hasOneOfPeers && this.#options.segment.gaps.markersRemovedBelow > offset;
+  }
+
+  /** The repair has begun with room for the size of the old file. */
+  #hasRoomFor({ length }: Uint8Array): boolean {
+    const { segment, file, space } = this.#options;
+    const size = file.sizeBytes + length;
+    return size <= segment.sizeBytes || (size <= SIZE_MAX && space?.hasRoomFor(length) !== false);
+  }
+
+  async #add(batch: Uint8Array, isOwn: boolean): Promise<void> {
+    const { file } = this.#options;
+    this.#open.note(batch, isOwn);
+    file.add(batch);
+    await file.syncSome();
+  }
+
+  #noteFetched(from: Offset, batch: Uint8Array): void {
+    addRange(this.fetched, from, nextOffsetAt(batch, 0));
+    this.fetchedBytes += batch.length;
+  }
+
+  /** Notes what is missing. Returns the place of the next intact batch. */
+  async #skip(place: Boundary): Promise<Boundary> {
+    this.stop ??= { place };
+    const next = await this.#own.search({ ...place, position: place.position + 1 });
+    const missing = await this.#others.missing({ from: place.offset, to: next.offset });
+    for (const { from, to } of missing) addRange(this.missing, from, to);
+    return next;
+  }
+}

@@ -1,0 +1,237 @@
+/**
+ * Tracks which changes of a log are not durable yet, and syncs them: changed segments and files,
+ * the directory if names changed, and its parent for a new log. They are synced in parallel; an
+ * offset counts as synced when all are done.
+ */
+import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { Disk } from '@relevo/base/ports';
+import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
+import { METADATA_FILE } from '../files/file-names.ts';
+import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import type { Segment } from './segment.ts';
+import type { Slots } from '../files/slots.ts';
+
+export interface DurabilityDeps {
+  /** Runs after the first sync, before any offset counts as synced. */
+  readonly beforeFirst?: (() => Promise<void>) | undefined;
+  /** Syncs the data directory, in one call for many logs. */
+  readonly syncParent?: (() => Promise<void>) | undefined;
+  /** Called when the name of the log's directory is durable. */
+  readonly named?: (() => void) | undefined;
+  /** Limits how many new logs are synced at once. */
+  readonly young?: Slots | undefined;
+}
+
+export class Durability {
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #segments: Set<Segment> = new Set();
+  readonly #files: Set<string> = new Set();
+  /** Renamed for deletion. Their files are deleted when the rename is durable. */
+  #removed: Segment[] = [];
+  #namesChanged = false;
+  #parentChanged = false;
+  /** The name of the directory and its metadata may not be durable yet. */
+  #isNew = false;
+  #firstSegmentIsDurable = true;
+  #end: Offset;
+  /** Everything below is durable when the current run ends. */
+  #runEnd: Offset;
+  /** Truncated since the last run began. */
+  #truncated: Set<Segment> = new Set();
+  /** Truncated before the current run, which makes the truncation durable. */
+  #truncatedInRun: Set<Segment> = new Set();
+
+  readonly #deps: DurabilityDeps;
+  #isFirst = true;
+
+  constructor(disk: Disk, directory: string, end: Offset, deps: DurabilityDeps = {}) {
+    this.#disk = disk;
+    this.#directory = directory;
+    this.#deps = deps;
+    this.#end = end;
+    this.#runEnd = end;
+  }
+
+  /** Everything below this offset is durable. */
+  get end(): Offset {
+    return this.#end;
+  }
+
+  /** The log is new: its next sync waits for a slot. */
+  get isYoung(): boolean {
+    return this.#isNew;
+  }
+
+  get hasWork(): boolean {
+    return this.#segments.size > 0 || this.#files.size > 0 || this.#namesChanged;
+  }
+
+  /**
+   * Nothing may be appended to the segment while its truncation is not durable: a power cut could
+   * undo the truncation and mix old sectors with newly appended ones.
+   */
+  isTruncationPending(segment: Segment): boolean {
+    return this.#truncated.has(segment) || this.#truncatedInRun.has(segment);
+  }
+
+  changed(segment: Segment): void {
+    this.#segments.add(segment);
+  }
+
+  /** A file in the log's directory was replaced. */
+  replaced(path: string): void {
+    this.#files.add(path);
+    this.#namesChanged = true;
+  }
+
+  namesChanged(): void {
+    this.#namesChanged = true;
+  }
+
+  /** The directory and its metadata are new. */
+  created(): void {
+    this.replaced(`${this.#directory}/${METADATA_FILE}`);
+    this.#parentChanged = true;
+    this.#isNew = true;
+    this.#firstSegmentIsDurable = false;
+  }
+
+  /** The directory's content is durable, but not its name. */
+  named(): void {
+    this.#namesChanged = true;
+    this.#parentChanged = true;
+    this.#isNew = true;
+  }
+
+  /**
+   * Must be called before a second segment is created. If only the second one survived a power cut,
+   * the log would seem to start there.
+   */
+  makeFirstSegmentDurable(): void {
+    if (this.#firstSegmentIsDurable) return;
+    this.#disk.syncDirectoryNow(this.#directory);
+    this.#firstSegmentIsDurable = true;
+  }
+
+  removed(segment: Segment): void {
+    this.#segments.delete(segment);
+    this.#removed.push(segment);
+    this.#namesChanged = true;
+  }
+
+  truncated(segment: Segment, end: Offset): void {
+    this.#segments.add(segment);
+    this.#truncated.add(segment);
+    this.lower(end);
+  }
+
+  /** Offsets from `end` on no longer count as durable. */
+  lower(end: Offset): void {
+    if (end < this.#end) this.#end = end;
+    if (end < this.#runEnd) this.#runEnd = end;
+  }
+
+  /** The log was emptied and now starts at `start`. Durable on return. */
+  restart(start: Offset): void {
+    if (this.#isNew) {
+      syncFileNow(this.#disk, `${this.#directory}/${METADATA_FILE}`);
+      this.#disk.syncDirectoryNow(parentOf(this.#directory));
+    }
+    this.#disk.syncDirectoryNow(this.#directory);
+    if (this.#isNew) this.#deps.named?.();
+    this.#isNew = false;
+    this.#firstSegmentIsDurable = true;
+    this.#end = start;
+    this.#runEnd = start;
+    this.#truncated.clear();
+  }
+
+  /**
+   * Makes all changes reported so far durable. `logEnd` is the current end of the log. Rejects with
+   * a LogError (`diskFull`) if everything is synced but there was no room to note that the log has
+   * records; it can then be called again. After any other rejection it is unknown what is on the
+   * disk.
+   */
+  async run(logEnd: Offset): Promise<void> {
+    this.#runEnd = logEnd;
+    this.#truncatedInRun = this.#truncated;
+    this.#truncated = new Set();
+    if (this.hasWork) await this.#workInTurn();
+    if (this.#isFirst && this.#runEnd > this.#end) {
+      await this.#noteFirst();
+      this.#isFirst = false;
+    }
+    this.#truncatedInRun.clear();
+    if (this.#runEnd > this.#end) this.#end = this.#runEnd;
+  }
+
+  async #noteFirst(): Promise<void> {
+    try {
+      await this.#deps.beforeFirst?.();
+    } catch (error) {
+      throw isDiskError(error, 'FULL')
+        ? noRoomFor(`an entry for ${this.#directory} in the file durable-logs`, error)
+        : error;
+    }
+  }
+
+  #workInTurn(): Promise<void> {
+    const { young } = this.#deps;
+    return this.#isNew && young !== undefined
+      ? young.run('ends', () => this.#work())
+      : this.#work();
+  }
+
+  async #work(): Promise<void> {
+    const segments = [...this.#segments];
+    const removed = this.#removed;
+    const work: Promise<void>[] = [];
+    for (const segment of segments) work.push(syncSegment(segment));
+    for (const path of this.#files) work.push(this.#syncFile(path));
+    if (this.#namesChanged) work.push(this.#syncNames(this.#directory));
+    if (this.#parentChanged) {
+      work.push(this.#deps.syncParent?.() ?? this.#syncNames(parentOf(this.#directory)));
+    }
+    this.#segments.clear();
+    this.#files.clear();
+    this.#removed = [];
+    this.#namesChanged = false;
+    this.#parentChanged = false;
+    const isNew = this.#isNew;
+    await (work.length === 1 ? work[0] : Promise.all(work));
+    if (isNew) {
+      this.#isNew = false;
+      this.#firstSegmentIsDurable = true;
+      this.#deps.named?.();
+    }
+    for (const segment of segments) {
+      if (!this.#segments.has(segment)) segment.unpin();
+    }
+    for (const segment of removed) segment.purge();
+  }
+
+  async #syncNames(directory: string): Promise<void> {
+    if (!isMutated('directory-unsynced')) await this.#disk.syncDirectory(directory);
+  }
+
+  async #syncFile(path: string): Promise<void> {
+    try {
+      const file = this.#disk.open(path, 'existing');
+      try {
+        await file.datasync();
+      } finally {
+        file.close();
+      }
+    } catch (error) {
+      // It was removed in the meantime, so there is nothing to sync.
+      if (!isDiskError(error, 'NOT_FOUND')) throw error;
+    }
+  }
+}
+
+/** Async, so that an error while opening the file is a rejection too. */
+async function syncSegment(segment: Segment): Promise<void> {
+  await segment.file().datasync();
+}

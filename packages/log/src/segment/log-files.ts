@@ -1,0 +1,347 @@
+/**
+ * Creates and deletes the files of a log. A new log has no files until its first records, so an
+ * unused partition costs no disk space. The first records go to the journal of young logs, if there
+ * is one (`young-logs.ts`):
+ *
+ *     unmade ──(first records)──> young ──(its turn, or it has grown)──> made
+ *        └──────────────(no journal, or the journal is full)──────────────^
+ *
+ * Files are created without blocking the event loop, a few logs at a time. An append that cannot
+ * wait creates them immediately, blocking. The files of a young log are created in a temporary
+ * directory, which is renamed when it durably contains the whole log. Without a journal, both ways
+ * may create the same file: each keeps what it finds.
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import type { DiskFile } from '@relevo/base/ports';
+import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
+import type { Durability } from './durability.ts';
+import {
+  LOG_SUFFIX,
+  METADATA_FILE,
+  TEMPORARY_SUFFIX,
+  offsetFileName,
+} from '../files/file-names.ts';
+import { LogError, isDiskError } from '../files/log-error.ts';
+import type { LogHealth } from './log-health.ts';
+import type { PartitionLogDeps } from './log-types.ts';
+import { deletedDirectory } from '../files/partition-directory.ts';
+import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
+import type { SegmentList } from './segment-list.ts';
+import type { Urgency } from '../files/slots.ts';
+import type { YoungFile } from '../journal/young-file.ts';
+
+const NOTHING = new Uint8Array(0);
+/**
+ * How many rounds of new appends are synced asynchronously while the files of a young log are
+ * created. After that the sync blocks.
+ */
+const CATCH_UP_ROUNDS = 3;
+
+export interface LogFilesDeps {
+  readonly directory: string;
+  readonly topicId: Uuid;
+  /** Set if the directory name does not contain the whole topic name. */
+  readonly topic: string | undefined;
+  readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'young' | 'youngLogs'>;
+  readonly segments: SegmentList;
+  readonly health: LogHealth;
+  readonly durability: Durability;
+  readonly isMade: boolean;
+}
+
+export interface RemovalSteps {
+  /** Resolves when the files are not in use any more. */
+  readonly idle: () => Promise<void>;
+  /**
+   * Called when the directory is durably renamed for deletion. Its files are deleted after this
+   * resolves.
+   */
+  readonly renamed: () => Promise<void>;
+}
+
+export class LogFiles {
+  readonly #host: LogFilesDeps;
+  #isMade: boolean;
+  #making: Promise<void> | undefined;
+  /** Undefined in the states unmade and made. */
+  #young: YoungFile | undefined;
+  /** It has its own file now, but the name of the directory is not durable yet. */
+  #unsettled: YoungFile | undefined;
+  /** The directory may exist already, although not all files do. */
+  #isBegun = false;
+  #isClosed = false;
+
+  constructor(host: LogFilesDeps) {
+    this.#host = host;
+    this.#isMade = host.isMade;
+  }
+
+  get isMade(): boolean {
+    return this.#isMade;
+  }
+
+  /** Its records are only in the journal. */
+  get isYoung(): boolean {
+    return this.#young !== undefined;
+  }
+
+  /** Whether this many bytes can be appended without creating files first. */
+  takes(bytes: number): boolean {
+    if (this.#isMade) return true;
+    const { youngLogs } = this.#host.deps;
+    if (youngLogs === undefined) return false;
+    if (this.#young !== undefined) return youngLogs.hasRoomFor(this.#young, bytes);
+    // If there is a directory, the journal entries are ignored.
+    return !this.#isBegun && youngLogs.takes(bytes);
+  }
+
+  /** Call it before each append, with its size. Throws like `makeNow`. */
+  prepare(bytes: number): void {
+    if (this.#isMade) return;
+    if (!this.takes(bytes)) {
+      this.makeNow();
+      return;
+    }
+    if (this.#young !== undefined) return;
+    const { deps, segments, directory } = this.#host;
+    const { active } = segments;
+    const path = `${directory}/${offsetFileName(active.baseOffset, LOG_SUFFIX)}`;
+    this.#young = deps.youngLogs?.begin(path);
+    if (this.#young !== undefined) active.beginIn(this.#young);
+  }
+
+  /** See `PartitionLog.make`. */
+  make(urgency: Urgency = 'begins'): Promise<void> {
+    if (this.#isMade) return Promise.resolve();
+    this.#making ??= this.#make(urgency);
+    return this.#making;
+  }
+
+  /** Resolves when files that are being created are done. Undefined if there are none. */
+  settled(): Promise<void> | undefined {
+    return this.#making?.catch(() => undefined);
+  }
+
+  /**
+   * Creates the files, blocking, if they do not exist. Throws the errors that `make` rejects with.
+   */
+  makeNow(): void {
+    if (this.#isMade) return;
+    const { directory, topicId, topic, deps, segments } = this.#host;
+    try {
+      if (this.#young !== undefined) {
+        this.#moveNow(this.#young);
+        return;
+      }
+      this.#isBegun = true;
+      deps.disk.makeDirectory(directory);
+      writeTopicId(deps.disk, directory, topicId, topic);
+      segments.active.create();
+    } catch (error) {
+      throw this.#notMade(error);
+    }
+    this.#made();
+  }
+
+  /** The log was closed or deleted: files that are being created are not used. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  /** See `PartitionLog.delete`. */
+  remove(steps: RemovalSteps): Promise<void> {
+    const making = this.settled();
+    return making === undefined ? this.#remove(steps) : making.then(() => this.#remove(steps));
+  }
+
+  #remove(steps: RemovalSteps): Promise<void> {
+    const { directory, topicId, deps } = this.#host;
+    const { disk } = deps;
+    if (this.#young !== undefined) return this.#removeYoung(this.#young, steps);
+    // The topic id of a log that is made was compared when it was opened.
+    const isOwn =
+      this.#isMade ||
+      (disk.exists(directory) && (readTopicId(disk, directory) ?? topicId) === topicId);
+    if (!isOwn) return steps.renamed();
+    const deleted = deletedDirectory(directory, topicId);
+    disk.removeTree(deleted);
+    disk.rename(directory, deleted);
+    return this.#removeAll(deleted, steps);
+  }
+
+  async #removeYoung(young: YoungFile, { idle, renamed }: RemovalSteps): Promise<void> {
+    const { deps, directory } = this.#host;
+    deps.disk.removeTree(directory + TEMPORARY_SUFFIX);
+    const gone = deps.youngLogs?.gone(young);
+    await Promise.all([idle(), gone]);
+    await renamed();
+  }
+
+  async #removeAll(deleted: string, { idle, renamed }: RemovalSteps): Promise<void> {
+    const { directory, deps } = this.#host;
+    await idle();
+    await deps.disk.syncDirectory(parentOf(directory));
+    await renamed();
+    deps.disk.removeTree(deleted);
+  }
+
+  async #make(urgency: Urgency): Promise<void> {
+    const { directory, topicId, topic, deps, segments } = this.#host;
+    const { disk, young } = deps;
+    const own = this.#young;
+    this.#isBegun = own === undefined;
+    const make = async (): Promise<void> => {
+      if (own !== undefined) {
+        await this.#move(own);
+        return;
+      }
+      const files = new Map([
+        [METADATA_FILE, encodeMetadata(topicId, topic)],
+        [offsetFileName(segments.active.baseOffset, LOG_SUFFIX), NOTHING],
+      ]);
+      await disk.makeFiles(directory, files);
+    };
+    try {
+      await (young === undefined ? make() : young.run(urgency, make));
+    } catch (error) {
+      throw this.#notMade(error);
+    } finally {
+      this.#making = undefined;
+    }
+    if (own === undefined) this.#made();
+  }
+
+  // ---------------------------------------------------------------------- the files of a young log
+
+  async #move(young: YoungFile): Promise<void> {
+    const { directory, topicId, topic, deps } = this.#host;
+    const { disk } = deps;
+    const aside = directory + TEMPORARY_SUFFIX;
+    const segment = asideOf(young, aside);
+    const { cuts } = young;
+    disk.removeTree(aside);
+    const content = young.content();
+    const files = new Map([
+      [METADATA_FILE, encodeMetadata(topicId, topic)],
+      [segment.slice(aside.length + 1), content],
+    ]);
+    try {
+      await disk.makeFiles(aside, files);
+    } catch (error) {
+      this.#removeAside(aside);
+      throw error;
+    }
+    if (this.#isOver(young)) {
+      disk.removeTree(aside);
+      return;
+    }
+    const [metadata, real] = [
+      disk.open(`${aside}/${METADATA_FILE}`, 'existing'),
+      disk.open(segment, 'existing'),
+    ];
+    let isNamed = false;
+    try {
+      await Promise.all([metadata.datasync(), real.datasync(), disk.syncDirectory(aside)]);
+      let size = content.length;
+      // If the log was truncated meanwhile, give up; it will be tried again later.
+      for (let round = 0; !this.#isOver(young) && young.cuts === cuts; round++) {
+        if (young.size() === size) {
+          this.#nameIt(young, real, aside);
+          isNamed = true;
+          return;
+        }
+        real.write(young.content(size), size);
+        size = young.size();
+        // A log that keeps growing would otherwise never finish.
+        if (round < CATCH_UP_ROUNDS) await real.datasync();
+        else real.datasyncNow();
+      }
+    } finally {
+      metadata.close();
+      // `makeNow` may have created the directory in the meantime.
+      if (!isNamed) {
+        real.close();
+        this.#removeAside(aside);
+      }
+    }
+  }
+
+  /** Errors are ignored, because the next start removes it too. */
+  #removeAside(aside: string): void {
+    const { disk } = this.#host.deps;
+    try {
+      disk.removeTree(aside);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+    }
+  }
+
+  /** `makeNow` has created the files in the meantime, or the log is closed. */
+  #isOver(young: YoungFile): boolean {
+    return this.#isClosed || young.hasOwnFile;
+  }
+
+  /** Like `#move`, but blocking. If a `#move` is running, this one wins. */
+  #moveNow(young: YoungFile): void {
+    const { directory, topicId, topic, deps } = this.#host;
+    const { disk } = deps;
+    const aside = `${directory}.now${TEMPORARY_SUFFIX}`;
+    let real: DiskFile | undefined;
+    try {
+      disk.removeTree(aside);
+      disk.makeDirectory(aside);
+      writeTopicId(disk, aside, topicId, topic);
+      syncFileNow(disk, `${aside}/${METADATA_FILE}`);
+      real = disk.open(asideOf(young, aside), 'create');
+      real.write(young.content(), 0);
+      real.datasyncNow();
+      disk.syncDirectoryNow(aside);
+      this.#nameIt(young, real, aside);
+    } finally {
+      if (!young.hasOwnFile) {
+        real?.close();
+        this.#removeAside(aside);
+      }
+    }
+  }
+
+  /**
+   * Call it when the temporary directory durably contains the whole log. From now on it is the
+   * log's directory.
+   */
+  #nameIt(young: YoungFile, real: DiskFile, aside: string): void {
+    const { directory, deps, durability } = this.#host;
+    deps.disk.rename(aside, directory);
+    this.#young = undefined;
+    this.#unsettled = young;
+    this.#isMade = true;
+    durability.named();
+    young.moveTo(real);
+  }
+
+  /** The name of the directory is durable, so the journal can drop the log. */
+  named(): void {
+    if (this.#unsettled !== undefined) this.#host.deps.youngLogs?.settled(this.#unsettled);
+    this.#unsettled = undefined;
+  }
+
+  #made(): void {
+    if (this.#isMade || this.#young !== undefined) return;
+    this.#isMade = true;
+    this.#host.durability.created();
+  }
+
+  #notMade(error: unknown): LogError {
+    const { directory, deps, health } = this.#host;
+    if (error instanceof LogError) return error;
+    if (!isDiskError(error, 'FULL')) return health.fail('could not create its files', error);
+    deps.space?.exhausted(0);
+    const message = `no room for the files of ${directory}: ${messageOf(error)}`;
+    return new LogError('diskFull', message, { cause: error });
+  }
+}
+
+const asideOf = ({ path }: YoungFile, aside: string): string =>
+  aside + path.slice(parentOf(path).length);

@@ -1,0 +1,146 @@
+/**
+ * Whether a log is usable, and if not, why. A log never leaves the offline state: it must be opened
+ * again.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { DiskError } from '@relevo/base/ports';
+import type { Logger } from '@relevo/base/ports';
+import { BatchError } from '@relevo/record/batch-error';
+import { LogError } from '../files/log-error.ts';
+import { ReadFault } from './read-plan.ts';
+
+export interface HealthEvents {
+  /** Called once, when the log goes offline. */
+  readonly onOffline?: ((reason: LogError) => void) | undefined;
+  /**
+   * Called when a read finds damage. If it returns true, the log stays online, because the owner
+   * needs the intact part. Default: false.
+   */
+  readonly goesOnDamaged?: ((damage: LogError) => boolean) | undefined;
+  /** Written data may not be on the disk, even if later reads and syncs succeed. */
+  readonly writeFailed?: (() => void) | undefined;
+}
+
+export type LogState = 'online' | 'offline' | 'closed';
+
+export class LogHealth {
+  readonly #directory: string;
+  readonly #logger: Logger;
+  readonly #events: HealthEvents;
+  #state: LogState = 'online';
+  #reason: LogError | undefined;
+  #damage: LogError | undefined;
+
+  constructor(directory: string, logger: Logger, events: HealthEvents = {}) {
+    this.#directory = directory;
+    this.#logger = logger;
+    this.#events = events;
+  }
+
+  get state(): LogState {
+    return this.#state;
+  }
+
+  /** Why the log is offline. */
+  get reason(): LogError | undefined {
+    return this.#reason;
+  }
+
+  /** The first damage that was found while the log stayed online. */
+  get damage(): LogError | undefined {
+    return this.#damage;
+  }
+
+  /** The error to throw if the log is not online. */
+  get refusal(): LogError {
+    return this.#reason ?? new LogError('closed', `the log in ${this.#directory} is closed`);
+  }
+
+  assertOnline(): void {
+    if (this.#state !== 'online') throw this.refusal;
+  }
+
+  close(): void {
+    if (this.#state === 'online') this.#state = 'closed';
+  }
+
+  /**
+   * Handles a failed or damaged read and returns the error to throw. The log goes offline unless
+   * its owner wants to keep it online.
+   */
+  damaged(what: string, cause: unknown): LogError {
+    if (this.#state === 'online' && isLocal(cause)) {
+      const message = `the log in ${this.#directory} is damaged: ${messageOf(cause)}`;
+      const damage = new LogError('corrupt', message, { cause });
+      if (this.#events.goesOnDamaged?.(damage) === true) {
+        this.#damage ??= damage;
+        return damage;
+      }
+    }
+    return this.fail(what, cause, 'read');
+  }
+
+  /** No damaged segment is left. */
+  repaired(): void {
+    this.#damage = undefined;
+  }
+
+  /** The owner does not need the intact part any more. Takes a damaged log offline. */
+  giveUp(): void {
+    if (this.#damage !== undefined) this.fail('the log is damaged', this.#damage.cause, 'read');
+  }
+
+  /**
+   * Takes the log offline (L3) and returns the error to throw. `during`: after a failed read, or a
+   * write that found no room, the data on disk can still be trusted. After a sync that found no
+   * room it cannot.
+   */
+  fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
+    const isDisk = cause instanceof DiskError && (cause.code !== 'FULL' || during === 'sync');
+    if (isDisk && during !== 'read') this.#events.writeFailed?.();
+    if (this.#state === 'offline') return this.refusal;
+    const message = `${what}: ${messageOf(cause)}`;
+    if (this.#state === 'closed') {
+      return new LogError('closed', `the log in ${this.#directory} is closed: ${message}`, {
+        cause,
+      });
+    }
+    const reason = new LogError(
+      isDamage(cause) ? 'corrupt' : 'offline',
+      `the log in ${this.#directory} is offline: ${message}`,
+      { cause },
+    );
+    this.#state = 'offline';
+    this.#reason = reason;
+    const { onOffline } = this.#events;
+    // The owner logs it, and knows what the operator must do.
+    if (onOffline !== undefined) onOffline(reason);
+    else this.#logger.error('log went offline', { reason: reason.message });
+    return reason;
+  }
+
+  /** If `read` throws a DiskError, throws a LogError instead. The log goes offline, unless the process only lacks file descriptors. */
+  reading<Result>(read: () => Result): Result {
+    try {
+      return read();
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      if (error.lacksDescriptors) throw tryAgain(error);
+      throw this.fail('could not read a segment', error, 'read');
+    }
+  }
+}
+
+/** For a read that has failed although the log is intact. */
+export const tryAgain = (cause: DiskError): LogError =>
+  new LogError('offline', `${cause.message}: try again`, { cause });
+
+const isDamage = (cause: unknown): boolean =>
+  cause instanceof ReadFault ||
+  cause instanceof BatchError ||
+  (cause instanceof LogError && cause.kind === 'corrupt');
+
+/** Damage, an unreadable sector or a missing file: the rest of the log may be intact. */
+const isLocal = (cause: unknown): boolean =>
+  isDamage(cause) ||
+  (cause instanceof DiskError && (cause.code === 'IO' || cause.code === 'NOT_FOUND'));

@@ -1,0 +1,303 @@
+/**
+ * One pass over all stored data of a log, in pieces. It finds damage in data that nobody reads,
+ * while other replicas still have it. Each batch gets the same checks as when it is read for a
+ * client (`stored-batch.ts`), and must continue the one before it. The batches of a segment must
+ * end where the next segment starts. The indexes of sealed segments are compared with the batches
+ * and replaced if they are wrong.
+ *
+ * When a pass reaches a segment, it reads what is synced at that time; later appends are left for
+ * the next pass. It can start with any segment, continues to the last and then wraps around, so
+ * that interrupted passes do not always skip the same segments. It opens the files by name, so it
+ * notices if a file was removed or replaced, and it does not disturb the file handles of readers.
+ */
+import { defined } from '@relevo/base/assert';
+import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { DiskError } from '@relevo/base/ports';
+import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
+import { BatchError } from '@relevo/record/batch-error';
+import {
+  BATCH_OVERHEAD,
+  baseOffsetAt,
+  nextOffsetAt,
+  readBatchHeader,
+  sizeInBytesAt,
+} from '@relevo/record/batch-header';
+import { LOG_SUFFIX } from '../files/file-names.ts';
+import { IndexCheck } from './index-check.ts';
+import { LogError, isDiskError } from '../files/log-error.ts';
+import { ReadFault } from './read-plan.ts';
+import type { SegmentList } from './segment-list.ts';
+import type { Segment } from './segment.ts';
+import { runInSlices } from '../files/steps.ts';
+import { flawOfBatch } from './stored-batch.ts';
+import type { BatchCheck } from './stored-batch.ts';
+
+/** What a pass needs from its log. */
+export interface ScrubHost {
+  readonly directory: string;
+  readonly segments: SegmentList;
+  readonly deps: { readonly disk: Disk; readonly crc32c: Crc32c; readonly logger: Logger };
+  /** -1 if unknown. */
+  epochAt(offset: number): number;
+  /** The readable offsets. Throws if the log is not online. */
+  range(): { readonly start: Offset; readonly end: Offset };
+  syncedEnd(): Offset;
+  /** False while the log has no files of its own. */
+  hasFiles(): boolean;
+  /** Changes with every truncation. */
+  generation(): number;
+  /** Reports damage that was found. */
+  damaged(what: string, cause: unknown, segment: Segment): LogError;
+  /** Writes the small files of the log again if they are damaged. Rejects with a LogError. */
+  repairFiles(): Promise<void>;
+}
+
+export interface ScrubbedPiece {
+  readonly bytes: number;
+  /** The damage that was found, if any. */
+  readonly damage: LogError | undefined;
+}
+
+/** The segment being read, and the position in it. */
+interface Place {
+  readonly segment: Segment;
+  readonly file: DiskFile;
+  readonly generation: number;
+  /** Read up to this position. */
+  readonly end: number;
+  readonly upTo: Offset;
+  /** Undefined if there are no index files to check. */
+  readonly indexes: IndexCheck | undefined;
+  position: number;
+  /** Where the batch before `position` ends. Undefined if the position came from an index. */
+  expected: Offset | undefined;
+  /** Minimum size of the next read: the size of the batch at `position`. */
+  atLeast: number;
+  /** `position` came from an index and is not confirmed by a batch yet. */
+  byIndex: boolean;
+}
+
+const NOTHING_READ: ScrubbedPiece = { bytes: 0, damage: undefined };
+const NO_PACE = { breathe: (): undefined => undefined };
+
+export class LogScrub {
+  readonly #host: ScrubHost;
+  readonly #check: BatchCheck;
+  readonly #queue: Segment[];
+  /** Segments whose indexes were already rebuilt once. */
+  readonly #reindexed = new Set<Segment>();
+  #place: Place | undefined;
+  /** The segment that is being opened or read. */
+  #segment: Segment | undefined;
+  #isDone = false;
+
+  /** `startAt`: selects the first segment, from 0 (the oldest) to below 1. */
+  constructor(host: ScrubHost, startAt: number) {
+    this.#host = host;
+    this.#check = { crc32c: host.deps.crc32c, epochAt: (offset) => host.epochAt(offset) };
+    const all = host.hasFiles() ? host.segments.all : [];
+    const first = Math.floor(startAt * all.length);
+    this.#queue = [...all.slice(first), ...all.slice(0, first)];
+  }
+
+  get isDone(): boolean {
+    return this.#isDone;
+  }
+
+  /**
+   * Reads the next piece asynchronously: about `maxBytes`, or one larger batch. Damage takes the
+   * log offline, unless its owner decides otherwise; then the pass continues with the next segment.
+   * One call at a time.
+   */
+  async next(maxBytes: number): Promise<ScrubbedPiece> {
+    if (this.#isDone) return NOTHING_READ;
+    let bytes = 0;
+    try {
+      const place = await this.#current();
+      if (place === undefined) return NOTHING_READ;
+      const length = Math.min(Math.max(maxBytes, place.atLeast), place.end - place.position);
+      const read = await place.file.read(place.position, length);
+      bytes = read.length;
+      if (!this.#isStale(place)) this.#checkBatches(place, read, length);
+      return { bytes, damage: undefined };
+    } catch (error) {
+      return { bytes, damage: this.#failed(error) };
+    }
+  }
+
+  close(): void {
+    this.#isDone = true;
+    this.#queue.length = 0;
+    this.#leave();
+  }
+
+  #leave(): void {
+    this.#place?.file.close();
+    this.#place = undefined;
+  }
+
+  #isStale({ segment, generation }: Place): boolean {
+    return segment.isRemoved || this.#host.generation() !== generation;
+  }
+
+  /** Where to continue. Undefined at the end of the pass. */
+  async #current(): Promise<Place | undefined> {
+    this.#host.range();
+    const { segment } = this.#place ?? {};
+    if (this.#place !== undefined && this.#isStale(this.#place)) {
+      this.#leave();
+      // After a truncation, read what is left of the segment from its start.
+      if (segment !== undefined) this.#queue.unshift(segment);
+    }
+    while (this.#place === undefined) {
+      const next = this.#queue.shift();
+      if (next === undefined) {
+        this.close();
+        if (this.#host.hasFiles()) await this.#host.repairFiles();
+        return undefined;
+      }
+      this.#segment = next;
+      if (!next.isRemoved) this.#place = await this.#open(next);
+    }
+    return this.#place;
+  }
+
+  /** Undefined if the segment has nothing to read. */
+  async #open(segment: Segment): Promise<Place | undefined> {
+    const before = this.#host.generation();
+    const stored = segment.hasIndexFiles
+      ? { indexes: await runInSlices(segment.storedIndexes(), NO_PACE) }
+      : undefined;
+    const { start } = this.#host.range();
+    const generation = this.#host.generation();
+    const upTo = Math.min(segment.nextOffset, this.#host.syncedEnd()) as Offset;
+    if (segment.isRemoved || upTo <= Math.max(start, segment.baseOffset)) return undefined;
+    const file = this.#openFile(segment);
+    if (file === undefined) return undefined;
+    const isWhole = start <= segment.baseOffset;
+    const checksIndexes = isWhole && upTo === segment.nextOffset && before === generation;
+    const from = segment.locate(isWhole ? segment.baseOffset : start);
+    const indexes =
+      stored !== undefined && checksIndexes
+        ? new IndexCheck(stored.indexes, segment.emptyIndexes())
+        : undefined;
+    return {
+      segment,
+      file,
+      generation,
+      end: segment.sizeBytes,
+      upTo,
+      indexes,
+      position: from.position,
+      expected: from.base,
+      atLeast: BATCH_OVERHEAD,
+      byIndex: !from.exact,
+    };
+  }
+
+  /**
+   * Undefined if it cannot be opened. That may not be the log's fault, for example if there are too
+   * many open files.
+   */
+  #openFile(segment: Segment): DiskFile | undefined {
+    const { disk, logger } = this.#host.deps;
+    try {
+      return disk.open(segment.path(LOG_SUFFIX), 'readOnly');
+    } catch (error) {
+      if (isDiskError(error, 'NOT_FOUND')) {
+        throw new ReadFault(`the file of segment ${segment.baseOffset} is missing`, false);
+      }
+      if (!(error instanceof DiskError)) throw error;
+      logger.warn('could not scrub a segment', { why: error.message });
+      return undefined;
+    }
+  }
+
+  #checkBatches(place: Place, bytes: Uint8Array, wanted: number): void {
+    if (bytes.length < wanted)
+      this.#fault(place, `only ${bytes.length} of ${wanted} bytes could be read`);
+    const { start } = this.#host.range();
+    const { segment, end, upTo } = place;
+    let at = 0;
+    const from = place.position;
+    while (bytes.length - at >= BATCH_OVERHEAD) {
+      place.position = from + at;
+      const size = sizeInBytesAt(bytes, at);
+      if (size < BATCH_OVERHEAD || size > end - place.position) {
+        this.#fault(place, `invalid batch size ${size}`);
+      }
+      if (size > bytes.length - at) break;
+      const [base, next] = [baseOffsetAt(bytes, at), nextOffsetAt(bytes, at)];
+      const isNext = segment.gaps.allow(place.expected ?? base, base, next);
+      if (!isNext || next <= base || next > segment.nextOffset) {
+        const expected = place.expected ?? 'an offset of the segment';
+        this.#fault(place, `found offsets ${base} to ${next - 1}, expected ${expected}`);
+      }
+      if (next > upTo && place.expected === upTo) break;
+      if (next > upTo) this.#fault(place, `offsets ${base} to ${next - 1} go beyond ${upTo}`);
+      // Records below the log start are never read.
+      const flaw = next > start ? flawOfBatch(bytes, at, size, this.#check) : undefined;
+      if (flaw !== undefined) this.#fault(place, flaw);
+      if (place.indexes !== undefined)
+        place.indexes.note(readBatchHeader(bytes, at), place.position);
+      place.expected = next as Offset;
+      place.byIndex = false;
+      at += size;
+    }
+    place.position = from + at;
+    place.atLeast = Math.max(BATCH_OVERHEAD, at === 0 ? sizeInBytesAt(bytes, 0) : 0);
+    if ((place.expected ?? 0) >= upTo) this.#leaveWhole(place);
+    else if (end - place.position < BATCH_OVERHEAD)
+      this.#fault(place, 'unexpected end of the segment');
+  }
+
+  /** The segment was read to its end. */
+  #leaveWhole({ segment, indexes }: Place): void {
+    this.#leave();
+    const flaw = indexes?.flaw();
+    if (indexes === undefined || flaw === undefined || !segment.hasIndexFiles) return;
+    const { directory, deps } = this.#host;
+    segment.replaceIndexes(indexes.rebuilt);
+    const facts = { directory, segment: segment.baseOffset, why: flaw };
+    deps.logger.warn('rebuilt the damaged indexes of a segment', facts);
+  }
+
+  #fault({ segment, position, byIndex }: Place, what: string): never {
+    throw new ReadFault(`segment ${segment.baseOffset} at byte ${position}: ${what}`, byIndex);
+  }
+
+  #failed(error: unknown): LogError | undefined {
+    const place = this.#place;
+    const isStale = place !== undefined && this.#isStale(place);
+    this.#leave();
+    if (error instanceof LogError) {
+      // The log was closed or is offline.
+      this.close();
+      return undefined;
+    }
+    const isRead = error instanceof DiskError;
+    if (!(isRead || error instanceof ReadFault || error instanceof BatchError)) throw error;
+    if (place !== undefined && (isStale || this.#isIndexes(error, place.segment))) {
+      this.#queue.unshift(place.segment);
+      return undefined;
+    }
+    if (isMutated('scrub-finds-nothing')) return undefined;
+    const what = isRead ? 'a read failed' : 'the log is damaged';
+    return this.#host.damaged(what, error, defined(this.#segment, 'the scrubbed segment'));
+  }
+
+  /** The index may be wrong rather than the batch. Rebuilds it, once per segment. */
+  #isIndexes(error: unknown, segment: Segment): boolean {
+    if (!(error instanceof ReadFault) || !error.byIndex || this.#reindexed.has(segment))
+      return false;
+    this.#reindexed.add(segment);
+    try {
+      segment.rebuildIndexes();
+      return true;
+    } catch (failure) {
+      if (!(failure instanceof DiskError)) throw failure;
+      return false;
+    }
+  }
+}

@@ -1,0 +1,147 @@
+/** Options, dependencies and results of partition logs. */
+import type { Offset, Uuid } from '@relevo/base/ids';
+import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import type { FreeSpace } from '../files/free-space.ts';
+import type { LogConfig } from '../files/log-config.ts';
+import type { LogError } from '../files/log-error.ts';
+import type { WriteCount } from '../files/recent-writes.ts';
+import type { SegmentCache } from './segment-cache.ts';
+import type { Slots } from '../files/slots.ts';
+import type { Step } from '../files/steps.ts';
+import type { Decompressor } from './time-lookup.ts';
+import type { YoungFile } from '../journal/young-file.ts';
+
+export interface RecoveryOptions {
+  readonly directory: string;
+  readonly topicId: Uuid;
+  /** Stored in `partition.metadata` if the directory name does not contain it. */
+  readonly topic?: string | undefined;
+  readonly config: LogConfig;
+  /** The last shutdown was clean: all logs were closed. */
+  readonly cleanShutdown: boolean;
+  /** Everything below was synced. Default: 0, or the end of the log after a clean shutdown. */
+  readonly recoveryPoint?: Offset | undefined;
+  /** The log had synced records, so its directory must exist and not be empty. Default: unknown. */
+  readonly heldRecords?: boolean | undefined;
+  /** The log start, if it is above the start of the first segment. */
+  readonly logStartOffset?: Offset | undefined;
+  /**
+   * The log start as durably recorded: segments are only deleted after this is written, so the log
+   * must not start later. Default: unknown.
+   */
+  readonly startProof?: Offset | undefined;
+  /** Everything below was synced. Used if the recovery point is lost. Default: unknown. */
+  readonly highWatermark?: Offset | undefined;
+  /**
+   * An operator has accepted the loss of what is damaged or missing: everything before it is kept.
+   * Default: false.
+   */
+  readonly acceptsLoss?: boolean | undefined;
+  /**
+   * If the log does not exist, create its files only at `make` or the first append. Default: false.
+   */
+  readonly makeLater?: boolean | undefined;
+}
+
+export interface PartitionLogOptions extends RecoveryOptions {
+  /** Wall clock time, only for messages. */
+  readonly nowMs: number;
+}
+
+export interface PartitionLogDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+  /** For the expiration of producers. Default: they never expire. */
+  readonly clock?: Pick<Clock, 'monotonicMs'>;
+  /** Shared by all logs of a broker. Default: the log has its own. */
+  readonly cache?: SegmentCache;
+  readonly writes?: WriteCount;
+  /** Rejects appends when the disk is almost full. Default: only the disk itself does. */
+  readonly space?: FreeSpace;
+  /** For look-ups by time in compressed batches. Default: they find the batch, not the record. */
+  readonly codecs?: Decompressor;
+  /** Limits how many new logs are created or first synced at once. Default: no limit. */
+  readonly young?: Slots;
+  /** Stores the first records of a new log. Default: it gets its own files immediately. */
+  readonly youngLogs?: YoungHome;
+  /** Syncs the data directory. Default: the log syncs it itself. */
+  readonly syncParent?: () => Promise<void>;
+  /**
+   * Called after the first sync of new records, before they count as synced. Must record durably
+   * that the log has records. Default: nothing.
+   */
+  readonly holdsRecords?: () => Promise<void>;
+  /**
+   * Called when the log gets a second segment, and before old segments are deleted. Must record
+   * durably that the log starts at `start`, so that segments below are not reported as missing.
+   * Default: nothing, and old segments are deleted one by one.
+   */
+  readonly beginsAt?: (start: Offset) => Promise<void>;
+  /**
+   * Called before recovery truncates invalid data. The step must record durably that the log may
+   * lack synced records. Default: nothing.
+   */
+  readonly beforeCut?: () => Step;
+  /** Called after a failed write or sync. Must record that durably. Default: nothing. */
+  readonly writeFailed?: () => void;
+  /**
+   * Called whenever a read finds damage. If it returns true, the log stays online, and only reads
+   * of damaged data fail. Default: the log goes offline.
+   */
+  readonly goesOnDamaged?: (damage: LogError) => boolean;
+  /** Called once, when the log goes offline. */
+  readonly onOffline?: (reason: LogError) => void;
+}
+
+/** The journal of young logs, as one log sees it. */
+export interface YoungHome {
+  /** Whether a new log whose first append has this many bytes should go to the journal. */
+  takes(bytes: number): boolean;
+  hasRoomFor(file: YoungFile, bytes: number): boolean;
+  /** Creates the file of the first segment in the journal. `path` is its later path. */
+  begin(path: string): YoungFile;
+  /** The log durably has its own file, so the journal can drop it. */
+  settled(file: YoungFile): void;
+  /** The log was deleted. Durable when this resolves. */
+  gone(file: YoungFile): Promise<void>;
+}
+
+export interface Appended {
+  readonly kind: 'appended';
+  readonly baseOffset: Offset;
+  readonly nextOffset: Offset;
+  readonly bytes: number;
+}
+
+/** The batch was appended before, so nothing was done. */
+export interface Duplicate {
+  readonly kind: 'duplicate';
+  readonly baseOffset: Offset;
+  readonly nextOffset: Offset;
+  /** The latest timestamp of the original batch. */
+  readonly timestamp: number;
+}
+
+export type AppendResult = Appended | Duplicate;
+
+/** What to write to the checkpoints of the data directory for a log. */
+export interface LogCheckpoint {
+  readonly recoveryPoint: Offset;
+  readonly logStartOffset: Offset;
+  /** Call it when all checkpoints are durable. */
+  readonly written: () => void;
+}
+
+export interface SegmentInfo {
+  readonly baseOffset: Offset;
+  readonly nextOffset: Offset;
+  readonly sizeBytes: number;
+}
+
+export const appended = (baseOffset: Offset, nextOffset: Offset, bytes: number): Appended => ({
+  kind: 'appended',
+  baseOffset,
+  nextOffset,
+  bytes,
+});

@@ -1,0 +1,34 @@
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { scanSteps } from './batch-scan.ts';
+import type { ScanOptions } from './batch-scan.ts';
+import { LOG_SUFFIX } from '../files/file-names.ts';
+import { LogError } from '../files/log-error.ts';
+import type { Marker } from './markers.ts';
+import type { Segment } from './segment.ts';
+import type { Steps } from '../files/steps.ts';
+
+/** Damage in data that must not be truncated (L4). */
+export const corrupt = (place: string, what: string): LogError =>
+  new LogError(
+    'corrupt',
+    `${place} is damaged: ${what}. Nothing was truncated. If there is another in-sync replica, the log is ` +
+      'copied again from there. If not, restore the file, or a backup of the directory',
+  );
+
+/**
+ * Calls `visit` with the headers of a segment's batches from `position` on. Throws a LogError if
+ * one is damaged. `checks`: which batches are read and checked too.
+ */
+export function* walkHeaders(
+  segment: Segment,
+  position: number,
+  visit: (header: BatchHeader, marker: Marker | undefined) => void,
+  checks: Pick<ScanOptions, 'crc32c' | 'markerCrc32c'> = {},
+): Steps<void> {
+  const options = { file: segment.file(), from: position, to: segment.sizeBytes, ...checks };
+  const end = yield* scanSteps(options, (header, _, marker) => {
+    visit(header, marker);
+  });
+  if (end.error === undefined) return;
+  throw corrupt(`${segment.path(LOG_SUFFIX)} at byte ${end.position}`, end.error.message);
+}

@@ -1,0 +1,602 @@
+/**
+ * One segment: a file of batches and its two indexes. The last segment of a log is *active*: it
+ * grows, and its indexes are only in memory. The others are *sealed*: their indexes are in files,
+ * loaded when needed, and rebuilt from the batches if missing or wrong.
+ */
+import { assert, defined } from '@relevo/base/assert';
+import { NO_LEADER_EPOCH } from '@relevo/base/ids';
+import { NO_TIMESTAMP } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
+import { scanBatches, scanSteps } from './batch-scan.ts';
+import type { ScanEnd } from './batch-scan.ts';
+import { replaceFile, replaceFileNow } from '../files/checkpoint-file.ts';
+import type { CompactedFile } from './compacted-file.ts';
+import {
+  DELETED_SUFFIX,
+  LOG_SUFFIX,
+  OFFSET_INDEX_SUFFIX,
+  TIME_INDEX_SUFFIX,
+  offsetFileName,
+} from '../files/file-names.ts';
+import type { Gaps } from '../files/gaps.ts';
+import { readIndexFiles } from './index-files.ts';
+import { LogError, isDiskError } from '../files/log-error.ts';
+import type { Marker } from './markers.ts';
+import { OffsetIndex } from './offset-index.ts';
+import { PositionHints } from './position-hints.ts';
+import { lastEpochOf } from '../files/recovery-start.ts';
+import type { RecoveryStart } from '../files/recovery-start.ts';
+import type { SegmentCache } from './segment-cache.ts';
+import { SegmentIndexes } from './segment-indexes.ts';
+import type { BatchFacts, BatchPlace } from './segment-indexes.ts';
+import { PAUSE, runNow, syncStep } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import { TimeIndex } from './time-index.ts';
+import type { TimeIndexEntry } from './time-index.ts';
+
+/** Offsets in a segment are stored as 31-bit numbers relative to its base offset. */
+const RELATIVE_OFFSET_MAX = 2 ** 31 - 1;
+
+export interface SegmentOptions {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly baseOffset: Offset;
+  readonly indexIntervalBytes: number;
+  readonly cache: SegmentCache;
+  readonly gaps: Gaps;
+}
+
+export type AcceptBatch = (header: BatchHeader, marker: Marker | undefined) => boolean;
+
+interface Resumed {
+  readonly end: ScanEnd;
+  /** The leader epoch of the last accepted batch. */
+  readonly epoch: LeaderEpoch;
+}
+
+export class Segment {
+  readonly baseOffset: Offset;
+  readonly gaps: Gaps;
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #indexIntervalBytes: number;
+  readonly #cache: SegmentCache;
+  readonly #hints: PositionHints = new PositionHints();
+  #file: DiskFile | undefined;
+  #indexes: SegmentIndexes | undefined;
+  #sizeBytes = 0;
+  #nextOffset: Offset;
+  #firstTimestamp: number | undefined;
+  /** The times of the first and the last write, which stand in for missing timestamps. */
+  #firstWriteMs: number | undefined;
+  #lastWriteMs: number | undefined;
+  #state: 'active' | 'sealed' | 'removed' = 'active';
+  /** The indexes in memory are newer than their files. */
+  #indexesChanged = false;
+  /** Has unsynced writes, so the file must stay open. */
+  #pinned = false;
+
+  constructor(options: SegmentOptions) {
+    this.baseOffset = options.baseOffset;
+    this.#disk = options.disk;
+    this.#directory = options.directory;
+    this.#indexIntervalBytes = options.indexIntervalBytes;
+    this.#cache = options.cache;
+    this.gaps = options.gaps;
+    this.#nextOffset = options.baseOffset;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+  /** The offset after the last batch. */
+  get nextOffset(): Offset {
+    return this.#nextOffset;
+  }
+  get isActive(): boolean {
+    return this.#state === 'active';
+  }
+  get isRemoved(): boolean {
+    return this.#state === 'removed';
+  }
+  get indexesChanged(): boolean {
+    return this.#indexesChanged;
+  }
+  get indexes(): SegmentIndexes {
+    if (this.#indexes === undefined) runNow(this.prepareIndexes());
+    if (this.#state === 'sealed') this.#cache.touch(this);
+    return defined(this.#indexes, 'the indexes of a segment');
+  }
+  /** The index files exist and are up to date. */
+  get hasIndexFiles(): boolean {
+    return this.#state === 'sealed' && !this.#indexesChanged;
+  }
+  /** The latest timestamp, and the last offset of the first batch that has it. */
+  get latest(): TimeIndexEntry | undefined {
+    return this.indexes.latest;
+  }
+  /** The latest timestamp of the first batch, if known. */
+  get firstTimestamp(): number | undefined {
+    return this.#firstTimestamp;
+  }
+
+  /** The latest timestamp of the first batch, or when it was written. Reads it if necessary. */
+  beginsMs(nowMs: number): number {
+    if (this.#firstTimestamp === undefined) runNow(this.#readFirstTimestamp(this.#sizeBytes));
+    const timestamp = this.#firstTimestamp ?? NO_TIMESTAMP;
+    return timestamp > NO_TIMESTAMP ? timestamp : (this.#firstWriteMs ??= this.writtenMs(nowMs));
+  }
+
+  /** The latest timestamp. As in Kafka, the time of the last write if there is none from 1970 on. */
+  endsMs(nowMs: number): number {
+    return this.latest?.timestamp ?? this.writtenMs(nowMs);
+  }
+
+  /** The time of the last write. After a restart only the file knows it. */
+  writtenMs(nowMs: number): number {
+    return (this.#lastWriteMs ??= this.file().modifiedMs?.() ?? nowMs);
+  }
+
+  path(suffix: string): string {
+    return `${this.#directory}/${offsetFileName(this.baseOffset, suffix)}`;
+  }
+
+  /** The file. Opens it if necessary. */
+  file(): DiskFile {
+    assert(this.#state !== 'removed', 'a deleted segment must not be used', {
+      base: this.baseOffset,
+    });
+    this.#file ??= this.#disk.open(this.path(LOG_SUFFIX), 'existing');
+    if (this.#state === 'sealed') this.#cache.touch(this);
+    return this.#file;
+  }
+
+  // --------------------------------------------------------------------------------------- opening
+
+  /** Creates the file of a new segment. */
+  create(): void {
+    this.#disk.open(this.path(LOG_SUFFIX), 'create').close();
+    this.begin();
+  }
+
+  /** Starts a new segment whose file is created elsewhere, before its first use. */
+  begin(): void {
+    this.#indexes = this.emptyIndexes();
+  }
+
+  /** Like `begin`, with a given file. */
+  beginIn(file: DiskFile): void {
+    this.#file = file;
+    this.begin();
+  }
+
+  /** Opens a sealed segment without checks. Its indexes are loaded when needed. */
+  adoptSealed(nextOffset: Offset): void {
+    this.#state = 'sealed';
+    this.#sizeBytes = this.file().size();
+    this.#nextOffset = nextOffset;
+  }
+
+  /**
+   * Opens the last segment after a clean shutdown: loads its indexes and reads the batch headers
+   * after their last entry. False if those do not lead to the end of the file. Then call `scan`.
+   */
+  *adoptClosed(): Steps<boolean> {
+    const fileBytes = this.file().size();
+    if (fileBytes === 0) {
+      this.#indexes = this.emptyIndexes();
+      return true;
+    }
+    this.#sizeBytes = fileBytes;
+    this.#indexes = yield* this.storedIndexes();
+    if (this.#indexes === undefined) return false;
+    const { end } = yield* this.#resume(this.#indexes, Infinity, fileBytes);
+    this.#indexesChanged = false;
+    return end.position === fileBytes && this.#nextOffset > this.baseOffset;
+  }
+
+  /**
+   * Reads all batches and rebuilds the indexes. Ends before a batch that does not continue the
+   * previous one, or for which `visit` returns false. During `visit`, `nextOffset` is where the
+   * previous one ends.
+   */
+  *scan(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
+    this.#reset();
+    return yield* this.scanRest(crc32c, visit);
+  }
+
+  /** Like `scan`, but starts where `resumeAt` ended. */
+  *scanRest(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
+    const file = this.file();
+    const { indexes } = this;
+    const from = this.#sizeBytes;
+    return yield* scanSteps({ file, from, to: file.size(), crc32c }, (header, position, marker) => {
+      if (!this.#continues(this.#nextOffset, header) || !visit(header, marker)) return false;
+      this.#trackBatch(indexes, header, position);
+      return true;
+    });
+  }
+
+  /**
+   * Accepts everything below a recovery start after reading only the headers of the last few
+   * batches. False if these do not lead to its offset. Then call `scan`.
+   */
+  *resumeAt(start: RecoveryStart): Steps<boolean> {
+    const { position, offset } = start;
+    const { baseOffset } = this;
+    if (start.baseOffset !== baseOffset || position > this.file().size()) return false;
+    const offsets = OffsetIndex.decode(baseOffset, start.offsetIndex, position);
+    yield PAUSE;
+    const times = TimeIndex.decode(baseOffset, start.timeIndex);
+    if (offsets === undefined || times === undefined) return false;
+    const indexes = new SegmentIndexes(baseOffset, this.#indexIntervalBytes, { offsets, times });
+    const { end, epoch } = yield* this.#resume(indexes, Infinity, position);
+    const leads = end.position === position && this.#nextOffset === offset;
+    if (!leads || epoch !== lastEpochOf(start)) return false;
+    this.#indexes = indexes;
+    this.#indexesChanged = true;
+    return true;
+  }
+
+  /** A recovery start for the current end of the segment. */
+  recoveryStart(): Omit<RecoveryStart, 'epochs'> {
+    const { offsets, times } = this.indexes;
+    return {
+      offset: this.#nextOffset,
+      baseOffset: this.baseOffset,
+      position: this.#sizeBytes,
+      offsetIndex: offsets.encoded(),
+      timeIndex: times.encoded(),
+    };
+  }
+
+  /** Opens the file that compaction has written. It has the records up to `nextOffset`. */
+  adoptCompacted(file: CompactedFile, nextOffset: Offset): void {
+    this.#state = 'sealed';
+    this.#sizeBytes = file.sizeBytes;
+    this.#nextOffset = nextOffset;
+    this.#firstTimestamp = file.firstTimestamp;
+    this.#lastWriteMs = file.writtenMs;
+    this.#indexes = file.indexes;
+    this.#indexesChanged = true;
+  }
+
+  /** From now on the indexes are only in memory, because the file is about to be replaced. */
+  dropIndexFiles(): void {
+    assert(
+      this.#state === 'sealed' && this.indexes !== undefined,
+      'only a sealed segment is compacted',
+    );
+    this.#indexesChanged = true;
+    for (const suffix of [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX]) {
+      this.#disk.remove(this.path(suffix));
+    }
+  }
+
+  /** Its records are in another segment now. The file stays until `markDeleted`. */
+  retire(): void {
+    this.close();
+    this.#state = 'removed';
+  }
+
+  // ------------------------------------------------------------------------------------- appending
+
+  /** Whether a batch of `bytes` that ends at `lastOffset` still fits. */
+  hasRoomFor(bytes: number, lastOffset: number, segmentBytes: number): boolean {
+    if (lastOffset - this.baseOffset > RELATIVE_OFFSET_MAX) return false;
+    return this.#sizeBytes + bytes <= segmentBytes && !this.indexes.offsets.isFull;
+  }
+
+  /** Writes complete batches at the end. Then call `note` for each of them. */
+  write(bytes: Uint8Array, nowMs: number): void {
+    assert(this.#state === 'active', 'only the active segment is written to', {
+      base: this.baseOffset,
+    });
+    this.#pinned = true;
+    this.file().write(bytes, this.#sizeBytes);
+    if (this.#sizeBytes === 0) this.#firstWriteMs = nowMs;
+    this.#lastWriteMs = nowMs;
+  }
+
+  note(batch: BatchFacts): void {
+    this.#trackBatch(this.indexes, batch, this.#sizeBytes);
+  }
+
+  /** Removes what a failed write may have left after the last batch. */
+  discardTornWrite(): void {
+    this.file().truncate(this.#sizeBytes);
+  }
+
+  /** All writes are synced. */
+  unpin(): void {
+    this.#pinned = false;
+    if (this.#state === 'sealed') this.#cache.touch(this);
+  }
+
+  /** Ends appends. Writes the index files, or keeps the indexes in memory if the disk is full. */
+  seal(): void {
+    assert(this.#state === 'active', 'only an active segment can be sealed', {
+      base: this.baseOffset,
+    });
+    this.#state = 'sealed';
+    this.#cache.touch(this);
+    try {
+      this.writeIndexes();
+    } catch (error) {
+      if (!isDiskError(error, 'FULL')) throw error;
+    }
+  }
+
+  writeIndexes(): void {
+    if (!this.#indexesChanged) return;
+    this.indexes.complete();
+    this.#indexesChanged = true;
+    replaceFile(this.#disk, this.path(OFFSET_INDEX_SUFFIX), this.indexes.offsets.encoded());
+    replaceFile(this.#disk, this.path(TIME_INDEX_SUFFIX), this.indexes.times.encoded());
+    this.#indexesChanged = false;
+  }
+
+  /**
+   * Truncates the segment before the batch that contains `offset`, and makes it active. Returns its
+   * new end offset.
+   */
+  truncateTo(offset: Offset): Offset {
+    const { indexes } = this;
+    this.#state = 'active';
+    this.#cache.forget(this);
+    this.#hints.clear();
+    const { end } = runNow(this.#resume(indexes, offset, this.#sizeBytes));
+    const { position, error } = end;
+    if (error !== undefined) throw this.#cannotTruncate(offset, position, error.message);
+    this.#indexesChanged = true;
+    this.#pinned = true;
+    this.file().truncate(position);
+    this.#sizeBytes = position;
+    return this.#nextOffset;
+  }
+
+  /** Removes everything after the batches that a scan has accepted. */
+  cutTail(): void {
+    this.file().truncate(this.#sizeBytes);
+  }
+
+  // --------------------------------------------------------------------------------------- reading
+
+  /**
+   * Where to start searching for the batch with `offset`: at the batch itself (`exact`) or before
+   * it.
+   */
+  locate(offset: Offset): BatchPlace {
+    const { baseOffset } = this;
+    if (offset === baseOffset) return { position: 0, exact: true, base: baseOffset };
+    const hint = this.#hints.find(offset);
+    if (hint !== undefined) return { position: hint, exact: true, base: offset };
+    return this.indexes.placeOf(offset);
+  }
+
+  /**
+   * Whether the batches of a sealed segment end where the next segment starts. Anything after that
+   * is left from a truncation that a power cut has undone. It is removed again, durably.
+   */
+  *cutToNext(): Steps<boolean> {
+    yield* this.prepareIndexes();
+    let end = yield* this.#endPosition();
+    if (end === undefined) {
+      yield* this.#rebuildSteps();
+      end = yield* this.#endPosition();
+    }
+    if (end === undefined) return false;
+    if (end < this.#sizeBytes) {
+      this.file().truncate(end);
+      yield syncStep(this.file());
+      this.#sizeBytes = end;
+      yield* this.#rebuildSteps();
+      this.writeIndexes();
+    }
+    return true;
+  }
+
+  /**
+   * Where the last batch that lies completely below `offset` ends. Checks the batches that
+   * `truncateTo` relies on, and throws a LogError if one is damaged.
+   */
+  endBelow(offset: Offset, crc32c: Crc32c): Offset {
+    // An index entry at `offset` itself would not show where the batch before ends.
+    const { position: from, base, last } = this.indexes.placeOf(offset - 1);
+    let end = base;
+    let isReached = false;
+    const options = { file: this.file(), from, to: this.#sizeBytes, crc32c };
+    const { position, error } = scanBatches(options, (header) => {
+      // The CRC does not cover the base offset.
+      const isNext = end === undefined ? header.lastOffset === last : this.#continues(end, header);
+      if (!isNext) return false;
+      if (header.nextOffset <= offset) end = header.nextOffset;
+      isReached = header.nextOffset >= offset;
+      return !isReached;
+    });
+    if (isReached && end !== undefined) return end;
+    throw this.#cannotTruncate(offset, position, error?.message ?? 'unexpected offsets');
+  }
+
+  /** Remembers that `position` is a batch boundary, where `offset` follows. */
+  hint(offset: Offset, position: number): void {
+    this.#hints.add(offset, position);
+  }
+
+  /** Rebuilds wrong indexes from the batches, unless a header is damaged. */
+  rebuildIndexes(): void {
+    runNow(this.#rebuildSteps());
+  }
+
+  /** Reads the indexes from their files. Undefined if those are missing or invalid. */
+  storedIndexes(): Steps<SegmentIndexes | undefined> {
+    return readIndexFiles(this.#disk, this, this.#indexIntervalBytes);
+  }
+
+  /** Replaces the indexes of a sealed segment and their files. */
+  replaceIndexes(indexes: SegmentIndexes): void {
+    this.#indexes = this.#replaced(indexes);
+  }
+
+  *#rebuildSteps(): Steps<void> {
+    this.#hints.clear();
+    const { indexes, end } = yield* this.#buildSteps();
+    // The new ones would hide the batches after the damage, and retention would delete them early.
+    if (end < this.#nextOffset && this.#indexes !== undefined) return;
+    this.#indexes = indexes;
+    this.#indexesChanged = true;
+  }
+
+  // -------------------------------------------------------------------------- closing and deleting
+
+  release(): void {
+    if (this.#pinned || this.#state === 'active') return;
+    this.#close();
+    if (!this.#indexesChanged) this.#indexes = undefined;
+  }
+
+  close(): void {
+    this.#cache.forget(this);
+    this.#close();
+  }
+
+  /** Renames the file for deletion. `purge` deletes it once that is durable. */
+  markDeleted(): void {
+    this.retire();
+    for (const suffix of [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX]) {
+      this.#disk.remove(this.path(suffix));
+    }
+    try {
+      this.#disk.rename(this.path(LOG_SUFFIX), this.path(LOG_SUFFIX) + DELETED_SUFFIX);
+    } catch (error) {
+      // A file that was lost need not be deleted.
+      if (!isDiskError(error, 'NOT_FOUND')) throw error;
+    }
+  }
+
+  purge(): void {
+    this.#disk.remove(this.path(LOG_SUFFIX) + DELETED_SUFFIX);
+  }
+
+  // --------------------------------------------------------------------------------------- helpers
+
+  #continues(end: Offset, { baseOffset, nextOffset }: BatchHeader): boolean {
+    return this.gaps.allow(end, baseOffset, nextOffset);
+  }
+
+  #cannotTruncate(offset: Offset, position: number, why: string): LogError {
+    const where = `${this.path(LOG_SUFFIX)} at byte ${position}`;
+    return new LogError('corrupt', `cannot truncate to offset ${offset}: ${where}: ${why}`);
+  }
+
+  #close(): void {
+    this.#file?.close();
+    this.#file = undefined;
+  }
+
+  /** The position where the last batch before the next segment ends. */
+  *#endPosition(): Steps<number | undefined> {
+    const { offsets } = this.indexes;
+    const entry = offsets.floor(this.#nextOffset - 1);
+    const from = entry === -1 ? 0 : offsets.positionAt(entry);
+    let end: number | undefined;
+    yield* scanSteps({ file: this.file(), from, to: this.#sizeBytes }, (header, position) => {
+      if (header.nextOffset === this.#nextOffset) end = position + header.sizeInBytes;
+      return header.nextOffset < this.#nextOffset;
+    });
+    return end;
+  }
+
+  #trackBatch(indexes: SegmentIndexes, batch: BatchFacts, position: number): void {
+    indexes.note(batch, position);
+    if (position === 0) this.#firstTimestamp = batch.maxTimestamp;
+    this.#sizeBytes = position + batch.sizeInBytes;
+    this.#nextOffset = batch.nextOffset;
+    this.#indexesChanged = true;
+  }
+
+  #reset(): void {
+    this.#sizeBytes = 0;
+    this.#nextOffset = this.baseOffset;
+    this.#hints.clear();
+    this.#indexes = this.emptyIndexes();
+    this.#indexesChanged = true;
+  }
+
+  /** Reads the batches from the last index entry on again, up to `endOffset`. */
+  *#resume(indexes: SegmentIndexes, endOffset: number, to: number): Steps<Resumed> {
+    const from = indexes.rewind(endOffset);
+    let expected: Offset | undefined;
+    let epoch = NO_LEADER_EPOCH;
+    if (from > 0) yield* this.#readFirstTimestamp(to);
+    else {
+      this.#firstTimestamp = undefined;
+      this.#nextOffset = this.baseOffset;
+      expected = this.baseOffset;
+    }
+    const end = yield* scanSteps({ file: this.file(), from, to }, (header, position) => {
+      if (header.nextOffset > endOffset) return false;
+      if (expected !== undefined && !this.#continues(expected, header)) return false;
+      this.#trackBatch(indexes, header, position);
+      expected = header.nextOffset;
+      epoch = header.partitionLeaderEpoch;
+      return true;
+    });
+    return { end, epoch };
+  }
+
+  *#readFirstTimestamp(to: number): Steps<void> {
+    yield* scanSteps({ file: this.file(), from: 0, to }, (header, position) => {
+      if (position > 0) return false;
+      this.#firstTimestamp = header.maxTimestamp;
+      return true;
+    });
+  }
+
+  emptyIndexes(): SegmentIndexes {
+    return new SegmentIndexes(this.baseOffset, this.#indexIntervalBytes);
+  }
+
+  /** Loads the indexes. If their files are missing or invalid, rebuilds them from the batches. */
+  *prepareIndexes(): Steps<void> {
+    this.#indexes ??= yield* this.storedIndexes();
+    this.#indexes ??= this.#replaced((yield* this.#buildSteps()).indexes);
+  }
+
+  /**
+   * Also replaces the index files of a sealed segment. If that fails, the indexes stay in memory.
+   */
+  #replaced(indexes: SegmentIndexes): SegmentIndexes {
+    if (this.#state !== 'sealed') return indexes;
+    try {
+      const [offsets, times] = [this.path(OFFSET_INDEX_SUFFIX), this.path(TIME_INDEX_SUFFIX)];
+      replaceFileNow(this.#disk, offsets, indexes.offsets.encoded());
+      replaceFileNow(this.#disk, times, indexes.times.encoded());
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#indexesChanged = true;
+    }
+    return indexes;
+  }
+
+  /**
+   * Builds the indexes from the batches, up to the first one that is unreadable or does not
+   * continue the one before. `end`: the offset that they reach.
+   */
+  *#buildSteps(): Steps<{ indexes: SegmentIndexes; end: Offset }> {
+    const indexes = this.emptyIndexes();
+    const to = this.#sizeBytes;
+    let expected: Offset = this.baseOffset;
+    yield* scanSteps({ file: this.file(), from: 0, to }, (header, position) => {
+      if (!this.#continues(expected, header)) return false;
+      indexes.note(header, position);
+      expected = header.nextOffset;
+      return true;
+    });
+    if (this.#state === 'sealed') indexes.complete();
+    return { indexes, end: expected };
+  }
+}

@@ -1,0 +1,62 @@
+/** Checks a batch that was read from disk, before it is returned to a reader (invariant L5). */
+import { isMutated } from '@relevo/base/mutations';
+import {
+  CRC_AT,
+  LEADER_EPOCH_AT,
+  MAGIC,
+  MAGIC_AT,
+  baseOffsetAt,
+  nextOffsetAt,
+} from '@relevo/record/batch-header';
+import { int32At, int8At, uint32At } from '@relevo/record/ints';
+import { verifyCrc } from '@relevo/record/validate';
+import type { Crc32c } from '@relevo/base/ports';
+import type { Gaps } from '../files/gaps.ts';
+
+const OFFSET_BYTES = 8;
+
+export interface BatchCheck {
+  readonly crc32c: Crc32c;
+  /** The expected leader epoch of the record at an offset; -1 if unknown. */
+  readonly epochAt: (offset: number) => number;
+}
+
+/**
+ * Returns what is wrong with the batch of `size` bytes at `at`, if anything. The CRC does not cover
+ * the base offset: the caller must compare it with the batch before.
+ */
+export function flawOfBatch(
+  bytes: Uint8Array,
+  at: number,
+  size: number,
+  { crc32c, epochAt }: BatchCheck,
+): string | undefined {
+  if (isMutated('stored-batches-unchecked')) return undefined;
+  if (!verifyCrc(bytes, at, size, crc32c)) {
+    return `CRC mismatch, the header says ${uint32At(bytes, at + CRC_AT)}`;
+  }
+  const magic = int8At(bytes, at + MAGIC_AT);
+  if (magic !== MAGIC) return `magic is ${magic}, expected ${MAGIC}`;
+  const epoch = int32At(bytes, at + LEADER_EPOCH_AT);
+  const known = epochAt(baseOffsetAt(bytes, at));
+  if (known < 0 || epoch === known || isMutated('stored-epochs-trusted')) return undefined;
+  return `its leader epoch is ${epoch}, expected ${known}`;
+}
+
+/**
+ * Whether the batch of `size` bytes at `at` may follow one that ends at `end`. After a gap it must
+ * also fit the next batch, if `bytes` has the start of that: nothing else confirms its base offset.
+ */
+export function mayFollow(
+  end: number,
+  bytes: Uint8Array,
+  at: number,
+  size: number,
+  gaps: Gaps,
+): boolean {
+  const base = baseOffsetAt(bytes, at);
+  const next = nextOffsetAt(bytes, at);
+  if (base === end || !gaps.allow(end, base, next)) return base === end;
+  const after = at + size;
+  return bytes.length < after + OFFSET_BYTES || baseOffsetAt(bytes, after) >= next;
+}

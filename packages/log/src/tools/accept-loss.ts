@@ -1,0 +1,140 @@
+/**
+ * Accepts that an offline log has lost records, for a log that no other replica can restore. Two
+ * cases:
+ *
+ *   a write or sync failed    everything that can be read is rewritten and synced, because the page
+ *                             cache may hold data that the disk does not
+ *   it is damaged             the next start removes the first damaged batch and all after it
+ *
+ * A sector that cannot be read counts as damage: the file ends there.
+ */
+import { defined } from '@relevo/base/assert';
+import { DiskError } from '@relevo/base/ports';
+import type { Disk, DiskFile } from '@relevo/base/ports';
+import { encodeCheckpoint, replaceFileNow, writeFile } from '../files/checkpoint-file.ts';
+import { DirectoryNames } from '../files/directory-names.ts';
+import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/failed-logs.ts';
+import type { FailedLog } from '../directory/failed-logs.ts';
+import {
+  DELETED_SUFFIX,
+  LOG_SUFFIX,
+  RECOVERY_SUFFIX,
+  TEMPORARY_SUFFIX,
+  TRUNCATION_FILE,
+  offsetFileName,
+  parseOffsetFileName,
+  parsePartitionName,
+} from '../files/file-names.ts';
+import { LogError } from '../files/log-error.ts';
+import { replaceMetadataNow } from '../files/partition-metadata.ts';
+import { knownExtentOf } from './verify-log.ts';
+
+const COPY_BYTES = 2 ** 20;
+
+export interface AcceptedLoss {
+  readonly name: string;
+  readonly directory: string;
+  /** Bytes rewritten. */
+  readonly bytes: number;
+}
+
+/**
+ * The caller must hold the lock of the data directory, so that no broker uses it. Throws a LogError
+ * if one of the logs is not offline: then nothing was changed. Throws a DiskError if a rewrite
+ * fails: that log stays untrusted, and the call can be repeated.
+ */
+export function acceptLoss(disk: Disk, root: string, names: readonly string[]): AcceptedLoss[] {
+  const failed = readFailedLogs(disk, root);
+  if (failed === undefined) {
+    const message =
+      `${root}/${FAILED_LOGS_FILE} is damaged, so any log may have failed. Start the broker once: it ` +
+      'rewrites the file and lists every log in it. Then stop the broker and run this again';
+    throw new LogError('corrupt', message);
+  }
+  const isOffline = (name: string): boolean => OFFLINE.has(failed.get(name)?.why ?? 'cut');
+  const wrong = names.find((name) => !isOffline(name) || parsePartitionName(name) === undefined);
+  if (wrong !== undefined) {
+    const offline = [...failed.keys()].filter(isOffline).join(', ') || 'none';
+    throw new LogError('foreign', `${wrong} is not offline here (offline logs: ${offline})`);
+  }
+  const directories = new DirectoryNames(disk, root);
+  return names.map((name) => {
+    const { topic, partition } = defined(parsePartitionName(name), 'a partition');
+    const { topicId, why } = defined(failed.get(name), 'a log that is offline');
+    const directory = `${root}/${directories.claim({ topic, partition })}`;
+    if (!disk.exists(directory)) {
+      // A log that had records is never replaced with an empty one, except here.
+      disk.makeDirectory(directory);
+      replaceMetadataNow(disk, directory, { topicId, topic });
+      writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
+    }
+    const bytes = rewrite(disk, directory, why === 'other');
+    failed.set(name, { topicId, why: 'accepted' });
+    writeFailedLogs(disk, root, failed);
+    return { name, directory, bytes };
+  });
+}
+
+const OFFLINE: ReadonlySet<FailedLog['why']> = new Set(['failed', 'other', 'accepted'] as const);
+
+/**
+ * Skips segments below the recovery point, which were synced before the failure, unless the log is
+ * damaged.
+ */
+function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
+  const { recoveryPoint } = knownExtentOf(disk, directory);
+  const files = disk
+    .list(directory)
+    .filter(({ name }) => !name.endsWith(DELETED_SUFFIX) && !name.endsWith(TEMPORARY_SUFFIX));
+  const bases = files.flatMap(({ name }) => {
+    const parsed = parseOffsetFileName(name);
+    return parsed?.suffix === LOG_SUFFIX ? [parsed.offset] : [];
+  });
+  const from = isDamaged ? 0 : (bases.findLast((base) => base <= recoveryPoint) ?? 0);
+  let bytes = 0;
+  for (const { name } of files) {
+    const parsed = parseOffsetFileName(name);
+    if (parsed?.suffix === LOG_SUFFIX && parsed.offset < from) continue;
+    if (parsed?.suffix === RECOVERY_SUFFIX) {
+      // Removed, so that the next start reads the whole last segment.
+      disk.remove(`${directory}/${name}`);
+      continue;
+    }
+    bytes += copy(disk, `${directory}/${name}`);
+  }
+  // What the checkpoints say about the log may not be there any more.
+  replaceFileNow(disk, `${directory}/${TRUNCATION_FILE}`, encodeCheckpoint(['to 0', 'anew']));
+  return bytes;
+}
+
+function copy(disk: Disk, path: string): number {
+  const from = disk.open(path, 'readOnly');
+  const to = disk.open(path + TEMPORARY_SUFFIX, 'create');
+  try {
+    to.truncate(0);
+    const size = from.size();
+    const piece = new Uint8Array(Math.min(size, COPY_BYTES));
+    for (let at = 0; at < size;) {
+      const length = readable(from, piece.subarray(0, Math.min(piece.length, size - at)), at);
+      if (length === 0) break;
+      to.write(piece.subarray(0, length), at);
+      at += length;
+    }
+    to.datasyncNow();
+    disk.rename(path + TEMPORARY_SUFFIX, path);
+    return size;
+  } finally {
+    from.close();
+    to.close();
+  }
+}
+
+/** Like `readSync`, but a sector that cannot be read is the end of the file. */
+function readable(file: DiskFile, into: Uint8Array, at: number): number {
+  try {
+    return file.readSync(into, at);
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    return 0;
+  }
+}

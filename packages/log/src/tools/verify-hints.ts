@@ -1,0 +1,47 @@
+/** The part of `verify-log.ts` that checks snapshots, transaction indexes and recovery starts. */
+import type { Crc32c, Disk } from '@relevo/base/ports';
+import { listedPart } from '../producers/aborted-files.ts';
+import { readFile } from '../files/checkpoint-file.ts';
+import {
+  RECOVERY_SUFFIX,
+  SNAPSHOT_SUFFIX,
+  TRANSACTION_INDEX_SUFFIX,
+  offsetFileName,
+  offsetsOf,
+} from '../files/file-names.ts';
+import { decodeSnapshotSteps } from '../producers/producer-snapshot.ts';
+import type { Snapshot } from '../producers/producer-snapshot.ts';
+import { decodeRecoveryStart } from '../files/recovery-start.ts';
+import { runNow } from '../files/steps.ts';
+
+/** Yields what is wrong with each file. All of them can be rebuilt. `neededFrom`: see `AbortedFiles.read`. */
+export function* flawsOfHints(
+  directory: string,
+  neededFrom: number,
+  { disk, crc32c }: { readonly disk: Disk; readonly crc32c: Crc32c },
+): Generator<readonly [path: string, message: string]> {
+  const pathOf = (at: number, suffix: string): string =>
+    `${directory}/${offsetFileName(at, suffix)}`;
+  let latest: Snapshot | undefined;
+  for (const at of offsetsOf(disk, directory, SNAPSHOT_SUFFIX)) {
+    const path = pathOf(at, SNAPSHOT_SUFFIX);
+    const bytes = readFile(disk, path);
+    if (bytes === undefined) continue;
+    const snapshot = runNow(decodeSnapshotSteps(bytes, crc32c));
+    if (snapshot !== undefined) latest = snapshot;
+    else yield [path, 'damaged (CRC mismatch); it will be rebuilt from an older one and the log'];
+  }
+  for (const index of latest?.indexes ?? []) {
+    const path = pathOf(index.baseOffset, TRANSACTION_INDEX_SUFFIX);
+    const bytes = readFile(disk, path);
+    if (index.lastOffset < neededFrom || listedPart(index, bytes, crc32c) !== undefined) continue;
+    const what = bytes === undefined ? 'missing' : 'it does not match the producer snapshot';
+    yield [path, `${what}; it will be rebuilt from the log at the next start`];
+  }
+  for (const at of offsetsOf(disk, directory, RECOVERY_SUFFIX)) {
+    const path = pathOf(at, RECOVERY_SUFFIX);
+    const bytes = readFile(disk, path);
+    if (bytes === undefined || decodeRecoveryStart(at, bytes, crc32c) !== undefined) continue;
+    yield [path, 'damaged (CRC mismatch); after a crash the whole segment will be read'];
+  }
+}

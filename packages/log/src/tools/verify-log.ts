@@ -1,0 +1,592 @@
+/**
+ * Checks a log's directory without changing it: all batches, indexes, epochs and snapshots. No
+ * broker may have the log open.
+ *
+ *     damage   wrong batches; missing metadata or segments of a log that had records; epochs that
+ *              contradict the batches; a missing log that had records
+ *     note     data that is rebuilt if it is missing, old or wrong: indexes, producer snapshots, an
+ *              unreadable epoch file; a torn tail; data that was never synced
+ */
+import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
+import { NO_LEADER_EPOCH } from '@relevo/base/ids';
+import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
+import { BatchError } from '@relevo/record/batch-error';
+import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { ANY_BATCH, validateBatch } from '@relevo/record/validate';
+import { FileWindow } from '../segment/batch-scan.ts';
+import { readFile } from '../files/checkpoint-file.ts';
+import {
+  COMPACTION_FILE,
+  EPOCH_FILE,
+  HIGH_WATERMARKS_FILE,
+  LOG_STARTS_FILE,
+  LOG_SUFFIX,
+  METADATA_FILE,
+  OFFSET_INDEX_SUFFIX,
+  RECOVERY_POINTS_FILE,
+  SYNCED_SUFFIX,
+  TIME_INDEX_SUFFIX,
+  TRUNCATION_FILE,
+  offsetFileName,
+  offsetsOf,
+} from '../files/file-names.ts';
+import type { LostLog, NotedLog } from '../directory/durable-logs.ts';
+import { readFailedLogs } from '../directory/failed-logs.ts';
+import type { FailedLog } from '../directory/failed-logs.ts';
+import { ANYWHERE, readGaps } from '../files/gaps.ts';
+import type { Gaps } from '../files/gaps.ts';
+import { knownExtent } from '../recovery/known-extent.ts';
+import type { KnownExtent } from '../recovery/known-extent.ts';
+import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
+import { readOffsets } from '../directory/offset-checkpoint.ts';
+import type { StoredOffsets } from '../directory/offset-checkpoint.ts';
+import { OffsetIndex } from '../segment/offset-index.ts';
+import { addRange } from '../repair/offset-ranges.ts';
+import type { OffsetRange } from '../repair/offset-ranges.ts';
+import { identifyPartition } from '../files/partition-directory.ts';
+import { readTopicId } from '../files/partition-metadata.ts';
+import { readTruncation } from '../recovery/recovery-point.ts';
+import { firstToScan } from '../recovery/recovery.ts';
+import { TimeIndex } from '../segment/time-index.ts';
+import { judgeTail } from '../recovery/torn-tail.ts';
+import { flawsOfHints } from './verify-hints.ts';
+
+const WINDOW_BYTES = 2 ** 20;
+/** Maximum number of findings listed per log. The rest is only counted. */
+export const FINDINGS_MAX = 100;
+
+export interface Finding {
+  /** `note`: harmless, or repaired at the next start. */
+  readonly severity: 'damage' | 'note';
+  readonly path: string;
+  /** Position in the file, if there is one. */
+  readonly position?: number;
+  readonly message: string;
+}
+
+export interface LogReport {
+  readonly directory: string;
+  readonly topicId: Uuid | undefined;
+  readonly segments: number;
+  readonly batches: number;
+  readonly records: number;
+  readonly bytes: number;
+  readonly startOffset: Offset;
+  readonly endOffset: Offset;
+  readonly latestEpoch: LeaderEpoch;
+  /** At most FINDINGS_MAX. */
+  readonly findings: readonly Finding[];
+  /** Number of findings with severity `damage`. */
+  readonly damages: number;
+  /**
+   * The first offset at which the log is damaged or does not continue. If the loss was accepted, the
+   * next start deletes the records from here on. Undefined if there is no such offset.
+   */
+  readonly brokenAt?: Offset;
+  /** Records that are damaged, missing, or behind a damaged header in their segment. */
+  readonly unreadable: readonly OffsetRange[];
+  /** The operator accepted with `relevo log accept-loss` that the log loses records. */
+  readonly isLossAccepted: boolean;
+}
+
+export interface StoredBatch {
+  readonly path: string;
+  readonly position: number;
+  readonly header: BatchHeader;
+  /** The whole batch. Valid until the next one is read. */
+  readonly bytes: Uint8Array;
+  readonly error: BatchError | undefined;
+}
+
+/** What the log in `directory` must contain, according to its data directory and its own files. */
+export function knownExtentOf(disk: Disk, directory: string): KnownExtent {
+  const slash = directory.lastIndexOf('/');
+  const root = directory.slice(0, slash);
+  const stored = (file: string): StoredOffsets => readOffsets(disk, `${root}/${file}`);
+  const points = stored(RECOVERY_POINTS_FILE).offsets;
+  const found = identifyPartition(disk, root, directory.slice(slash + 1), points?.keys());
+  const name = found?.name ?? directory.slice(slash + 1);
+  const proof = ({ offsets, unproven }: StoredOffsets): Offset | undefined =>
+    unproven.has(name) ? undefined : offsets?.get(name);
+  const isTruncated = disk.exists(`${directory}/${TRUNCATION_FILE}`);
+  return knownExtent({
+    logStart: proof(stored(LOG_STARTS_FILE)),
+    recoveryPoint: points?.get(name),
+    highWatermark: proof(stored(HIGH_WATERMARKS_FILE)),
+    syncedSegment: offsetsOf(disk, directory, SYNCED_SUFFIX).at(-1),
+    truncation: isTruncated ? readTruncation(disk, directory) : undefined,
+  });
+}
+
+/**
+ * What `failed-logs` in the data directory says about the log in `directory`. `failed`: a write or
+ * sync failed, or the file is damaged, so that any log may have failed.
+ */
+export function recordedFailure(disk: Disk, directory: string): FailedLog['why'] | undefined {
+  const slash = directory.lastIndexOf('/');
+  const root = directory.slice(0, slash);
+  const failed = readFailedLogs(disk, root);
+  if (failed === undefined) return 'failed';
+  const found = identifyPartition(disk, root, directory.slice(slash + 1), failed.keys());
+  return found && failed.get(found.name)?.why;
+}
+
+/** Base offsets of the segments in a directory, in order. */
+export const segmentBases = (disk: Disk, directory: string): Offset[] =>
+  offsetsOf(disk, directory, LOG_SUFFIX);
+
+/**
+ * The batches of a segment file, including invalid ones with a usable length field. Returns where
+ * they end, and the error if that is before the end of the file.
+ */
+export function* storedBatches(
+  file: DiskFile,
+  crc32c: Crc32c,
+  from = 0,
+): Generator<StoredBatch, { readonly position: number; readonly error?: BatchError }, undefined> {
+  const end = file.size();
+  const window = new FileWindow(file, end);
+  let position = from;
+  while (position < end) {
+    let header: BatchHeader;
+    try {
+      header = readBatchHeader(window.view(position, BATCH_OVERHEAD, WINDOW_BYTES));
+    } catch (error) {
+      if (error instanceof BatchError) return { position, error };
+      throw error;
+    }
+    const bytes = window.view(position, header.sizeInBytes, WINDOW_BYTES);
+    if (bytes.length < header.sizeInBytes) {
+      const message = `the batch has ${header.sizeInBytes} bytes, but only ${bytes.length} are left`;
+      return { position, error: new BatchError('TRUNCATED', message) };
+    }
+    yield { path: file.path, position, header, bytes, error: errorOf(bytes, crc32c) };
+    position += header.sizeInBytes;
+  }
+  return { position };
+}
+
+function errorOf(bytes: Uint8Array, crc32c: Crc32c): BatchError | undefined {
+  try {
+    validateBatch(bytes, 0, bytes.length, crc32c, ANY_BATCH);
+    return undefined;
+  } catch (error) {
+    if (error instanceof BatchError) return error;
+    throw error;
+  }
+}
+
+export interface VerifyOptions {
+  readonly directory: string;
+  /** What the log must contain. Default: unknown. */
+  readonly known?: KnownExtent;
+  /** The log's entry in `durable-logs`: it had synced records. Default: unknown. */
+  readonly noted?: NotedLog | undefined;
+  /** From `recordedFailure`. Default: none. */
+  readonly failure?: FailedLog['why'] | undefined;
+  /**
+   * The log is in the journal of young logs, and some of its synced records are missing there.
+   * Default: false.
+   */
+  readonly lacksEntries?: boolean;
+  /** The last shutdown was clean, so every file counts. Default: false. */
+  readonly cleanShutdown?: boolean;
+}
+
+/** The report for a missing log. `root` is its data directory. */
+export function reportOfLost(root: string, log: LostLog): LogReport {
+  const directory = `${root}/${log.directory}`;
+  const held =
+    log.recoveryPoint === undefined || log.recoveryPoint === 0
+      ? 'it had synced records'
+      : `all records below offset ${log.recoveryPoint} were synced`;
+  const message = `the log is missing, but ${held}: restore the directory`;
+  return {
+    directory,
+    topicId: log.topicId,
+    segments: 0,
+    batches: 0,
+    records: 0,
+    bytes: 0,
+    startOffset: 0 as Offset,
+    endOffset: 0 as Offset,
+    latestEpoch: NO_LEADER_EPOCH,
+    findings: [{ severity: 'damage', path: directory, message }],
+    damages: 1,
+    unreadable: [{ from: 0 as Offset, to: log.recoveryPoint ?? (0 as Offset) }].filter(
+      ({ to }) => to > 0,
+    ),
+    isLossAccepted: false,
+  };
+}
+
+export const verifyLog = (
+  options: VerifyOptions,
+  deps: { readonly disk: Disk; readonly crc32c: Crc32c },
+): LogReport => new Verification(options, deps).run();
+
+const NO_FACTS = {
+  logStart: undefined,
+  recoveryPoint: undefined,
+  highWatermark: undefined,
+  syncedSegment: undefined,
+  truncation: undefined,
+};
+
+class Verification {
+  readonly #directory: string;
+  readonly #known: KnownExtent;
+  readonly #heldRecords: boolean;
+  readonly #notedId: Uuid | undefined;
+  readonly #failure: FailedLog['why'] | undefined;
+  readonly #lacksEntries: boolean;
+  readonly #isClosed: boolean;
+  readonly #disk: Disk;
+  readonly #crc32c: Crc32c;
+  readonly #gaps: Gaps;
+  readonly #findings: Finding[] = [];
+  readonly #epochs: LeaderEpochCache = new LeaderEpochCache();
+  /** After a crash the log is read from here on, and the epochs come from its batches. */
+  #readFrom: Offset = 0 as Offset;
+  readonly #unreadable: OffsetRange[] = [];
+  /** Where the last intact batch ends, and the number of damages up to there. */
+  #intact: { readonly to: Offset; readonly damages: number } = { to: 0 as Offset, damages: 0 };
+  #damages = 0;
+  #brokenAt: Offset | undefined;
+  #batches = 0;
+  #records = 0;
+  #bytes = 0;
+  #expected: Offset | undefined;
+  #epoch: LeaderEpoch = NO_LEADER_EPOCH;
+
+  constructor(options: VerifyOptions, deps: { readonly disk: Disk; readonly crc32c: Crc32c }) {
+    this.#directory = options.directory;
+    this.#known = options.known ?? knownExtent(NO_FACTS);
+    this.#heldRecords = options.noted !== undefined || this.#known.syncedEnd > 0;
+    this.#notedId = options.noted?.topicId;
+    this.#failure = options.failure;
+    this.#lacksEntries = options.lacksEntries === true;
+    this.#isClosed = options.cleanShutdown === true;
+    this.#disk = deps.disk;
+    this.#crc32c = deps.crc32c;
+    this.#gaps = readGaps(deps.disk, options.directory);
+  }
+
+  run(): LogReport {
+    const directory = this.#directory;
+    const { start, syncedEnd } = this.#known;
+    const bases = this.#basesFrom(start);
+    const topicId = readTopicId(this.#disk, directory);
+    this.#intact = { to: start ?? bases[0] ?? (0 as Offset), damages: 0 };
+    this.#assertSegments(bases);
+    this.#readFrom = bases[firstToScan(bases, this.#known.recoveryPoint)] ?? (0 as Offset);
+    for (const [at, base] of bases.entries()) this.#segment(base, bases[at + 1]);
+    const endOffset = this.#expected ?? (0 as Offset);
+    if (endOffset < syncedEnd) {
+      const message = `the log ends at offset ${endOffset}, but all records below ${syncedEnd} were synced`;
+      this.#damage(directory, message);
+    }
+    this.#noteUnreadable(Math.max(syncedEnd, this.#intact.to + 1) as Offset);
+    if (topicId === undefined || bases.length === 0) this.#judgeMissing(topicId, bases.length);
+    if (topicId !== undefined && topicId !== (this.#notedId ?? topicId)) {
+      const message = `it has topic id ${topicId}, but durable-logs has ${this.#notedId}`;
+      this.#damage(`${directory}/${METADATA_FILE}`, message);
+    }
+    if (this.#failure === 'failed') {
+      const message =
+        'a write or sync failed: the log is not opened until it is copied again from another replica, or ' +
+        'you accept with relevo log accept-loss that records may be lost';
+      this.#damage(directory, message);
+    }
+    if (this.#lacksEntries) {
+      const message =
+        'its records are in the shared journal of new partitions (young-logs.N), but some are missing there';
+      this.#damage(directory, message);
+    }
+    if (this.#gaps.below === ANYWHERE) {
+      this.#note(
+        `${directory}/${COMPACTION_FILE}`,
+        'damaged: gaps are accepted anywhere in the log',
+      );
+    }
+    this.#epochFile(endOffset);
+    const deps = { disk: this.#disk, crc32c: this.#crc32c };
+    const neededFrom = Math.max(bases[0] ?? 0, this.#gaps.compactedTo);
+    for (const [path, message] of flawsOfHints(directory, neededFrom, deps))
+      this.#note(path, message);
+    return {
+      directory,
+      topicId,
+      segments: bases.length,
+      batches: this.#batches,
+      records: this.#records,
+      bytes: this.#bytes,
+      startOffset: bases[0] ?? (0 as Offset),
+      endOffset,
+      latestEpoch: this.#epoch,
+      findings: this.#findings,
+      damages: this.#damages,
+      unreadable: this.#unreadable,
+      ...(this.#brokenAt !== undefined && { brokenAt: this.#brokenAt }),
+      isLossAccepted: this.#failure === 'accepted',
+    };
+  }
+
+  /** Leaves out deleted segments that a power cut brought back. */
+  #basesFrom(start: Offset | undefined): Offset[] {
+    const bases = segmentBases(this.#disk, this.#directory);
+    const from = bases.findLastIndex((base) => base <= (start ?? 0));
+    return bases.slice(Math.max(0, from));
+  }
+
+  #assertSegments(bases: readonly Offset[]): void {
+    const { start, segment } = this.#known;
+    const [first] = bases;
+    if (first !== undefined && start !== undefined && first > start) {
+      const message = `the log starts at offset ${start}, but its first segment at ${first}: older segments are missing`;
+      this.#damage(this.#directory, message);
+    }
+    if (segment !== undefined && !bases.includes(segment)) {
+      this.#damage(
+        this.#path(segment, LOG_SUFFIX),
+        'the segment is missing, although it was synced',
+      );
+    }
+  }
+
+  /** Missing metadata or segments are only harmless if nothing in the log was ever synced. */
+  #judgeMissing(topicId: Uuid | undefined, segments: number): void {
+    const [path, what] =
+      topicId === undefined
+        ? [`${this.#directory}/${METADATA_FILE}`, 'missing or damaged']
+        : [this.#directory, 'it has no segment'];
+    if (this.#heldRecords || this.#batches > 0) {
+      this.#damage(path, `${what}: the broker will not open the log`);
+    } else {
+      this.#note(path, `${what}; no records were synced, so the next start creates an empty log`);
+    }
+    if (topicId === undefined && segments === 0 && this.#heldRecords) {
+      this.#damage(this.#directory, 'it has no segment');
+    }
+  }
+
+  /** `nextBase`: where the next segment starts. */
+  #segment(base: Offset, nextBase: Offset | undefined): void {
+    const path = this.#path(base, LOG_SUFFIX);
+    if (this.#expected !== undefined && this.#expected !== base) {
+      this.#brokenAt ??= this.#expected;
+      const message = `it starts at offset ${base}, but the segment before ends at ${this.#expected}`;
+      const isTorn = this.#expected >= this.#known.syncedEnd && this.#expected < base;
+      if (isTorn)
+        this.#note(
+          path,
+          `${message} (an incomplete write at the end of the log, which the next start removes)`,
+        );
+      else this.#damage(path, message);
+    }
+    this.#expected = base;
+    const file = this.#disk.open(path, 'readOnly');
+    try {
+      const indexes = [this.#offsetIndex(base, file.size()), this.#timeIndex(base)];
+      const batches = storedBatches(file, this.#crc32c);
+      let next = batches.next();
+      for (; next.done !== true && this.#expected !== nextBase; next = batches.next()) {
+        this.#batch(next.value, file);
+        for (const index of indexes) index.see(next.value);
+      }
+      const { position, error } = next.value;
+      if (next.done !== true) {
+        const what = `what follows from offset ${nextBase} on is in the next segment too`;
+        const why = 'a power cut has interrupted a compaction or truncation';
+        this.#note(path, `${what} (${why}; the next start removes it)`, position);
+      } else if (error !== undefined) this.#end(file, position, error);
+      this.#bytes += file.size();
+      for (const index of indexes) this.#judgeIndex(index, nextBase === undefined);
+    } finally {
+      file.close();
+    }
+  }
+
+  #batch(batch: StoredBatch, file: DiskFile): void {
+    const { header, position, path } = batch;
+    const expected = this.#expected ?? header.baseOffset;
+    const damages = this.#damages;
+    if (batch.error !== undefined) this.#bad(file, position, expected, batch.error.message);
+    else if (!this.#gaps.allow(expected, header.baseOffset, header.nextOffset)) {
+      this.#brokenAt ??= expected;
+      this.#damage(path, `found offset ${header.baseOffset}, expected ${expected}`, position);
+    }
+    if (header.partitionLeaderEpoch < this.#epoch) {
+      this.#brokenAt ??= expected;
+      const message = `the leader epoch decreases from ${this.#epoch} to ${header.partitionLeaderEpoch}`;
+      this.#damage(path, message, position);
+    } else {
+      this.#epoch = header.partitionLeaderEpoch;
+      this.#epochs.begin(this.#epoch, expected);
+    }
+    if (batch.error === undefined && damages === this.#damages) {
+      this.#noteUnreadable(header.baseOffset);
+      this.#intact = { to: header.nextOffset, damages };
+    }
+    this.#batches++;
+    this.#records += header.recordCount;
+    this.#expected = header.nextOffset;
+  }
+
+  /** If there was damage since the last intact batch, it reaches up to `to`. */
+  #noteUnreadable(to: Offset): void {
+    if (this.#damages > this.#intact.damages) addRange(this.#unreadable, this.#intact.to, to);
+  }
+
+  /** The file ends with invalid bytes. */
+  #end(file: DiskFile, position: number, error: BatchError): void {
+    this.#bad(file, position, this.#expected ?? (0 as Offset), error.message);
+  }
+
+  #bad(file: DiskFile, position: number, expected: Offset, message: string): void {
+    this.#brokenAt ??= expected;
+    const bad = { file, position, fileBytes: file.size(), expected, crc32c: this.#crc32c };
+    const isTorn =
+      expected >= this.#known.syncedEnd && judgeTail({ ...bad, gaps: this.#gaps }) === 'torn';
+    const what = `the batch at offset ${expected}: ${message}`;
+    if (isTorn)
+      this.#note(
+        file.path,
+        `${what} (an incomplete write at the end of the log, which the next start removes)`,
+        position,
+      );
+    else this.#damage(file.path, what, position);
+  }
+
+  #offsetIndex(base: Offset, fileBytes: number): IndexCheck {
+    const path = this.#path(base, OFFSET_INDEX_SUFFIX);
+    const bytes = readFile(this.#disk, path);
+    const index = bytes && OffsetIndex.decode(base, bytes, fileBytes);
+    return new IndexCheck(path, bytes !== undefined, index?.entries, (at, { position, header }) => {
+      const entry = index?.entry(at);
+      if (entry === undefined || entry.position > position) return 'later';
+      if (entry.position === position && entry.offset === header.lastOffset) return 'right';
+      return `entry ${at} is wrong: no batch that ends at offset ${entry.offset} starts at byte ${entry.position}`;
+    });
+  }
+
+  #timeIndex(base: Offset): IndexCheck {
+    const path = this.#path(base, TIME_INDEX_SUFFIX);
+    const bytes = readFile(this.#disk, path);
+    const index = bytes && TimeIndex.decode(base, bytes);
+    return new IndexCheck(path, bytes !== undefined, index?.entries, (at, { header }) => {
+      const entry = index?.entry(at);
+      if (entry === undefined || entry.offset > header.lastOffset) return 'later';
+      const isOf = entry.offset === header.lastOffset;
+      if (isOf && entry.timestamp === header.maxTimestamp) return 'right';
+      return `entry ${at} is wrong: no batch that ends at offset ${entry.offset} has timestamp ${entry.timestamp}`;
+    });
+  }
+
+  #judgeIndex(index: IndexCheck, isLast: boolean): void {
+    const { path, verdict } = index;
+    // The index files of the last segment are only written on close, so they may be missing or old.
+    if (verdict === 'right' || (isLast && verdict === 'missing')) return;
+    if (verdict === 'missing') this.#note(path, 'missing; it will be rebuilt when needed');
+    else if (isLast)
+      this.#note(
+        path,
+        `${verdict}; it is older than the log and will be rebuilt at the next start`,
+      );
+    else this.#note(path, `${verdict}; it will be rebuilt when needed`);
+  }
+
+  /** The file may lack the latest epochs, but must not contradict the log. */
+  #epochFile(endOffset: Offset): void {
+    const path = `${this.#directory}/${EPOCH_FILE}`;
+    const bytes = readFile(this.#disk, path);
+    if (bytes === undefined) return;
+    const cache = LeaderEpochCache.decode(bytes);
+    if (cache === undefined) {
+      return this.#note(path, 'damaged; it will be rebuilt from the log at the next start');
+    }
+    const start = this.#epochs.entries[0]?.startOffset ?? endOffset;
+    const countsBelow = this.#isClosed ? endOffset : this.#readFrom;
+    // An epoch that begins only in the log matters where the file is trusted.
+    const inLog = this.#epochs.entries.filter(({ startOffset }) => startOffset < countsBelow);
+    for (const startOffset of new Set(
+      [...cache.entries, ...inLog].map((each) => each.startOffset),
+    )) {
+      const epoch = cache.epochAt(startOffset);
+      if (startOffset < start || startOffset >= endOffset || epoch === NO_LEADER_EPOCH) continue;
+      const actual = this.#epochs.epochAt(startOffset);
+      if (actual === epoch) continue;
+      const says = `it has epoch ${epoch} at offset ${startOffset}, but the log has ${actual}`;
+      if (startOffset < countsBelow) {
+        const isBatchWrong = !cache.entries.some((entry) => entry.epoch === actual);
+        const advice = isBatchWrong
+          ? 'The batch there is damaged: its CRC does not cover the epoch'
+          : 'Delete only this file: the next start rebuilds it from the log';
+        this.#damage(path, `${says}. ${advice}`);
+      } else {
+        this.#note(
+          path,
+          `${says}; it is older than a truncation, and is ignored from offset ${countsBelow} on`,
+        );
+      }
+    }
+  }
+
+  #path(offset: Offset, suffix: string): string {
+    return `${this.#directory}/${offsetFileName(offset, suffix)}`;
+  }
+
+  #damage(path: string, message: string, position?: number): void {
+    this.#damages++;
+    this.#add({ severity: 'damage', path, message, ...(position !== undefined && { position }) });
+  }
+
+  #note(path: string, message: string, position?: number): void {
+    this.#add({ severity: 'note', path, message, ...(position !== undefined && { position }) });
+  }
+
+  #add(finding: Finding): void {
+    if (this.#findings.length < FINDINGS_MAX) this.#findings.push(finding);
+  }
+}
+
+/** Compares the entries of an index with the batches, in order. */
+class IndexCheck {
+  readonly path: string;
+  readonly #exists: boolean;
+  readonly #entries: number | undefined;
+  readonly #compare: (entry: number, batch: StoredBatch) => string;
+  #next = 0;
+  #fault: string | undefined;
+
+  /** `compare` returns 'later' if the entry belongs to a later batch, 'right', or what is wrong. */
+  constructor(
+    path: string,
+    exists: boolean,
+    entries: number | undefined,
+    compare: (entry: number, batch: StoredBatch) => string,
+  ) {
+    this.path = path;
+    this.#exists = exists;
+    this.#entries = entries;
+    this.#compare = compare;
+  }
+
+  see(batch: StoredBatch): void {
+    if (this.#fault !== undefined || this.#next >= (this.#entries ?? 0)) return;
+    const answer = this.#compare(this.#next, batch);
+    if (answer === 'later') return;
+    if (answer === 'right') this.#next++;
+    else this.#fault = answer;
+  }
+
+  /** 'right', 'missing', or what is wrong. */
+  get verdict(): string {
+    if (!this.#exists) return 'missing';
+    if (this.#entries === undefined) return 'not a valid index of this segment';
+    if (this.#fault !== undefined) return this.#fault;
+    if (this.#next === this.#entries) return 'right';
+    return `entry ${this.#next} of ${this.#entries} does not belong to any batch`;
+  }
+}
