@@ -8,7 +8,7 @@ import type { ControllerAdminClient } from './controller/admin-client.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Authorizer } from './services/access.ts';
-import type { InternalTopics } from './services/internal-topics.ts';
+import type { InternalTopics } from './coordinators/internal-topics.ts';
 import type { ProducerIds } from './services/producer-ids.ts';
 import type { ShareIo } from './shares/share-io.ts';
 import type { StartError } from './start-error.ts';

@@ -9,7 +9,7 @@ import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
 import { Fetches } from './fetches.ts';
-import { InternalTopics } from './internal-topics.ts';
+import { InternalTopics } from '../coordinators/internal-topics.ts';
 import { ProducerIds } from './producer-ids.ts';
 import { Produces } from './produces.ts';
 

@@ -20,12 +20,12 @@ import type { Produces } from '../services/produces.ts';
 import { MarkerSender } from './marker-sender.ts';
 import { MarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps, OrderedMarker } from './marker-writer.ts';
-import { PartitionProducers } from './partition-producers.ts';
-import { TransactionAdmin } from './transaction-admin.ts';
+import { PartitionProducers } from '../services/transactions/partition-producers.ts';
+import { TransactionAdmin } from '../services/transactions/transaction-admin.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
-import { TransactionalAppends } from './transactional-appends.ts';
-import { Transactions } from './transactions.ts';
-import type { TransactionCoordinators } from './transactions.ts';
+import { TransactionalAppends } from '../services/transactions/transactional-appends.ts';
+import { Transactions } from '../services/transactions/transactions.ts';
+import type { TransactionCoordinators } from '../services/transactions/transactions.ts';
 
 /** About the memory that each partition adds to a waiting call. */
 const PARTITION_BYTES = 100;

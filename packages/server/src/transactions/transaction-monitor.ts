@@ -6,9 +6,9 @@ import { messageOf } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { TransactionCounts } from '@relevo/coordination/transactions/transaction-calls';
 import type { HeldPartition, OpenTransaction, PartitionIo } from '../partitions/partition-io.ts';
-import { keyOfOpen } from './partition-producers.ts';
-import type { TransactionAdmin } from './transaction-admin.ts';
-import type { TransactionCoordinators } from './transactions.ts';
+import { keyOfOpen } from '../services/transactions/partition-producers.ts';
+import type { TransactionAdmin } from '../services/transactions/transaction-admin.ts';
+import type { TransactionCoordinators } from '../services/transactions/transactions.ts';
 
 const INTERVAL_MS = 5_000;
 /** Stalled partitions with a series and a log line, the oldest first. */

@@ -12,7 +12,7 @@ import { RelevoError } from '@relevo/client/errors';
 import { NOTHING } from '@relevo/coordination/shard';
 import type { CallId, CoordinatorRecord, Decision, Shard } from '@relevo/coordination/shard';
 import { ShardHost } from '@relevo/server/coordinators/shard-host';
-import type { InternalTopics } from '@relevo/server/services/internal-topics';
+import type { InternalTopics } from '@relevo/server/coordinators/internal-topics';
 import type { RunFigures, RunOptions } from '../failover-run.ts';
 import type { Prng } from '../prng.ts';
 import { simulatedCodecs } from '../simulated-codecs.ts';

@@ -14,8 +14,8 @@ import type { Groups } from '../../coordinators/groups.ts';
 import { addressOn } from '../../metadata/broker-address.ts';
 import type { TransactionalOffsets } from '../../services/groups/transactional-offsets.ts';
 import { commitAnswer, commitOf, fetchAnswer, fetchOf } from './group-messages.ts';
-import { MemberStream } from './member-stream.ts';
-import type { StreamMember } from './member-stream.ts';
+import { MemberStream } from '../../services/groups/member-stream.ts';
+import type { StreamMember } from '../../services/groups/member-stream.ts';
 
 export interface GroupDoorDeps {
   readonly clock: Clock;

@@ -12,7 +12,7 @@ import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import { checkCount } from '../../services/request-limits.ts';
 import type { TransactionServices } from '../../transactions/create-transactions.ts';
-import type { PartitionProducer } from '../../transactions/partition-producers.ts';
+import type { PartitionProducer } from '../../services/transactions/partition-producers.ts';
 
 const TIMEOUT_DEFAULT_MS = 60_000;
 

@@ -1,7 +1,7 @@
 /** What the APIs of transactions share. Errors depend on the version, because clients give up after a code that they do not know. */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Reach } from '../../transactions/transactions.ts';
+import type { Reach } from '../../services/transactions/transactions.ts';
 import type { KafkaCall } from './api.ts';
 import { errorNumber } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';

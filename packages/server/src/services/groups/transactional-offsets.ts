@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
 import type { Groups } from '../../coordinators/groups.ts';
-import type { TransactionHost, TransactionalWrite } from '../../transactions/transaction-host.ts';
+import type { TransactionHost, TransactionalWrite } from '../transactions/transaction-host.ts';
 
 export interface TransactionalOffsetsDeps {
   readonly groups: Pick<Groups, 'callHere' | 'guard'>;

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ShareMember } from '../../../shares/share-io.ts';
-import { SILENCE_MS } from '../member-stream.ts';
+import { SILENCE_MS } from '../../../services/groups/member-stream.ts';
 import type { QueueCall, QueueDoorDeps } from './queue-stream.ts';
 
 /** Holders without a stream. The jobs of further ones come again when their locks expire. */

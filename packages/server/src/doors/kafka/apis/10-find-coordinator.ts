@@ -14,7 +14,7 @@ import type {
 } from '@relevo/kafka/gen/find-coordinator-response';
 import type { GroupHost } from '../../../coordinators/group-host.ts';
 import { distinct } from '../../../services/request-limits.ts';
-import type { Transactions } from '../../../transactions/transactions.ts';
+import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaClient } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';

@@ -11,7 +11,7 @@ import {
   initProducerIdResponse,
 } from '@relevo/kafka/gen/init-producer-id-response';
 import type { ProducerIds } from '../../../services/producer-ids.ts';
-import type { Transactions } from '../../../transactions/transactions.ts';
+import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';

@@ -9,7 +9,7 @@ import {
 } from '@relevo/kafka/gen/add-partitions-to-txn-response';
 import type { AddPartitionsToTxnResponse } from '@relevo/kafka/gen/add-partitions-to-txn-response';
 import { checkCount } from '../../../services/request-limits.ts';
-import type { Transactions } from '../../../transactions/transactions.ts';
+import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';

@@ -8,7 +8,7 @@ import {
   addOffsetsToTxnResponse,
 } from '@relevo/kafka/gen/add-offsets-to-txn-response';
 import type { GroupHost } from '../../../coordinators/group-host.ts';
-import type { Transactions } from '../../../transactions/transactions.ts';
+import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { idOfTopic } from '../topic-names.ts';

@@ -2,7 +2,7 @@
 import type { Logger } from '@relevo/base/ports';
 import { EndTxnRequestCodec } from '@relevo/kafka/gen/end-txn-request';
 import { EndTxnResponseCodec, endTxnResponse } from '@relevo/kafka/gen/end-txn-response';
-import type { Transactions } from '../../../transactions/transactions.ts';
+import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';

@@ -12,7 +12,7 @@ import type {
 import { WriteTxnMarkersResponseCodec } from '@relevo/kafka/gen/write-txn-markers-response';
 import type { WriteTxnMarkersResponse } from '@relevo/kafka/gen/write-txn-markers-response';
 import { checkCount } from '../../../services/request-limits.ts';
-import type { PartitionProducers } from '../../../transactions/partition-producers.ts';
+import type { PartitionProducers } from '../../../services/transactions/partition-producers.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';

@@ -7,7 +7,7 @@ import {
 } from '@relevo/kafka/gen/describe-transactions-response';
 import type { TransactionState } from '@relevo/kafka/gen/describe-transactions-response';
 import { distinct } from '../../../services/request-limits.ts';
-import type { TransactionAdmin } from '../../../transactions/transaction-admin.ts';
+import type { TransactionAdmin } from '../../../services/transactions/transaction-admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';

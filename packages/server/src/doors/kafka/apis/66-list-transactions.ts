@@ -14,7 +14,7 @@ import {
   listTransactionsResponse,
 } from '@relevo/kafka/gen/list-transactions-response';
 import { checkCount } from '../../../services/request-limits.ts';
-import type { TransactionAdmin } from '../../../transactions/transaction-admin.ts';
+import type { TransactionAdmin } from '../../../services/transactions/transaction-admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';

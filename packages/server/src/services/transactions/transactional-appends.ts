@@ -23,8 +23,8 @@ import type {
   Refusal,
   Verification,
   VerificationGuard,
-} from '../partitions/partition-io.ts';
-import type { ProduceRequest } from '../services/produces.ts';
+} from '../../partitions/partition-io.ts';
+import type { ProduceRequest } from '../produces.ts';
 import type { TransactionHost, TransactionalWrite } from './transaction-host.ts';
 
 /** How long the coordinator is asked again before the producer gets a retriable error. */

@@ -1,5 +1,5 @@
 /** What partition leaders and group coordinators ask the coordinator of a transaction before they write for it. */
-import type { PartitionAddress } from '../partitions/partition-io.ts';
+import type { PartitionAddress } from '../../partitions/partition-io.ts';
 
 export interface TransactionalWrite {
   readonly transactionalId: string;

@@ -13,7 +13,12 @@ import {
   type MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { GroupHost } from '../../coordinators/group-host.ts';
-import { commitAnswer, commitOf, heartbeatAnswer, heartbeatOf } from './group-messages.ts';
+import {
+  commitAnswer,
+  commitOf,
+  heartbeatAnswer,
+  heartbeatOf,
+} from '../../doors/grpc/group-messages.ts';
 
 /** Requests without an answer, per stream. At this limit the stream is paused. */
 const REQUESTS_MAX = 16;

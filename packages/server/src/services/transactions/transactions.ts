@@ -10,9 +10,9 @@ import type {
   MarkerOrder,
   TransactionCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
-import type { Coordinators, LocatedCoordinator } from '../coordinators/coordinators.ts';
-import type { PartitionAddress } from '../partitions/partition-io.ts';
-import type { ProducerIds } from '../services/producer-ids.ts';
+import type { Coordinators, LocatedCoordinator } from '../../coordinators/coordinators.ts';
+import type { PartitionAddress } from '../../partitions/partition-io.ts';
+import type { ProducerIds } from '../producer-ids.ts';
 import type { TransactionHost, TransactionalWrite } from './transaction-host.ts';
 
 export type TransactionCoordinators = Coordinators<TransactionCalls, MarkerOrder>;

@@ -13,17 +13,17 @@ import type { Clock, Logger } from '@relevo/base/ports';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
-import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
-import type { Standing } from '../lifecycle/standing.ts';
-import { whyNoLeader } from '../metadata/no-leader.ts';
+import type { BrokerCall, BrokerCalls } from '../../coordinators/broker-calls.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import { whyNoLeader } from '../../metadata/no-leader.ts';
 import type {
   KnownProducer,
   OpenTransaction,
   PartitionAddress,
   PartitionIo,
-} from '../partitions/partition-io.ts';
-import { distinct } from '../services/request-limits.ts';
-import type { MarkerWriter } from './marker-writer.ts';
+} from '../../partitions/partition-io.ts';
+import { distinct } from '../request-limits.ts';
+import type { MarkerWriter } from '../../transactions/marker-writer.ts';
 import type { TransactionAdmin } from './transaction-admin.ts';
 
 /** Producers in one answer. */
