@@ -16,8 +16,8 @@ import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/h
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '../partitions/partition-io.ts';
-import { checkShareLevel } from '../shares/share-level.ts';
-import type { ShareLevelDeps } from '../shares/share-level.ts';
+import { checkShareLevel } from './share-level.ts';
+import type { ShareLevelDeps } from './share-level.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 import { offsetsOfCoordinators } from './floor-sender.ts';

@@ -8,7 +8,6 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Coordinators } from '../coordinators/coordinators.ts';
 import type { Standing } from '../lifecycle/standing.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
-import type { ProducerIds } from '../services/producer-ids.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
@@ -22,7 +21,7 @@ export interface ShareDeps extends Pick<
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly standing: Pick<Standing, 'untilCurrent'>;
-  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly producerIds: { take(): Promise<{ readonly id: number }> };
   readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;
   /** `group.consumer.disconnect.grace.ms`. */

@@ -17,8 +17,8 @@ import type { LogOffsets } from '../groups/log-offsets.ts';
 import { ResetPlanner, checkPlans } from '../groups/reset-planner.ts';
 import type { OffsetReset, ResetPartition } from '../groups/reset-planner.ts';
 import { checkCount, distinct } from '../request-limits.ts';
-import { checkShareLevel } from '../../shares/share-level.ts';
-import type { ShareLevelDeps } from '../../shares/share-level.ts';
+import { checkShareLevel } from '../../coordinators/share-level.ts';
+import type { ShareLevelDeps } from '../../coordinators/share-level.ts';
 import type { QueueSettings, QueueSettingsChange } from './queue-settings.ts';
 
 const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';

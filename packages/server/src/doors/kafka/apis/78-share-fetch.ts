@@ -16,8 +16,8 @@ import {
 import type { PartitionData, ShareFetchResponse } from '@relevo/kafka/gen/share-fetch-response';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '../../../services/fetches.ts';
 import type { AcquireOutcome } from '../../../shares/share-io.ts';
-import { checkShareLevel } from '../../../shares/share-level.ts';
-import type { ShareLevelDeps } from '../../../shares/share-level.ts';
+import { checkShareLevel } from '../../../coordinators/share-level.ts';
+import type { ShareLevelDeps } from '../../../coordinators/share-level.ts';
 import { api } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { acknowledgeAll, giveBack, partitionsIn } from '../shares/acknowledgements.ts';
