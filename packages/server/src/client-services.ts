@@ -24,7 +24,8 @@ import type { Admin } from './services/admin.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
 import type { LogsOfNode } from './services/log-dirs.ts';
-import { createQueueAdmin } from './services/queues/create-queue-admin.ts';
+import { QueueAdmin } from './services/queues/queue-admin.ts';
+import { QueueSettings } from './services/queues/queue-settings.ts';
 import { createRecordServices } from './services/record-services.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
@@ -65,7 +66,8 @@ export function clientServices(
   );
   const transactionalOffsets = new TransactionalOffsets({ ...transactionServices, groups });
   const { shares, component: sharePartitions } = createShares(config, deps);
-  const queues = createQueueAdmin(config, { ...deps, groups, shares, offsets });
+  const queueSettings = new QueueSettings(config, deps);
+  const queues = new QueueAdmin({ ...deps, groups, shares, offsets, queueSettings });
   return [
     brokerCalls,
     records.component,
@@ -75,7 +77,7 @@ export function clientServices(
     sharePartitions,
     transactionCoordinators,
     transactionsOverGrpc(config, transactionServices),
-    queuesOverGrpc(config, { ...deps, groups, shares, queues }),
+    queuesOverGrpc(config, { ...deps, groups, shares, queues, queueSettings }),
     groupsOverGrpc({ ...deps, groups, transactionalOffsets }),
     groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
     overKafka(config, {
@@ -85,6 +87,7 @@ export function clientServices(
       groups,
       shares,
       queues,
+      queueSettings,
     }),
   ];
 }

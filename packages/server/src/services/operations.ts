@@ -69,4 +69,5 @@ export const OPERATIONS = {
 
   // Queues
   takeJobs: { group: 'read', topic: 'read', cost: 'fetchedBytes' },
+  peekJobs: { group: 'describe', topic: 'read', cost: 'requests' },
 } as const;

@@ -2,6 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { checkTopicName } from '@relevo/controller/topic-names';
 import type { Admin } from '../../services/admin.ts';
+import type { Caller } from '../../services/caller.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
 import { RESOURCE } from './config-entries.ts';
@@ -24,21 +25,26 @@ const KINDS: ReadonlyMap<number, string> = new Map([
 
 export interface AlterResourceDeps {
   readonly admin: Pick<Admin, 'alterTopicConfig' | 'describeTopics'>;
-  readonly queues: Pick<QueueAdmin, 'settings' | 'alter'>;
+  readonly queues: QueueAdmin;
 }
 
 /** Throws an ApiError. */
 export async function alterResource(
   { admin, queues }: AlterResourceDeps,
+  caller: Caller,
   resource: Resource,
   changeOf: (present: PresentSettings) => WholeValues,
   validateOnly: boolean,
 ): Promise<void> {
   const { resourceType, resourceName: name } = resource;
   if (resourceType === RESOURCE.group) {
-    const change = changeOf(await queues.settings.describe(name));
-    if ([...change.set.keys()].some((key) => key.startsWith('consumer.'))) throw readOnly(resource);
-    await queues.alter({ group: name, ...change, validateOnly });
+    const checked = (present: PresentSettings): WholeValues => {
+      const change = changeOf(present);
+      if ([...change.set.keys()].some((key) => key.startsWith('consumer.')))
+        throw readOnly(resource);
+      return change;
+    };
+    await queues.alter(caller, name, checked, validateOnly);
     return;
   }
   if (resourceType !== RESOURCE.topic) throw readOnly(resource);

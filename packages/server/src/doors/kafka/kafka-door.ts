@@ -29,6 +29,7 @@ import type { LogsOfNode } from '../../services/log-dirs.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { QueueSettings } from '../../services/queues/queue-settings.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
 import type { TransactionServices } from '../../transactions/create-transactions.ts';
 import type { KafkaApi } from './api.ts';
@@ -113,6 +114,7 @@ export interface KafkaDoorDeps extends TransactionServices {
   readonly brokerCalls: BrokerCalls;
   readonly shares: ShareIo;
   readonly queues: QueueAdmin;
+  readonly queueSettings: QueueSettings;
   readonly groups: GroupHost;
 }
 

@@ -3,32 +3,56 @@
  * coordinator the offsets, and the metadata the settings. All calls reject with an ApiError.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
-import type { ClusterImage } from '@relevo/controller/image';
-import { topicNamed } from '@relevo/controller/refusals';
-import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { GroupHost, ListedGroups } from '../../coordinators/group-host.ts';
-import type { Refusal } from '../../partitions/partition-io.ts';
-import type { ShareIo, SharePartitionDescription } from '../../shares/share-io.ts';
-import type { LogOffsets } from '../groups/log-offsets.ts';
-import { ResetPlanner, checkPlans } from '../groups/reset-planner.ts';
-import type { OffsetReset, ResetPartition } from '../groups/reset-planner.ts';
-import { checkCount, distinct } from '../request-limits.ts';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
-import type { ShareLevelDeps } from '../../coordinators/share-level.ts';
-import type { QueueSettings, QueueSettingsChange } from './queue-settings.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { PartitionAddress, Refusal } from '../../partitions/partition-io.ts';
+import type {
+  PeekedJob,
+  ShareIo,
+  SharePartitionDescription,
+  ShareStart,
+} from '../../shares/share-io.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { ResetPlanner, checkPlans } from '../groups/reset-planner.ts';
+import type {
+  Named,
+  OffsetReset,
+  ResetPartition,
+  ResetPlannerDeps,
+} from '../groups/reset-planner.ts';
+import { checkCount, distinct } from '../request-limits.ts';
+import type { PresentSettings, WholeValues } from '../setting-changes.ts';
+import {
+  authorizeDeadLetters,
+  checkNotOwnTopic,
+  checkReadable,
+  deadLetterTopicIn,
+  whyUnreadable,
+} from './queue-checks.ts';
+import type { QueueSettings } from './queue-settings.ts';
 
-const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
+const PEEK_MAX = 1_000;
+/** For a partition that the group has not read, or that does not exist. */
+const NO_STATE = { startOffset: -1, leaderEpoch: -1, lag: -1 };
+const UNKNOWN_TOPIC: Refusal = {
+  code: 'UNKNOWN_TOPIC_OR_PARTITION',
+  message: 'the topic does not exist',
+};
 
-export interface QueueAdminDeps extends ShareLevelDeps {
-  readonly image: () => ClusterImage;
-  readonly groups: Pick<GroupHost, 'call' | 'list' | 'locate'>;
-  readonly shares: Pick<ShareIo, 'describe' | 'reset' | 'delete'>;
-  readonly offsets: Pick<LogOffsets, 'find'>;
-  readonly settings: QueueSettings;
+export interface QueueAdminDeps extends ResetPlannerDeps {
+  readonly access: Access;
+  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
+  readonly groups: Pick<GroupHost, 'call' | 'list'>;
+  readonly shares: ShareIo;
+  readonly queueSettings: QueueSettings;
 }
 
 export interface QueuePartition extends SharePartitionDescription {
@@ -36,77 +60,278 @@ export interface QueuePartition extends SharePartitionDescription {
 }
 
 export interface QueueDescription extends ShareGroupDescription {
-  readonly coordinator: BrokerId;
   readonly settings: readonly DescribedGroupSetting[];
   readonly partitions: readonly QueuePartition[];
 }
 
-export interface QueueStart {
+/** A topic that a request names. Without an id, it is unknown or refused. */
+export interface TopicOutcome {
   readonly topic: string;
-  readonly partition: number;
-  readonly startOffset: number;
+  readonly topicId?: string;
+  readonly refusal?: Refusal;
 }
 
-/** Empty: the settings name none. */
-export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string =>
-  settings.get(DEAD_LETTER_TOPIC) ?? '';
+export interface TopicOffsets extends TopicOutcome {
+  readonly partitions: readonly Pick<QueuePartition, 'partition' | keyof typeof NO_STATE>[];
+}
 
-/** Throws INVALID_CONFIG if the settings send dead letters to one of the `topics` that the queue reads. */
-export function checkNotOwnTopic(
-  settings: ReadonlyMap<string, string>,
-  topics: readonly string[],
-): void {
-  const topic = deadLetterTopicIn(settings);
-  if (!topics.includes(topic)) return;
-  const message = `the queue reads "${topic}", so failed jobs would be redelivered forever: use another dead-letter topic`;
-  throw new ApiError('INVALID_CONFIG', message);
+export interface TopicStarts {
+  readonly topic: string;
+  readonly partitions: readonly Omit<ShareStart, 'topicId'>[];
+}
+
+export interface StartOutcomes extends TopicOutcome {
+  readonly partitions: readonly { partition: number; refusal: Refusal | undefined }[];
+}
+
+interface InQueue {
+  readonly group: string;
+  readonly topic: string;
+  readonly partition: number;
 }
 
 export class QueueAdmin {
-  readonly settings: QueueSettings;
   readonly #deps: QueueAdminDeps;
+  readonly #access: Access;
+  readonly #settings: QueueSettings;
   readonly #planner: ResetPlanner;
 
   constructor(deps: QueueAdminDeps) {
-    this.settings = deps.settings;
     this.#deps = deps;
+    this.#access = deps.access;
+    this.#settings = deps.queueSettings;
     this.#planner = new ResetPlanner(deps);
   }
 
-  /** Sorted by name. */
-  async list(): Promise<ListedGroups> {
+  /** The queues that are in one of the `states` (empty: in any), sorted by name. */
+  async list(caller: Caller, states: readonly string[]): Promise<ListedGroups> {
+    const wanted = new Set(states.map((state) => state.toLowerCase()));
     const { groups, missingBrokers } = await this.#deps.groups.list();
-    const queues = groups.filter(({ type }) => type === 'share');
+    const queues = groups.filter(
+      ({ type, state, group }) =>
+        type === 'share' &&
+        (wanted.size === 0 || wanted.has(state.toLowerCase())) &&
+        this.#access.allows(caller, 'describeGroup', 'group', group),
+    );
     return { groups: queues.toSorted((a, b) => (a.group < b.group ? -1 : 1)), missingBrokers };
   }
 
-  /** A group that only has settings is described as empty. Rejects with GROUP_ID_NOT_FOUND. */
-  async describe(group: string): Promise<QueueDescription> {
-    const { groups } = this.#deps;
-    checkShareLevel(this.#deps);
-    const settings = await this.settings.describe(group);
-    const description = await groups
-      .call('describeShareGroup', { group })
-      .catch((error: unknown) => {
-        const isUnknown = error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND';
-        if (!isUnknown || settings.every(({ isDefault }) => isDefault)) throw error;
-        return { group, state: 'Empty', epoch: 0, members: [] } as const;
-      });
-    const { brokerId: coordinator } = await groups.locate(group);
-    return { ...description, coordinator, settings, partitions: await this.offsets(group) };
+  /** Rejects with GROUP_ID_NOT_FOUND. As in Kafka, the caller must be allowed to see the topics of all members. */
+  async members(caller: Caller, group: string): Promise<ShareGroupDescription> {
+    this.#access.check(caller, 'describeGroup', 'group', group);
+    const description = await this.#deps.groups.call('describeShareGroup', { group });
+    const all = description.members.flatMap(({ topics }) => topics);
+    if (all.every((topic) => this.#sees(caller, topic))) return description;
+    const message = `group "${group}" reads a topic that you may not describe: ask an operator for that right`;
+    throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
   }
 
-  /** Like `settings.change`, but also refuses a dead-letter topic that the queue has started to read. */
-  async alter(change: QueueSettingsChange): Promise<void> {
-    if (deadLetterTopicIn(change.set) !== '') {
-      const topics = (await this.offsets(change.group)).map(({ topic }) => topic);
-      checkNotOwnTopic(change.set, topics);
+  /** A group that only has settings is described as empty. Rejects like `members`. */
+  async describe(caller: Caller, group: string): Promise<QueueDescription> {
+    this.#access.check(caller, 'describeGroup', 'group', group);
+    checkShareLevel(this.#deps);
+    const all = await this.#settings.describe(group);
+    const description = await this.members(caller, group).catch((error: unknown) => {
+      const isUnknown = error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND';
+      if (!isUnknown || all.every(({ isDefault }) => isDefault)) throw error;
+      return { group, state: 'Empty', epoch: 0, members: [] } as const;
+    });
+    const settings = this.#access.allows(caller, 'describeSettings', 'group', group) ? all : [];
+    return { ...description, settings, partitions: await this.#visibleOffsets(caller, group) };
+  }
+
+  /** The group need not exist. */
+  async describeSettings(caller: Caller, group: string): Promise<readonly DescribedGroupSetting[]> {
+    this.#access.check(caller, 'describeSettings', 'group', group);
+    return this.#settings.describe(group);
+  }
+
+  /** Makes the whole change or nothing, and returns all settings. The group need not exist. */
+  async alter(
+    caller: Caller,
+    group: string,
+    changeOf: (present: PresentSettings) => WholeValues,
+    validateOnly = false,
+  ): Promise<readonly DescribedGroupSetting[]> {
+    this.#access.check(caller, 'alterSettings', 'group', group);
+    const { set, unset } = changeOf(await this.#settings.describe(group));
+    authorizeDeadLetters(this.#access, caller, set);
+    if (deadLetterTopicIn(set) !== '') {
+      const topics = (await this.#offsets(group)).map(({ topic }) => topic);
+      checkNotOwnTopic(set, topics);
     }
-    await this.settings.change(change);
+    await this.#settings.change({ group, set, unset, validateOnly });
+    return this.#settings.known(group);
+  }
+
+  /** The offsets in `topics`; default: in the partitions that the group has started to read, sorted. */
+  async offsets(
+    caller: Caller,
+    group: string,
+    topics?: readonly Named[],
+  ): Promise<readonly TopicOffsets[]> {
+    this.#access.check(caller, 'describeGroup', 'group', group);
+    const all = await this.#visibleOffsets(caller, group);
+    const byName = new Map(all.map((one) => [partitionName(one.topic, one.partition), one]));
+    return (topics ?? topicsOf(all)).map(({ topic, partitions }) => ({
+      ...this.#find(caller, 'describeGroup', topic),
+      partitions: partitions.map(
+        (partition) => byName.get(partitionName(topic, partition)) ?? { partition, ...NO_STATE },
+      ),
+    }));
+  }
+
+  /** The first `limit` unfinished jobs of a partition. Nothing is locked. */
+  async peek(
+    caller: Caller,
+    request: InQueue & { readonly limit: number },
+  ): Promise<readonly PeekedJob[]> {
+    const { group, limit } = request;
+    if (limit < 1 || limit > PEEK_MAX) {
+      throw new ApiError('INVALID_REQUEST', `the limit must be 1 to ${PEEK_MAX}, not ${limit}`);
+    }
+    return this.#deps.shares.peek(group, await this.#peekAt(caller, request), limit);
+  }
+
+  /** State, progress and result of one job. */
+  async job(caller: Caller, request: InQueue & { readonly offset: number }): Promise<PeekedJob> {
+    const { group, offset } = request;
+    if (offset < 0) throw new ApiError('INVALID_REQUEST', `offset ${offset} is below 0`);
+    const at = await this.#peekAt(caller, request);
+    return { ...(await this.#deps.shares.status(group, at, offset)), offset };
+  }
+
+  /**
+   * Plans new start offsets, and sets them with `execute`. If one of them cannot be planned, none is set: the call then
+   * fails. Without `execute`, each partition has its own error, and the group may have members.
+   */
+  async reset(caller: Caller, reset: OffsetReset): Promise<readonly ResetPartition[]> {
+    const { group, topics, to, execute } = reset;
+    this.#access.check(caller, 'commitOffsets', 'group', group);
+    const present = await this.#visibleOffsets(caller, group);
+    const moved = topics.length > 0 ? topics : to.kind === 'exact' ? to.offsets : present;
+    for (const { topic } of moved) this.#access.check(caller, 'commitOffsets', 'topic', topic);
+    // Without topics, the group must exist.
+    if (moved === present) await this.#deps.groups.call('describeShareGroup', { group });
+    const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
+    const plans = await this.#planner.plan(reset, offsets);
+    if (!execute) return plans;
+    checkPlans(plans);
+    const starts = plans.map(({ topic, partition, after: startOffset }) => {
+      return {
+        topicId: checkReadable(this.#deps.image(), topic, partition),
+        partition,
+        startOffset,
+      };
+    });
+    await this.#start(group, starts);
+    return plans;
+  }
+
+  /**
+   * Sets the start offsets that it does not refuse, and forgets the attempts, delays and results in these partitions.
+   * Creates the group if needed. Rejects with NON_EMPTY_GROUP.
+   */
+  async setStarts(
+    caller: Caller,
+    group: string,
+    topics: readonly TopicStarts[],
+  ): Promise<readonly StartOutcomes[]> {
+    this.#access.check(caller, 'commitOffsets', 'group', group);
+    const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
+    checkCount('partitions', count);
+    const starts: ShareStart[] = [];
+    const outcomes = topics.map(({ topic, partitions: wanted }) => {
+      const found = this.#find(caller, 'commitOffsets', topic);
+      const { topicId = '' } = found;
+      const partitions = wanted.map(({ partition, startOffset }) => {
+        const refusal =
+          found.refusal ??
+          whyUnreadable(this.#deps.image(), topic, partition) ??
+          whyNoOffset(startOffset);
+        if (refusal === undefined) starts.push({ topicId, partition, startOffset });
+        return { partition, refusal };
+      });
+      return { ...found, partitions };
+    });
+    await this.#start(group, starts);
+    return outcomes;
+  }
+
+  /** The group starts these topics anew, as `share.auto.offset.reset` says. Rejects with NON_EMPTY_GROUP. */
+  async deleteOffsets(
+    caller: Caller,
+    group: string,
+    topics: readonly string[],
+  ): Promise<readonly TopicOutcome[]> {
+    this.#access.check(caller, 'deleteGroup', 'group', group);
+    const found = distinct('topics', topics).map((name) => this.#find(caller, 'deleteGroup', name));
+    const topicIds = found.flatMap(({ topicId }) => topicId ?? []);
+    await this.#whileEmpty(group, [], async (exists) => {
+      if (!exists) throw unknownGroup(group);
+      if (topicIds.length > 0) await this.#deps.shares.delete(group, topicIds);
+    });
+    return found.map((one) =>
+      one.topicId === undefined ? { refusal: UNKNOWN_TOPIC, ...one } : one,
+    );
+  }
+
+  /**
+   * Deletes the group with its offsets and settings. The group goes last, so a call that failed can be repeated. Rejects
+   * with NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
+   */
+  async delete(
+    caller: Caller,
+    group: string,
+    options: { readonly keepsSettings?: boolean } = {},
+  ): Promise<void> {
+    this.#access.check(caller, 'deleteGroup', 'group', group);
+    const deletesSettings =
+      options.keepsSettings !== true &&
+      (await this.#settings.describe(group)).some(({ isDefault }) => !isDefault);
+    await this.#whileEmpty(group, [], async (exists) => {
+      // A client that fetches without joining leaves offsets without a group.
+      const isKnown = exists || deletesSettings || (await this.#offsets(group)).length > 0;
+      if (!isKnown) throw unknownGroup(group);
+      await this.#deps.shares.delete(group);
+      if (deletesSettings) await this.#settings.change({ group, set: new Map(), unset: 'others' });
+      return 'delete';
+    });
+  }
+
+  #sees(caller: Caller, topic: string): boolean {
+    return this.#access.allows(caller, 'describeGroup', 'topic', topic);
+  }
+
+  #find(
+    caller: Caller,
+    operation: 'describeGroup' | 'commitOffsets' | 'deleteGroup',
+    topic: string,
+  ): TopicOutcome {
+    const refusal = this.#access.refusal(caller, operation, 'topic', topic);
+    if (refusal !== undefined) return { topic, refusal };
+    const known = this.#deps.image().topicsByName.get(topic);
+    return known === undefined || known.internal ? { topic } : { topic, topicId: known.id };
+  }
+
+  async #peekAt(caller: Caller, { group, topic, partition }: InQueue): Promise<PartitionAddress> {
+    const { image, standing } = this.#deps;
+    this.#access.check(caller, 'peekJobs', 'group', group);
+    this.#access.check(caller, 'peekJobs', 'topic', topic);
+    // It may just have been created through another broker.
+    if (image().topicsByName.get(topic)?.partitions[partition] === undefined)
+      await standing.untilCurrent();
+    checkShareGroupsLevel(image());
+    checkGroupId(group);
+    return { topicId: checkReadable(image(), topic, partition), partition };
+  }
+
+  async #visibleOffsets(caller: Caller, group: string): Promise<readonly QueuePartition[]> {
+    return (await this.#offsets(group)).filter(({ topic }) => this.#sees(caller, topic));
   }
 
   /** The partitions that the group has started to read, sorted. None for an unknown group. */
-  async offsets(group: string): Promise<readonly QueuePartition[]> {
+  async #offsets(group: string): Promise<readonly QueuePartition[]> {
     const { shares, image } = this.#deps;
     checkGroupId(group);
     checkShareLevel(this.#deps);
@@ -119,96 +344,10 @@ export class QueueAdmin {
     );
   }
 
-  /**
-   * Plans new start offsets, and sets them with `execute`. If one of them cannot be planned, none is set: the call then
-   * fails. Without `execute`, each partition has its own error, and the group may have members.
-   */
-  async reset(reset: OffsetReset): Promise<readonly ResetPartition[]> {
-    const { group, topics, to, execute } = reset;
-    const present = await this.offsets(group);
-    // Without topics, the group must exist.
-    if (topics.length === 0 && to.kind !== 'exact') {
-      await this.#deps.groups.call('describeShareGroup', { group });
-    }
-    const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
-    const plans = await this.#planner.plan(reset, offsets);
-    if (!execute) return plans;
-    checkPlans(plans);
-    const starts = plans.map((plan) => ({ ...plan, startOffset: plan.after }));
-    await this.setStarts(group, starts);
-    return plans;
-  }
-
-  /**
-   * Sets start offsets, and forgets the attempts, delays and results in these partitions. Creates the group if needed.
-   * Rejects with NON_EMPTY_GROUP.
-   */
-  async setStarts(group: string, starts: readonly QueueStart[]): Promise<void> {
-    checkCount('partitions', starts.length);
-    const checked = starts.map((start) => {
-      const { partition, startOffset } = start;
-      return { topicId: this.checkStart(start), partition, startOffset };
-    });
-    const topicIds = [...new Set(checked.map(({ topicId }) => topicId))];
+  async #start(group: string, starts: readonly ShareStart[]): Promise<void> {
+    const topicIds = [...new Set(starts.map(({ topicId }) => topicId))];
     await this.#whileEmpty(group, topicIds, async () => {
-      if (checked.length > 0) await this.#deps.shares.reset(group, checked);
-    });
-  }
-
-  /** Returns the id of the topic. Throws if `setStarts` would refuse this entry. */
-  checkStart(start: QueueStart): Uuid {
-    checkNameLength(start.topic);
-    const { id } = topicNamed(this.#deps.image(), start.topic);
-    const refusal = this.refusalOfStart(start);
-    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
-    return id;
-  }
-
-  /** The same check for thousands of entries: it does not search for similar topic names. */
-  refusalOfStart({ topic, partition, startOffset }: QueueStart): Refusal | undefined {
-    const known = this.#deps.image().topicsByName.get(topic);
-    const code = 'UNKNOWN_TOPIC_OR_PARTITION';
-    if (known === undefined) return { code, message: 'the topic does not exist' };
-    if (known.internal) {
-      const message = `groups cannot read the internal topic ${topic}`;
-      return { code: 'INVALID_TOPIC_EXCEPTION', message };
-    }
-    if (known.partitions[partition] === undefined) {
-      const message = `topic "${topic}" has the partitions 0 to ${known.partitions.length - 1}, not ${partition}`;
-      return { code, message };
-    }
-    if (Number.isSafeInteger(startOffset) && startOffset >= 0) return undefined;
-    return { code: 'INVALID_REQUEST', message: `${startOffset} is not a valid start offset` };
-  }
-
-  /** The group starts these topics anew, as `share.auto.offset.reset` says. Rejects with NON_EMPTY_GROUP. */
-  async deleteOffsets(group: string, topics: readonly string[]): Promise<void> {
-    const { image, shares } = this.#deps;
-    const topicIds = distinct('topics', topics).map((topic) => {
-      checkNameLength(topic);
-      return topicNamed(image(), topic).id;
-    });
-    await this.#whileEmpty(group, [], async (exists) => {
-      if (!exists) throw unknownGroup(group);
-      if (topicIds.length > 0) await shares.delete(group, topicIds);
-    });
-  }
-
-  /**
-   * Deletes the group with its offsets and settings. The group goes last, so a call that failed can be repeated. Rejects
-   * with NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
-   */
-  async delete(group: string, options: { readonly keepsSettings?: boolean } = {}): Promise<void> {
-    const deletesSettings =
-      options.keepsSettings !== true &&
-      (await this.settings.describe(group)).some(({ isDefault }) => !isDefault);
-    await this.#whileEmpty(group, [], async (exists) => {
-      // A client that fetches without joining leaves offsets without a group.
-      const isKnown = exists || deletesSettings || (await this.offsets(group)).length > 0;
-      if (!isKnown) throw unknownGroup(group);
-      await this.#deps.shares.delete(group);
-      if (deletesSettings) await this.settings.change({ group, set: new Map(), unset: 'others' });
-      return 'delete';
+      if (starts.length > 0) await this.#deps.shares.reset(group, starts);
     });
   }
 
@@ -231,4 +370,20 @@ export class QueueAdmin {
       });
     }
   }
+}
+
+const whyNoOffset = (offset: number): Refusal | undefined =>
+  Number.isSafeInteger(offset) && offset >= 0
+    ? undefined
+    : { code: 'INVALID_REQUEST', message: `${offset} is not a valid start offset` };
+
+/** `all` is sorted by topic. */
+function topicsOf(all: readonly QueuePartition[]): Named[] {
+  const topics: { topic: string; partitions: number[] }[] = [];
+  for (const { topic, partition } of all) {
+    const last = topics.at(-1);
+    if (last?.topic === topic) last.partitions.push(partition);
+    else topics.push({ topic, partitions: [partition] });
+  }
+  return topics;
 }

@@ -1,10 +1,13 @@
-/** Reads and changes the settings of share groups, on any broker. The group need not exist. */
+/** Reads and changes the settings of share groups, on any broker. The group need not exist. Its users authorize. */
 import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
 import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group-config';
 import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { shareDefaultsOf } from '../../config/share-group-config.ts';
+import type { ShareGroupConfig } from '../../config/share-group-config.ts';
 import type { ControllerAdminClient } from '../../controller/admin-client.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
 import type { Admin } from '../admin.ts';
 import { SETTINGS_MAX, checkCount } from '../request-limits.ts';
 
@@ -12,12 +15,10 @@ export interface QueueSettingsDeps {
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'alterGroupConfig'>;
   readonly admin: Pick<Admin, 'untilImage'>;
-  /** See `Standing.untilCurrent`. */
-  readonly untilCurrent: () => Promise<void>;
-  readonly defaults: ShareSettings;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
 }
 
-export interface QueueSettingsChange {
+interface QueueSettingsChange {
   readonly group: string;
   readonly set: ReadonlyMap<string, string>;
   /** Settings to reset to their defaults. `others`: all that are not in `set`. Default: none. */
@@ -30,20 +31,27 @@ export interface QueueSettingsChange {
 
 export class QueueSettings {
   readonly #deps: QueueSettingsDeps;
+  readonly #defaults: ShareSettings;
 
-  constructor(deps: QueueSettingsDeps) {
+  constructor(config: ShareGroupConfig, deps: QueueSettingsDeps) {
+    this.#defaults = shareDefaultsOf(config);
     this.#deps = deps;
   }
 
   /** The effective settings, as far as this broker knows. */
   of(group: string): ShareSettings {
-    return shareSettingsOf(this.#deps.image(), group, this.#deps.defaults);
+    return shareSettingsOf(this.#deps.image(), group, this.#defaults);
   }
 
   async describe(group: string): Promise<readonly DescribedGroupSetting[]> {
     checkGroupId(group);
-    await this.#deps.untilCurrent();
-    return describeGroupSettings(this.#deps.image(), group, this.#deps.defaults);
+    await this.#deps.standing.untilCurrent();
+    return this.known(group);
+  }
+
+  /** Like `describe`, as far as this broker knows. */
+  known(group: string): readonly DescribedGroupSetting[] {
+    return describeGroupSettings(this.#deps.image(), group, this.#defaults);
   }
 
   /**
@@ -51,9 +59,9 @@ export class QueueSettings {
    * effect writes nothing. Rejects with INVALID_CONFIG for an unknown setting or an invalid value.
    */
   async change(wanted: QueueSettingsChange): Promise<void> {
-    const { image, controller, admin, untilCurrent } = this.#deps;
+    const { image, controller, admin, standing } = this.#deps;
     const { group, set, unset = [], onlyIfUnset = false } = wanted;
-    await untilCurrent();
+    await standing.untilCurrent();
     const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
     const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
     checkCount('settings', set.size + reset.length, SETTINGS_MAX);

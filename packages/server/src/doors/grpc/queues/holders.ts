@@ -46,10 +46,9 @@ export class Holders {
     if (this.#connected.get(key) !== call) return;
     this.#connected.delete(key);
     if (this.#away.size >= AWAY_MAX) return;
-    const { queues, timers } = this.#deps;
+    const { queueSettings, timers } = this.#deps;
     // After a long silence the transport may have closed the connection of a worker that is only busy. It keeps its locks.
-    const lockMs =
-      silentMs < SILENCE_MS ? 0 : queues.settings.of(holder.group).recordLockDurationMs;
+    const lockMs = silentMs < SILENCE_MS ? 0 : queueSettings.of(holder.group).recordLockDurationMs;
     this.#away.set(
       key,
       timers.after(Math.max(this.graceMs, lockMs), () => this.release(holder)),

@@ -202,7 +202,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     const outbox = this.#outbox;
     this.#outbox = undefined;
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
-    const settings = this.#deps.queues.settings.of(this.#holder.group);
+    const settings = this.#deps.queueSettings.of(this.#holder.group);
     // If another broker may lead already, the worker must stop before that one hands out its keys.
     if (settings.ordering !== 'key' || this.#deps.partitions.hasLease())
       this.#vouchedMs = this.#workerClockMs();

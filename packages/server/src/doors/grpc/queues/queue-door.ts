@@ -66,7 +66,7 @@ export function queuesOverGrpc(
       route(QueuesService.workAtLeader, (stream, { address }) =>
         serve(stream, (fail) => new LeaderStream({ stream, fail, address }, holders, deps)),
       ),
-      ...queueAdminRoutes(deps),
+      ...queueAdminRoutes(deps.queues),
     ],
     imageChanged: () => {
       for (const handler of open.keys()) handler.imageChanged?.();

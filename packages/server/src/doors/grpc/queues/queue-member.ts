@@ -3,7 +3,11 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { QueueSubscription } from '@relevo/rpc/gen/client/queues';
-import { checkNotOwnTopic, deadLetterTopicIn } from '../../../services/queues/queue-admin.ts';
+import {
+  checkNotOwnTopic,
+  checkReadable,
+  deadLetterTopicIn,
+} from '../../../services/queues/queue-checks.ts';
 import { checkQueue } from './queue-stream.ts';
 import type { QueueDoorDeps } from './queue-stream.ts';
 
@@ -35,19 +39,18 @@ export class QueueMember {
 
   /** Joins and stores the settings. Returns the version of the metadata that has them; undefined: the worker has left meanwhile. */
   async join(): Promise<number | undefined> {
-    const { standing, image, queues } = this.#deps;
+    const { standing, image, queueSettings } = this.#deps;
     const { subscription } = this.#worker;
     await this.#patiently(() => standing.untilCurrent());
     checkQueue(image(), subscription);
-    for (const topic of subscription.topics)
-      queues.checkStart({ topic, partition: 0, startOffset: 0 });
+    for (const topic of subscription.topics) checkReadable(image(), topic);
     this.#checkDeadLetterTopic();
     const { group, settings: set } = subscription;
     const steps = [
-      () => queues.settings.change({ group, set, validateOnly: true }),
+      () => queueSettings.change({ group, set, validateOnly: true }),
       // The heartbeat comes before the settings, because it refuses the name of a consumer group.
       () => this.#beat(),
-      () => queues.settings.change({ group, set }),
+      () => queueSettings.change({ group, set }),
       () => this.#storeDefaults(),
     ];
     for (const step of steps) {
@@ -75,20 +78,20 @@ export class QueueMember {
     const { topics, settings } = this.#worker.subscription;
     const topic = deadLetterTopicIn(settings);
     if (topic === '') return;
-    this.#deps.queues.checkStart({ topic, partition: 0, startOffset: 0 });
+    checkReadable(this.#deps.image(), topic);
     checkNotOwnTopic(settings, topics);
   }
 
   /** Kafka's defaults would skip the jobs that are already waiting, and deliver those of aborted transactions. */
   async #storeDefaults(): Promise<void> {
-    const { queues, image } = this.#deps;
+    const { queueSettings, shares, image } = this.#deps;
     const { group } = this.#worker.subscription;
     const set = new Map([['share.auto.offset.reset', 'earliest']]);
     const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
     // A group that Kafka clients already use keeps its isolation level.
-    if (!hasIsolation && (await queues.offsets(group)).length === 0)
+    if (!hasIsolation && (await shares.describe(group)).length === 0)
       set.set(ISOLATION, 'read_committed');
-    await queues.settings.change({ group, set, onlyIfUnset: true });
+    await queueSettings.change({ group, set, onlyIfUnset: true });
   }
 
   async #beat(): Promise<void> {
@@ -101,7 +104,7 @@ export class QueueMember {
 
   #beatLater(): void {
     if (this.#leaving !== undefined) return;
-    const { heartbeatIntervalMs, sessionTimeoutMs } = this.#deps.queues.settings.of(
+    const { heartbeatIntervalMs, sessionTimeoutMs } = this.#deps.queueSettings.of(
       this.#worker.subscription.group,
     );
     this.#timer = this.#deps.timers.after(

@@ -18,6 +18,7 @@ import type { Standing } from '../../../lifecycle/standing.ts';
 import type { NodeDeps } from '../../../node-types.ts';
 import type { PartitionIo, Refusal } from '../../../partitions/partition-io.ts';
 import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
+import type { QueueSettings } from '../../../services/queues/queue-settings.ts';
 import type { ShareIo } from '../../../shares/share-io.ts';
 
 export interface QueueDoorDeps extends Pick<
@@ -31,6 +32,7 @@ export interface QueueDoorDeps extends Pick<
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
   readonly queues: QueueAdmin;
+  readonly queueSettings: QueueSettings;
 }
 
 export interface QueueCall<Response> {

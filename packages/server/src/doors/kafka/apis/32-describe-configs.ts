@@ -11,6 +11,7 @@ import {
 } from '@relevo/kafka/gen/describe-configs-response';
 import type { NodeConfig } from '../../../config/node-config.ts';
 import type { Admin } from '../../../services/admin.ts';
+import type { Caller } from '../../../services/caller.ts';
 import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -25,7 +26,7 @@ export interface DescribeConfigsDeps extends EntriesDeps {
   readonly config: NodeConfig;
   readonly brokerId: BrokerId;
   readonly admin: Pick<Admin, 'describeTopics'>;
-  readonly queues: Pick<QueueAdmin, 'settings'>;
+  readonly queues: QueueAdmin;
 }
 
 export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
@@ -33,11 +34,11 @@ export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
     key: 32,
     request: DescribeConfigsRequestCodec,
     response: DescribeConfigsResponseCodec,
-    handle: async ({ resources, includeSynonyms, includeDocumentation }) => {
+    handle: async ({ resources, includeSynonyms, includeDocumentation }, { caller }) => {
       const results = await handleEntries(deps, resources, {
         handle: async (resource) => {
           const { resourceType, resourceName, configurationKeys: names } = resource;
-          const entries = await entriesOf(deps, resource);
+          const entries = await entriesOf(deps, caller, resource);
           const configs = entries
             .filter(({ name }) => names === null || names.length === 0 || names.includes(name))
             .map((entry) => ({
@@ -62,6 +63,7 @@ export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
 
 async function entriesOf(
   { admin, queues, config, brokerId }: DescribeConfigsDeps,
+  caller: Caller,
   resource: DescribeConfigsResource,
 ): Promise<readonly ConfigEntry[]> {
   const { resourceType, resourceName } = resource;
@@ -84,7 +86,7 @@ async function entriesOf(
     case RESOURCE.group:
       return [
         ...consumerSettings(config),
-        ...(await queues.settings.describe(resourceName)).map(groupEntry),
+        ...(await queues.describeSettings(caller, resourceName)).map(groupEntry),
       ];
     case RESOURCE.clientMetrics:
       return [];

@@ -22,13 +22,14 @@ export const alterConfigs = (deps: AlterConfigsDeps): KafkaApi =>
     key: 33,
     request: AlterConfigsRequestCodec,
     response: AlterConfigsResponseCodec,
-    handle: async ({ resources, validateOnly }) => {
+    handle: async ({ resources, validateOnly }, { caller }) => {
       const responses = await handleEntries(deps, resources, {
         keyOf: resourceKey,
         handle: async (resource) => {
           const wanted = settingsOf(resource);
           await alterResource(
             deps,
+            caller,
             resource,
             (present) => replacedSettings(present, wanted),
             validateOnly,

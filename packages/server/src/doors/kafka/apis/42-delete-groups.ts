@@ -8,6 +8,7 @@ import {
   deleteGroupsResponse,
 } from '@relevo/kafka/gen/delete-groups-response';
 import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { Caller } from '../../../services/caller.ts';
 import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
@@ -26,10 +27,10 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
     key: 42,
     request: DeleteGroupsRequestCodec,
     response: DeleteGroupsResponseCodec,
-    handle: async ({ groupsNames }) => {
+    handle: async ({ groupsNames }, { caller }) => {
       const results = distinct('groups', groupsNames).map(async (groupId) => {
         try {
-          await deleteGroup(deps, groupId);
+          await deleteGroup(deps, caller, groupId);
           return deletableGroupResult({ groupId });
         } catch (thrown) {
           const { errorCode } = wireErrorOf(thrown, deps.logger);
@@ -44,7 +45,11 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
       }),
   });
 
-async function deleteGroup({ groups, queues }: DeleteGroupsDeps, group: string): Promise<void> {
+async function deleteGroup(
+  { groups, queues }: DeleteGroupsDeps,
+  caller: Caller,
+  group: string,
+): Promise<void> {
   if (group === '') return askCoordinator(groups, 'deleteGroup', { group });
   try {
     await askCoordinator(groups, 'describeShareGroup', { group });
@@ -54,5 +59,5 @@ async function deleteGroup({ groups, queues }: DeleteGroupsDeps, group: string):
     if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
     return askCoordinator(groups, 'deleteGroup', { group });
   }
-  return withCoordinatorCodes(queues.delete(group, { keepsSettings: true }));
+  return withCoordinatorCodes(queues.delete(caller, group, { keepsSettings: true }));
 }

@@ -23,13 +23,14 @@ export const incrementalAlterConfigs = (deps: AlterConfigsDeps): KafkaApi =>
     key: 44,
     request: IncrementalAlterConfigsRequestCodec,
     response: IncrementalAlterConfigsResponseCodec,
-    handle: async ({ resources, validateOnly }) => {
+    handle: async ({ resources, validateOnly }, { caller }) => {
       const responses = await handleEntries(deps, resources, {
         keyOf: resourceKey,
         handle: async (resource) => {
           const changes = changesOf(resource);
           await alterResource(
             deps,
+            caller,
             resource,
             (present) => changedSettings(present, changes),
             validateOnly,

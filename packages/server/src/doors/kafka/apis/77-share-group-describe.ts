@@ -7,7 +7,7 @@ import {
   shareGroupDescribeResponse,
 } from '@relevo/kafka/gen/share-group-describe-response';
 import type { Member } from '@relevo/kafka/gen/share-group-describe-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -19,20 +19,20 @@ import { hostText, withCoordinatorCodes } from '../group-api.ts';
 /** Every member is assigned all partitions of its topics. */
 const ASSIGNOR = 'all';
 
-export interface ShareGroupDescribeDeps extends EntriesDeps {
-  readonly groups: Pick<GroupHost, 'call'>;
+export interface QueueApiDeps extends EntriesDeps {
+  readonly queues: QueueAdmin;
 }
 
-export const shareGroupDescribe = (deps: ShareGroupDescribeDeps): KafkaApi =>
+export const shareGroupDescribe = (deps: QueueApiDeps): KafkaApi =>
   api(deps, {
     key: 77,
     request: ShareGroupDescribeRequestCodec,
     response: ShareGroupDescribeResponseCodec,
-    handle: async ({ groupIds, includeAuthorizedOperations }) => {
+    handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
       const groups = await handleEntries(deps, distinct('groups', groupIds), {
         handle: async (group) => {
           const { state, epoch, members } = await withCoordinatorCodes(
-            deps.groups.call('describeShareGroup', { group }),
+            deps.queues.members(caller, group),
           );
           return describedGroup({
             groupId: group,

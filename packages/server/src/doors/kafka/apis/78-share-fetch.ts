@@ -91,7 +91,7 @@ async function serve(
   );
   const isRefused = parts.length > 0 && parts.every(({ kind }) => kind === 'refused');
   if (isRefused && topics.nodeEndpoints.length === 0) await pause(deps, request);
-  const { recordLockDurationMs } = deps.queues.settings.of(session.holder.group);
+  const { recordLockDurationMs } = deps.queueSettings.of(session.holder.group);
   return shareFetchResponse({ ...topics, acquisitionLockTimeoutMs: recordLockDurationMs });
 }
 

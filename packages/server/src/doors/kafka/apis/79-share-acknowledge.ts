@@ -25,7 +25,7 @@ export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
         isRefused: refusal !== undefined,
         data: partitionError(refusal),
       }));
-      const { recordLockDurationMs } = deps.queues.settings.of(session.holder.group);
+      const { recordLockDurationMs } = deps.queueSettings.of(session.holder.group);
       return shareAcknowledgeResponse({
         ...byTopic(deps, client, answers),
         acquisitionLockTimeoutMs: recordLockDurationMs,

@@ -5,34 +5,26 @@ import {
   deleteShareGroupOffsetsResponse,
   deleteShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka/gen/delete-share-group-offsets-response';
-import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { withCoordinatorCodes } from '../group-api.ts';
 import { partitionError } from '../shares/share-responses.ts';
+import type { QueueApiDeps } from './77-share-group-describe.ts';
 import { topicFields } from './90-describe-share-group-offsets.ts';
-import type { ShareOffsetsDeps } from './90-describe-share-group-offsets.ts';
 
-const UNKNOWN_TOPIC = partitionError({
-  code: 'UNKNOWN_TOPIC_OR_PARTITION',
-  message: 'the topic does not exist',
-});
-
-export const deleteShareGroupOffsets = (deps: ShareOffsetsDeps): KafkaApi =>
+export const deleteShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
   api(deps, {
     key: 92,
     request: DeleteShareGroupOffsetsRequestCodec,
     response: DeleteShareGroupOffsetsResponseCodec,
-    handle: async ({ groupId, topics }) => {
+    handle: async ({ groupId, topics }, { caller }) => {
       const names = topics.map(({ topicName }) => topicName);
-      const responses = distinct('topics', names).map((name) => {
-        const topic = topicFields(deps, name);
-        return topicResult(topic.topicId === undefined ? { ...topic, ...UNKNOWN_TOPIC } : topic);
-      });
-      const known = responses
-        .filter(({ errorCode }) => errorCode === 0)
-        .map(({ topicName }) => topicName);
-      await withCoordinatorCodes(deps.queues.deleteOffsets(groupId, known));
+      const outcomes = await withCoordinatorCodes(
+        deps.queues.deleteOffsets(caller, groupId, names),
+      );
+      const responses = outcomes.map((topic) =>
+        topicResult({ ...topicFields(topic), ...partitionError(topic.refusal) }),
+      );
       return deleteShareGroupOffsetsResponse({ responses });
     },
     refuse: (error) => deleteShareGroupOffsetsResponse(error),

@@ -5,7 +5,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { LeaderIdAndEpoch, NodeEndpoint } from '@relevo/kafka/gen/share-fetch-response';
 import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
-import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
+import type { QueueSettings } from '../../../services/queues/queue-settings.ts';
 import type { KafkaClient } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
@@ -16,7 +16,7 @@ export interface ShareApiDeps {
   readonly brokerId: BrokerId;
   readonly endpoints: Endpoints;
   readonly shareSessions: ShareSessions;
-  readonly queues: Pick<QueueAdmin, 'settings'>;
+  readonly queueSettings: QueueSettings;
 }
 
 interface PartitionError {

@@ -1,0 +1,61 @@
+/** Checks that workers and operators of queues have in common. They throw ApiErrors. */
+import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import { topicNamed } from '@relevo/controller/refusals';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import type { Refusal } from '../../partitions/partition-io.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+
+/** Returns the id of the topic, if a queue can read the partition. */
+export function checkReadable(image: ClusterImage, topic: string, partition = 0): Uuid {
+  checkNameLength(topic);
+  const { id } = topicNamed(image, topic);
+  const refusal = whyUnreadable(image, topic, partition);
+  if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+  return id;
+}
+
+/** The same check for thousands of entries: it does not search for similar topic names. */
+export function whyUnreadable(
+  image: ClusterImage,
+  topic: string,
+  partition = 0,
+): Refusal | undefined {
+  const known = image.topicsByName.get(topic);
+  const code = 'UNKNOWN_TOPIC_OR_PARTITION';
+  if (known === undefined) return { code, message: 'the topic does not exist' };
+  if (known.internal) {
+    const message = `groups cannot read the internal topic ${topic}`;
+    return { code: 'INVALID_TOPIC_EXCEPTION', message };
+  }
+  if (known.partitions[partition] !== undefined) return undefined;
+  const message = `topic "${topic}" has the partitions 0 to ${known.partitions.length - 1}, not ${partition}`;
+  return { code, message };
+}
+
+/** Empty: the settings name none. */
+export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string =>
+  settings.get('errors.deadletterqueue.topic.name') ?? '';
+
+/** The broker writes dead letters in its own name, so whoever chooses their topic must be allowed to write to it. */
+export function authorizeDeadLetters(
+  access: Access,
+  caller: Caller,
+  settings: ReadonlyMap<string, string>,
+): void {
+  const topic = deadLetterTopicIn(settings);
+  if (topic !== '') access.check(caller, 'produce', 'topic', topic);
+}
+
+/** Refuses settings that send dead letters to one of the `topics` that the queue reads. */
+export function checkNotOwnTopic(
+  settings: ReadonlyMap<string, string>,
+  topics: readonly string[],
+): void {
+  const topic = deadLetterTopicIn(settings);
+  if (!topics.includes(topic)) return;
+  const message = `the queue reads "${topic}", so failed jobs would be redelivered forever: use another dead-letter topic`;
+  throw new ApiError('INVALID_CONFIG', message);
+}
