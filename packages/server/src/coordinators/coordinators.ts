@@ -13,7 +13,7 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import type { CallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
 import { whyNoLeader } from '../metadata/no-leader.ts';
 import type { InternalTopics } from './internal-topics.ts';
-import type { BrokerCall, BrokerCalls } from './broker-calls.ts';
+import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import { changedTopics } from './image-catalog.ts';
 import { ShardHost } from './shard-host.ts';
 import type { ShardHostDeps, ShardHostOptions } from './shard-host.ts';

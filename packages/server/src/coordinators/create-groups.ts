@@ -14,7 +14,7 @@ import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { Standing } from '../lifecycle/standing.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { InternalTopics } from './internal-topics.ts';
-import type { BrokerCalls } from './broker-calls.ts';
+import type { BrokerCalls } from '../peers/broker-calls.ts';
 import { FloorSender } from './floor-sender.ts';
 import { Groups } from './groups.ts';
 import { ImageCatalog } from './image-catalog.ts';

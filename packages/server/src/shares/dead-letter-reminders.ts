@@ -8,7 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
-import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
+import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import type { LedShares } from './led-shares.ts';
 import { topicAt } from './partition-leaders.ts';
 import type { ShareDeps } from './share-deps.ts';

@@ -11,7 +11,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { sizeLimits } from '@relevo/controller/size-limits';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
+import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import type { PartitionAddress, PartitionIo } from '../partitions/partition-io.ts';
 import { leaderOf } from './partition-leaders.ts';
 

@@ -4,7 +4,7 @@ import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls
 import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import type { BrokerCall, BrokerCalls } from '../coordinators/broker-calls.ts';
+import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import type { PartitionAddress, Refusal } from '../partitions/partition-io.ts';
 import { groupRefusal } from './led-shares.ts';
 import type { LedShares } from './led-shares.ts';

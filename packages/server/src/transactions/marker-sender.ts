@@ -10,7 +10,7 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BumpCause } from '@relevo/coordination/transactions/transaction';
 import type { MarkerOrder } from '@relevo/coordination/transactions/transaction-calls';
-import type { BrokerCall } from '../coordinators/broker-calls.ts';
+import type { BrokerCall } from '../peers/broker-calls.ts';
 import { whyNoLeader } from '../metadata/no-leader.ts';
 import { MARKER_TIMEOUT_MS } from './marker-writer.ts';
 import type { OrderedMarker } from './marker-writer.ts';

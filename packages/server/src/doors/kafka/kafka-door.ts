@@ -14,7 +14,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
-import type { BrokerCalls } from '../../coordinators/broker-calls.ts';
+import type { BrokerCalls } from '../../peers/broker-calls.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { ImageCatalog } from '../../coordinators/image-catalog.ts';
 import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';

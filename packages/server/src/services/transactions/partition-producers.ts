@@ -13,7 +13,7 @@ import type { Clock, Logger } from '@relevo/base/ports';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
-import type { BrokerCall, BrokerCalls } from '../../coordinators/broker-calls.ts';
+import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import { whyNoLeader } from '../../metadata/no-leader.ts';
 import type {

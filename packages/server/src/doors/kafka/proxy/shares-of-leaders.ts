@@ -8,7 +8,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random } from '@relevo/base/ports';
-import type { BrokerCall, BrokerCalls } from '../../../coordinators/broker-calls.ts';
+import type { BrokerCall, BrokerCalls } from '../../../peers/broker-calls.ts';
 import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
 import type {
   AcknowledgeRequest,

@@ -1,8 +1,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { BrokerCalls } from '@relevo/server/coordinators/broker-calls';
-import type { BrokerCall } from '@relevo/server/coordinators/broker-calls';
+import { BrokerCalls } from '@relevo/server/peers/broker-calls';
+import type { BrokerCall } from '@relevo/server/peers/broker-calls';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
