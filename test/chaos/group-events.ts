@@ -1,5 +1,5 @@
 /** What the instances of a group wrote, and what follows from it. */
-import { GroupLedger } from '@relevo/simulation/group-ledger';
+import { GroupLedger } from '@relevo/simulation/checkers/group-ledger';
 
 /** The same clock in all processes of a machine, in ms. */
 export const clockMs = (): number => Number(process.hrtime.bigint() / 1000n) / 1000;

@@ -2,8 +2,8 @@
 import { withMutation } from '@relevo/base/mutations';
 import type { Mutation } from '@relevo/base/mutations';
 import { DRILLS, drillsRun } from './drills/drills.ts';
-import { failoverRun } from './failover-run.ts';
-import type { RunFigures, RunOptions } from './failover-run.ts';
+import { failoverRun } from './scenarios/failover.ts';
+import type { RunFigures, RunOptions } from './scenarios/failover.ts';
 import { compactionRun } from './scenarios/compaction.ts';
 import { controllerAnswersRun } from './scenarios/controller-answers.ts';
 import { damagedRestartRun } from './scenarios/damaged-restart.ts';

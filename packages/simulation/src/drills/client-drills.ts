@@ -8,8 +8,8 @@ import {
   fetchTopic,
 } from '@relevo/kafka/gen/fetch-request';
 import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
-import { KAFKA_SETTINGS, KafkaClients } from '../kafka/kafka-clients.ts';
-import { TOPIC, connectClient } from '../workload.ts';
+import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
+import { TOPIC, connectClient } from '../workloads/workload.ts';
 import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 

@@ -9,11 +9,16 @@ import type { Relevo } from '@relevo/client/relevo';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { QuorumView } from '@relevo/server/metadata/cluster-description';
 import type { BrokerParts } from '@relevo/server/node-types';
-import type { Prng } from '../prng.ts';
-import { compareReplicas, durableEnd, storedBatches } from '../replica-checker.ts';
-import { CLUSTER_SECRET, SimulatedCluster, addressOf, hostOf } from '../simulated-cluster.ts';
-import { TOPIC, connectClient } from '../workload.ts';
-import type { World } from '../world.ts';
+import type { Prng } from '../world/prng.ts';
+import { compareReplicas, durableEnd, storedBatches } from '../checkers/replica-checker.ts';
+import {
+  CLUSTER_SECRET,
+  SimulatedCluster,
+  addressOf,
+  hostOf,
+} from '../cluster/simulated-cluster.ts';
+import { TOPIC, connectClient } from '../workloads/workload.ts';
+import type { World } from '../world/world.ts';
 
 export interface DrillScript {
   /** Broker 0 is the only controller, so both others can fail. Default: all three are voters. */

@@ -4,8 +4,8 @@
  * without it, the seed does.
  */
 import { defined } from '@relevo/base/assert';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
+import { World } from '../world/world.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';

@@ -1,7 +1,7 @@
 /** Drills of group coordinators, with members of the classic protocol. */
-import { KAFKA_SETTINGS, KafkaClients } from '../kafka/kafka-clients.ts';
-import { KafkaGroup } from '../kafka/kafka-group.ts';
-import { TOPIC } from '../workload.ts';
+import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
+import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
+import { TOPIC } from '../workloads/workload.ts';
 import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 

@@ -1,7 +1,7 @@
 /** Drills of the controllers' quorum. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { addressOf } from '../simulated-cluster.ts';
+import { addressOf } from '../cluster/simulated-cluster.ts';
 import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 

@@ -1,5 +1,5 @@
 /** Drills of truncation, in-sync sets, elections and disks. */
-import { TOPIC } from '../workload.ts';
+import { TOPIC } from '../workloads/workload.ts';
 import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 

@@ -7,17 +7,21 @@
 import { defined } from '@relevo/base/assert';
 import type { Producer } from '@relevo/client/producer/producer';
 import type { Relevo } from '@relevo/client/relevo';
-import { COMPACTED_PARTITION, COMPACTED_TOPIC, CompactedKeys } from '../compacted-keys.ts';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { injure, isIntact } from '../injuries.ts';
-import { MetadataWatcher, show } from '../metadata-watcher.ts';
-import type { PartitionState } from '../metadata-watcher.ts';
-import type { Prng } from '../prng.ts';
-import { directoryOf } from '../replica-checker.ts';
-import { SimulatedCluster, hostOf } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
-import type { LogLine } from '../world.ts';
+import {
+  COMPACTED_PARTITION,
+  COMPACTED_TOPIC,
+  CompactedKeys,
+} from '../workloads/compacted-keys.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { injure, isIntact } from '../faults/injuries.ts';
+import { MetadataWatcher, show } from '../checkers/metadata-watcher.ts';
+import type { PartitionState } from '../checkers/metadata-watcher.ts';
+import type { Prng } from '../world/prng.ts';
+import { directoryOf } from '../checkers/replica-checker.ts';
+import { SimulatedCluster, hostOf } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
+import type { LogLine } from '../world/world.ts';
 
 const WHOLE_WITHIN_MS = 180_000;
 /** A broker looks for logs to compact this often. */

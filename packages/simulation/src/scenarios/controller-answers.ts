@@ -13,11 +13,11 @@ import {
   ControllerAdminService,
   namedTopicCreation,
 } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { Register } from '../register.ts';
-import { SimulatedCluster, addressOf } from '../simulated-cluster.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { Register } from '../checkers/register.ts';
+import { SimulatedCluster, addressOf } from '../cluster/simulated-cluster.ts';
+import { World } from '../world/world.ts';
 
 const START_WITHIN_MS = 30_000;
 const WHOLE_WITHIN_MS = 60_000;

@@ -3,11 +3,11 @@
  * each partition comes back damaged. Whatever the order in which brokers register, a healthy
  * replica leads, the damaged one is copied again, and no acknowledged record is lost.
  */
-import { failoverRun } from '../failover-run.ts';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { drawPlan } from '../plan.ts';
-import type { FaultPlan } from '../plan.ts';
-import { World } from '../world.ts';
+import { failoverRun } from './failover.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { drawPlan } from './failover-plan.ts';
+import type { FaultPlan } from './failover-plan.ts';
+import { World } from '../world/world.ts';
 
 export function damagedRestartRun(
   seed: number | string,

@@ -14,12 +14,12 @@ import type { Ports } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { RaftDriver } from '@relevo/server/quorum/raft-driver';
 import type { AppliedEntry, QuorumLeadership } from '@relevo/server/quorum/quorum-types';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import type { SimulatedProcess } from '../simulated-process.ts';
-import { World } from '../world.ts';
-import { damageDisk } from './disk-injuries.ts';
-import type { Injury } from './disk-injuries.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import type { SimulatedProcess } from '../world/simulated-process.ts';
+import { World } from '../world/world.ts';
+import { damageDisk } from '../faults/disk-injuries.ts';
+import type { Injury } from '../faults/disk-injuries.ts';
 
 const DATA = '/data';
 const IDS = [1, 2, 3] as const;

@@ -10,13 +10,13 @@ import type { Method, MethodKind, Ports, Transport } from '@relevo/base/ports';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
 import { Members } from '@relevo/server/security/members';
 import { memberPath, rawMethod } from '@relevo/server/security/member-routes';
-import { failoverRun } from '../failover-run.ts';
-import type { Companion, RunFigures, RunOptions, Stage } from '../failover-run.ts';
-import { Forgeries } from '../forgeries.ts';
-import type { Forgery } from '../forgeries.ts';
-import type { Prng } from '../prng.ts';
-import { addressOf } from '../simulated-cluster.ts';
-import { World } from '../world.ts';
+import { failoverRun } from './failover.ts';
+import type { Companion, RunFigures, RunOptions, Stage } from './failover.ts';
+import { Forgeries } from '../faults/forgeries.ts';
+import type { Forgery } from '../faults/forgeries.ts';
+import type { Prng } from '../world/prng.ts';
+import { addressOf } from '../cluster/simulated-cluster.ts';
+import { World } from '../world/world.ts';
 
 /** Average time between two forgeries. */
 const PAUSE_MS = 40;

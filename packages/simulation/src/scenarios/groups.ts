@@ -3,14 +3,14 @@
  * too. Each record must be processed, in order by key, and no partition may have two owners. Only abrupt ends may cause
  * repeats. In the end the members that are left share the partitions evenly, and everything is processed.
  */
-import { GroupWorkload } from '../group-workload.ts';
-import type { GroupInstance } from '../group-member.ts';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
-import type { Prng } from '../prng.ts';
-import { CLUSTER_SECRET, SimulatedCluster, hostOf } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import { GroupWorkload } from '../workloads/group-workload.ts';
+import type { GroupInstance } from '../workloads/group-member.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
+import type { Prng } from '../world/prng.ts';
+import { CLUSTER_SECRET, SimulatedCluster, hostOf } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const START_WITHIN_MS = 30_000;
 const WITHIN_MS = 120_000;

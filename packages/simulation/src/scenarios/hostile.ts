@@ -12,26 +12,37 @@ import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client/relevo';
 import type { Node } from '@relevo/server/node-types';
-import type { DirectoryNode } from '../disk-image.ts';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Sent } from '../history.ts';
-import { MetadataWatcher, show } from '../metadata-watcher.ts';
-import type { PartitionState } from '../metadata-watcher.ts';
-import type { Prng } from '../prng.ts';
-import { compareReplicas, durableEnd, storedBatches } from '../replica-checker.ts';
-import type { ReplicaOnDisk } from '../replica-checker.ts';
-import { CLUSTER_SECRET, SimulatedCluster, addressOf, hostOf } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { DirectoryNode } from '../world/disk-image.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Sent } from '../checkers/history.ts';
+import { MetadataWatcher, show } from '../checkers/metadata-watcher.ts';
+import type { PartitionState } from '../checkers/metadata-watcher.ts';
+import type { Prng } from '../world/prng.ts';
+import { compareReplicas, durableEnd, storedBatches } from '../checkers/replica-checker.ts';
+import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import {
+  CLUSTER_SECRET,
+  SimulatedCluster,
+  addressOf,
+  hostOf,
+} from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 import { startOutsider } from './forging-outsider.ts';
-import { LIVE_INJURIES, drawSync, injureFile, kindOf, loseDirectory } from './hostile-disk.ts';
-import { HostileLines, shortened } from './hostile-lines.ts';
-import { PlainReader } from './hostile-plain.ts';
-import { describeHostile, drawHostilePlan, isAtRest, isLive } from './hostile-plan.ts';
-import type { HostileFault, HostilePlan, LiveKind, RestKind } from './hostile-plan.ts';
-import { CLOCK_JUMP_MAX_MS, HostileTopics } from './hostile-topics.ts';
-import type { Extent, Topic } from './hostile-topics.ts';
-import { checkTidy } from './hostile-tidy.ts';
+import {
+  LIVE_INJURIES,
+  drawSync,
+  injureFile,
+  kindOf,
+  loseDirectory,
+} from '../faults/hostile-disk.ts';
+import { HostileLines, shortened } from '../checkers/log-lines.ts';
+import { PlainReader } from '../workloads/plain-reader.ts';
+import { describeHostile, drawHostilePlan, isAtRest, isLive } from '../swarm/hostile-plan.ts';
+import type { HostileFault, HostilePlan, LiveKind, RestKind } from '../swarm/hostile-plan.ts';
+import { CLOCK_JUMP_MAX_MS, HostileTopics } from '../workloads/topics.ts';
+import type { Extent, Topic } from '../workloads/topics.ts';
+import { checkTidy } from '../workloads/check-tidy.ts';
 
 const VOTERS = 3;
 const START_WITHIN_MS = 30_000;

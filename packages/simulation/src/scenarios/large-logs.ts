@@ -5,12 +5,12 @@
  * acknowledged record must be read.
  */
 import type { Relevo } from '@relevo/client/relevo';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { SimulatedCluster } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
-import type { LogLine } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
+import type { LogLine } from '../world/world.ts';
 
 const TOPIC = 'large';
 const START_WITHIN_MS = 30_000;

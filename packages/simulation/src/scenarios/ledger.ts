@@ -13,12 +13,12 @@ import { NOTHING } from '@relevo/coordination/shard';
 import type { CallId, CoordinatorRecord, Decision, Shard } from '@relevo/coordination/shard';
 import { ShardHost } from '@relevo/server/coordinators/shard-host';
 import type { InternalTopics } from '@relevo/server/coordinators/internal-topics';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { simulatedCodecs } from '../simulated-codecs.ts';
-import { SimulatedCluster } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { simulatedCodecs } from '../world/simulated-codecs.ts';
+import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const TOPIC = '__relevo_ledger';
 const PARTITIONS = 3;

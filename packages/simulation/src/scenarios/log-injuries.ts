@@ -20,11 +20,11 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { Prng } from '../prng.ts';
-import type { EventOwner } from '../scheduler.ts';
-import { SimulatedDisk } from '../simulated-disk.ts';
-import { SimulationFailure } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { Prng } from '../world/prng.ts';
+import type { EventOwner } from '../world/scheduler.ts';
+import { SimulatedDisk } from '../world/simulated-disk.ts';
+import { SimulationFailure } from '../world/world.ts';
 
 const ROOT = '/data';
 const NAME = 'orders-0';

@@ -11,11 +11,11 @@ import { partitionName } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { identifyPartition, isOrdinaryTopic } from '@relevo/log/files/partition-directory';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { SimulatedCluster } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const START_WITHIN_MS = 30_000;
 const WHOLE_WITHIN_MS = 60_000;

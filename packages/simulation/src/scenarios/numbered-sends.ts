@@ -22,10 +22,10 @@ import {
   sendRequest,
 } from '@relevo/rpc/gen/client/produce';
 import type { InitProducerIdResponse, Receipt, SendRequest } from '@relevo/rpc/gen/client/produce';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { SimulatedCluster } from '../simulated-cluster.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import { World } from '../world/world.ts';
 
 const TOPIC = 'orders';
 const PARTITIONS = 2;

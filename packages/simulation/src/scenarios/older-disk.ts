@@ -6,14 +6,14 @@
  */
 import type { Relevo } from '@relevo/client/relevo';
 import { partitionName } from '@relevo/base/ids';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { MetadataWatcher, show } from '../metadata-watcher.ts';
-import type { PartitionState } from '../metadata-watcher.ts';
-import type { Prng } from '../prng.ts';
-import { compareReplicas } from '../replica-checker.ts';
-import { SimulatedCluster, addressOf } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { MetadataWatcher, show } from '../checkers/metadata-watcher.ts';
+import type { PartitionState } from '../checkers/metadata-watcher.ts';
+import type { Prng } from '../world/prng.ts';
+import { compareReplicas } from '../checkers/replica-checker.ts';
+import { SimulatedCluster, addressOf } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const TOPIC = 'orders';
 const PARTITIONS = 3;

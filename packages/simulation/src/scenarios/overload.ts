@@ -3,12 +3,12 @@
  * seconds, and runs only briefly in between. Records must keep reaching a consumer. The checks of
  * `failover` apply too.
  */
-import { failoverRun } from '../failover-run.ts';
-import type { RunFigures, RunOptions, Stage } from '../failover-run.ts';
-import { drawPlan } from '../plan.ts';
-import type { SimulatedProcess } from '../simulated-process.ts';
-import { TOPIC } from '../workload.ts';
-import { World } from '../world.ts';
+import { failoverRun } from './failover.ts';
+import type { RunFigures, RunOptions, Stage } from './failover.ts';
+import { drawPlan } from './failover-plan.ts';
+import type { SimulatedProcess } from '../world/simulated-process.ts';
+import { TOPIC } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const OVERLOAD_MS = 120_000;
 const PARTITIONS = 3;

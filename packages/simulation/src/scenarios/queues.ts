@@ -3,17 +3,17 @@
  * `../queues/README.md` lists what is checked.
  */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { proxySettings } from '../kafka/kafka-clients.ts';
-import type { Prng } from '../prng.ts';
-import { DEAD_LETTERS, JOBS } from '../queues/queue-stage.ts';
-import { QUEUE_SETTINGS, QueueWorkload } from '../queues/queue-workload.ts';
-import type { Faults } from '../stage/faults.ts';
-import type { Triggers } from '../stage/faults.ts';
-import { ObservedCluster } from '../stage/observed-cluster.ts';
-import { stagedRun } from '../stage/staged-run.ts';
-import type { WorkloadFigures } from '../stage/staged-run.ts';
-import type { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { proxySettings } from '../workloads/kafka/kafka-clients.ts';
+import type { Prng } from '../world/prng.ts';
+import { DEAD_LETTERS, JOBS } from '../workloads/queues/queue-stage.ts';
+import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
+import type { Faults } from '../faults/aimed-faults.ts';
+import type { Triggers } from '../faults/aimed-faults.ts';
+import { ObservedCluster } from '../cluster/observed-cluster.ts';
+import { stagedRun } from '../cluster/staged-run.ts';
+import type { WorkloadFigures } from '../cluster/staged-run.ts';
+import type { World } from '../world/world.ts';
 
 const TRIGGERS: Triggers = {
   'jobs are written': ({ partition }) => partition.startsWith(JOBS),

@@ -15,11 +15,11 @@ import {
   fetchOffsetsRequest,
 } from '@relevo/rpc/gen/client/groups';
 import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/floor-sender';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { SimulatedCluster } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const TOPIC = 'orders';
 const PARTITIONS = 2;

@@ -15,12 +15,12 @@ import {
   listOffsetsPartition,
 } from '@relevo/rpc/gen/client/fetch';
 import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { MetadataWatcher } from '../metadata-watcher.ts';
-import type { Prng } from '../prng.ts';
-import { SimulatedCluster } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
+import type { Prng } from '../world/prng.ts';
+import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const TOPIC = 'orders';
 const START_WITHIN_MS = 30_000;

@@ -3,12 +3,12 @@
  * writer must commit again, and nothing may stay open. `../transactions/README.md` lists what is checked.
  */
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Triggers } from '../stage/faults.ts';
-import { ObservedCluster } from '../stage/observed-cluster.ts';
-import { stagedRun } from '../stage/staged-run.ts';
-import { TransactionWorkload } from '../transactions/transaction-workload.ts';
-import { connectClient } from '../workload.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Triggers } from '../faults/aimed-faults.ts';
+import { ObservedCluster } from '../cluster/observed-cluster.ts';
+import { stagedRun } from '../cluster/staged-run.ts';
+import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
+import { connectClient } from '../workloads/workload.ts';
 
 const TRIGGERS: Triggers = {
   'a partition is added': ({ states }) => states.some(({ state }) => state === 'Ongoing'),

@@ -10,11 +10,11 @@ import type { Consumer } from '@relevo/client/consumer/consumer';
 import { RelevoError } from '@relevo/client/errors';
 import type { Relevo } from '@relevo/client/relevo';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { Prng } from '../prng.ts';
-import { SimulatedCluster, addressOf } from '../simulated-cluster.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from './failover.ts';
+import type { Prng } from '../world/prng.ts';
+import { SimulatedCluster, addressOf } from '../cluster/simulated-cluster.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 
 const TOPIC = 'orders';
 const START_WITHIN_MS = 30_000;

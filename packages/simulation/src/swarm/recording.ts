@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { parentOf } from '@relevo/log/files/checkpoint-file';
-import type { World } from '../world.ts';
+import type { World } from '../world/world.ts';
 import type { Place, Recording } from './recording-format.ts';
 import { crash } from './steps/process-faults.ts';
 import type { Swarm } from './steps/step-context.ts';

@@ -1,11 +1,11 @@
 /** The workloads `sdk`, `kafka` and `plain`: they write and read the topics of the plan, into one history per topic. */
 import { partitionName } from '@relevo/base/ids';
-import { compareReplicas, storedBatches } from '../replica-checker.ts';
-import { PlainReader } from '../scenarios/hostile-plain.ts';
-import { checkTidy } from '../scenarios/hostile-tidy.ts';
-import { HostileTopics } from '../scenarios/hostile-topics.ts';
-import type { Extent, Topic } from '../scenarios/hostile-topics.ts';
-import { report } from '../stage/staged-run.ts';
+import { compareReplicas, storedBatches } from '../checkers/replica-checker.ts';
+import { PlainReader } from '../workloads/plain-reader.ts';
+import { checkTidy } from '../workloads/check-tidy.ts';
+import { HostileTopics } from '../workloads/topics.ts';
+import type { Extent, Topic } from '../workloads/topics.ts';
+import { report } from '../cluster/staged-run.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { WITHIN_MS } from './swarm-cluster.ts';
 import type { Finish } from './workloads.ts';

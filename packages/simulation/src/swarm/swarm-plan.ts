@@ -2,9 +2,9 @@
  * What a run of the swarm does, as plain data. Any entry of `topics`, `workloads`, `steps` and `settings` can be
  * removed: the rest is still a valid plan.
  */
-import type { LoadPlan, TopicPlan } from '../scenarios/hostile-plan.ts';
-import type { LinkProfile } from '../simulated-connection.ts';
-import type { DiskLatency } from '../simulated-disk.ts';
+import type { LoadPlan, TopicPlan } from './hostile-plan.ts';
+import type { LinkProfile } from '../world/simulated-connection.ts';
+import type { DiskLatency } from '../world/simulated-disk.ts';
 
 export const PROCESS_FAULTS = [
   'kill',

@@ -1,9 +1,9 @@
 /** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
 import { defined } from '@relevo/base/assert';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import type { WorkloadFigures } from '../stage/staged-run.ts';
-import { connectClient } from '../workload.ts';
-import { World } from '../world.ts';
+import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
+import type { WorkloadFigures } from '../cluster/staged-run.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { World } from '../world/world.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { profileNamed } from './profiles.ts';

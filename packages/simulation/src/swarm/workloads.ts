@@ -1,10 +1,10 @@
 /** Fits the workloads of the other scenarios into the swarm. Each brings its own checkers. */
-import { CompactedKeys, COMPACTED_PARTITION } from '../compacted-keys.ts';
-import { GroupWorkload } from '../group-workload.ts';
-import { QueueWorkload } from '../queues/queue-workload.ts';
+import { CompactedKeys, COMPACTED_PARTITION } from '../workloads/compacted-keys.ts';
+import { GroupWorkload } from '../workloads/group-workload.ts';
+import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { startOutsider } from '../scenarios/forging-outsider.ts';
-import type { WorkloadFigures } from '../stage/staged-run.ts';
-import { TransactionWorkload } from '../transactions/transaction-workload.ts';
+import type { WorkloadFigures } from '../cluster/staged-run.ts';
+import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { WITHIN_MS } from './swarm-cluster.ts';

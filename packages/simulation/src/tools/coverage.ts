@@ -1,6 +1,6 @@
 /** Counts what runs have reached: what the scenario counts itself, error codes, and transitions. */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
-import type { LogLine } from '../world.ts';
+import type { LogLine } from '../world/world.ts';
 
 /** The log lines that stand for a change of state. A test checks that the product has each of them. */
 export const TRANSITIONS: readonly string[] = [

@@ -2,13 +2,13 @@
 import { messageOf } from '@relevo/base/errors';
 import { withMutation } from '@relevo/base/mutations';
 import type { Mutation } from '@relevo/base/mutations';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { withObserver } from '../observer.ts';
-import type { Observer } from '../observer.ts';
+import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
+import { withObserver } from '../world/observer.ts';
+import type { Observer } from '../world/observer.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioName } from '../scenarios.ts';
-import { SimulationFailure } from '../world.ts';
-import type { LogLine } from '../world.ts';
+import { SimulationFailure } from '../world/world.ts';
+import type { LogLine } from '../world/world.ts';
 import { RunCoverage } from './coverage.ts';
 import { plannerOf } from './planners.ts';
 import { Transcript } from './transcript.ts';

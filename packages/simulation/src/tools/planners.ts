@@ -1,12 +1,12 @@
 /** The scenarios that draw a plan of plain data before they begin. Only these can be shrunk. */
-import { failoverRun } from '../failover-run.ts';
-import type { RunFigures, RunOptions } from '../failover-run.ts';
-import { describeFault, drawPlan } from '../plan.ts';
-import type { Plan } from '../plan.ts';
-import { Prng } from '../prng.ts';
+import { failoverRun } from '../scenarios/failover.ts';
+import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
+import { describeFault, drawPlan } from '../scenarios/failover-plan.ts';
+import type { Plan } from '../scenarios/failover-plan.ts';
+import { Prng } from '../world/prng.ts';
 import type { ScenarioName } from '../scenarios.ts';
-import { drawHostilePlan } from '../scenarios/hostile-plan.ts';
-import type { HostilePlan } from '../scenarios/hostile-plan.ts';
+import { drawHostilePlan } from '../swarm/hostile-plan.ts';
+import type { HostilePlan } from '../swarm/hostile-plan.ts';
 import { hostileRun } from '../scenarios/hostile.ts';
 import { drawSwarmPlan } from '../swarm/draw-plan.ts';
 import { profileNamed } from '../swarm/profiles.ts';

@@ -1,5 +1,5 @@
 /** Blocked links. Cuts may overlap: a link opens when the last one ends. */
-import type { World } from '../../world.ts';
+import type { World } from '../../world/world.ts';
 
 export class Cuts {
   /** Ends the cut that outlasts all steps. Undefined: there is none. */

@@ -1,10 +1,10 @@
 /** Slow, hung and full disks, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
-import { directoryOf, storedBatches } from '../../replica-checker.ts';
-import { drawSync, injureFile, loseDirectory } from '../../scenarios/hostile-disk.ts';
-import type { FileInjury } from '../../scenarios/hostile-disk.ts';
-import { hostOf } from '../../simulated-cluster.ts';
-import type { SimulatedDisk } from '../../simulated-disk.ts';
+import { directoryOf, storedBatches } from '../../checkers/replica-checker.ts';
+import { drawSync, injureFile, loseDirectory } from '../../faults/hostile-disk.ts';
+import type { FileInjury } from '../../faults/hostile-disk.ts';
+import { hostOf } from '../../cluster/simulated-cluster.ts';
+import type { SimulatedDisk } from '../../world/simulated-disk.ts';
 import type { DiskFault } from '../swarm-plan.ts';
 import { crash } from './process-faults.ts';
 import { exclusive } from './step-context.ts';

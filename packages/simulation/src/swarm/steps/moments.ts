@@ -1,8 +1,8 @@
 /** Recognises the moments that faults wait for, by log lines and by disk operations. */
-import type { ReplicaOnDisk } from '../../replica-checker.ts';
-import type { DiskOperation } from '../../simulated-disk-port.ts';
-import { watchAppends } from '../../stage/log-recorder.ts';
-import type { LogLine, World } from '../../world.ts';
+import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
+import type { DiskOperation } from '../../world/simulated-disk-port.ts';
+import { watchAppends } from '../../checkers/log-recorder.ts';
+import type { LogLine, World } from '../../world/world.ts';
 import type { Trigger } from '../swarm-plan.ts';
 
 /** By log event: the moment, and the field that names the node concerned. */

@@ -1,6 +1,6 @@
 /** Cuts, delays and broken connections. */
-import { hostOf } from '../../simulated-cluster.ts';
-import type { LinkProfile } from '../../simulated-connection.ts';
+import { hostOf } from '../../cluster/simulated-cluster.ts';
+import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';

@@ -1,5 +1,5 @@
 /** Crashes, pauses and wrong clocks. */
-import type { KillOptions } from '../../simulated-process.ts';
+import type { KillOptions } from '../../world/simulated-process.ts';
 import type { ProcessFault } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';

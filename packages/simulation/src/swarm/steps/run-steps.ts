@@ -1,6 +1,6 @@
 /** Carries out the steps of a plan. */
-import type { Prng } from '../../prng.ts';
-import { hostOf } from '../../simulated-cluster.ts';
+import type { Prng } from '../../world/prng.ts';
+import { hostOf } from '../../cluster/simulated-cluster.ts';
 import { categoryOf, isDamage } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';

@@ -1,8 +1,8 @@
 /** What faults, admin operations and workloads can use. */
 import type { Relevo } from '@relevo/client/relevo';
-import type { Prng } from '../../prng.ts';
-import type { HostileTopics } from '../../scenarios/hostile-topics.ts';
-import type { World } from '../../world.ts';
+import type { Prng } from '../../world/prng.ts';
+import type { HostileTopics } from '../../workloads/topics.ts';
+import type { World } from '../../world/world.ts';
 import type { SwarmCluster } from '../swarm-cluster.ts';
 import type { SwarmPlan } from '../swarm-plan.ts';
 import type { Cuts } from './cuts.ts';

@@ -1,0 +1,92 @@
+/**
+ * Counts the warnings and errors that brokers log in a `hostile` run, and checks that they blame
+ * the right broker. Only a broker whose disk was damaged may report its own logs as damaged or
+ * offline. It reports each replica once, until the log is copied again or the broker restarts.
+ */
+import type { LogLine } from '../world/world.ts';
+
+/** A broker logs this line about a replica of its own. */
+const OFFLINE = 'a replica is offline';
+
+/** Events by which a broker reports damage of its own. */
+const OWN_DAMAGE: ReadonlySet<string> = new Set([
+  OFFLINE,
+  'a log is damaged: repairing it from other replicas',
+  'repaired a damaged file of the quorum',
+  'repaired a damaged file',
+  'a damaged replica stays in use: no other replica can replace it',
+  'a follower needs records that are damaged here',
+  'this voter has lost its quorum log and has stopped voting',
+  'an fsync failed: this broker stays fenced until it is restarted',
+]);
+
+/** Info lines that are also counted. */
+const COUNTED_INFOS: ReadonlySet<string> = new Set([
+  'became the active controller',
+  'truncated to follow the leader',
+  'deleted old segments',
+]);
+
+export class HostileLines {
+  readonly counts: Map<string, number> = new Map();
+  readonly #fail: (text: string) => void;
+  readonly #damaged = new Set<string>();
+  /** Directories that were set aside and logged, so they may stay: `broker-1 orders-0`. */
+  readonly kept: Set<string> = new Set();
+  /** Replicas reported as offline, by broker. */
+  readonly #offline = new Map<string, Set<string>>();
+
+  constructor(fail: (text: string) => void) {
+    this.#fail = fail;
+  }
+
+  damaged(host: string): void {
+    this.#damaged.add(host);
+  }
+
+  repaired(): void {
+    this.#damaged.clear();
+  }
+
+  booted(host: string): void {
+    this.#offline.delete(host);
+  }
+
+  add({ process, level, event, fields }: LogLine): void {
+    if (!process.startsWith('broker-')) return;
+    if (level === 'warn' || level === 'error' || COUNTED_INFOS.has(event)) {
+      this.counts.set(event, (this.counts.get(event) ?? 0) + 1);
+    }
+    if (OWN_DAMAGE.has(event) && !this.#damaged.has(process)) {
+      const details = JSON.stringify(fields);
+      this.#fail(`${process} reports damage, but its disk was not damaged: ${event} ${details}`);
+    }
+    const { partition, from, to, partitions, names } = fields;
+    if (event.startsWith('found partition directories') && Array.isArray(names)) {
+      for (const each of names) this.kept.add(`${process} ${String(each)}`);
+    }
+    if (event === 'a partition directory was set aside' && typeof to === 'string') {
+      this.kept.add(`${process} ${to.slice(to.lastIndexOf('/') + 1)}`);
+    }
+    const name = typeof partition === 'string' ? partition : typeof from === 'string' ? from : '';
+    const known = this.#offline.get(process) ?? new Set<string>();
+    this.#offline.set(process, known);
+    if (event === OFFLINE) {
+      if (known.has(name)) this.#fail(`${process} reported twice that ${name} is offline`);
+      known.add(name);
+    } else if (event === 'replica roles changed') {
+      // A log that had no directory yet is begun anew without one that is set aside. Of many no names are told.
+      if (Array.isArray(partitions)) for (const each of partitions) known.delete(String(each));
+      else known.clear();
+    } else if (event === 'a partition directory was set aside') {
+      for (const each of known) if (name.endsWith(`/${each}`)) known.delete(each);
+    }
+  }
+}
+
+/** Removes the parts that differ between runs. */
+export const shortened = (text: string): string =>
+  text
+    .replace(/[\w./-]*\/[\w./-]+/g, 'PATH')
+    .replace(/\d+/g, 'N')
+    .slice(0, 100);

@@ -1,0 +1,221 @@
+/** Records each batch when a broker writes it to its disk. So the checkers know when it was written, and what compaction has removed. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { partitionName } from '@relevo/base/ids';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
+import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
+import { scanEntries } from '@relevo/log/journal/young-entries';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import { decodeControlBatch } from '@relevo/record/control-batch';
+import { crc32c } from '@relevo/record/crc32c';
+import { decodeRecords } from '@relevo/record/records';
+import type { RecordView } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import { storedBatches } from './replica-checker.ts';
+import type { ReplicaOnDisk } from './replica-checker.ts';
+import type { World } from '../world/world.ts';
+import type { Batch, CoordinatorState, Times } from './logged.ts';
+
+/** The first segment may have been opened in a directory with a temporary suffix. */
+const SEGMENT = /\/(?!__cluster_metadata)(\w+(?:-\d+)+)[^/]*\/\d+\.log$/;
+const JOURNAL = /\/young-logs\.\d+$/;
+const STATES = [
+  'Empty',
+  'Ongoing',
+  'PrepareCommit',
+  'PrepareAbort',
+  'CompleteCommit',
+  'CompleteAbort',
+];
+const DEAD = {
+  state: 'Dead',
+  producerId: -1,
+  producerEpoch: -1,
+  partitions: [],
+  version: 0,
+  updatedMs: -1,
+};
+
+interface DecodedState extends CoordinatorState {
+  /** `transaction.version` */
+  readonly version: number;
+  /** On the coordinator's wall clock. */
+  readonly updatedMs: number;
+}
+
+interface DecodedBatch extends Batch {
+  readonly states: readonly DecodedState[];
+  /** Of a marker; otherwise -1. */
+  readonly coordinatorEpoch: number;
+}
+
+export interface Appended extends DecodedBatch, Times {
+  readonly partition: string;
+  readonly leader: number;
+  readonly bytes: Uint8Array;
+}
+
+export class LogRecorder {
+  /** Called when a leader has written a batch. */
+  readonly listeners: Set<(batch: Appended) => void> = new Set();
+  readonly #world: World;
+  /** By partition, and then by leader epoch and offset. */
+  readonly #batches = new Map<string, Map<string, Appended>>();
+
+  constructor(
+    world: World,
+    replicas: readonly ReplicaOnDisk[],
+    isRecorded: (partition: string) => boolean = () => true,
+  ) {
+    this.#world = world;
+    for (const { broker, disk } of replicas) {
+      watchAppends(world, disk, (partition, bytes) => {
+        if (isRecorded(partition)) this.#written(broker, partition, bytes);
+      });
+    }
+  }
+
+  get partitions(): readonly string[] {
+    return [...this.#batches.keys()];
+  }
+
+  /** All that any leader has written, even if it was truncated later. */
+  appended(partition: string): Appended[] {
+    return [...(this.#batches.get(partition)?.values() ?? [])];
+  }
+
+  /** The log of a replica without compaction. That keeps the last batch of each leader epoch, so their ends are known. */
+  logOf({ disk, dataDir }: ReplicaOnDisk, partition: string): Appended[] {
+    const headers = storedBatches(disk, dataDir, partition).map(({ bytes }) =>
+      readBatchHeader(bytes, 0),
+    );
+    const ends = new Map<number, number>(
+      headers.map((each) => [each.partitionLeaderEpoch, each.nextOffset]),
+    );
+    return this.appended(partition).filter(
+      ({ leaderEpoch, offset }) => offset < (ends.get(leaderEpoch) ?? 0),
+    );
+  }
+
+  /** The log below a committed offset, even if retention has deleted it: what was replicated, and not overwritten later. */
+  committedBelow(partition: string, end: number): Appended[] {
+    const all = this.appended(partition).filter(
+      ({ offset, replicatedMs }) => offset < end && replicatedMs < Infinity,
+    );
+    return all.filter(
+      (batch) =>
+        !all.some((later) => later.leaderEpoch > batch.leaderEpoch && later.offset <= batch.offset),
+    );
+  }
+
+  #written(broker: number, partition: string, bytes: Uint8Array): void {
+    const { nowMs } = this.#world;
+    const batches = this.#batches.get(partition) ?? new Map<string, Appended>();
+    this.#batches.set(partition, batches);
+    for (const { at, sizeInBytes } of batchesOf(bytes)) {
+      const { partitionLeaderEpoch, baseOffset } = readBatchHeader(bytes, at);
+      const key = `${partitionLeaderEpoch}/${baseOffset}`;
+      const known = batches.get(key);
+      if (known === undefined) {
+        const batch = decodeBatch(partition, bytes.subarray(at, at + sizeInBytes));
+        const appended = {
+          ...batch,
+          partition,
+          leader: broker,
+          bytes: new Uint8Array(bytes.subarray(at, at + sizeInBytes)),
+          writtenMs: nowMs,
+          replicatedMs: Infinity,
+        };
+        batches.set(key, appended);
+        this.#world.note('append', `broker-${broker}`, describe(appended));
+        for (const listener of this.listeners) listener(appended);
+      } else if (known.leader !== broker) known.replicatedMs = Math.min(known.replicatedMs, nowMs);
+    }
+  }
+}
+
+/** Calls `listener` with the batches that are written to any partition's log on this disk. */
+export function watchAppends(
+  world: World,
+  disk: ReplicaOnDisk['disk'],
+  listener: (partition: string, batches: Uint8Array) => void,
+): void {
+  disk.writeListeners.add((path, bytes) => {
+    const partition = SEGMENT.exec(path)?.[1];
+    if (partition !== undefined) listener(partition, bytes);
+    if (!JOURNAL.test(path)) return;
+    scanEntries(bytes, crc32c, {
+      entry: ({ name }, { records }) => listener(name, records),
+      bad: () => world.fail(new Error(`${path}: a write is not a whole entry`)),
+    });
+  });
+}
+
+/** What a replica has now. Markers that compaction has emptied are left out. */
+export function storedLog({ disk, dataDir }: ReplicaOnDisk, partition: string): Batch[] {
+  const stored = storedBatches(disk, dataDir, partition);
+  const files = [...new Set(stored.map(({ file }) => file))];
+  return stored.flatMap(({ bytes, file, baseOffset }) => {
+    // A compacted file overlaps the segments that it replaces until they are deleted. Recovery would keep those.
+    const next = files[files.indexOf(file) + 1];
+    if (next !== undefined && baseOffset >= Number.parseInt(next, 10)) return [];
+    const { isControl, recordCount } = readBatchHeader(bytes, 0);
+    return isControl && recordCount === 0 ? [] : [decodeBatch(partition, bytes)];
+  });
+}
+
+function decodeBatch(partition: string, bytes: Uint8Array): DecodedBatch {
+  const header = readBatchHeader(bytes, 0);
+  const control = header.isControl ? decodeControlBatch(bytes) : undefined;
+  const marker = control !== undefined && 'coordinatorEpoch' in control ? control : undefined;
+  const records = header.isControl ? [] : decodeRecords(bytes);
+  const text = (field: Uint8Array | null): string =>
+    field === null || partition.startsWith('__') ? '' : utf8Decode(field);
+  return {
+    offset: header.baseOffset,
+    nextOffset: header.nextOffset,
+    leaderEpoch: header.partitionLeaderEpoch,
+    producerId: header.producerId,
+    producerEpoch: header.producerEpoch,
+    sequence: header.baseSequence,
+    marker: marker?.type,
+    coordinatorEpoch: marker?.coordinatorEpoch ?? -1,
+    records: records.map(({ offset, key, value }) => ({
+      offset,
+      key: text(key),
+      value: text(value),
+    })),
+    states: partition.startsWith(TRANSACTIONS_TOPIC) ? records.flatMap(decodeState) : [],
+  };
+}
+
+function decodeState({ key, value }: RecordView): DecodedState[] {
+  if (key === null || recordType(key) !== transactionLogRecord.type) return [];
+  const { transactionalId } = decodeRecordKey(transactionLogRecord, key);
+  if (value === null) return [{ transactionalId, ...DEAD }];
+  const logged = decodeRecordValue(transactionLogRecord, value);
+  const { producerId, producerEpoch, transactionStatus, transactionPartitions } = logged;
+  const partitions = (transactionPartitions ?? []).flatMap(({ topic, partitionIds }) =>
+    partitionIds.map((number) => partitionName(topic, number)),
+  );
+  const state = STATES[transactionStatus] ?? `state ${transactionStatus}`;
+  const { clientTransactionVersion: version, transactionLastUpdateTimestampMs: updatedMs } = logged;
+  return [{ transactionalId, state, producerId, producerEpoch, partitions, version, updatedMs }];
+}
+
+function describe({
+  partition,
+  offset,
+  producerId,
+  producerEpoch,
+  marker,
+  records,
+  states,
+}: Appended): string {
+  const changes = states.map(
+    (each) =>
+      `${each.transactionalId} ${each.producerId}/${each.producerEpoch} ${each.state} ${each.partitions.join()}`,
+  );
+  const contents = `${producerId}/${producerEpoch} ${marker ?? records.map(({ value }) => value).join(' ')}`;
+  return `${partition}@${offset} ${states.length > 0 ? changes.join('; ') : contents}`;
+}

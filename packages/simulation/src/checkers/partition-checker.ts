@@ -1,0 +1,211 @@
+/**
+ * Follows the high watermark of every partition, also of the internal topics. Each batch is checked when it is committed.
+ * From then on, every replica that the controller could elect must have the last committed batch on disk.
+ */
+import { partitionName } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
+import { minInSync, topicSettings } from '@relevo/controller/topic-config';
+import {
+  BATCH_OVERHEAD,
+  baseOffsetAt,
+  leaderEpochAt,
+  readBatchHeader,
+} from '@relevo/record/batch-header';
+import { crc32c } from '@relevo/record/crc32c';
+import { batchesOf, endOffsetOf, verifyCrc } from '@relevo/record/validate';
+import type {
+  HeldPartition,
+  LedPartition,
+  PartitionAddress,
+  PartitionIo,
+} from '@relevo/server/partitions/partition-io';
+import type { ReplicaOnDisk } from './replica-checker.ts';
+import { Sequences } from './sequences.ts';
+import type { Damage } from './damage.ts';
+import { holdsBatch } from './durable.ts';
+
+interface PartitionCheckerDeps {
+  readonly replicas: readonly ReplicaOnDisk[];
+  readonly damage: Damage;
+  readonly image: () => ClusterImage;
+  readonly report: (anomalies: Iterable<string>) => void;
+  readonly count: (what: string) => void;
+}
+
+/** What is committed in one partition. */
+interface Ledger extends PartitionAddress {
+  readonly topicId: HeldPartition['topicId'];
+  readonly name: string;
+  readonly sequences: Sequences;
+  /** By leader epoch: the incarnation of a broker that has committed records in it. */
+  readonly leaders: Map<number, PartitionIo>;
+  end: number;
+  isTrimmed: boolean;
+  lastHeader: Uint8Array | undefined;
+}
+
+export class PartitionChecker {
+  readonly #deps: PartitionCheckerDeps;
+  readonly #ledgers = new Map<string, Ledger>();
+  readonly #brokers = new Map<number, PartitionIo>();
+  /** By broker, partition and offset: the batch that it has last written there. */
+  readonly #written = new Map<string, Uint8Array>();
+  /** Partition and offset of the batches of an earlier version, which had other rules for producer ids. */
+  #inherited = new Set<string | undefined>();
+
+  constructor(deps: PartitionCheckerDeps) {
+    this.#deps = deps;
+  }
+
+  /** At each start of a broker. */
+  watch(broker: number, io: PartitionIo): void {
+    this.#brokers.set(broker, io);
+    io.watch({
+      committed: (held, highWatermark, _, lastStableOffset) => {
+        const { report } = this.#deps;
+        if (lastStableOffset > highWatermark)
+          report([`T2: the last stable offset of ${held.name} is above its high watermark`]);
+        report(this.#committed(broker, io, this.#ledgerOf(held), highWatermark));
+      },
+    });
+  }
+
+  *written(broker: number, name: string, bytes: Uint8Array): Generator<string> {
+    for (const { at, sizeInBytes } of batchesOf(bytes)) {
+      const place = `${name}@${baseOffsetAt(bytes, at)}`;
+      if (verifyCrc(bytes, at, sizeInBytes, crc32c))
+        this.#written.set(
+          `${broker} ${place}`,
+          new Uint8Array(bytes.subarray(at, at + sizeInBytes)),
+        );
+      else if (!this.#deps.damage.has(broker))
+        yield `L5: broker ${broker} has copied the damaged batch ${place}`;
+    }
+  }
+
+  /** Everything that was written so far is from an earlier version. */
+  inherit(): void {
+    this.#inherited = new Set([...this.#written.keys()].map((key) => key.split(' ')[1]));
+  }
+
+  isCommitted({ topicId, partition }: PartitionAddress, offset: number): boolean {
+    return offset < (this.#ledgers.get(`${topicId}/${partition}`)?.end ?? 0);
+  }
+
+  /** `rule` is the invariant that is broken if a replica lacks committed records now. */
+  *checkReplicas(rule: string): Generator<string> {
+    for (const ledger of this.#ledgers.values()) yield* this.#checkElectable(ledger, rule);
+  }
+
+  /** Asks a broker about all partitions that it believes it leads (P7). */
+  probe(broker: number): void {
+    const io = this.#brokers.get(broker);
+    for (const ledger of this.#ledgers.values()) {
+      const led = io?.led(ledger);
+      if (io !== undefined && led !== undefined) void this.#probe(broker, io, ledger, led);
+    }
+  }
+
+  async #probe(broker: number, io: PartitionIo, ledger: Ledger, led: LedPartition): Promise<void> {
+    const { report, count } = this.#deps;
+    const { topicId, partition, name, end } = ledger;
+    const [[latest], read] = await Promise.all([
+      io.offsetsFor([{ topicId, partition, leaderEpoch: -1, spec: 'latest' }]),
+      io.read(ledger, {
+        offset: led.highWatermark,
+        leaderEpoch: -1,
+        maxBytes: 1,
+        atLeastOne: true,
+      }),
+    ]);
+    count('checked: ends of logs');
+    if (latest?.kind === 'found' && latest.offset < end)
+      report([
+        `P7: broker ${broker} says that ${name} ends at ${latest.offset}, but ${end} was committed`,
+      ]);
+    if (read.kind === 'records' && (endOffsetOf(read.batches) ?? 0) > ledger.end)
+      report([`P7: broker ${broker} serves ${name} above the high watermark ${ledger.end}`]);
+  }
+
+  *#committed(
+    broker: number,
+    io: PartitionIo,
+    ledger: Ledger,
+    highWatermark: number,
+  ): Generator<string> {
+    const { name, leaders } = ledger;
+    const topic = this.#deps.image().topicsById.get(ledger.topicId);
+    const state = topic?.partitions[ledger.partition];
+    if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
+    // Undefined: the log has failed in this same event.
+    const led = io.led(ledger);
+    if (led !== undefined) {
+      const { leaderEpoch, isr } = led;
+      if ((leaders.get(leaderEpoch) ?? io) !== io)
+        yield `P2: two processes have led ${name} in epoch ${leaderEpoch}`;
+      leaders.set(leaderEpoch, io);
+      if (isr.length < minInSync(topicSettings(topic.config), state.replicas.length))
+        yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
+      ledger.isTrimmed ||= led.logStartOffset > 0;
+    }
+    while (ledger.end < highWatermark) {
+      const batch = this.#written.get(`${broker} ${name}@${ledger.end}`);
+      if (batch === undefined) {
+        yield `P6: ${name} was committed up to ${ledger.end}, but no batch of its leader ${broker} starts there`;
+        return;
+      }
+      yield* this.#append(ledger, batch);
+    }
+    yield* this.#checkElectable(ledger, 'P3');
+  }
+
+  *#append(ledger: Ledger, batch: Uint8Array): Generator<string> {
+    const header = readBatchHeader(batch);
+    const { baseOffset: offset, baseSequence: sequence, producerId, partitionLeaderEpoch } = header;
+    const place = `${ledger.name}@${offset}`;
+    this.#deps.count('checked: committed batches');
+    if (ledger.lastHeader !== undefined && partitionLeaderEpoch < leaderEpochAt(ledger.lastHeader))
+      yield `L1: the leader epoch falls at ${place}`;
+    const needsId = producerId >= 0 && !this.#inherited.has(place);
+    if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
+      yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
+    // A log may forget the producers of deleted records.
+    if (!ledger.isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });
+    ledger.end = header.nextOffset;
+    ledger.lastHeader = batch.subarray(0, BATCH_OVERHEAD);
+  }
+
+  *#checkElectable(
+    { topicId, partition, name, end, lastHeader }: Ledger,
+    rule: string,
+  ): Generator<string> {
+    const { replicas, damage } = this.#deps;
+    const { topicsById, brokers } = this.#deps.image();
+    const state = topicsById.get(topicId)?.partitions[partition];
+    if (state === undefined || lastHeader === undefined) return;
+    for (const id of [...state.isr, ...state.elr]) {
+      const replica = replicas[id];
+      if (replica === undefined || damage.excuses(replica, brokers.get(id)?.directoryId ?? ''))
+        continue;
+      if (!holdsBatch(replica, name, lastHeader))
+        yield `${rule}: ${name} is committed up to ${end}, but broker ${id} lacks that on disk: ${JSON.stringify(state)}`;
+    }
+  }
+
+  #ledgerOf({ topicId, topic, number: partition }: HeldPartition): Ledger {
+    const key = `${topicId}/${partition}`;
+    const ledger = this.#ledgers.get(key) ?? {
+      topicId,
+      partition,
+      name: partitionName(topic, partition),
+      sequences: new Sequences({ mayStartLate: true }),
+      leaders: new Map(),
+      end: 0,
+      isTrimmed: false,
+      lastHeader: undefined,
+    };
+    this.#ledgers.set(key, ledger);
+    return ledger;
+  }
+}

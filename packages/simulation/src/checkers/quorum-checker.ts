@@ -1,0 +1,159 @@
+/** Compares what a voter believes with the disks of all voters (K1, K2, K5). */
+import { bytesEqual, utf8Decode } from '@relevo/base/bytes';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import type { QuorumView } from '@relevo/server/metadata/cluster-description';
+import { batchesIn } from './replica-checker.ts';
+import type { ReplicaOnDisk } from './replica-checker.ts';
+import type { Damage } from './damage.ts';
+import { durableFiles } from './durable.ts';
+
+interface StoredVote {
+  readonly term: number;
+  readonly vote: { readonly id: number } | null;
+}
+
+interface Committed {
+  readonly index: number;
+  readonly voters: readonly number[];
+  readonly bytes?: Uint8Array | undefined;
+}
+
+export class QuorumChecker {
+  /** The highest term that had a leader, and that leader. */
+  latest: { readonly term: number; readonly leader: number } = { term: 0, leader: 0 };
+  /** By node. */
+  readonly #disks: readonly ReplicaOnDisk[];
+  readonly #damage: Damage;
+  /** By term. */
+  readonly #leaders = new Map<number, number>();
+  /** By node, since its start. */
+  readonly #views = new Map<number, QuorumView>();
+  /** By node, across its starts. */
+  readonly #votes = new Map<number, StoredVote>();
+  /** By node and term: the voters that the node knew when it entered the term. A candidate needs a majority of them. */
+  readonly #electorates = new Map<string, readonly number[]>();
+  #committed: Committed = { index: 0, voters: [] };
+
+  constructor(disks: readonly ReplicaOnDisk[], damage: Damage) {
+    this.#disks = disks;
+    this.#damage = damage;
+  }
+
+  /** The voters when the last entry was committed. */
+  get voters(): readonly number[] {
+    return this.#committed.voters;
+  }
+
+  booted(node: number): void {
+    this.#views.delete(node);
+  }
+
+  /** After each event of a voter. */
+  *viewed(node: number, view: QuorumView): Generator<string> {
+    const { term, controllerId: leader, committedIndex } = view;
+    const known = this.#views.get(node);
+    const before = known ?? view;
+    this.#views.set(node, view);
+    if (term !== known?.term && !this.#electorates.has(`${node}/${term}`))
+      this.#electorates.set(`${node}/${term}`, votersOf(view));
+    // A damaged voter starts again with a new identity. One that has stopped reports term 0.
+    if (!this.#damage.has(node) && term > 0) {
+      if (term < before.term)
+        yield `K1: the term of node ${node} fell from ${before.term} to ${term}`;
+      if (committedIndex < before.committedIndex)
+        yield `K2: the commit index of node ${node} fell from ${before.committedIndex} to ${committedIndex}`;
+    }
+    if (leader >= 0 && this.#leaders.get(term) !== leader) yield* this.#elected(term, leader);
+    if (
+      leader === node &&
+      before.controllerId === node &&
+      Math.abs(view.voters.length - before.voters.length) > 1
+    )
+      yield `K5: node ${node} has changed several voters at once`;
+    if (committedIndex > this.#committed.index) {
+      yield* this.checkDisks();
+      this.#committed = { index: committedIndex, voters: votersOf(view) };
+      yield* this.#checkCommitted();
+    }
+  }
+
+  /** Votes must stand, and a majority must still have the last committed entry. */
+  *checkDisks(): Generator<string> {
+    for (const voter of this.#intact(this.voters)) {
+      const now = storedVote(voter);
+      const was = this.#votes.get(voter.broker) ?? now;
+      this.#votes.set(voter.broker, now);
+      if (
+        now.term < was.term ||
+        (now.term === was.term && was.vote !== null && was.vote.id !== now.vote?.id)
+      )
+        yield `K1: node ${voter.broker} had stored ${JSON.stringify(was)}, and now has ${JSON.stringify(now)}`;
+    }
+    yield* this.#checkCommitted();
+  }
+
+  *#elected(term: number, leader: number): Generator<string> {
+    const other = this.#leaders.get(term);
+    if (other !== undefined) yield `K1: term ${term} has the leaders ${other} and ${leader}`;
+    this.#leaders.set(term, leader);
+    if (term > this.latest.term) this.latest = { term, leader };
+    const voters = this.#electorates.get(`${leader}/${term}`) ?? [];
+    const votes = this.#intact(voters)
+      .map(storedVote)
+      .filter(
+        (stored) => stored.term > term || (stored.term === term && stored.vote?.id === leader),
+      );
+    if (!this.#isMajority(votes.length, voters))
+      yield `K1: node ${leader} leads term ${term} with ${votes.length} fsynced votes`;
+  }
+
+  *#checkCommitted(): Generator<string> {
+    const { index, voters, bytes: known } = this.#committed;
+    if (index === 0) return;
+    const stored = this.#intact(voters).map((voter) => storedEntry(voter, index));
+    const entries = stored.filter((entry) => entry instanceof Uint8Array);
+    const snapshots = stored.filter((entry) => entry === 'snapshot').length;
+    if (this.#isMajority(snapshots, voters)) return;
+    const possible = (known === undefined ? entries : [known]).filter((one) =>
+      this.#isMajority(
+        snapshots + entries.filter((other) => bytesEqual(one, other)).length,
+        voters,
+      ),
+    );
+    const [first] = possible;
+    if (first === undefined)
+      yield `K2: entry ${index} is committed, but no majority has it on disk`;
+    else if (possible.every((other) => bytesEqual(first, other)))
+      this.#committed = { index, voters, bytes: first.slice() };
+  }
+
+  #intact(voters: readonly number[]): ReplicaOnDisk[] {
+    return this.#disks.filter(({ broker }) => voters.includes(broker) && !this.#damage.has(broker));
+  }
+
+  /** The damaged voters may have been part of the majority. */
+  #isMajority(intact: number, voters: readonly number[]): boolean {
+    return intact + voters.length - this.#intact(voters).length > voters.length / 2;
+  }
+}
+
+const votersOf = ({ voters }: QuorumView): number[] => voters.map(({ id }) => id);
+
+function storedVote({ disk, dataDir }: ReplicaOnDisk): StoredVote {
+  const file = durableFiles(disk, `${dataDir}/${QUORUM_DIRECTORY}`, /^quorum-state$/)[0]?.[1];
+  if (file === undefined || file.durable.size === 0) return { term: 0, vote: null };
+  const { term, vote } = JSON.parse(utf8Decode(file.durable.view())) as StoredVote;
+  return { term, vote };
+}
+
+function storedEntry(
+  { disk, dataDir }: ReplicaOnDisk,
+  index: number,
+): Uint8Array | 'snapshot' | undefined {
+  const directory = `${dataDir}/${QUORUM_DIRECTORY}`;
+  const snapshots = durableFiles(disk, directory, /\.checkpoint$/);
+  if (snapshots.some(([name]) => Number.parseInt(name, 10) >= index)) return 'snapshot';
+  return durableFiles(disk, directory, /\.log$/)
+    .flatMap(([name, file]) => batchesIn(file.durable.view(), name))
+    .find(({ baseOffset }) => baseOffset === index)?.bytes;
+}

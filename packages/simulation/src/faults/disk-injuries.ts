@@ -1,0 +1,116 @@
+/** What can happen to the disk of a voter that is down. */
+import type { DirectoryNode } from '../world/disk-image.ts';
+import { SECTOR_BYTES } from '../world/disk-image.ts';
+import type { Prng } from '../world/prng.ts';
+import type { SimulatedDisk } from '../world/simulated-disk.ts';
+
+export type Injury =
+  | 'zeroed'
+  | 'truncated'
+  | 'emptied'
+  | 'removed'
+  | 'flipped'
+  | 'directory'
+  | 'wiped'
+  | 'older'
+  /** Only the quorum's directory is older. The voter notices it itself. */
+  | 'olderQuorum'
+  /** The note next to the directory is older too. Only the other voters can notice it. */
+  | 'olderVoter';
+
+const INJURIES: readonly Exclude<Injury, 'olderVoter'>[] = [
+  ...(['zeroed', 'zeroed', 'truncated', 'truncated', 'emptied', 'removed'] as const),
+  ...(['flipped', 'directory', 'wiped', 'older', 'olderQuorum'] as const),
+];
+
+/** Damages the quorum's files on disk, durably. The seed decides how and where. */
+export function damageDisk(
+  disk: SimulatedDisk,
+  root: string,
+  older: DirectoryNode,
+  prng: Prng,
+): Injury {
+  const injury = prng.pick(INJURIES);
+  const quorum = `${root}/quorum`;
+  switch (injury) {
+    case 'wiped':
+      disk.wipe();
+      return injury;
+    case 'older':
+      disk.restore(older);
+      return injury;
+    case 'olderQuorum': {
+      const hasNote = prng.chance(0.5);
+      restoreQuorum(disk, root, older, hasNote ? [`${root}/quorum-voter`] : []);
+      return hasNote ? 'olderVoter' : 'olderQuorum';
+    }
+    case 'directory':
+      disk.port().removeTree(quorum);
+      break;
+    default:
+      damageFile(disk, quorum, injury, prng);
+  }
+  disk.port().syncDirectoryNow(root);
+  return injury;
+}
+
+/** Puts back the quorum's directory and `more` files from the older disk, and nothing else. */
+function restoreQuorum(
+  disk: SimulatedDisk,
+  root: string,
+  older: DirectoryNode,
+  more: readonly string[],
+): void {
+  const port = disk.port();
+  const quorum = `${root}/quorum`;
+  const now = disk.snapshot();
+  disk.restore(older);
+  const files = [...port.list(quorum).map(({ name }) => `${quorum}/${name}`), ...more].map(
+    (path) => [path, disk.contents(path).slice()] as const,
+  );
+  disk.restore(now);
+  port.removeTree(quorum);
+  port.makeDirectory(quorum);
+  for (const [path, bytes] of files) {
+    const file = port.open(path, 'create');
+    file.truncate(0);
+    file.write(bytes, 0);
+    file.datasyncNow();
+    file.close();
+  }
+  port.syncDirectoryNow(quorum);
+  port.syncDirectoryNow(root);
+}
+
+/** Mostly a log: there the last committed entries are lost without a trace. */
+function damageFile(
+  disk: SimulatedDisk,
+  directory: string,
+  injury: 'zeroed' | 'truncated' | 'emptied' | 'removed' | 'flipped',
+  prng: Prng,
+): void {
+  const port = disk.port();
+  const names = port.list(directory).map(({ name }) => name);
+  const logs = names.filter((name) => name.endsWith('.log'));
+  const name = prng.pick(logs.length > 0 && prng.chance(0.7) ? logs : names);
+  const path = `${directory}/${name}`;
+  const size = disk.contents(path).length;
+  if (injury === 'removed') {
+    port.remove(path);
+    port.syncDirectoryNow(directory);
+    return;
+  }
+  if (injury === 'flipped') {
+    if (size > 0) disk.flipBit(path, prng.integer(0, size - 1), prng.integer(0, 7));
+    return;
+  }
+  const file = port.open(path, 'existing');
+  if (injury === 'zeroed') {
+    const sector = prng.integer(0, Math.max(0, Math.ceil(size / SECTOR_BYTES) - 1)) * SECTOR_BYTES;
+    file.write(new Uint8Array(Math.min(SECTOR_BYTES, size - sector)), sector);
+  } else {
+    file.truncate(injury === 'emptied' ? 0 : prng.integer(0, size));
+  }
+  file.datasyncNow();
+  file.close();
+}

@@ -1,0 +1,61 @@
+/** Damages what is durable of a replica, as a failing disk or a person would. */
+import { batchesIn, directoryOf, storedBatches } from '../checkers/replica-checker.ts';
+import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import type { Prng } from '../world/prng.ts';
+
+export type Injury =
+  /**
+   * Flips a bit of one of the last batches, in the part covered by its CRC. A recovery reads these.
+   */
+  | 'bitFlip'
+  /** Overwrites the start of one batch with zeros: 512 bytes, or the whole batch if it is shorter. */
+  | 'lostSector'
+  /** Removes the replica's directory. */
+  | 'lostDirectory';
+
+/** Where the part of a batch that the CRC covers begins. */
+const CRC_COVERS_FROM = 21;
+
+const LAST_BATCHES = 5;
+const SECTOR_BYTES = 512;
+
+/** Returns what was done, or undefined if the replica has nothing to damage. */
+export function injure(
+  replica: ReplicaOnDisk,
+  name: string,
+  injury: Injury,
+  prng: Prng,
+): string | undefined {
+  const { disk, dataDir } = replica;
+  const directory = directoryOf(dataDir, name);
+  const batches = storedBatches(disk, dataDir, name);
+  const batch = batches.length === 0 ? undefined : prng.pick(batches.slice(-LAST_BATCHES));
+  if (batch === undefined || disk.lookup(directory) === undefined) return undefined;
+  if (injury === 'lostDirectory') {
+    const port = disk.port();
+    port.rename(directory, `${dataDir}/lost-and-found-${prng.integer(0, 2 ** 30)}`);
+    port.syncDirectoryNow(dataDir);
+    return `lost the directory of ${name}`;
+  }
+  if (injury === 'lostSector') {
+    const { file, position, bytes, baseOffset } = prng.pick(batches);
+    const zeros = new Uint8Array(Math.min(SECTOR_BYTES, bytes.length));
+    disk.overwrite(`${directory}/${file}`, zeros, position);
+    return `lost a sector of ${name} at byte ${position} of ${file} (offset ${baseOffset})`;
+  }
+  const at = batch.position + prng.integer(CRC_COVERS_FROM, batch.bytes.length - 1);
+  disk.flipBit(`${directory}/${batch.file}`, at, prng.integer(0, 7));
+  return `flipped a bit of ${name} at byte ${at} of ${batch.file} (offset ${batch.baseOffset})`;
+}
+
+/** False while a lost sector hides batches, or the replica has no directory. */
+export function isIntact({ disk, dataDir }: ReplicaOnDisk, name: string): boolean {
+  const directory = directoryOf(dataDir, name);
+  if (disk.lookup(directory) === undefined) return false;
+  return disk.list(directory).every(({ name: file }) => {
+    if (!file.endsWith('.log')) return true;
+    const bytes = disk.contents(`${directory}/${file}`);
+    const last = batchesIn(bytes, file).at(-1);
+    return bytes.length === (last === undefined ? 0 : last.position + last.bytes.length);
+  });
+}

@@ -1,0 +1,73 @@
+/** Checks which directories are on disk at the end of a `hostile` run. */
+import type { Relevo } from '@relevo/client/relevo';
+import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { digestDirectory, partitionDirectory } from '@relevo/log/files/partition-directory';
+import { readTopicId } from '@relevo/log/files/partition-metadata';
+import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import type { SimulatedDisk } from '../world/simulated-disk.ts';
+import type { World } from '../world/world.ts';
+import type { HostileTopics } from './topics.ts';
+
+const TIDY_WITHIN_MS = 30_000;
+const LIST_WITHIN_MS = 30_000;
+
+export interface TidyOptions {
+  readonly topics: HostileTopics;
+  readonly client: Relevo;
+  readonly replicas: readonly ReplicaOnDisk[];
+  /** Whether the broker logged that it keeps the directory with this name. */
+  readonly isLogged: (broker: number, directory: string) => boolean;
+}
+
+/**
+ * Created topics exist; deleted ones do not, and have no directories left. A directory with damaged
+ * metadata cannot be matched to a deleted topic, so it is kept and logged.
+ */
+export async function checkTidy(
+  world: World,
+  { topics, client, replicas, isLogged }: TidyOptions,
+): Promise<void> {
+  const listing = client.admin.listTopics();
+  const listed = await world.within('topics are listed', LIST_WITHIN_MS, listing);
+  for (const { name, topicId } of topics.live) {
+    if (listed.some((one) => one.topicId === topicId)) continue;
+    throw new Error(`${name} was created, but does not exist`);
+  }
+  const revived = listed.find(({ topicId }) => topics.deletedIds.has(topicId));
+  if (revived !== undefined) throw new Error(`${revived.topic} was deleted, but still exists`);
+  const known = new Set<string>([QUORUM_DIRECTORY]);
+  for (const { topic, partitions } of listed) {
+    for (let at = 0; at < partitions; at++)
+      known.add(partitionDirectory(topic, at)).add(digestDirectory(topic, at));
+  }
+  const strange = (): string[] =>
+    replicas.flatMap(({ broker, disk, dataDir }) =>
+      disk
+        .list(dataDir)
+        .filter(({ name, directory }) => directory && !known.has(name) && !isAsideOf(name, known))
+        .filter(
+          ({ name }) =>
+            !isLogged(broker, name) || isOfDeleted(disk, `${dataDir}/${name}`, topics.deletedIds),
+        )
+        .map(({ name }) => `${name} on broker ${broker}`),
+    );
+  const isTidy = (): boolean => strange().length === 0;
+  const what = 'no directories of deleted topics are left';
+  await world.until(what, isTidy, TIDY_WITHIN_MS, () => strange().join(', '));
+}
+
+/** Whether the directory says that it belongs to a deleted topic. A flipped bit may change the id. */
+function isOfDeleted(
+  disk: SimulatedDisk,
+  directory: string,
+  deletedIds: ReadonlySet<string>,
+): boolean {
+  if (/~[A-Za-z0-9_-]{22}~\d+\.set-aside$/.test(directory)) return true;
+  const owner = readTopicId(disk.port(), directory);
+  return owner !== undefined && deletedIds.has(owner);
+}
+
+/** A directory of an existing topic or of the quorum that was set aside for inspection. */
+const isAsideOf = (name: string, known: ReadonlySet<string>): boolean =>
+  /^quorum\.damaged(\.\d+)?$/.test(name) ||
+  (name.endsWith('.set-aside') && [...known].some((each) => name.startsWith(`${each}~`)));

@@ -1,0 +1,152 @@
+/** An instance of a service: a process with a consumer of the group. */
+import type { Ports, Timers } from '@relevo/base/ports';
+import type { ConsumedRecord } from '@relevo/client/consumer/consumer-options';
+import type { AssignmentChange } from '@relevo/client/group/group-options';
+import { RelevoError } from '@relevo/client/errors';
+import type { GroupConsumer } from '@relevo/client/group/group-consumer';
+import { Relevo } from '@relevo/client/relevo';
+import { string } from '@relevo/client/serializers';
+import type { GroupLedger, NumberedRecord } from '../checkers/group-ledger.ts';
+import type { Prng } from '../world/prng.ts';
+import { simulatedCodecs } from '../world/simulated-codecs.ts';
+import type { SimulatedProcess } from '../world/simulated-process.ts';
+import type { World } from '../world/world.ts';
+
+type TextRecord = ConsumedRecord<string | null, string | null>;
+
+export interface GroupMemberOptions {
+  readonly group: string;
+  readonly topic: string;
+  readonly brokers: readonly string[];
+  readonly ledger: GroupLedger;
+  /** Longest time to process a record. */
+  readonly workMs: number;
+  /** Whether the instances keep their places over restarts. */
+  readonly isStatic: boolean;
+  /** Whether no record may be repeated without need. */
+  readonly isGentle: boolean;
+}
+
+/** An instance of a service, whichever protocol it speaks. */
+export interface GroupInstance {
+  readonly name: string;
+  readonly process: SimulatedProcess;
+  /** Undefined while it is not in the group. */
+  readonly partitions: readonly number[] | undefined;
+  /** How often it was stopped while it had a record that does not count as processed. */
+  readonly left: number;
+  boot(): void;
+  /** SIGTERM: leaves the group, and ends. */
+  stop(): Promise<void>;
+}
+
+const STYLES = ['run', 'loop', 'commits itself'] as const;
+
+const TEXT = { key: string, value: string };
+
+export class GroupMember implements GroupInstance {
+  readonly name: string;
+  readonly #world: World;
+  readonly #options: GroupMemberOptions;
+  readonly #prng: Prng;
+  #consumer: GroupConsumer<string | null, string | null> | undefined;
+  #client: Relevo | undefined;
+  #isInLoop = false;
+  /** How often it was stopped while a loop had a record. That one does not count as processed. */
+  left = 0;
+
+  constructor(name: string, world: World, options: GroupMemberOptions) {
+    this.name = name;
+    this.#world = world;
+    this.#options = options;
+    this.#prng = world.prng.split(`member/${name}`);
+  }
+
+  get process(): SimulatedProcess {
+    return this.#world.process(this.name);
+  }
+
+  /** Undefined while it has no consumer. */
+  get partitions(): readonly number[] | undefined {
+    return this.#consumer?.assignment().map(({ partition }) => partition);
+  }
+
+  /** Starts the process. It joins the group as soon as it reaches a broker. */
+  boot(): void {
+    this.#isInLoop = false;
+    this.#consumer = undefined;
+    this.#client = undefined;
+    this.process.boot((ports) => {
+      this.#main(ports).catch((error: unknown) => this.#world.fail(error));
+    });
+  }
+
+  /** SIGTERM: leaves the group, and ends. */
+  async stop(): Promise<void> {
+    if (this.#isInLoop) this.left++;
+    await this.#consumer?.close();
+    await this.#client?.close();
+    await this.process.kill({ unsynced: 'keep' });
+  }
+
+  async #commit({ topic, partition, offset, leaderEpoch }: TextRecord): Promise<void> {
+    try {
+      await this.#consumer?.commit([{ topic, partition, offset: offset + 1, leaderEpoch }]);
+      this.#options.ledger.confirm(partition, offset + 1);
+    } catch (error) {
+      // The partition is lost, or the coordinator is away.
+      if (!(error instanceof RelevoError)) throw error;
+    }
+  }
+
+  async #main(ports: Ports): Promise<void> {
+    const { group, topic, brokers, isStatic } = this.#options;
+    const connect = { brokers, connectTimeoutMs: 600_000, waitForBrokers: true };
+    const client = await Relevo.over({ ...ports, codecs: simulatedCodecs }, connect);
+    this.#client = client;
+    const epochs = new Map<number, number>();
+    const style = this.#prng.pick(this.#options.isGentle ? STYLES.slice(0, 2) : STYLES);
+    const consumer = client.consumer({
+      ...{ group, topics: [topic], from: 'earliest', serializers: TEXT, maxWaitMs: 200 },
+      autoCommit: style !== 'commits itself',
+      autoCommitIntervalMs: this.#prng.integer(10, 2_000),
+      ...(isStatic && { instanceId: this.name }),
+      onAssigned: ({ partitions, memberEpoch }: AssignmentChange) => {
+        for (const { partition } of partitions) epochs.set(partition, memberEpoch);
+      },
+    });
+    this.#consumer = consumer;
+    const { incarnation } = this.process;
+    const id = `${this.name}/${incarnation}`;
+    // A static member that comes back continues in the epoch that it had.
+    const rank = this.#options.isStatic ? incarnation / 1000 : 0;
+    const handle = async (record: TextRecord): Promise<void> => {
+      const { ledger, workMs } = this.#options;
+      const numbered = numberedRecord(record);
+      ledger.got({ member: id, epoch: rank + (epochs.get(record.partition) ?? -1) }, numbered);
+      await pause(ports.timers, this.#prng.between(0, workMs));
+      ledger.processed(numbered);
+    };
+    if (style === 'run') {
+      // When a partition moves, records are repeated that had overtaken others with another key.
+      const by = this.#options.isGentle
+        ? 'partition'
+        : this.#prng.pick(['key', 'partition'] as const);
+      await consumer.run({ concurrency: this.#prng.integer(1, 8), by, handler: handle });
+    } else {
+      for await (const record of consumer) {
+        this.#isInLoop = true;
+        await handle(record);
+        this.#isInLoop = false;
+        if (style === 'commits itself' && this.#prng.chance(0.2)) await this.#commit(record);
+      }
+    }
+  }
+}
+
+const pause = (timers: Timers, ms: number): Promise<void> =>
+  new Promise((resolve) => timers.after(ms, resolve));
+
+function numberedRecord({ partition, offset, key, value }: TextRecord): NumberedRecord {
+  return { partition, offset, key: key ?? '', number: Number(value) };
+}

@@ -1,0 +1,213 @@
+/**
+ * A small client of the Kafka protocol: it finds the leaders of partitions and connects to them. Each client speaks
+ * versions of its own, drawn once, so that many runs use all of them.
+ */
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ZERO_UUID } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import {
+  MetadataRequestCodec,
+  metadataRequest,
+  metadataRequestTopic,
+} from '@relevo/kafka/gen/metadata-request';
+import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
+import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
+import type { Prng } from '../../world/prng.ts';
+import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
+import type { KafkaApi } from './kafka-link.ts';
+
+const METADATA = { key: 3, request: MetadataRequestCodec, response: MetadataResponseCodec };
+/** The first version of Metadata with topic ids, and the last versions of other APIs without. */
+const TOPIC_IDS_FROM = 10;
+const TOPIC_NAMES_TO: ReadonlyMap<number, number> = new Map([
+  [0, 12],
+  [1, 12],
+  [8, 9],
+  [9, 9],
+]);
+/** Fewer refreshes than this, as `retry.backoff.ms` of Kafka's clients. */
+const REFRESH_EVERY_MS = 100;
+
+/** By API key. */
+export type VersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
+
+export interface KafkaClientOptions {
+  readonly ports: Ports;
+  readonly prng: Prng;
+  readonly bootstrap: readonly string[];
+  readonly clientId: string;
+  /** One of these is drawn. Default: 1, 5 or 30 s. */
+  readonly requestTimeoutsMs?: readonly number[] | undefined;
+  /** Versions are drawn within these. Default: all that both sides know. */
+  readonly versions?: VersionLimits | undefined;
+  /** A broker has done what none may do. */
+  readonly onWrong: (error: unknown) => void;
+}
+
+export interface Leader {
+  readonly node: number;
+  /** -1: the version of Metadata has none. */
+  readonly epoch: number;
+}
+
+interface KnownTopic {
+  /** ZERO_UUID: the version of Metadata has none. */
+  readonly id: string;
+  readonly partitions: readonly number[];
+  readonly leaders: ReadonlyMap<number, Leader>;
+}
+
+export class KafkaClient {
+  readonly #options: KafkaClientOptions;
+  readonly #requestTimeoutMs: number;
+  readonly #versions = new Map<number, number>();
+  readonly #addresses = new Map<number, string>();
+  readonly #links = new Map<string, Promise<KafkaLink>>();
+  readonly #topics = new Map<string, KnownTopic>();
+  #refresh: Promise<void> | undefined;
+  #isClosed = false;
+
+  constructor(options: KafkaClientOptions) {
+    this.#options = options;
+    const { requestTimeoutsMs = [1_000, 5_000, 30_000] } = options;
+    this.#requestTimeoutMs = options.prng.pick(requestTimeoutsMs);
+  }
+
+  get ports(): Ports {
+    return this.#options.ports;
+  }
+
+  get prng(): Prng {
+    return this.#options.prng;
+  }
+
+  /** Call this when a broker has done what none may do. */
+  wrong(error: unknown): void {
+    this.#options.onWrong(error);
+  }
+
+  pause(ms: number): Promise<void> {
+    return new Promise((resolve) => this.ports.timers.after(ms, resolve));
+  }
+
+  topicId(topic: string): string {
+    return this.#topics.get(topic)?.id ?? ZERO_UUID;
+  }
+
+  /** All partitions of a topic, in order. Empty if the last metadata had an error for the topic. */
+  partitions(topic: string): readonly number[] {
+    return this.#topics.get(topic)?.partitions ?? [];
+  }
+
+  /** The partitions of a topic that have a leader, as last heard. */
+  leaders(topic: string): ReadonlyMap<number, Leader> {
+    return this.#topics.get(topic)?.leaders ?? new Map();
+  }
+
+  /** Learns the leaders anew. Concurrent calls share one request. Never rejects. */
+  refresh(topics: readonly string[]): Promise<void> {
+    this.#refresh ??= this.#learn(topics).finally(() => (this.#refresh = undefined));
+    return this.#refresh;
+  }
+
+  /** Calls the broker. Rejects with a KafkaDisconnected. */
+  async call<Request, Response>(
+    node: number,
+    api: KafkaApi<Request, Response>,
+    request: Request,
+    timeoutMs?: number,
+  ): Promise<Response> {
+    const address = this.#addresses.get(node);
+    if (address === undefined) throw new KafkaDisconnected(`broker ${node} is unknown`);
+    const link = await this.#link(address);
+    return link.call(api, request, timeoutMs);
+  }
+
+  /** Calls any broker, until one answers without an error that may pass. */
+  async callAny<Request, Response extends { readonly errorCode: number }>(
+    api: KafkaApi<Request, Response>,
+    request: Request,
+  ): Promise<Response> {
+    for (;;) {
+      try {
+        const response = await (await this.#link(this.#anyAddress())).call(api, request);
+        if (!ERRORS[errorCodeOf(response.errorCode)].retriable) return response;
+      } catch (error) {
+        if (!(error instanceof KafkaDisconnected) || this.#isClosed) throw error;
+      }
+      await this.pause(REFRESH_EVERY_MS);
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const link of this.#links.values()) {
+      link.then(
+        (open) => open.close(),
+        () => undefined,
+      );
+    }
+  }
+
+  #anyAddress(): string {
+    return this.prng.pick([...this.#options.bootstrap, ...this.#addresses.values()]);
+  }
+
+  async #learn(topics: readonly string[]): Promise<void> {
+    await this.pause(REFRESH_EVERY_MS * this.prng.between(0.8, 1.2));
+    const names = topics.map((name) => metadataRequestTopic({ name }));
+    try {
+      const link = await this.#link(this.#anyAddress());
+      const request = metadataRequest({ topics: names, allowAutoTopicCreation: false });
+      this.#learned(await link.call(METADATA, request), link.versionOf(METADATA));
+    } catch (error) {
+      if (!(error instanceof KafkaDisconnected)) this.wrong(error);
+    }
+  }
+
+  #learned({ brokers, topics }: MetadataResponse, version: number): void {
+    for (const { nodeId, host, port } of brokers) this.#addresses.set(nodeId, `${host}:${port}`);
+    for (const { name, topicId, partitions } of topics) {
+      const leaders = new Map<number, Leader>();
+      const before = this.leaders(name ?? '');
+      for (const { partitionIndex, leaderId, leaderEpoch } of partitions) {
+        const known = before.get(partitionIndex);
+        // A broker may be behind the one that was asked before.
+        const isOlder = leaderEpoch >= 0 && known !== undefined && known.epoch > leaderEpoch;
+        if (isOlder) leaders.set(partitionIndex, known);
+        else if (leaderId >= 0) leaders.set(partitionIndex, { node: leaderId, epoch: leaderEpoch });
+      }
+      const id = version >= TOPIC_IDS_FROM ? topicId : ZERO_UUID;
+      const numbers = partitions.map((each) => each.partitionIndex).toSorted((a, b) => a - b);
+      this.#topics.set(name ?? '', { id, partitions: numbers, leaders });
+    }
+  }
+
+  #link(address: string): Promise<KafkaLink> {
+    if (this.#isClosed) return Promise.reject(new KafkaDisconnected('the client is closed'));
+    const known = this.#links.get(address);
+    const opening = (known ?? Promise.reject(new KafkaDisconnected('not connected yet'))).then(
+      (link) => (link.isOpen ? link : this.#open(address)),
+      () => this.#open(address),
+    );
+    this.#links.set(address, opening);
+    return opening;
+  }
+
+  #open(address: string): Promise<KafkaLink> {
+    const { ports, clientId } = this.#options;
+    return KafkaLink.open({
+      ...{ ports, address, clientId, requestTimeoutMs: this.#requestTimeoutMs },
+      choose: (apiKey, oldest, newest) => {
+        const [from, to] = this.#options.versions?.get(apiKey) ?? [oldest, newest];
+        const [min, max] = [Math.max(from, oldest), Math.min(to, newest)];
+        const drawn = this.#versions.get(apiKey) ?? this.prng.integer(min, max);
+        this.#versions.set(apiKey, drawn);
+        const knowsIds = (this.#versions.get(METADATA.key) ?? 0) >= TOPIC_IDS_FROM;
+        const last = knowsIds ? max : Math.min(max, TOPIC_NAMES_TO.get(apiKey) ?? max);
+        return Math.min(Math.max(drawn, min), last);
+      },
+      onWrong: (error) => this.wrong(error),
+    });
+  }
+}

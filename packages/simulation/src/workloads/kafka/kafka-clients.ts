@@ -1,0 +1,54 @@
+/** Clients of the Kafka protocol in one simulated process. Each has connections of its own. */
+import type { Ports } from '@relevo/base/ports';
+import { hostOf } from '../../cluster/simulated-cluster.ts';
+import type { World } from '../../world/world.ts';
+import { KafkaClient } from './kafka-client.ts';
+import type { KafkaClientOptions } from './kafka-client.ts';
+
+const KAFKA_PORT = 9092;
+const HOST = 'kafka';
+/** Every cluster has these brokers. */
+const BOOTSTRAP: readonly string[] = [0, 1, 2].map((id) => `${hostOf(id)}:${KAFKA_PORT}`);
+
+/** The settings with which brokers serve these clients. */
+export const KAFKA_SETTINGS: Readonly<Record<string, string>> = {
+  'listener.kafka': `0.0.0.0:${KAFKA_PORT}`,
+};
+
+/** The same if clients see one broker instead of all. */
+export const proxySettings = (id: number): Readonly<Record<string, string>> => ({
+  ...KAFKA_SETTINGS,
+  'kafka.proxy': `${hostOf(id)}:${KAFKA_PORT}`,
+});
+
+export class KafkaClients {
+  readonly #world: World;
+  readonly #ports: Ports;
+  readonly #hasProxies: boolean;
+
+  constructor(world: World, ports: Ports, hasProxies = false) {
+    this.#world = world;
+    this.#ports = ports;
+    this.#hasProxies = hasProxies;
+  }
+
+  /** Boots a process for them. */
+  static async start(world: World, hasProxies = false): Promise<KafkaClients> {
+    const ports = await new Promise<Ports>((resolve) => world.process(HOST).boot(resolve));
+    return new KafkaClients(world, ports, hasProxies);
+  }
+
+  connect(
+    clientId: string,
+    options: Pick<KafkaClientOptions, 'requestTimeoutsMs' | 'versions'> = {},
+  ): KafkaClient {
+    return new KafkaClient({
+      ...{ ports: this.#ports, bootstrap: BOOTSTRAP, clientId },
+      // On a slow network, the records of all leaders take longer than a second.
+      requestTimeoutsMs: this.#hasProxies ? [5_000, 30_000] : undefined,
+      onWrong: (error) => this.#world.fail(error),
+      prng: this.#world.prng.split(`kafka/${clientId}`),
+      ...options,
+    });
+  }
+}

@@ -1,0 +1,197 @@
+/** Fetches records of one topic over the Kafka protocol, with fetch sessions (KIP-227) or without. */
+import { Buffer } from 'node:buffer';
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import {
+  FetchRequestCodec,
+  fetchPartition,
+  fetchRequest,
+  fetchTopic,
+  forgottenTopic,
+} from '@relevo/kafka/gen/fetch-request';
+import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
+import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import type { FetchResponse, PartitionData } from '@relevo/kafka/gen/fetch-response';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { RecordCursor, recordsSection } from '@relevo/record/records';
+import { batchesOf, verifyCrc } from '@relevo/record/validate';
+import { simulatedCodecs } from '../../world/simulated-codecs.ts';
+import { AbortedProducers } from './aborted-producers.ts';
+import type { KafkaClient } from './kafka-client.ts';
+
+const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
+const NO_SESSION = -1;
+/** FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR */
+const SESSION_ERRORS: readonly number[] = [70, 71, 106];
+const OUT_OF_RANGE = 1;
+
+/** The broker has sent bytes that no producer has sent. */
+export class DamagedBatch extends Error {
+  override readonly name = 'DamagedBatch';
+}
+
+export interface KafkaRecord {
+  readonly partition: number;
+  readonly offset: number;
+  readonly key: Buffer | null;
+  readonly value: Buffer | null;
+}
+
+/** Where to read on. */
+export interface Position {
+  readonly offset: number;
+  /** Leader epoch of the record before it; -1: unknown. */
+  readonly epoch: number;
+}
+
+export interface FetchedPartition {
+  readonly partition: number;
+  readonly records: readonly KafkaRecord[];
+  readonly next: Position;
+  readonly isOutOfRange: boolean;
+}
+
+/** What the broker remembers of the partitions that this client fetches. */
+interface Session {
+  id: number;
+  epoch: number;
+  readonly known: Map<number, FetchPartition>;
+}
+
+export interface KafkaFetchesOptions {
+  readonly topic: string;
+  readonly maxWaitMs: number;
+  /** `isolation.level=read_committed`. Default: false. */
+  readonly isCommittedOnly?: boolean;
+}
+
+export class KafkaFetches {
+  readonly #client: KafkaClient;
+  readonly #options: KafkaFetchesOptions;
+  readonly #hasSessions: boolean;
+  readonly #sessions = new Map<number, Session>();
+
+  constructor(client: KafkaClient, options: KafkaFetchesOptions) {
+    this.#client = client;
+    this.#options = options;
+    this.#hasSessions = client.prng.chance(0.6);
+  }
+
+  /** Partitions without news may be missing in the result. Rejects with a KafkaDisconnected. */
+  async fetch(
+    node: number,
+    wanted: ReadonlyMap<number, Position>,
+  ): Promise<readonly FetchedPartition[]> {
+    const session = this.#sessions.get(node) ?? { id: 0, epoch: 0, known: new Map() };
+    // If anything goes wrong, the next request begins a new session.
+    this.#sessions.delete(node);
+    const response = await this.#client.call(node, FETCH, this.#request(session, wanted));
+    if (SESSION_ERRORS.includes(response.errorCode)) return [];
+    if (this.#hasSessions && response.sessionId > 0) {
+      this.#sessions.set(node, { ...session, id: response.sessionId, epoch: session.epoch + 1 });
+    }
+    return this.#read(response, wanted);
+  }
+
+  #request(session: Session, wanted: ReadonlyMap<number, Position>): FetchRequest {
+    const { topic, maxWaitMs } = this.#options;
+    const leaders = this.#client.leaders(topic);
+    const partitions = [...wanted].map(([partition, { offset, epoch }]) =>
+      fetchPartition({
+        ...{ partition, fetchOffset: offset, lastFetchedEpoch: epoch },
+        currentLeaderEpoch: leaders.get(partition)?.epoch ?? -1,
+        partitionMaxBytes: 2 ** 20,
+      }),
+    );
+    const names = { topic, topicId: this.#client.topicId(topic) };
+    const isolationLevel = this.#options.isCommittedOnly === true ? 1 : 0;
+    const facts = { isolationLevel, maxWaitMs, minBytes: 1, maxBytes: 2 ** 23 };
+    if (!this.#hasSessions) {
+      const topics = [fetchTopic({ ...names, partitions })];
+      return fetchRequest({ ...facts, sessionEpoch: NO_SESSION, topics });
+    }
+    const { id, epoch, known } = session;
+    const changed = partitions.filter((each) => !isSame(each, known.get(each.partition)));
+    const forgotten = [...known.keys()].filter((partition) => !wanted.has(partition));
+    for (const each of changed) known.set(each.partition, each);
+    for (const partition of forgotten) known.delete(partition);
+    return fetchRequest({
+      ...{ ...facts, sessionId: id, sessionEpoch: epoch },
+      topics: changed.length === 0 ? [] : [fetchTopic({ ...names, partitions: changed })],
+      forgottenTopicsData:
+        forgotten.length === 0 ? [] : [forgottenTopic({ ...names, partitions: forgotten })],
+    });
+  }
+
+  async #read(
+    { errorCode, responses }: FetchResponse,
+    wanted: ReadonlyMap<number, Position>,
+  ): Promise<readonly FetchedPartition[]> {
+    const { topic } = this.#options;
+    const fetched: FetchedPartition[] = [];
+    let isStale = errorCode !== 0;
+    for (const data of responses.flatMap(({ partitions }) => partitions)) {
+      const from = wanted.get(data.partitionIndex);
+      if (from === undefined) {
+        throw new Error(
+          `Fetch: the response has ${topic}-${data.partitionIndex}, which is not wanted`,
+        );
+      }
+      if (data.errorCode === 0) fetched.push(await this.#readPartition(data, from));
+      else if (data.errorCode === OUT_OF_RANGE) {
+        const nothing = { partition: data.partitionIndex, records: [], next: from };
+        fetched.push({ ...nothing, isOutOfRange: true });
+      } else isStale = true;
+      const { retriable, meaning } = ERRORS[errorCodeOf(data.errorCode)];
+      if (data.errorCode > OUT_OF_RANGE && !retriable) throw new Error(`Fetch: ${meaning}`);
+    }
+    if (isStale) await this.#client.refresh([topic]);
+    return fetched;
+  }
+
+  async #readPartition(data: PartitionData, from: Position): Promise<FetchedPartition> {
+    const { partitionIndex: partition, divergingEpoch, records } = data;
+    const bytes = records ?? new Uint8Array(0);
+    if (divergingEpoch.endOffset >= 0) {
+      const { epoch, endOffset } = divergingEpoch;
+      const what = `epoch ${epoch} ends at ${endOffset}, but ${from.offset} was next in epoch ${from.epoch}`;
+      throw new Error(`lost-write: ${this.#options.topic}-${partition}: ${what}`);
+    }
+    const read: KafkaRecord[] = [];
+    const aborted = new AbortedProducers(data.abortedTransactions ?? []);
+    let next = from;
+    for (const { at, sizeInBytes, complete } of batchesOf(bytes)) {
+      if (!complete) break;
+      if (!verifyCrc(bytes, at, sizeInBytes, this.#client.ports.crc32c)) {
+        throw new DamagedBatch(`Fetch: a damaged batch of ${this.#options.topic}-${partition}`);
+      }
+      const header = readBatchHeader(bytes, at);
+      next = { offset: header.nextOffset, epoch: header.partitionLeaderEpoch };
+      if (aborted.hides(header, bytes, at)) continue;
+      const section = recordsSection(bytes, at, header);
+      const plain =
+        header.compression === 'none'
+          ? undefined
+          : await simulatedCodecs.decompress(header.compression, section, DECOMPRESSED_BYTES_MAX);
+      const cursor = new RecordCursor(bytes, at, header, plain);
+      while (cursor.next()) {
+        const { offset, key, value } = cursor;
+        // The first batch may begin before the offset that was asked for.
+        if (offset < from.offset) continue;
+        read.push({
+          partition,
+          offset,
+          key: key && Buffer.from(key),
+          value: value && Buffer.from(value),
+        });
+      }
+    }
+    return { partition, records: read, next, isOutOfRange: false };
+  }
+}
+
+const isSame = (one: FetchPartition, other: FetchPartition | undefined): boolean =>
+  other !== undefined &&
+  one.fetchOffset === other.fetchOffset &&
+  one.currentLeaderEpoch === other.currentLeaderEpoch &&
+  one.lastFetchedEpoch === other.lastFetchedEpoch;

@@ -1,0 +1,195 @@
+/** One connection of a client of the Kafka protocol. Responses come in the order of the requests. */
+import type { Ports, Socket, SocketEvents, TimerHandle } from '@relevo/base/ports';
+import { FrameReader, requestFrame } from '@relevo/kafka/frames';
+import {
+  ApiVersionsRequestCodec,
+  apiVersionsRequest,
+} from '@relevo/kafka/gen/api-versions-request';
+import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
+import { Decoder } from '@relevo/kafka/wire';
+import type { MessageCodec } from '@relevo/kafka/wire';
+import { observer } from '../../world/observer.ts';
+
+/** An API, as a client uses it. */
+export interface KafkaApi<Request, Response> {
+  readonly key: number;
+  readonly request: MessageCodec<Request>;
+  readonly response: MessageCodec<Response>;
+}
+
+interface AnyApi {
+  readonly key: number;
+  readonly request: { readonly versions: readonly [min: number, max: number] };
+}
+
+const API_VERSIONS = {
+  key: 18,
+  request: ApiVersionsRequestCodec,
+  response: ApiVersionsResponseCodec,
+};
+
+const RESPONSE_BYTES_MAX = 2 ** 30;
+
+/** The connection broke, or a request got no answer in time. What was asked may have been done. */
+export class KafkaDisconnected extends Error {
+  override readonly name = 'KafkaDisconnected';
+}
+
+export interface KafkaLinkOptions {
+  readonly ports: Pick<Ports, 'sockets' | 'timers'>;
+  readonly address: string;
+  readonly clientId: string;
+  /** After this time without a response the connection is closed, as by Kafka's clients. */
+  readonly requestTimeoutMs: number;
+  /** Which of the versions that both sides know to use. */
+  readonly choose: (apiKey: number, min: number, max: number) => number;
+  /** The broker has broken the protocol. */
+  readonly onWrong: (error: unknown) => void;
+}
+
+interface Waiting {
+  readonly correlationId: number;
+  readonly timer: TimerHandle;
+  readonly settle: (response: Uint8Array | KafkaDisconnected) => void;
+}
+
+export class KafkaLink {
+  readonly #options: KafkaLinkOptions;
+  readonly #waiting: Waiting[] = [];
+  readonly #versions = new Map<number, readonly [min: number, max: number]>();
+  #socket: Socket | undefined;
+  #requests = 0;
+  #isOpen = true;
+
+  private constructor(options: KafkaLinkOptions) {
+    this.#options = options;
+  }
+
+  /** Rejects with a KafkaDisconnected. */
+  static async open(options: KafkaLinkOptions): Promise<KafkaLink> {
+    const link = new KafkaLink(options);
+    const { ports, address, requestTimeoutMs } = options;
+    try {
+      await ports.sockets.connect(address, requestTimeoutMs, (socket) => link.#opened(socket));
+    } catch (error) {
+      throw new KafkaDisconnected(`${address}: cannot connect`, { cause: error });
+    }
+    const request = apiVersionsRequest({
+      clientSoftwareName: 'simulated',
+      clientSoftwareVersion: '1',
+    });
+    const [, newest] = API_VERSIONS.response.versions;
+    const { apiKeys } = await link.#call(API_VERSIONS, request, newest, requestTimeoutMs);
+    for (const { apiKey, minVersion, maxVersion } of apiKeys) {
+      link.#versions.set(apiKey, [minVersion, maxVersion]);
+    }
+    return link;
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /** The version in which the next request will be sent. */
+  versionOf(api: AnyApi): number {
+    const [min, max] = this.#versions.get(api.key) ?? [0, -1];
+    const [oldest, newest] = api.request.versions;
+    const from = Math.max(min, oldest);
+    const to = Math.min(max, newest);
+    if (from > to) throw new Error(`${this.#options.address} does not serve API ${api.key}`);
+    return this.#options.choose(api.key, from, to);
+  }
+
+  /** Rejects with a KafkaDisconnected. */
+  call<Request, Response>(
+    api: KafkaApi<Request, Response>,
+    request: Request,
+    timeoutMs: number = this.#options.requestTimeoutMs,
+  ): Promise<Response> {
+    return this.#call(api, request, this.versionOf(api), timeoutMs);
+  }
+
+  close(): void {
+    this.#socket?.destroy();
+    this.#end('closed');
+  }
+
+  #opened(socket: Socket): SocketEvents {
+    this.#socket = socket;
+    const reader = new FrameReader(RESPONSE_BYTES_MAX, (frame) => this.#onResponse(frame));
+    return {
+      onBytes: (bytes) => {
+        if (this.#isOpen) reader.push(bytes);
+      },
+      onEnd: () => this.#end('the connection has ended'),
+    };
+  }
+
+  async #call<Request, Response>(
+    { key: apiKey, request: encoder, response: decoder }: KafkaApi<Request, Response>,
+    request: Request,
+    version: number,
+    timeoutMs: number,
+  ): Promise<Response> {
+    const { clientId, address } = this.#options;
+    const correlationId = ++this.#requests;
+    const facts = { apiKey, version, correlationId, clientId };
+    const frame = requestFrame(encoder, request, facts);
+    const response = await this.#send(frame, correlationId, timeoutMs);
+    if (response instanceof KafkaDisconnected) throw response;
+    const header = new Decoder(response, true, 4);
+    if (version >= decoder.flexibleFrom && apiKey !== API_VERSIONS.key) header.skipTagged();
+    try {
+      const body = decoder.decode(response.subarray(header.position), version);
+      observer()?.received(body);
+      return body;
+    } catch (error) {
+      const what = `${address}: the response of API ${apiKey}, version ${version}, is malformed`;
+      this.#options.onWrong(new Error(what, { cause: error }));
+      throw error;
+    }
+  }
+
+  #send(
+    frame: Uint8Array,
+    correlationId: number,
+    timeoutMs: number,
+  ): Promise<Uint8Array | KafkaDisconnected> {
+    const { ports, address } = this.#options;
+    return new Promise((settle) => {
+      if (!this.#isOpen) {
+        settle(new KafkaDisconnected(`${address}: the connection has ended`));
+        return;
+      }
+      const timer = ports.timers.after(timeoutMs, () => {
+        this.#socket?.destroy();
+        this.#end(`no response in ${timeoutMs} ms`);
+      });
+      this.#waiting.push({ correlationId, timer, settle });
+      this.#socket?.send([frame]);
+    });
+  }
+
+  #onResponse(frame: Uint8Array): void {
+    const waiting = this.#waiting.shift();
+    const correlationId = new Decoder(frame, false).int32();
+    if (waiting?.correlationId !== correlationId) {
+      const expected = waiting?.correlationId ?? 'none';
+      const what = `response ${correlationId} came, but ${expected} was next`;
+      this.#options.onWrong(new Error(`${this.#options.address}: ${what}`));
+      return;
+    }
+    waiting.timer.cancel();
+    waiting.settle(frame);
+  }
+
+  #end(reason: string): void {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    const error = new KafkaDisconnected(`${this.#options.address}: ${reason}`);
+    for (const { timer, settle } of this.#waiting.splice(0)) {
+      timer.cancel();
+      settle(error);
+    }
+  }
+}

@@ -1,0 +1,172 @@
+/** An instance of a service: a process with a consumer of a group that speaks the Kafka protocol. */
+import type { Ports } from '@relevo/base/ports';
+import type { GroupInstance, GroupMemberOptions } from '../group-member.ts';
+import type { Prng } from '../../world/prng.ts';
+import type { SimulatedProcess } from '../../world/simulated-process.ts';
+import type { World } from '../../world/world.ts';
+import type { KafkaClient } from './kafka-client.ts';
+import { KafkaClients } from './kafka-clients.ts';
+import { KafkaFetches } from './kafka-fetches.ts';
+import type { KafkaRecord, Position } from './kafka-fetches.ts';
+import { KafkaGroup } from './kafka-group.ts';
+import { KafkaDisconnected } from './kafka-link.ts';
+
+const SESSION_TIMEOUT_MS = 6_000;
+const REBALANCE_TIMEOUT_MS = 10_000;
+const HEARTBEAT_MS = 500;
+const MAX_WAIT_MS = 200;
+const BACKOFF_MS = 100;
+
+export class KafkaMember implements GroupInstance {
+  readonly name: string;
+  /** It finishes its record before it leaves. */
+  readonly left = 0;
+  readonly #world: World;
+  readonly #options: GroupMemberOptions;
+  readonly #prng: Prng;
+  #partitions: readonly number[] | undefined;
+  #run: Promise<void> = Promise.resolve();
+  #isStopping = false;
+
+  constructor(name: string, world: World, options: GroupMemberOptions) {
+    this.name = name;
+    this.#world = world;
+    this.#options = options;
+    this.#prng = world.prng.split(`member/${name}`);
+  }
+
+  get process(): SimulatedProcess {
+    return this.#world.process(this.name);
+  }
+
+  get partitions(): readonly number[] | undefined {
+    return this.#partitions;
+  }
+
+  boot(): void {
+    this.#partitions = undefined;
+    this.#isStopping = false;
+    this.process.boot((ports) => {
+      this.#run = this.#main(ports).catch((error: unknown) => this.#world.fail(error));
+    });
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    await this.#run;
+    await this.process.kill({ unsynced: 'keep' });
+  }
+
+  async #main(ports: Ports): Promise<void> {
+    const { group, topic } = this.#options;
+    const clients = new KafkaClients(this.#world, ports);
+    const name = `${this.name}/${this.process.incarnation}`;
+    const client = clients.connect(name);
+    // On a connection of their own, heartbeats do not wait for records.
+    const coordination = clients.connect(`${name}/group`);
+    const member = new KafkaGroup(coordination, {
+      ...{ group, topic, sessionTimeoutMs: SESSION_TIMEOUT_MS },
+      rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS,
+    });
+    while (!this.#isStopping) {
+      const partitions = await member.join();
+      if (partitions === undefined) await client.pause(BACKOFF_MS);
+      else await this.#work(client, member, partitions);
+    }
+    await member.leave();
+    client.close();
+    coordination.close();
+  }
+
+  /** Handles records until the member must join again. */
+  async #work(
+    client: KafkaClient,
+    member: KafkaGroup,
+    partitions: readonly number[],
+  ): Promise<void> {
+    let mustJoin = false;
+    const beat = async (): Promise<void> => {
+      while (!mustJoin && !this.#isStopping) {
+        await client.pause(HEARTBEAT_MS);
+        if (!(await member.heartbeat()) || !member.isSure) mustJoin = true;
+      }
+    };
+    const beating = beat();
+    const mayGoOn = (): boolean => !mustJoin && !this.#isStopping && member.isSure;
+    this.#partitions = partitions;
+    const { topic } = this.#options;
+    const fetches = new KafkaFetches(client, { topic, maxWaitMs: MAX_WAIT_MS });
+    let committed = partitions.length === 0 ? new Map<number, number>() : undefined;
+    while (committed === undefined && mayGoOn()) {
+      committed = new Map(await member.committed(partitions));
+      if (committed.size < partitions.length) committed = undefined;
+      if (committed === undefined) await client.pause(BACKOFF_MS);
+    }
+    const positions = new Map<number, Position>(
+      [...(committed ?? [])].map(([at, offset]) => [
+        at,
+        { offset: Math.max(0, offset), epoch: -1 },
+      ]),
+    );
+    while (mayGoOn()) {
+      const records = await this.#fetch(client, fetches, positions);
+      const done = new Map<number, number>();
+      for (const record of records) {
+        if (!mayGoOn()) {
+          // It may be sure again in a moment, but has not handled what it fetched.
+          mustJoin = true;
+          break;
+        }
+        await this.#handle(client, member, record);
+        done.set(record.partition, record.offset + 1);
+      }
+      if (done.size > 0) await this.#commit(member, done);
+    }
+    mustJoin = true;
+    this.#partitions = undefined;
+    await beating;
+  }
+
+  /** From one broker after the other. */
+  async #fetch(
+    client: KafkaClient,
+    fetches: KafkaFetches,
+    positions: Map<number, Position>,
+  ): Promise<readonly KafkaRecord[]> {
+    const { topic } = this.#options;
+    const leaders = client.leaders(topic);
+    const nodes = [...new Set([...positions.keys()].map((at) => leaders.get(at)?.node ?? -1))];
+    if (nodes.length === 0 || nodes.includes(-1)) await client.refresh([topic]);
+    const records: KafkaRecord[] = [];
+    for (const node of nodes.filter((each) => each >= 0)) {
+      const wanted = new Map([...positions].filter(([at]) => leaders.get(at)?.node === node));
+      try {
+        for (const fetched of await fetches.fetch(node, wanted)) {
+          if (fetched.isOutOfRange) throw new Error(`${topic}-${fetched.partition}: out of range`);
+          records.push(...fetched.records);
+          positions.set(fetched.partition, fetched.next);
+        }
+      } catch (error) {
+        if (!(error instanceof KafkaDisconnected)) throw error;
+        await client.refresh([topic]);
+      }
+    }
+    return records;
+  }
+
+  async #handle(client: KafkaClient, member: KafkaGroup, record: KafkaRecord): Promise<void> {
+    const { ledger, workMs } = this.#options;
+    const { partition, offset, key, value } = record;
+    const numbered = { partition, offset, key: String(key ?? ''), number: Number(String(value)) };
+    const id = `${this.name}/${this.process.incarnation}`;
+    ledger.got({ member: id, epoch: member.generation }, numbered);
+    await client.pause(this.#prng.between(0, workMs));
+    ledger.processed(numbered);
+  }
+
+  async #commit(member: KafkaGroup, offsets: ReadonlyMap<number, number>): Promise<void> {
+    for (const partition of await member.commit(offsets)) {
+      this.#options.ledger.confirm(partition, offsets.get(partition) ?? 0);
+    }
+  }
+}

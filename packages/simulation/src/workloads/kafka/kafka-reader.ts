@@ -1,0 +1,108 @@
+/** Reads a topic from the start over the Kafka protocol, and follows it. Everything goes into a history. */
+import type { History } from '../../checkers/history.ts';
+import { idOf } from '../workload.ts';
+import type { KafkaClient } from './kafka-client.ts';
+import { DamagedBatch, KafkaFetches } from './kafka-fetches.ts';
+import type { FetchedPartition, Position } from './kafka-fetches.ts';
+import { KafkaDisconnected } from './kafka-link.ts';
+import { firstOffset } from './kafka-offsets.ts';
+
+const TURN_MS = 5;
+const MAX_WAIT_MS = 200;
+
+export interface KafkaReaderOptions {
+  readonly name: string;
+  readonly topic: string;
+  readonly history: History;
+  /** Old records may be deleted before they are read. */
+  readonly isTrimmed?: () => boolean;
+  /** A broker may have damaged data that it has not found yet. */
+  readonly mayBeDamaged?: () => boolean;
+}
+
+export class KafkaReader {
+  readonly #client: KafkaClient;
+  readonly #options: KafkaReaderOptions;
+  readonly #fetches: KafkaFetches;
+  readonly #positions = new Map<number, Position>();
+  /** Brokers with a fetch under way. */
+  readonly #asked = new Set<number>();
+  readonly #loop: Promise<void>;
+  #isClosed = false;
+
+  constructor(client: KafkaClient, options: KafkaReaderOptions) {
+    this.#client = client;
+    this.#options = options;
+    this.#fetches = new KafkaFetches(client, { topic: options.topic, maxWaitMs: MAX_WAIT_MS });
+    this.#loop = this.#run().catch((error: unknown) => client.wrong(error));
+  }
+
+  get name(): string {
+    return this.#options.name;
+  }
+
+  /** The offset after the last record read. */
+  next(partition: number): number {
+    return this.#positions.get(partition)?.offset ?? 0;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#loop;
+    this.#client.close();
+  }
+
+  async #run(): Promise<void> {
+    const { topic } = this.#options;
+    while (!this.#isClosed) {
+      const leaders = this.#client.leaders(topic);
+      if (leaders.size === 0) await this.#client.refresh([topic]);
+      for (const node of new Set([...leaders.values()].map((leader) => leader.node))) {
+        if (this.#asked.has(node)) continue;
+        const led = [...leaders].filter(([, leader]) => leader.node === node);
+        const start: Position = { offset: 0, epoch: -1 };
+        const wanted = new Map(led.map(([at]) => [at, this.#positions.get(at) ?? start] as const));
+        this.#asked.add(node);
+        void this.#fetch(node, wanted).finally(() => this.#asked.delete(node));
+      }
+      await this.#client.pause(TURN_MS);
+    }
+  }
+
+  async #fetch(node: number, wanted: ReadonlyMap<number, Position>): Promise<void> {
+    try {
+      const fetched = await this.#fetches.fetch(node, wanted);
+      if (this.#isClosed) return;
+      for (const each of fetched) await this.#take(each, wanted);
+    } catch (error) {
+      if (this.#isClosed) return;
+      const isDamage = error instanceof DamagedBatch && this.#options.mayBeDamaged?.() === true;
+      if (!(error instanceof KafkaDisconnected || isDamage)) this.#client.wrong(error);
+      await this.#client.refresh([this.#options.topic]);
+    }
+  }
+
+  async #take(
+    { partition, records, next, isOutOfRange }: FetchedPartition,
+    wanted: ReadonlyMap<number, Position>,
+  ): Promise<void> {
+    const { name, topic, history, isTrimmed = (): boolean => false } = this.#options;
+    // While this fetch was under way, the leader changed, and another one may have read on.
+    const now = this.next(partition);
+    if ((wanted.get(partition)?.offset ?? 0) !== now) return;
+    if (!isOutOfRange) {
+      for (const { offset, value } of records) {
+        history.read(name, { partition, offset, value: idOf(value) });
+      }
+      this.#positions.set(partition, next);
+      return;
+    }
+    const first = await firstOffset(this.#client, topic, partition);
+    if (first === undefined) return;
+    if (first <= now || !isTrimmed()) {
+      throw new Error(`${topic}-${partition}: ${now} is out of range, but it begins at ${first}`);
+    }
+    history.gap(name, { partition, from: now, to: first });
+    this.#positions.set(partition, { offset: first, epoch: -1 });
+  }
+}

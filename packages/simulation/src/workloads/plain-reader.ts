@@ -1,0 +1,114 @@
+/**
+ * A client in another language in a `hostile` run. It reads plain records with `Consume` through
+ * any broker, from any position, and calls again when a call has ended. Each call is a separate
+ * reader in the topic's history: its records must be as sent, without offset gaps. After the
+ * faults, a call from the beginning must get everything.
+ */
+import { Buffer } from 'node:buffer';
+import type { Channel, Ports, RpcError } from '@relevo/base/ports';
+import type { Offset } from '@relevo/base/ids';
+import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
+import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
+import type { Prng } from '../world/prng.ts';
+import { idOf } from './workload.ts';
+import type { World } from '../world/world.ts';
+import type { Topic } from './topics.ts';
+
+const HELD_MS = 2_000;
+const PAUSE_MS = 200;
+const CALL_WITHIN_MS = 60_000;
+/** A restarted broker may not know the topic yet, or retention may overtake a call. */
+const CALLS_MAX = 20;
+
+export interface PlainReaderOptions {
+  readonly world: World;
+  readonly addresses: readonly string[];
+  readonly prng: Prng;
+  readonly topics: () => readonly Topic[];
+  readonly count: (what: string) => void;
+}
+
+interface Call {
+  readonly channel: Channel;
+  readonly ended: Promise<RpcError | undefined>;
+}
+
+export class PlainReader {
+  readonly #options: PlainReaderOptions;
+  readonly #ports: Promise<Ports>;
+  readonly #loop: Promise<void>;
+  #calls = 0;
+  #stopped = false;
+
+  constructor(options: PlainReaderOptions) {
+    this.#options = options;
+    this.#ports = new Promise((resolve) => options.world.process('plain').boot(resolve));
+    this.#loop = this.#run().catch((error: unknown) => options.world.fail(error));
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    await this.#loop;
+  }
+
+  /** Reads a whole topic. Returns the name of the reader in the history. */
+  async readAll(topic: Topic): Promise<string> {
+    const { world, prng, addresses } = this.#options;
+    let last: RpcError | undefined;
+    for (let tries = 0; tries < CALLS_MAX; tries++) {
+      const name = `plain-${this.#calls}`;
+      const from = { case: 'earliest', value: true } as const;
+      const request = consumeRequest({ topic: topic.name, from, stopAtEnd: true });
+      const { channel, ended } = await this.#call(topic, prng.pick(addresses), request);
+      last = await world.within(`${name} has read ${topic.name}`, CALL_WITHIN_MS, ended);
+      channel.close();
+      if (last === undefined) return name;
+      await world.sleep(PAUSE_MS);
+    }
+    throw new Error(`Consume of ${topic.name} failed with ${last?.code}: ${last?.message}`);
+  }
+
+  async #run(): Promise<void> {
+    const { world, prng, topics, addresses, count } = this.#options;
+    while (!this.#stopped) {
+      await world.sleep(prng.exponential(PAUSE_MS));
+      const known = topics();
+      if (known.length === 0) continue;
+      const topic = prng.pick(known);
+      const call = await this.#call(topic, prng.pick(addresses), this.#draw(topic));
+      const held = world.sleep(prng.exponential(HELD_MS)).then(() => 'held' as const);
+      const end = await Promise.race([call.ended, held]);
+      call.channel.close();
+      count(`plain call: ${end === 'held' ? end : (end?.code ?? end?.status ?? 'succeeded')}`);
+    }
+  }
+
+  #draw(topic: Topic): ConsumeRequest {
+    const { prng } = this.#options;
+    const stopAtEnd = prng.chance(0.3);
+    const known = topic.history.sent.filter(({ outcome }) => outcome === 'acknowledged');
+    if (known.length > 0 && prng.chance(0.4)) {
+      const { partition, offset } = prng.pick(known);
+      const from = { case: 'offset', value: offset as Offset } as const;
+      return consumeRequest({ topic: topic.name, partitions: [partition], from, stopAtEnd });
+    }
+    const from = { case: prng.pick(['earliest', 'latest'] as const), value: true } as const;
+    return consumeRequest({ topic: topic.name, from, stopAtEnd });
+  }
+
+  async #call(topic: Topic, address: string, request: ConsumeRequest): Promise<Call> {
+    const name = `plain-${this.#calls++}`;
+    const channel = (await this.#ports).transport.dial(address);
+    const onMessage = ({ records }: ConsumedRecords): void => {
+      for (const { partition, offset, value } of records) {
+        const bytes = value === undefined ? null : Buffer.from(value);
+        topic.history.read(name, { partition, offset, value: idOf(bytes) });
+      }
+      this.#options.count('plain message');
+    };
+    const ended = new Promise<RpcError | undefined>((onEnd) => {
+      channel.subscribe(FetchService.consume, request, { onMessage, onEnd });
+    });
+    return { channel, ended };
+  }
+}

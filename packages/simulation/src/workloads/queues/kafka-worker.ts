@@ -1,0 +1,300 @@
+/**
+ * A share consumer of the Kafka protocol, with one share session per leader. It does not track its locks, so late and
+ * repeated acknowledgements reach the broker.
+ */
+import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ShareAcknowledgeRequestCodec } from '@relevo/kafka/gen/share-acknowledge-request';
+import type { ShareAcknowledgeRequest } from '@relevo/kafka/gen/share-acknowledge-request';
+import { ShareAcknowledgeResponseCodec } from '@relevo/kafka/gen/share-acknowledge-response';
+import { ShareFetchRequestCodec, shareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
+import { ShareFetchResponseCodec } from '@relevo/kafka/gen/share-fetch-response';
+import type { PartitionData } from '@relevo/kafka/gen/share-fetch-response';
+import {
+  ShareGroupHeartbeatRequestCodec,
+  shareGroupHeartbeatRequest,
+} from '@relevo/kafka/gen/share-group-heartbeat-request';
+import { ShareGroupHeartbeatResponseCodec } from '@relevo/kafka/gen/share-group-heartbeat-response';
+import { decodeRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import { findCoordinator } from '../kafka/find-coordinator.ts';
+import type { KafkaClient, VersionLimits } from '../kafka/kafka-client.ts';
+import { KafkaDisconnected } from '../kafka/kafka-link.ts';
+import { connectKafka } from '../stage.ts';
+import type { Action, Outcome } from './queue-history.ts';
+import { textOf } from './queue-logs.ts';
+import { JOBS, QUEUE, jobName, offsetsIn } from './queue-stage.ts';
+import type { QueueActor } from './queue-stage.ts';
+import { outcomeOf, workOn } from './work.ts';
+
+const HEARTBEAT = {
+  key: 76,
+  request: ShareGroupHeartbeatRequestCodec,
+  response: ShareGroupHeartbeatResponseCodec,
+};
+const FETCH = { key: 78, request: ShareFetchRequestCodec, response: ShareFetchResponseCodec };
+const ACKNOWLEDGE = {
+  key: 79,
+  request: ShareAcknowledgeRequestCodec,
+  response: ShareAcknowledgeResponseCodec,
+};
+const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;
+/** By their numbers. */
+const TYPES: readonly string[] = ['gap', 'accept', 'release', 'reject', 'renew'];
+const FETCH_WAIT_MS = 500;
+const LOOK_MS = 100;
+
+interface Member {
+  readonly actor: QueueActor;
+  readonly client: KafkaClient;
+  readonly memberId: string;
+  /** Of ShareFetch and ShareAcknowledge. Version 2 has renewals and the acquire mode. */
+  readonly version: number;
+  assigned: readonly number[];
+}
+
+export async function workWithKafka(actor: QueueActor): Promise<void> {
+  const version = actor.prng.pick([1, 2, 2]);
+  const versions: VersionLimits = new Map<number, readonly [number, number]>([
+    METADATA_WITH_TOPIC_IDS,
+    [FETCH.key, [version, version]],
+    [ACKNOWLEDGE.key, [version, version]],
+  ]);
+  const client = connectKafka(actor, versions);
+  const member = {
+    actor,
+    client,
+    memberId: `${actor.name}-${actor.prng.uint32()}`,
+    version,
+    assigned: [],
+  };
+  await Promise.all([sendHeartbeats(member), openSessions(member)]);
+}
+
+/** On their own connection, because fetches wait. */
+async function sendHeartbeats(member: Member): Promise<void> {
+  const client = connectKafka(member.actor);
+  const request = shareGroupHeartbeatRequest({
+    groupId: QUEUE,
+    memberId: member.memberId,
+    subscribedTopicNames: [JOBS],
+  });
+  for (let memberEpoch = 0; ;) {
+    await client.refresh([JOBS]);
+    const node = await findCoordinator(client, 'group', QUEUE);
+    if (node === undefined) continue;
+    for (;;) {
+      const response = await client
+        .call(node, HEARTBEAT, { ...request, memberEpoch })
+        .catch(disconnected);
+      const code = response && errorCodeOf(response.errorCode);
+      if (code === 'UNKNOWN_MEMBER_ID' || code === 'FENCED_MEMBER_EPOCH') memberEpoch = 0;
+      else checkRetriable(response);
+      if (response?.errorCode !== 0) break;
+      memberEpoch = response.memberEpoch;
+      member.assigned =
+        response.assignment?.topicPartitions.flatMap(({ partitions }) => partitions) ??
+        member.assigned;
+      await client.pause(response.heartbeatIntervalMs);
+    }
+  }
+}
+
+async function openSessions(member: Member): Promise<void> {
+  const { client } = member;
+  const open = new Set<number>();
+  for (;;) {
+    const isKnown = client.leaders(JOBS).size >= Math.max(1, member.assigned.length);
+    await (isKnown ? client.pause(LOOK_MS) : client.refresh([JOBS]));
+    for (const { node } of client.leaders(JOBS).values()) {
+      if (open.has(node)) continue;
+      open.add(node);
+      new ShareSession(member, node).run().then(
+        () => open.delete(node),
+        (error: unknown) => client.wrong(error),
+      );
+    }
+  }
+}
+
+interface Unsent {
+  readonly partition: number;
+  readonly offset: number;
+  readonly action: Action;
+  readonly answer: (outcome: Outcome) => void;
+}
+
+interface Answer {
+  readonly errorCode: number;
+  /** The errors of the acknowledgements. */
+  readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
+  readonly fetched: readonly PartitionData[];
+}
+
+class ShareSession {
+  readonly #member: Member;
+  readonly #node: number;
+  /** The client forgets it when a starting broker answers a request for metadata. */
+  readonly #topicId: string;
+  #epoch = 0;
+  #partitions: readonly number[] = [];
+  #unsent: Unsent[] = [];
+  #working = 0;
+  #wake: (() => void) | undefined;
+
+  constructor(member: Member, node: number) {
+    this.#member = member;
+    this.#node = node;
+    this.#topicId = member.client.topicId(JOBS);
+  }
+
+  /** Ends when the broker leads no assigned partition, and all its jobs are done. */
+  async run(): Promise<void> {
+    while (this.#working > 0 || this.#led().length > 0) {
+      if (this.#working > 0 && this.#unsent.length === 0)
+        await new Promise<void>((wake) => (this.#wake = wake));
+      else await this.#exchange();
+      // Jobs that end together share a request.
+      await this.#member.client.pause(1);
+    }
+  }
+
+  #led(): number[] {
+    const { assigned, client } = this.#member;
+    return assigned.filter((partition) => client.leaders(JOBS).get(partition)?.node === this.#node);
+  }
+
+  async #exchange(): Promise<void> {
+    const { client } = this.#member;
+    const sent = this.#epoch === 0 ? [] : this.#take();
+    const mayFetch = sent.length === this.#working && !sent.some(isRenewal);
+    const fetches = sent.length === 0 || (mayFetch && client.prng.chance(0.5));
+    const answer = await (fetches ? this.#fetch(sent) : this.#acknowledge(sent)).catch(
+      disconnected,
+    );
+    for (const part of [answer, ...(answer?.fetched ?? [])]) checkRetriable(part);
+    for (const each of sent) each.answer(outcomeIn(answer, each.partition));
+    for (const part of answer?.fetched ?? []) this.#start(part);
+    this.#epoch = answer?.errorCode === 0 ? this.#epoch + 1 : 0;
+    if (answer?.errorCode !== 0 || answer.fetched.some(({ errorCode }) => errorCode !== 0))
+      await client.refresh([JOBS]);
+  }
+
+  /** One acknowledgement per job, in order of offset. */
+  #take(): Unsent[] {
+    const taken = [
+      ...new Map(this.#unsent.map((each) => [jobName(each.partition, each.offset), each])).values(),
+    ];
+    this.#unsent = this.#unsent.filter((each) => !taken.includes(each));
+    return taken.sort((one, other) => one.offset - other.offset);
+  }
+
+  #request(sent: readonly Unsent[], added: readonly number[]): ShareAcknowledgeRequest {
+    const { memberId } = this.#member;
+    const named = new Set([...added, ...sent.map(({ partition }) => partition)]);
+    const partitions = Array.from(named, (partitionIndex) => ({
+      partitionIndex,
+      acknowledgementBatches: sent
+        .filter(({ partition }) => partition === partitionIndex)
+        .map(({ offset, action }) => ({
+          firstOffset: offset,
+          lastOffset: offset,
+          acknowledgeTypes: [TYPES.indexOf(action)],
+        })),
+    }));
+    const topics = [{ topicId: this.#topicId, partitions }];
+    return {
+      groupId: QUEUE,
+      memberId,
+      shareSessionEpoch: this.#epoch,
+      isRenewAck: sent.some(isRenewal),
+      topics,
+    };
+  }
+
+  async #acknowledge(sent: readonly Unsent[]): Promise<Answer> {
+    const { errorCode, responses } = await this.#member.client.call(
+      this.#node,
+      ACKNOWLEDGE,
+      this.#request(sent, []),
+    );
+    return { errorCode, partitions: responses[0]?.partitions ?? [], fetched: [] };
+  }
+
+  async #fetch(sent: readonly Unsent[]): Promise<Answer> {
+    const { client, version, assigned } = this.#member;
+    const led = this.#led();
+    const added = led.filter((each) => this.#epoch === 0 || !this.#partitions.includes(each));
+    const forgotten = assigned.filter((each) => this.#epoch > 0 && !led.includes(each));
+    this.#partitions = led;
+    const request = shareFetchRequest({
+      ...this.#request(sent, added),
+      forgottenTopicsData: [{ topicId: this.#topicId, partitions: forgotten }],
+      maxWaitMs: this.#working > 0 ? 0 : FETCH_WAIT_MS,
+      maxRecords: client.prng.integer(1, 5),
+      maxBytes: client.prng.pick([120, 1_000_000]),
+      shareAcquireMode: client.prng.integer(0, version - 1),
+    });
+    const { errorCode, responses } = await client.call(this.#node, FETCH, request);
+    const fetched = responses[0]?.partitions ?? [];
+    return {
+      errorCode,
+      partitions: fetched.map((part) => ({ ...part, errorCode: part.acknowledgeErrorCode })),
+      fetched,
+    };
+  }
+
+  #start({ partitionIndex: partition, records, acquiredRecords }: PartitionData): void {
+    const bytes = records ?? new Uint8Array(0);
+    const decoded = [...batchesOf(bytes)].flatMap(({ at, sizeInBytes }) =>
+      decodeRecords(bytes.subarray(at, at + sizeInBytes)),
+    );
+    for (const range of acquiredRecords) {
+      for (const offset of offsetsIn(range)) {
+        const value = textOf(decoded.find((record) => record.offset === offset)?.value);
+        this.#work(partition, offset, value, range.deliveryCount).catch((error: unknown) =>
+          this.#member.client.wrong(error),
+        );
+      }
+    }
+  }
+
+  async #work(partition: number, offset: number, value: string, attempt: number): Promise<void> {
+    const { actor, version } = this.#member;
+    this.#working++;
+    await workOn(actor, {
+      job: jobName(partition, offset),
+      value,
+      attempt,
+      can: version >= 2 ? ['renew'] : [],
+      send: ({ action }) =>
+        new Promise((answer) => {
+          this.#unsent.push({ partition, offset, action, answer });
+          this.#wake?.();
+        }),
+    });
+    this.#working--;
+    this.#wake?.();
+  }
+}
+
+const isRenewal = ({ action }: Unsent): boolean => action === 'renew';
+
+function outcomeIn(answer: Answer | undefined, partition: number): Outcome {
+  if (answer === undefined) return 'unknown';
+  const part =
+    answer.errorCode === 0
+      ? answer.partitions.find(({ partitionIndex }) => partitionIndex === partition)
+      : answer;
+  return outcomeOf(part === undefined ? 'nothing' : errorCodeOf(part.errorCode));
+}
+
+/** A real consumer would throw to its application. */
+function checkRetriable(answer: { readonly errorCode: number } | undefined): void {
+  const code = errorCodeOf(answer?.errorCode ?? 0);
+  if (code !== 'NONE' && !ERRORS[code].retriable) throw new Error(`a share consumer got ${code}`);
+}
+
+function disconnected(error: unknown): undefined {
+  if (!(error instanceof KafkaDisconnected)) throw error;
+  return undefined;
+}

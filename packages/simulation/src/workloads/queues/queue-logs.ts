@@ -1,0 +1,89 @@
+/** Reads jobs, dead letters and the coordinator's records from the recorded logs. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
+import { partitionName } from '@relevo/base/ids';
+import { DEAD_LETTER_HEADERS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
+import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
+import { shareSnapshotRecord, shareUpdateRecord } from '@relevo/kafka/gen/record-kinds';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import { decodeRecords } from '@relevo/record/records';
+import type { RecordView } from '@relevo/record/records';
+import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
+import type { Appended } from '../../checkers/log-recorder.ts';
+import type { DeadLetter, LoggedJob, QueueLogs, StoredState } from './queue-history.ts';
+import { DEAD_LETTERS, JOBS } from './queue-stage.ts';
+
+/** `topics`: names by id. */
+export function readQueueLogs(
+  logs: ReadonlyMap<string, readonly Appended[]>,
+  topics: ReadonlyMap<string, string>,
+): QueueLogs {
+  const ofTopic = (topic: string) =>
+    [...logs].filter(([name]) => name.startsWith(topic)).map(([, log]) => log);
+  return {
+    jobs: new Map(ofTopic(JOBS).flatMap((log) => [...jobsIn(log)])),
+    deadLetters: ofTopic(DEAD_LETTERS)
+      .flat()
+      .flatMap(({ bytes }) => decodeRecords(bytes).map(deadLetterOf)),
+    states: ofTopic(SHARE_STATE_TOPIC)
+      .flat()
+      .flatMap((batch) => statesIn(batch, topics)),
+  };
+}
+
+function* jobsIn(log: readonly Appended[]): Generator<[string, LoggedJob]> {
+  for (const batch of log.filter(({ marker }) => marker === undefined)) {
+    const end = readBatchHeader(batch.bytes, 0).isTransactional
+      ? log.find(
+          ({ marker, producerId, offset }) =>
+            marker !== undefined && producerId === batch.producerId && offset > batch.offset,
+        )
+      : batch;
+    const committedMs = end === undefined || end.marker === 'abort' ? Infinity : end.replicatedMs;
+    for (const record of decodeRecords(batch.bytes)) {
+      const due = headerOf(record, DELIVER_AT_HEADER);
+      const deliverAtMs = due === '' ? undefined : Number(due) - WALL_EPOCH_MS;
+      const job = {
+        key: textOf(record.key),
+        value: textOf(record.value),
+        committedMs,
+        deliverAtMs,
+      };
+      yield [`${batch.partition}@${record.offset}`, job];
+    }
+  }
+}
+
+function deadLetterOf(record: RecordView): DeadLetter {
+  const field = (name: keyof typeof DEAD_LETTER_HEADERS): string =>
+    headerOf(record, DEAD_LETTER_HEADERS[name]);
+  return {
+    job: `${field('topic')}-${field('partition')}@${field('offset')}`,
+    value: textOf(record.value),
+    attempts: Number(field('attempts')),
+    reason: field('reason'),
+  };
+}
+
+function statesIn(
+  { bytes, writtenMs, replicatedMs }: Appended,
+  topics: ReadonlyMap<string, string>,
+): StoredState[] {
+  return decodeRecords(bytes).flatMap(({ key, value }) => {
+    if (key === null || value === null) return [];
+    const isUpdate = recordType(key) === shareUpdateRecord.type;
+    if (!isUpdate && recordType(key) !== shareSnapshotRecord.type) return [];
+    const { startOffset, leaderEpoch, stateEpoch } = isUpdate
+      ? { ...decodeRecordValue(shareUpdateRecord, value), stateEpoch: undefined }
+      : decodeRecordValue(shareSnapshotRecord, value);
+    const at = decodeRecordKey(shareSnapshotRecord, key);
+    const partition = partitionName(topics.get(at.topicId) ?? at.topicId, at.partition);
+    return [{ partition, startOffset, leaderEpoch, stateEpoch, writtenMs, replicatedMs }];
+  });
+}
+
+export const textOf = (bytes: Uint8Array | null | undefined): string =>
+  utf8Decode(bytes ?? new Uint8Array(0));
+
+const headerOf = ({ headers }: RecordView, wanted: string): string =>
+  textOf(headers.find(([name]) => name === wanted)?.[1]);

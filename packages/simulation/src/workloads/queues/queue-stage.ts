@@ -1,0 +1,37 @@
+/** What the clients of the scenario `queues` share. */
+import type { JobReceipt } from '@relevo/client/queue/queues-admin-types';
+import type { Actor, Stage } from '../stage.ts';
+import type { QueueHistory, QueueRules } from './queue-history.ts';
+
+export const QUEUE = 'crew';
+export const JOBS = 'jobs';
+/** Its name starts with `JOBS`. Only the workers of the SDK read it. */
+export const URGENT_JOBS = 'jobs_urgent';
+export const DEAD_LETTERS = 'failed';
+
+export interface QueueStage extends Stage {
+  /** The topics with jobs, highest priority first. */
+  readonly topics: readonly string[];
+  readonly rules: QueueRules;
+  readonly history: QueueHistory;
+}
+
+export type QueueActor = Actor<QueueStage>;
+
+export const jobName = (partition: number, offset: number, topic: string = JOBS): string =>
+  `${topic}-${partition}@${offset}`;
+
+export const offsetsIn = (range: {
+  readonly firstOffset: number;
+  readonly lastOffset: number;
+}): number[] =>
+  Array.from(
+    { length: range.lastOffset - range.firstOffset + 1 },
+    (_, at) => range.firstOffset + at,
+  );
+
+/** The opposite of `jobName`. */
+export function receiptOf(job: string): JobReceipt {
+  const [topic = '', partition, offset] = job.split(/[-@]/);
+  return { topic, partition: Number(partition), offset: Number(offset) };
+}

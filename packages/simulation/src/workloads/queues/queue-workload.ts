@@ -1,0 +1,248 @@
+/** A producer and workers of both protocols on one queue, with their checks. */
+import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
+import type { Relevo } from '@relevo/client/relevo';
+import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/floor-sender';
+import type { Prng } from '../../world/prng.ts';
+import { checkDeliveries } from './check-deliveries.ts';
+import { checkLocks } from './check-locks.ts';
+import { checkAnswers, checkEndings } from './check-outcomes.ts';
+import { checkStates, unfinishedJobs } from './check-states.ts';
+import { produceJobs } from './job-producer.ts';
+import { workWithKafka } from './kafka-worker.ts';
+import { recordLeader } from './leader-recorder.ts';
+import type { Evidence, Outcome } from './queue-history.ts';
+import { readQueueLogs } from './queue-logs.ts';
+import { DEAD_LETTERS, JOBS, QUEUE, URGENT_JOBS, receiptOf } from './queue-stage.ts';
+import type { QueueActor, QueueStage } from './queue-stage.ts';
+import { workOnRelay } from './relay-worker.ts';
+import { replay } from './replay.ts';
+import { workInLoop, workWithHandler } from './sdk-workers.ts';
+import { Faults } from '../../faults/aimed-faults.ts';
+import { storedLog } from '../../checkers/log-recorder.ts';
+import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+import { SESSION_TIMEOUT_MS, bootActor } from '../stage.ts';
+import { report } from '../../cluster/staged-run.ts';
+import type { WorkloadFigures } from '../../cluster/staged-run.ts';
+import { connectClient } from '../workload.ts';
+import type { World } from '../../world/world.ts';
+
+const WORKERS = {
+  'sdk-loop': workInLoop,
+  'sdk-run': workWithHandler,
+  relay: workOnRelay,
+  'kafka-a': workWithKafka,
+  'kafka-b': workWithKafka,
+};
+export const QUEUE_SETTINGS: Readonly<Record<string, string>> = {
+  'share.coordinator.state.topic.num.partitions': '1',
+  'transaction.state.log.num.partitions': '1',
+  'group.share.session.timeout.ms': String(SESSION_TIMEOUT_MS),
+  // A repeated dead letter is recognised by its producer id.
+  'producer.id.expiration.ms': '86400000',
+  'log.retention.check.interval.ms': '1000',
+};
+const SHORT_RETENTION = {
+  'segment.ms': 1_000,
+  'retention.ms': 1_000,
+  'group.protects.retention': true,
+};
+const WITHIN_MS = 40_000;
+const LOOK_MS = 400;
+
+interface QueueOptions {
+  readonly prng: Prng;
+  readonly brokers: readonly string[];
+  readonly hasRetention: boolean;
+  /** How far wall clocks may jump. Default: drawn. */
+  readonly clockJumpMs?: number;
+}
+
+export class QueueWorkload {
+  /** The workers, each with the function that boots it. */
+  readonly clients: ReadonlyMap<string, () => void> = new Map(
+    Object.entries(WORKERS).map(([name, main]) => [name, () => this.#boot(name, main)]),
+  );
+  readonly faults: Faults;
+  readonly #world: World;
+  readonly #prng: Prng;
+  readonly #observed: ObservedCluster;
+  readonly stage: QueueStage;
+  /** Names by id. */
+  readonly #topics = new Map<string, string>();
+  readonly #hasRetention: boolean;
+  readonly #coverage: Record<string, number> = {};
+  #isProducing = true;
+
+  constructor(world: World, observed: ObservedCluster, options: QueueOptions) {
+    const { prng, brokers } = options;
+    this.#hasRetention = options.hasRetention;
+    this.#world = world;
+    this.#prng = prng;
+    this.#observed = observed;
+    this.stage = {
+      world,
+      brokers,
+      topics: prng.chance(0.25) ? [URGENT_JOBS, JOBS] : [JOBS],
+      rules: {
+        attempts: prng.pick([1, 2, 3, 3, 5]),
+        lockMs: prng.pick([400, 400, 1_000]),
+        locksMax: prng.pick([3, 10, 2_000]),
+        backoffMs: prng.pick([0, 200]),
+        isOrdered: prng.chance(0.5),
+        clockJumpMs: options.clockJumpMs ?? (prng.chance(0.25) ? prng.pick([300, 5_000]) : 0),
+      },
+      history: { sent: [], received: [], acknowledgements: [], atLeaders: [], results: new Map() },
+      phase: 'calm',
+      count: (what) => {
+        this.#coverage[what] = (this.#coverage[what] ?? 0) + 1;
+        world.note('count', 'scenario', what);
+      },
+    };
+    observed.watchBrokers((parts) => recordLeader(this.stage, parts));
+    this.faults = new Faults(this.stage, this.#observed.cluster, this.#observed.recorder);
+  }
+
+  untilHealthy(): Promise<void> {
+    return this.#until(() => this.#observed.unhealthy());
+  }
+
+  async start(): Promise<void> {
+    await this.#asOperator('founder', (client) => this.#createQueue(client));
+    // Leaders delete jobs after a report of the coordinator. The next one should come when the faults start.
+    if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
+    this.#boot('producer', (actor) =>
+      produceJobs(actor).finally(() => (this.#isProducing = false)),
+    );
+    for (const boot of this.clients.values()) boot();
+  }
+
+  /** All jobs must finish. Rejects if there is an anomaly. */
+  async finish(): Promise<Evidence> {
+    const observed = this.#observed;
+    this.stage.phase = 'ending';
+    await this.#until(() => {
+      if (this.#isProducing) return ['the producer still sends'];
+      const reasons = [...observed.unhealthy(), ...observed.unstable()];
+      return reasons.length > 0 ? reasons : unfinishedJobs(this.#evidence());
+    });
+    await this.#asOperator('auditor', (client) => this.#readResults(client));
+    const evidence = this.#evidence();
+    report([...checkSafety(evidence), ...checkEndings(evidence)]);
+    this.#countCoverage(evidence);
+    return evidence;
+  }
+
+  figures(): WorkloadFigures {
+    const count = (wanted: Outcome): number =>
+      this.stage.history.acknowledgements.filter(({ outcome }) => outcome === wanted).length;
+    return {
+      acknowledged: count('confirmed'),
+      unknown: count('unknown'),
+      failed: count('refused'),
+      coverage: this.#coverage,
+    };
+  }
+
+  async #asOperator(name: string, work: (client: Relevo) => Promise<void>): Promise<void> {
+    const client = await connectClient(this.#world, name, this.stage.brokers);
+    await work(client);
+    await client.close();
+  }
+
+  async #createQueue({ admin }: Relevo): Promise<void> {
+    const { attempts, lockMs, locksMax, backoffMs, isOrdered } = this.stage.rules;
+    const config = { 'segment.ms': 5_000 };
+    const { topics } = this.stage;
+    for (const topic of topics) {
+      const { topicId } = await admin.createTopic({
+        topic,
+        partitions: this.#prng.integer(1, 2),
+        config: this.#hasRetention ? SHORT_RETENTION : config,
+      });
+      this.#topics.set(topicId, topic);
+    }
+    await admin.createTopic({ topic: DEAD_LETTERS, partitions: 1, config });
+    const set = {
+      'share.auto.offset.reset': this.#prng.pick(['earliest', 'by_duration:PT1H']),
+      'share.isolation.level': 'read_committed',
+      'share.delivery.count.limit': attempts,
+      'share.record.lock.duration.ms': lockMs,
+      'share.partition.max.record.locks': locksMax,
+      'share.retry.backoff.ms': backoffMs,
+      'share.retry.backoff.max.ms': backoffMs,
+      'share.ordering': isOrdered ? 'key' : 'none',
+      'errors.deadletterqueue.topic.name': DEAD_LETTERS,
+    };
+    await admin.queues.alter({ group: QUEUE, set });
+    // Retention waits only for a queue that has start offsets.
+    if (this.#hasRetention)
+      await admin.queues.reset({
+        group: QUEUE,
+        topics: topics.map((topic) => ({ topic })),
+        to: 'earliest',
+        execute: true,
+      });
+  }
+
+  async #readResults({ admin }: Relevo): Promise<void> {
+    const { acknowledgements, results } = this.stage.history;
+    const read = async ({ job }: { readonly job: string }): Promise<void> => {
+      const { result } = await admin.queues.job(QUEUE, receiptOf(job));
+      results.set(job, result?.toString());
+    };
+    await Promise.all(acknowledgements.filter(({ result }) => result !== undefined).map(read));
+  }
+
+  /** After `finish`: resets the queue, and checks that its jobs come again. */
+  async replay(evidence: Evidence): Promise<void> {
+    for (const name of Object.keys(WORKERS))
+      await this.#world.process(name).kill({ unsynced: 'keep' });
+    const fault = async (): Promise<void> => {
+      await this.faults.hurtBroker(this.#prng.pick(this.#observed.cluster.ids));
+      await this.untilHealthy();
+    };
+    const found = new Promise<string[]>((resolve) =>
+      this.#boot('replayer', (actor) => replay(actor, evidence, fault).then(resolve)),
+    );
+    report(await this.#world.within('the jobs have come again after a reset', WITHIN_MS, found));
+  }
+
+  #boot(name: string, main: (actor: QueueActor) => Promise<void>): void {
+    bootActor({ stage: this.stage, name, prng: this.#prng }, main);
+  }
+
+  /** Waits until nothing is `missing`. */
+  async #until(missing: () => readonly string[]): Promise<void> {
+    const deadlineMs = this.#world.nowMs + WITHIN_MS;
+    do {
+      if (this.#world.nowMs > deadlineMs)
+        report([`liveness: ${missing().join('; ')}`, ...checkSafety(this.#evidence())]);
+      await this.#world.sleep(LOOK_MS);
+    } while (missing().length > 0);
+  }
+
+  #evidence(): Evidence {
+    const { history, rules } = this.stage;
+    return { ...history, ...readQueueLogs(this.#observed.logs(), this.#topics), rules };
+  }
+
+  #countCoverage({ deadLetters, states }: Evidence): void {
+    const { count, rules } = this.stage;
+    const { recorder } = this.#observed;
+    const name = `${SHARE_STATE_TOPIC}-0`;
+    const [replica] = this.#observed.intactReplicas(name);
+    if (replica && storedLog(replica, name).length < recorder.logOf(replica, name).length)
+      count('the state was compacted');
+    if (this.stage.topics.length > 1) count('priorities');
+    if ((this.#observed.leaderOf(`${JOBS}-0`)?.logStartOffset ?? 0) > 0)
+      count('retention has deleted jobs');
+    if (rules.isOrdered) count('order per key');
+    if (states.some(({ stateEpoch = 0 }) => stateEpoch > 1)) count('the state was loaded again');
+    for (const { stateEpoch } of states)
+      count(stateEpoch === undefined ? 'ShareUpdate' : 'ShareSnapshot');
+    for (const { reason } of deadLetters) count(`dead letter: ${reason}`);
+  }
+}
+
+const checkSafety = (evidence: Evidence): string[] =>
+  [checkLocks, checkDeliveries, checkStates, checkAnswers].flatMap((check) => [...check(evidence)]);

@@ -1,0 +1,81 @@
+/** A worker without the SDK: one `Queues.Work` stream to any broker. It ignores `lost`, so it acknowledges lost jobs too. */
+import { defined } from '@relevo/base/assert';
+import { utf8Encode } from '@relevo/base/bytes';
+import { errorCodeOf } from '@relevo/base/errors';
+import type { Channel } from '@relevo/base/ports';
+import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
+import type { JobAcknowledgementAction, QueueJob } from '@relevo/rpc/gen/client/queues';
+import { pause } from '../stage.ts';
+import type { Decision, Outcome } from './queue-history.ts';
+import { textOf } from './queue-logs.ts';
+import { JOBS, QUEUE, jobName } from './queue-stage.ts';
+import type { QueueActor } from './queue-stage.ts';
+import { outcomeOf, workOn } from './work.ts';
+
+const RECONNECT_MS = 200;
+
+export async function workOnRelay(actor: QueueActor): Promise<void> {
+  for (;;) {
+    const channel = actor.ports.transport.dial(actor.prng.pick(actor.stage.brokers));
+    await new Promise<void>((onEnded) => subscribe(actor, channel, onEnded));
+    channel.close();
+    await pause(actor, RECONNECT_MS);
+  }
+}
+
+function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): void {
+  const unanswered = new Map<number, (outcome: Outcome) => void>();
+  let isOpen = true;
+  const send = (id: number, decision: Decision): Promise<Outcome> => {
+    if (!isOpen) return Promise.resolve('refused');
+    stream.send(workRequest({ acknowledgements: [{ id, action: actionOf(decision) }] }));
+    return new Promise((resolve) => unanswered.set(id, resolve));
+  };
+  const work = async ({ id, partition, offset, value, attempt }: QueueJob): Promise<void> => {
+    await workOn(actor, {
+      job: jobName(partition, offset),
+      value: textOf(value),
+      attempt,
+      can: ['renew', 'giveBack', 'details'],
+      send: (decision) => send(id, decision),
+    });
+    if (isOpen) stream.send(workRequest({ credit: 1 }));
+  };
+  const stream = channel.open(QueuesService.work, {
+    onMessage: ({ jobs, outcomes }) => {
+      for (const { id, error } of outcomes) {
+        defined(
+          unanswered.get(id),
+          'each acknowledgement has one outcome',
+        )(outcomeOf(errorCodeOf(error)));
+        unanswered.delete(id);
+      }
+      for (const job of jobs) work(job).catch((error: unknown) => actor.stage.world.fail(error));
+    },
+    onEnd: () => {
+      isOpen = false;
+      for (const answer of unanswered.values()) answer('unknown');
+      onEnded();
+    },
+  });
+  const subscription = queueSubscription({ group: QUEUE, topics: [JOBS], clientId: actor.name });
+  stream.send(workRequest({ subscribe: subscription, credit: actor.prng.integer(1, 4) }));
+}
+
+function actionOf({ action, delayMs, result }: Decision): JobAcknowledgementAction {
+  switch (action) {
+    case 'accept':
+      return {
+        case: action,
+        value: { result: result === undefined ? undefined : utf8Encode(result) },
+      };
+    case 'release':
+      return { case: action, value: { delayMs, error: undefined } };
+    case 'reject':
+      return { case: action, value: { reason: undefined } };
+    case 'renew':
+      return { case: action, value: { progress: undefined } };
+    case 'giveBack':
+      return { case: action, value: {} };
+  }
+}

@@ -1,0 +1,59 @@
+/** Resets a queue that has finished all its jobs. Exactly the committed jobs from the new start offsets on must come again. */
+import { RelevoError } from '@relevo/client/errors';
+import { connectSdk, pause } from '../stage.ts';
+import { offsetOf, partitionOf } from './queue-history.ts';
+import type { QueueLogs } from './queue-history.ts';
+import { QUEUE, jobName, receiptOf } from './queue-stage.ts';
+import type { QueueActor } from './queue-stage.ts';
+
+const RETRY_MS = 400;
+
+/** The other workers must be dead. Resolves with the anomalies, when all jobs have come. */
+export async function replay(
+  actor: QueueActor,
+  { jobs }: QueueLogs,
+  afterReset: () => Promise<void>,
+): Promise<string[]> {
+  const { prng, stage } = actor;
+  const committed = [...jobs]
+    .filter(([, { committedMs }]) => committedMs < Infinity)
+    .map(([job]) => job);
+  if (committed.length === 0) return [];
+  const first = prng.pick(committed);
+  const wanted = new Set(
+    committed.filter(
+      (job) => partitionOf(job) === partitionOf(first) && offsetOf(job) >= offsetOf(first),
+    ),
+  );
+  const client = await connectSdk(actor);
+  for (;;) {
+    try {
+      await client.admin.queues.reset({
+        group: QUEUE,
+        to: { offsets: [receiptOf(first)] },
+        execute: true,
+      });
+      break;
+    } catch (error) {
+      if (!(error instanceof RelevoError) || error.code !== 'NON_EMPTY_GROUP') throw error;
+      await pause(actor, RETRY_MS);
+    }
+  }
+  stage.count('the queue is reset');
+  await afterReset();
+  const missing = new Set(wanted);
+  const found: string[] = [];
+  for await (const job of client.queue({ group: QUEUE, topics: stage.topics, prefetch: 0 })) {
+    const name = jobName(job.partition, job.offset, job.topic);
+    if (!wanted.has(name) || (missing.delete(name) && job.attempt > 1))
+      found.push(
+        `wrong-reset: attempt ${job.attempt} of ${name} came first after a reset to ${first}`,
+      );
+    await job.accept().catch((error: unknown) => {
+      // A partition may just be going back to its preferred leader.
+      if (!(error instanceof RelevoError)) throw error;
+    });
+    if (missing.size === 0) break;
+  }
+  return found;
+}

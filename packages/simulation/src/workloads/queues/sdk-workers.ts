@@ -1,0 +1,91 @@
+/** Workers of the production SDK: with a loop, and with `run`. */
+import { RelevoError } from '@relevo/client/errors';
+import type { Job } from '@relevo/client/queue/job';
+import type { Queue } from '@relevo/client/queue/queue';
+import { connectSdk, pause } from '../stage.ts';
+import type { Decision, Outcome, Received } from './queue-history.ts';
+import { QUEUE, jobName } from './queue-stage.ts';
+import type { QueueActor } from './queue-stage.ts';
+import { decide, noteSent, outcomeOf, workOn } from './work.ts';
+
+export async function workInLoop(actor: QueueActor): Promise<void> {
+  for await (const queue of workers(actor)) {
+    for await (const job of queue) {
+      workOn(actor, {
+        ...receivedOf(job),
+        can: ['renew', 'details'],
+        send: (decision) => call(actor, job, decision).then(() => 'confirmed', outcomeOfError),
+      }).catch((error: unknown) => actor.stage.world.fail(error));
+    }
+  }
+}
+
+export async function workWithHandler(actor: QueueActor): Promise<void> {
+  const { stage, prng } = actor;
+  const accepts = new Map<Job, (outcome: Outcome) => void>();
+  const failure = new Error('the handler has failed');
+  const handler = async (job: Job): Promise<void> => {
+    const received = receivedOf(job);
+    stage.history.received.push(received);
+    const isSlow = stage.phase !== 'ending' && prng.chance(0.1);
+    await pause(actor, isSlow ? 1.5 * stage.rules.lockMs : prng.pick([0, 10]));
+    const decision = decide(actor, { ...received, can: [] });
+    if (decision.action !== 'accept') throw failure;
+    accepts.set(job, noteSent(actor, received.job, decision));
+  };
+  for await (const queue of workers(actor)) {
+    await queue.run(handler, {
+      onAccepted: (job, error) =>
+        accepts.get(job)?.(error === undefined ? 'confirmed' : outcomeOfError(error)),
+      onError: (_, error) => {
+        if (error !== failure) throw error;
+      },
+    });
+  }
+}
+
+/** One worker after the other. Some are closed while they have jobs. */
+async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
+  const { prng, ports, stage } = actor;
+  const client = await connectSdk(actor);
+  for (;;) {
+    const queue = client.queue({
+      group: QUEUE,
+      topics: stage.topics,
+      prioritized: stage.topics.length > 1,
+      concurrency: prng.integer(1, 4),
+      prefetch: prng.pick([0, 500]),
+    });
+    if (prng.chance(0.3)) {
+      ports.timers.after(prng.between(200, 3_000), () => {
+        stage.count('a worker leaves');
+        void queue.close({ timeoutMs: prng.pick([0, 1_000]) });
+      });
+    }
+    yield queue;
+  }
+}
+
+const receivedOf = ({ topic, partition, offset, value, attempt }: Job): Received => ({
+  job: jobName(partition, offset, topic),
+  value: String(value),
+  attempt,
+});
+
+function call(
+  { prng }: QueueActor,
+  job: Job,
+  { action, delayMs, result }: Decision,
+): Promise<void> {
+  if (action === 'accept') return job.accept(result);
+  if (action === 'reject') return job.reject('it cannot be done');
+  if (action === 'renew') return prng.chance(0.5) ? job.renew() : job.progress('half');
+  return job.release(delayMs === undefined ? { error: 'it has failed' } : { delayMs });
+}
+
+function outcomeOfError(error: unknown): Outcome {
+  if (!(error instanceof RelevoError)) throw error;
+  const outcome = outcomeOf(error.code);
+  if (error.outcomeUnknown !== (outcome === 'unknown')) throw error;
+  return outcome;
+}

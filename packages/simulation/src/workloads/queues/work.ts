@@ -1,0 +1,96 @@
+/** What a worker of any kind does with a job, including what it should not do. */
+import { pause } from '../stage.ts';
+import type { Acknowledgement, Action, Decision, Outcome, Received } from './queue-history.ts';
+import type { QueueActor } from './queue-stage.ts';
+
+/** The answers to an acknowledgement. Any other one fails the run. */
+const OUTCOMES: Readonly<Record<string, Outcome>> = {
+  NONE: 'confirmed',
+  REQUEST_TIMED_OUT: 'unknown',
+  INVALID_RECORD_STATE: 'refused',
+  INVALID_SHARE_SESSION_EPOCH: 'refused',
+  NOT_LEADER_OR_FOLLOWER: 'refused',
+  SHARE_SESSION_NOT_FOUND: 'refused',
+};
+
+export function outcomeOf(code: string): Outcome {
+  const outcome = OUTCOMES[code];
+  if (outcome === undefined) throw new Error(`an acknowledgement was answered with ${code}`);
+  return outcome;
+}
+
+/** No worker accepts a job whose value starts with this, so it uses up its attempts. */
+export const POISON = 'poison';
+
+export interface HeldJob extends Received {
+  /** What the protocol has besides accept, release and reject. `details`: delays and results. */
+  readonly can: readonly ('renew' | 'giveBack' | 'details')[];
+  readonly send: (decision: Decision) => Promise<Outcome>;
+}
+
+export async function workOn(actor: QueueActor, held: HeldJob): Promise<void> {
+  const { prng, stage } = actor;
+  const { lockMs } = stage.rules;
+  const send = async (decision: Decision): Promise<void> => {
+    const answered = noteSent(actor, held.job, decision);
+    answered(await held.send(decision));
+  };
+  const sometimes = (what: string, chance: number): boolean => {
+    const does = stage.phase !== 'ending' && prng.chance(chance);
+    if (does) stage.count(`a worker ${what}`);
+    return does;
+  };
+  stage.history.received.push(held);
+  if (sometimes('forgets a job', 0.04)) return;
+  if (held.can.includes('renew') && sometimes('needs a second lock', 0.08)) {
+    await pause(actor, 0.6 * lockMs);
+    await send({ action: 'renew' });
+    await pause(actor, 0.6 * lockMs);
+  } else if (sometimes('is late', 0.08)) await pause(actor, prng.between(0.9, 1.3) * lockMs);
+  else await pause(actor, prng.pick([0, 0, 10, 50]));
+  await send(decide(actor, held));
+  if (sometimes('acknowledges twice', 0.15)) await send(decide(actor, held));
+}
+
+export function decide(
+  { prng, stage }: QueueActor,
+  { value, can }: Pick<HeldJob, 'value' | 'can'>,
+): Decision {
+  const isEnding = stage.phase === 'ending';
+  let action: Action = 'accept';
+  if (value.startsWith(POISON)) action = 'release';
+  else if (!isEnding && prng.chance(0.3))
+    action = prng.pick<Action>([
+      'release',
+      'reject',
+      can.includes('giveBack') ? 'giveBack' : 'release',
+    ]);
+  if (!can.includes('details') || isEnding || prng.chance(0.5)) return { action };
+  if (action === 'release') return { action, delayMs: prng.pick([0, 200, 800]) };
+  return action === 'accept'
+    ? { action, result: `result ${stage.history.acknowledgements.length}` }
+    : { action };
+}
+
+/** Adds an acknowledgement to the history. Its outcome is unknown until the returned function is called. */
+export function noteSent(
+  { stage, name }: QueueActor,
+  job: string,
+  decision: Decision,
+): (outcome: Outcome) => void {
+  const { world, history } = stage;
+  const sent: Acknowledgement = {
+    ...decision,
+    job,
+    holder: name,
+    atMs: world.nowMs,
+    outcome: 'unknown',
+    answeredMs: Infinity,
+  };
+  history.acknowledgements.push(sent);
+  return (outcome) => {
+    sent.outcome = outcome;
+    sent.answeredMs = world.nowMs;
+    stage.count(`${name}: ${decision.action} ${outcome}`);
+  };
+}

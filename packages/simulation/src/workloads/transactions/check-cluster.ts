@@ -1,0 +1,49 @@
+/** Applies the checks of `check-logs.ts` to the leaders and replicas of a cluster. */
+import { storedLog } from '../../checkers/log-recorder.ts';
+import type { Logs } from '../../checkers/logged.ts';
+import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+import { checkLeader, checkReplica } from './check-logs.ts';
+import { COMPACTED } from './stage.ts';
+
+/** Covers the drift of a broker's clock. */
+const DRIFT_MS = 5;
+
+export const isCompacted = (partition: string): boolean =>
+  partition.startsWith(COMPACTED) || partition.startsWith('__');
+
+export function* checkLeaders(observed: ObservedCluster, nowMs: number): Generator<string> {
+  const expiredMs = nowMs - observed.producerExpirationMs + DRIFT_MS;
+  for (const name of observed.recorder.partitions) {
+    const leader = observed.leaderOf(name);
+    if (leader === undefined) continue;
+    const producers = leader.partitions.producers(leader.at);
+    if ('kind' in producers) continue;
+    const producerIds = producers.map(({ producerId }) => producerId);
+    const own = observed.recorder
+      .appended(name)
+      .filter(({ leaderEpoch }) => leaderEpoch === leader.leaderEpoch);
+    yield* checkLeader({ ...leader, name, producerIds }, own, expiredMs);
+  }
+}
+
+/** `count` is told where compaction has removed something. */
+export function* checkReplicas(
+  observed: ObservedCluster,
+  logs: Logs,
+  count: (what: string) => void,
+): Generator<string> {
+  for (const replica of observed.cluster.replicas()) {
+    for (const [partition, log] of logs) {
+      if (!observed.intactReplicas(partition).some(({ broker }) => broker === replica.broker))
+        continue;
+      const stored = storedLog(replica, partition);
+      const [kept, all] = [stored, log].map(
+        (batches) => batches.filter(({ marker }) => marker !== undefined).length,
+      );
+      if (stored.length < log.length) count(`compaction has removed batches of ${partition}`);
+      if (kept !== all) count(`compaction has removed markers of ${partition}`);
+      const name = `${partition} on broker ${replica.broker}`;
+      yield* checkReplica({ name, stored, isCompacted: isCompacted(partition) }, log);
+    }
+  }
+}

@@ -1,0 +1,188 @@
+/**
+ * A transactional producer of the Kafka protocol. It also sends late copies of its requests on other connections, as a
+ * network does that delivers a request after the client has repeated it.
+ *
+ * With version 2, copies arrive during later transactions. Version 1 cannot tell those from new requests (KIP-890). So
+ * this client then waits for its copies before the next transaction, and gets a new epoch after any repeated request.
+ */
+import type { ErrorCode } from '@relevo/base/errors';
+import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { TransactionCalls, versionLimits } from '../kafka/transaction-calls.ts';
+import type {
+  Answer,
+  Claim,
+  GroupOffsets,
+  Identity,
+  TopicPartition,
+} from '../kafka/transaction-calls.ts';
+import { connectKafka, pause } from '../stage.ts';
+import { PARTITIONS, TRANSACTION_TIMEOUT_MS } from './stage.ts';
+import type { Actor, NewRecord, Transactor, Write } from './stage.ts';
+import type { Outcome } from './transaction-history.ts';
+
+const COPY_CHANCE = 0.3;
+const COPY_DELAY_MS = 10;
+
+/** The final errors that a correct client can get. Any other one fails the run. */
+const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'ILLEGAL_GENERATION',
+  'INVALID_PRODUCER_EPOCH',
+  'INVALID_PRODUCER_ID_MAPPING',
+  'INVALID_TXN_STATE',
+  'PRODUCER_FENCED',
+  'TRANSACTION_ABORTABLE',
+  'UNKNOWN_MEMBER_ID',
+]);
+
+export class KafkaTransactor implements Transactor {
+  readonly #actor: Actor;
+  readonly #version: 1 | 2;
+  readonly #calls: TransactionCalls;
+  /** On other connections, so that they can overtake. */
+  readonly #otherCalls: TransactionCalls;
+  readonly #sequences = new Map<string, number>();
+  readonly #added = new Map<string, Promise<Answer>>();
+  /** Version 1 waits for these before its next transaction. */
+  #underWay: Promise<unknown>[] = [];
+  /** Sends a copy of the last EndTxn. */
+  #endAgain: (() => Promise<unknown>) | undefined;
+  #claim: Claim;
+  #needsEpoch = true;
+  isFenced = false;
+
+  constructor(actor: Actor, version: 1 | 2) {
+    this.#actor = actor;
+    this.#version = version;
+    const connect = (): TransactionCalls =>
+      new TransactionCalls(connectKafka(actor, versionLimits(version)), [...PARTITIONS.keys()]);
+    this.#calls = connect();
+    this.#otherCalls = connect();
+    this.#claim = { transactionalId: actor.name, producerId: -1, producerEpoch: -1 };
+  }
+
+  async run(work: (write: Write) => Promise<boolean>): Promise<Outcome> {
+    await this.prepare();
+    if (this.isFenced) return 'aborted';
+    const commits = await work((at, records) => this.#track(this.#write(at, records)));
+    // An AddPartitionsToTxn after the abort would begin another transaction.
+    await Promise.all(this.#added.values());
+    if (!commits && this.#version === 1) await pause(this.#actor, this.#actor.prng.between(0, 5));
+    return this.#end(commits);
+  }
+
+  /** Gets a new epoch if necessary. That also ends what is left of the last transaction. */
+  async prepare(): Promise<void> {
+    const underWay = this.#underWay.splice(0);
+    if (this.#version === 1) await Promise.all(underWay);
+    this.#added.clear();
+    if (!this.#needsEpoch) return;
+    const answer = await this.#calls.init(this.#claim, TRANSACTION_TIMEOUT_MS);
+    if (this.#succeeds('InitProducerId', answer)) this.#become(answer.response);
+    else this.isFenced = true;
+  }
+
+  /** Call it in `work`. False: the transaction must abort. */
+  async sendOffsets(offsets: GroupOffsets): Promise<boolean> {
+    const claim = this.#claim;
+    if (this.#version === 1) {
+      const added = await this.#calls.addOffsets(claim, offsets.member.groupId);
+      if (!this.#succeeds('AddOffsetsToTxn', added)) return false;
+    }
+    this.#copy(async () => {
+      this.#succeeds(
+        'a copy of TxnOffsetCommit',
+        await this.#otherCalls.commitOffsets(claim, offsets),
+      );
+    });
+    return this.#succeeds('TxnOffsetCommit', await this.#calls.commitOffsets(claim, offsets));
+  }
+
+  async #write(at: TopicPartition, records: readonly NewRecord[]): Promise<number[] | undefined> {
+    const claim = this.#claim;
+    const name = partitionName(at.topic, at.partition);
+    if (this.#version === 1) {
+      const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
+      this.#added.set(name, added);
+      if (!this.#succeeds('AddPartitionsToTxn', await added)) return undefined;
+      // So all batches leave just before an abort that waits for the same answers.
+      await Promise.all(this.#added.values());
+    }
+    const batch = this.#encode(name, records);
+    const answer = await this.#calls.produce(claim, at, batch);
+    if (!this.#succeeds('Produce', answer)) return undefined;
+    const { baseOffset } = answer.response;
+    this.#copy(async () => {
+      const copy = await this.#otherCalls.produce(claim, at, batch);
+      if (!this.#succeeds('a copy of Produce', copy) || copy.response.baseOffset === baseOffset)
+        return;
+      throw new Error(
+        `I2: a copy of the batch at ${name}@${baseOffset} got offset ${copy.response.baseOffset}`,
+      );
+    });
+    const endAgain = this.#endAgain;
+    this.#endAgain = undefined;
+    if (endAgain !== undefined) this.#copy(endAgain, 0);
+    return records.map((_, index) => baseOffset + index);
+  }
+
+  async #end(commits: boolean): Promise<Outcome> {
+    const claim = this.#claim;
+    const answer = await this.#otherCalls.end(claim, commits);
+    if (this.#succeeds('EndTxn', answer)) {
+      if (this.#version === 2) {
+        this.#become(answer.response);
+        this.#endAgain = async () =>
+          this.#succeeds('a copy of EndTxn', await this.#calls.end(claim, commits));
+      }
+      return commits ? 'committed' : 'aborted';
+    }
+    if (commits && answer.error === 'TRANSACTION_ABORTABLE') return this.#end(false);
+    this.#needsEpoch = true;
+    return commits && answer.wasRepeated ? 'unknown' : 'aborted';
+  }
+
+  #copy(send: () => Promise<unknown>, meanDelayMs = COPY_DELAY_MS): void {
+    const { prng } = this.#actor;
+    if (!prng.chance(COPY_CHANCE)) return;
+    void this.#track(pause(this.#actor, prng.exponential(meanDelayMs)).then(send));
+  }
+
+  #track<Result>(request: Promise<Result>): Promise<Result> {
+    this.#underWay.push(request);
+    return request;
+  }
+
+  #succeeds(api: string, { error, wasRepeated }: Answer): boolean {
+    if (this.#version === 1 && (wasRepeated || error !== undefined)) this.#needsEpoch = true;
+    if (error === undefined) return true;
+    const what = `version ${this.#version}, ${api}: ${error}`;
+    this.#actor.stage.count(what);
+    if (!EXPECTED.has(error))
+      throw new Error(`${this.#actor.name} got an unexpected error: ${what}`);
+    return false;
+  }
+
+  #become(next: Identity): void {
+    this.#claim = {
+      ...this.#claim,
+      producerId: next.producerId,
+      producerEpoch: next.producerEpoch,
+    };
+    this.#sequences.clear();
+    this.#needsEpoch = false;
+  }
+
+  #encode(name: string, records: readonly NewRecord[]): Uint8Array {
+    const { clock, crc32c } = this.#actor.ports;
+    const builder = new BatchBuilder();
+    for (const { key, value } of records) builder.append(key, value, NO_HEADERS, clock.wallMs());
+    const baseSequence = this.#sequences.get(name) ?? 0;
+    this.#sequences.set(name, baseSequence + records.length);
+    const producer = {
+      producerId: producerId(this.#claim.producerId),
+      producerEpoch: producerEpoch(this.#claim.producerEpoch),
+    };
+    return builder.build({ ...producer, baseSequence, isTransactional: true }, crc32c);
+  }
+}

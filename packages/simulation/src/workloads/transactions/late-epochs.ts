@@ -1,0 +1,50 @@
+/** No run is long enough to use up the epochs of a producer id. So some runs start near their end. */
+import { defined } from '@relevo/base/assert';
+import type { Relevo } from '@relevo/client/relevo';
+import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka/coordinator-record';
+import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
+import { transactionLogValue } from '@relevo/kafka/gen/transaction-log-value';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { crc32c } from '@relevo/record/crc32c';
+import type { Prng } from '../../world/prng.ts';
+import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+
+const LAST_EPOCH = 32_766;
+const EPOCHS_LEFT_MAX = 8;
+const APPEND = { origin: 'service', acks: -1, leaderEpoch: -1, timeoutMs: 5_000 } as const;
+
+/** Appends a high epoch for each id to its coordinator's log, and restarts the brokers so that they load it. */
+export async function skipEpochs(
+  observed: ObservedCluster,
+  client: Relevo,
+  ids: readonly string[],
+  prng: Prng,
+): Promise<void> {
+  const { cluster, recorder } = observed;
+  await Promise.all(
+    ids.map((transactionalId) => client.producer({ transactionalId }).transaction(() => undefined)),
+  );
+  for (const { partition, states } of recorder.partitions.flatMap((name) =>
+    recorder.appended(name),
+  )) {
+    const { partitions, at } = defined(observed.leaderOf(partition), 'a coordinator has a leader');
+    for (const { transactionalId, producerId, updatedMs } of states) {
+      const producerEpoch = LAST_EPOCH - prng.integer(0, EPOCHS_LEFT_MAX);
+      const value = transactionLogValue({
+        producerId,
+        producerEpoch,
+        transactionLastUpdateTimestampMs: updatedMs,
+      });
+      const builder = new BatchBuilder();
+      builder.append(
+        encodeRecordKey(transactionLogRecord, { transactionalId }),
+        encodeRecordValue(transactionLogRecord, value),
+        NO_HEADERS,
+        updatedMs,
+      );
+      await new Promise((done) => partitions.append(at, builder.build({}, crc32c), APPEND, done));
+    }
+  }
+  await Promise.all(cluster.ids.map((id) => cluster.process(id).kill({ unsynced: 'keep' })));
+  cluster.bootAll();
+}

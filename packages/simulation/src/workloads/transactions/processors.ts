@@ -1,0 +1,125 @@
+/** Read-process-write over both protocols: members of one group copy each record of INPUT to OUTPUT. */
+import type { KafkaClient } from '../kafka/kafka-client.ts';
+import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
+import { KafkaGroup } from '../kafka/kafka-group.ts';
+import { KafkaTransactor } from './kafka-transactor.ts';
+import { PartitionReader, readOf } from './readers.ts';
+import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, pause } from '../stage.ts';
+import { GROUP, INPUT, OUTPUT, TRANSACTION_TIMEOUT_MS } from './stage.ts';
+import type { Actor, ClientKind } from './stage.ts';
+
+const POLL_MS = 300;
+const BACKOFF_MS = 100;
+/** OffsetFetch has `requireStable` from version 7 on. */
+const STABLE_OFFSETS = new Map([[9, [7, Infinity] as const]]);
+
+/** Runs until its process ends. */
+export const runProcessor = (actor: Actor, kind: ClientKind): Promise<void> =>
+  kind === 'sdk' ? processWithSdk(actor) : new KafkaProcessor(actor, kind).run();
+
+async function processWithSdk(actor: Actor): Promise<void> {
+  const { stage, prng } = actor;
+  const client = await connectSdk(actor);
+  const processor = client.processor({
+    group: GROUP,
+    topics: [INPUT],
+    by: prng.pick(['partition', 'key'] as const),
+    commitIntervalMs: prng.pick([100, POLL_MS]),
+    transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+    handler: async (record, { send }) => {
+      const { partition, key, value } = record;
+      stage.history.inputs.push(readOf(actor, INPUT, record));
+      await pause(actor, prng.exponential(5));
+      send({ topic: OUTPUT, partition, key, value });
+    },
+  });
+  await processor.run();
+  throw new Error(`${actor.name} has stopped by itself`);
+}
+
+/** It does not check that it still has its partitions: the brokers must fence it (KIP-447). */
+class KafkaProcessor {
+  readonly #actor: Actor;
+  readonly #version: 1 | 2;
+  readonly #client: KafkaClient;
+  readonly #group: KafkaGroup;
+  #producer: KafkaTransactor;
+
+  constructor(actor: Actor, version: 1 | 2) {
+    this.#actor = actor;
+    this.#version = version;
+    this.#client = connectKafka(actor, STABLE_OFFSETS);
+    this.#producer = new KafkaTransactor(actor, version);
+    this.#group = new KafkaGroup(this.#client, {
+      group: GROUP,
+      topic: INPUT,
+      requireStable: true,
+      sessionTimeoutMs: SESSION_TIMEOUT_MS,
+      rebalanceTimeoutMs: SESSION_TIMEOUT_MS,
+    });
+  }
+
+  async run(): Promise<void> {
+    for (;;) {
+      const partitions = await this.#group.join();
+      if (partitions !== undefined) await this.#work(partitions);
+      await pause(this.#actor, BACKOFF_MS);
+    }
+  }
+
+  /** Returns when the member must join again. */
+  async #work(partitions: readonly number[]): Promise<void> {
+    let readers: readonly PartitionReader[] | undefined;
+    do {
+      readers ??= await this.#rewind(partitions);
+      const polled = await Promise.all((readers ?? []).map((reader) => reader.poll()));
+      const records = polled.flat();
+      const goesOn = records.length === 0 || (await this.#process(records));
+      if (!goesOn) readers = await this.#rewind(partitions);
+      await pause(this.#actor, POLL_MS);
+    } while (await this.#group.heartbeat());
+  }
+
+  /** Readers from the committed offsets on; undefined: try again. */
+  async #rewind(partitions: readonly number[]): Promise<PartitionReader[] | undefined> {
+    if (this.#producer.isFenced) this.#producer = new KafkaTransactor(this.#actor, this.#version);
+    await this.#producer.prepare();
+    const committed = partitions.length === 0 ? [] : await this.#group.committed(partitions);
+    if (committed === undefined) return undefined;
+    return Array.from(
+      committed,
+      ([partition, offset]) =>
+        new PartitionReader(this.#client, {
+          topic: INPUT,
+          partition,
+          offset: Math.max(0, offset),
+          maxWaitMs: 0,
+        }),
+    );
+  }
+
+  /** False: read again from the committed offsets. */
+  async #process(records: readonly KafkaRecord[]): Promise<boolean> {
+    const { stage, prng } = this.#actor;
+    stage.history.inputs.push(...records.map((record) => readOf(this.#actor, INPUT, record)));
+    const offsets = new Map(records.map(({ partition, offset }) => [partition, offset + 1]));
+    // Another member gets its partitions meanwhile.
+    if (stage.phase !== 'ending' && prng.chance(0.1))
+      await pause(this.#actor, 1.5 * SESSION_TIMEOUT_MS);
+    const outcome = await this.#producer.run(async (write) => {
+      for (const partition of offsets.keys()) {
+        const outputs = records
+          .filter((record) => record.partition === partition)
+          .map(({ key, value }) => ({ key: String(key), value: String(value) }));
+        if ((await write({ topic: OUTPUT, partition }, outputs)) === undefined) return false;
+      }
+      const member = this.#group.identity();
+      return (
+        (await this.#producer.sendOffsets({ member, topic: INPUT, offsets })) && prng.chance(0.8)
+      );
+    });
+    stage.count(`transaction of a Kafka processor: ${outcome}`);
+    // After a commit too, so that it asks for its offsets before their marker is written.
+    return outcome === 'committed' && prng.chance(0.3);
+  }
+}

@@ -1,0 +1,89 @@
+/** read_committed readers of both protocols. They run until their process ends. */
+import { partitionName } from '@relevo/base/ids';
+import type { KafkaClient } from '../kafka/kafka-client.ts';
+import { KafkaFetches } from '../kafka/kafka-fetches.ts';
+import type { KafkaRecord, Position } from '../kafka/kafka-fetches.ts';
+import { KafkaDisconnected } from '../kafka/kafka-link.ts';
+import type { TopicPartition } from '../kafka/transaction-calls.ts';
+import { connectKafka, connectSdk, pause } from '../stage.ts';
+import { PARTITIONS, partitionsOf } from './stage.ts';
+import type { Actor } from './stage.ts';
+import type { Read } from './transaction-history.ts';
+
+const MAX_WAIT_MS = 800;
+
+export const readOf = (
+  { stage }: Actor,
+  topic: string,
+  { partition, offset, value }: Omit<KafkaRecord, 'key'>,
+): Read => ({
+  partition: partitionName(topic, partition),
+  offset,
+  value: String(value),
+  atMs: stage.world.nowMs,
+});
+
+/** Adds the records of all topics to `reads`. */
+export async function readWithSdk(actor: Actor, reads: Read[]): Promise<void> {
+  const client = await connectSdk(actor);
+  const topics = [...PARTITIONS.keys()];
+  const consumer = client.consumer({ topics, from: 'earliest', isolation: 'read_committed' });
+  for await (const record of consumer) reads.push(readOf(actor, record.topic, record));
+}
+
+/** Adds the records of all topics to `reads`. */
+export async function readWithKafka(actor: Actor, reads: Read[]): Promise<void> {
+  const follow = async (at: TopicPartition): Promise<void> => {
+    const reader = new PartitionReader(connectKafka(actor), {
+      ...at,
+      offset: 0,
+      maxWaitMs: MAX_WAIT_MS,
+    });
+    for (;;) {
+      for (const record of await reader.poll()) reads.push(readOf(actor, at.topic, record));
+      if (actor.prng.chance(0.2)) await pause(actor, actor.prng.exponential(200));
+    }
+  };
+  await Promise.all(partitionsOf(...PARTITIONS.keys()).map(follow));
+}
+
+interface PartitionReaderOptions extends TopicPartition {
+  readonly offset: number;
+  readonly maxWaitMs: number;
+}
+
+/** Reads one partition over the Kafka protocol. */
+export class PartitionReader {
+  readonly #client: KafkaClient;
+  readonly #at: TopicPartition;
+  readonly #fetches: KafkaFetches;
+  #position: Position;
+
+  constructor(client: KafkaClient, options: PartitionReaderOptions) {
+    this.#client = client;
+    this.#at = options;
+    this.#fetches = new KafkaFetches(client, { ...options, isCommittedOnly: true });
+    this.#position = { offset: options.offset, epoch: -1 };
+  }
+
+  /** Returns nothing if the leader does not answer. */
+  async poll(): Promise<readonly KafkaRecord[]> {
+    const { topic, partition } = this.#at;
+    const node = this.#client.leaders(topic).get(partition)?.node ?? -1;
+    try {
+      const [fetched] = await this.#fetches.fetch(node, new Map([[partition, this.#position]]));
+      if (fetched === undefined) return [];
+      if (fetched.isOutOfRange)
+        throw new Error(`${topic}-${partition}@${this.#position.offset} is out of range`);
+      // A response ends with its segment, which may have only markers and aborted records.
+      const hasSkipped =
+        fetched.records.length === 0 && fetched.next.offset > this.#position.offset;
+      this.#position = fetched.next;
+      return hasSkipped ? await this.poll() : fetched.records;
+    } catch (error) {
+      if (!(error instanceof KafkaDisconnected)) throw error;
+      await this.#client.refresh([topic]);
+      return [];
+    }
+  }
+}

@@ -1,0 +1,148 @@
+/** A client that runs transactions of all styles under one transactional id, and records them in the history. */
+import { partitionName } from '@relevo/base/ids';
+import type { TopicPartition } from '../kafka/transaction-calls.ts';
+import { KafkaTransactor } from './kafka-transactor.ts';
+import { SdkTransactor } from './sdk-transactor.ts';
+import { EXPIRATION_MS, connectSdk, pause } from '../stage.ts';
+import { COMPACTED, INPUT, TRANSACTION_TIMEOUT_MS, partitionsOf } from './stage.ts';
+import type { Actor, ClientKind, Transactor, Write } from './stage.ts';
+import type { Attempt, Outcome, Written } from './transaction-history.ts';
+
+type Style =
+  | 'commit'
+  | 'abort'
+  /** It aborts while its writes are under way. */
+  | 'hasty abort'
+  /** It stays open for about its timeout, and then tries to commit. */
+  | 'slow'
+  /** A successor takes its transactional id, and then it tries to commit. */
+  | 'zombie';
+
+const STYLES: readonly Style[] = (
+  [
+    ['commit', 12],
+    ['abort', 3],
+    ['hasty abort', 6],
+    ['slow', 1],
+    ['zombie', 2],
+  ] as const
+).flatMap(([style, weight]) => Array.from({ length: weight }, () => style));
+const KEYS = 10;
+const THINK_MS = 500;
+
+export class Writer {
+  readonly #actor: Actor;
+  readonly #open: () => Transactor;
+  #current: Transactor;
+
+  private constructor(actor: Actor, open: () => Transactor) {
+    this.#actor = actor;
+    this.#open = open;
+    this.#current = open();
+  }
+
+  /** Resolves when the faults are over and one more transaction is committed. */
+  static async run(actor: Actor, kind: ClientKind): Promise<void> {
+    if (kind !== 'sdk') return new Writer(actor, () => new KafkaTransactor(actor, kind)).#loop();
+    const client = await connectSdk(actor);
+    return new Writer(actor, () => new SdkTransactor(actor, client)).#loop();
+  }
+
+  async #loop(): Promise<void> {
+    const { stage, prng, name } = this.#actor;
+    let mustCommit = false;
+    while (stage.phase !== 'ending') {
+      const style = prng.pick(STYLES);
+      const outcome = await this.#transact(style);
+      if (mustCommit && style === 'commit' && outcome !== 'committed' && stage.phase === 'calm') {
+        throw new Error(`needless-abort: a transaction of ${name} has failed without any fault`);
+      }
+      // Half of the transactions begin while the markers of the last one are under way.
+      const thinkMs = prng.chance(0.5) ? 0 : prng.exponential(THINK_MS);
+      mustCommit = outcome === 'committed' && thinkMs < EXPIRATION_MS / 2;
+      if (thinkMs > 0) await pause(this.#actor, Math.min(thinkMs, 1.5 * EXPIRATION_MS));
+    }
+    while ((await this.#transact('commit')) !== 'committed') await pause(this.#actor, 100);
+  }
+
+  async #transact(style: Style): Promise<Outcome> {
+    const { stage, name } = this.#actor;
+    const { attempts } = stage.history;
+    if (this.#current.isFenced) this.#current = this.#open();
+    const producer = this.#current;
+    let attempt: Attempt | undefined;
+    let working: Promise<boolean> | undefined;
+    const work = (write: Write): Promise<boolean> => {
+      if (attempt !== undefined) attempt.outcome = 'aborted';
+      attempt = {
+        name: `t${attempts.length}`,
+        producer,
+        writes: [],
+        reads: [],
+        outcome: 'unknown',
+      };
+      attempts.push(attempt);
+      stage.world.note('begin', name, `${attempt.name}: ${style}`);
+      working = this.#work(attempt, style, write);
+      return working;
+    };
+    const outcome = await producer.run(work, style === 'commit' ? 2 : 1);
+    if (attempt !== undefined) attempt.outcome = outcome;
+    stage.count(`transaction, ${style}: ${outcome}`);
+    // After its timeout, the SDK does not wait for the function.
+    await working;
+    return outcome;
+  }
+
+  async #work(attempt: Attempt, style: Style, write: Write): Promise<boolean> {
+    const { stage, prng } = this.#actor;
+    const written = this.#writeSome(attempt, write);
+    if (style === 'hasty abort') {
+      await pause(this.#actor, prng.exponential(prng.pick([1, 5])));
+      return false;
+    }
+    if (!(await written)) return false;
+    if (style === 'zombie') {
+      this.#current = this.#open();
+      attempt.isZombie = (await this.#transact('commit')) === 'committed';
+    }
+    if (style === 'slow') await pause(this.#actor, TRANSACTION_TIMEOUT_MS * prng.between(0.7, 1.8));
+    else if (prng.chance(0.3)) await pause(this.#actor, prng.between(0, 200));
+    if (prng.chance(0.3) && !(await this.#writeSome(attempt, write))) return false;
+    if (style === 'abort') return false;
+    attempt.reads = [...stage.history.readers.values()].flatMap((reads) =>
+      reads.slice(-5).map(({ value }) => value),
+    );
+    attempt.commitAskedMs = stage.world.nowMs;
+    return true;
+  }
+
+  /** False: a write has failed. */
+  async #writeSome(attempt: Attempt, write: Write): Promise<boolean> {
+    const all = partitionsOf(INPUT, COMPACTED);
+    const chosen = new Set(all.map(() => this.#actor.prng.pick(all)));
+    const results = await Promise.all(
+      Array.from(chosen, (at) => this.#writeTo(at, attempt, write)),
+    );
+    return results.every(Boolean);
+  }
+
+  async #writeTo(at: TopicPartition, { name, writes }: Attempt, write: Write): Promise<boolean> {
+    const { prng } = this.#actor;
+    const partition = partitionName(at.topic, at.partition);
+    const added = Array.from({ length: prng.integer(1, 2) }, (_, index): Written => ({
+      partition,
+      value: `${name}.${writes.length + index}`,
+    }));
+    writes.push(...added);
+    // Some keys are used only once, so compaction must keep their records.
+    const keyFor = (value: string): string =>
+      prng.chance(0.15) ? value : `${partition}/${prng.integer(1, KEYS)}`;
+    const offsets = await write(
+      at,
+      added.map(({ value }) => ({ key: keyFor(value), value })),
+    );
+    for (const [index, each] of added.entries()) each.offset = offsets?.[index];
+    return offsets !== undefined;
+  }
+}
