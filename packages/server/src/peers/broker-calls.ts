@@ -1,30 +1,35 @@
 /**
- * Calls between the services of brokers: to a coordinator, or from a coordinator to the leader of a partition. There is one
- * stream to each broker. The calls and answers of one event-loop turn share a message, because a gRPC call of its own costs
- * more than most of them. Older brokers do not have this service: use it from `metadata.version` 5 on.
+ * Named calls and streams between the services of brokers. Every broker defines the same ones, and
+ * gets a function that reaches any broker; for this one, nothing is encoded. Values may contain
+ * what JSON can, and Uint8Arrays. Work for a client carries its Caller among them.
+ *
+ * The calls and answers of one event-loop turn share a message, because a gRPC call of its own
+ * costs more than most of them. Calls exist from `metadata.version` 5 on, streams from 7 on.
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Channel, MessageStream, Ports, Route, TimerHandle } from '@relevo/base/ports';
-import type { FeatureLevels } from '@relevo/controller/features';
-import type { BrokerImage } from '@relevo/controller/image';
+import { route } from '@relevo/base/ports';
+import type { Logger, MessageStream, Method, Route, StreamEvents } from '@relevo/base/ports';
+import { METADATA_VERSION, PEERS_LEVEL, levelOf } from '@relevo/controller/features';
 import { sizeLimits } from '@relevo/controller/size-limits';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
+import { PeersService } from '@relevo/rpc/gen/cluster/peers';
 import type { Component } from '../component.ts';
 import { CallOutbox, errorIn, errorPart, valueIn, valuePart } from './call-parts.ts';
+import { Connections } from './connections.ts';
+import type { ConnectionsDeps } from './connections.ts';
+import { Link } from './link.ts';
+import type { LinkOptions, Sender } from './link.ts';
+import { openLocalStream } from './local-stream.ts';
+import { mapEvents, mapStream } from './mapped-stream.ts';
 
 const DEADLINE_MS = 10_000;
-/** For each other broker: unanswered calls, and bytes that it has not read yet. */
-const WAITING_MAX = 100_000;
-const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
- * Calls `broker`, which may be this one. Request and response may contain what JSON can, and Uint8Arrays. Rejects with the
- * handler's ApiError, or with COORDINATOR_NOT_AVAILABLE if there is no answer: then the call may still be carried out, even
- * after later ones. `deadlineMs` counts from now (default: 10 s); it does not apply if `broker` is this one.
+ * Calls `broker`, which may be this one. Rejects with the handler's ApiError, or with NoAnswer.
+ * `deadlineMs` counts from now (default: 10 s); it does not apply if `broker` is this one.
  */
 export type BrokerCall<Request, Response> = (
   broker: BrokerId,
@@ -32,135 +37,137 @@ export type BrokerCall<Request, Response> = (
   deadlineMs?: number,
 ) => Promise<Response>;
 
-export interface BrokerCallsDeps extends Pick<Ports, 'timers' | 'logger' | 'transport'> {
-  readonly image: () => {
-    readonly features: FeatureLevels;
-    readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
-  };
+export interface CallOptions<Request, Response> {
+  /** Calls with the same lane share a stream, and do not wait behind those of other lanes. */
+  readonly lane?: string;
+  /** Gets each stream that brings this call, to hold it back. Returns a function that detaches it. */
+  readonly attach?: (stream: { hold(): void; release(): void }) => () => void;
+  /** Reaches other brokers below `metadata.version` 7. */
+  readonly older?: (broker: BrokerId, request: Request, deadlineMs: number) => Promise<Response>;
 }
 
-interface Waiting {
-  readonly resolve: (response: unknown) => void;
-  readonly reject: (error: ApiError) => void;
-  readonly timer: TimerHandle;
+/** Opens a stream to `broker`, which may be this one. Never throws: failures end the stream. */
+export type BrokerStream<Head, Request, Response> = (
+  broker: BrokerId,
+  head: Head,
+  events: StreamEvents<Response>,
+) => MessageStream<Request>;
+
+type StreamHandler<Head, Request, Response> = (
+  head: Head,
+  stream: MessageStream<Response>,
+) => StreamEvents<Request>;
+
+export interface BrokerCallsDeps extends ConnectionsDeps {
+  readonly logger: Logger;
 }
 
-interface Link {
-  readonly channel: Channel;
-  readonly stream: MessageStream<CallBatch>;
-  readonly outbox: CallOutbox;
-  readonly waiting: Map<number, Waiting>;
-  /** The number of messages received. */
-  received: number;
+interface Handler extends Pick<CallOptions<unknown, unknown>, 'attach'> {
+  readonly serve: (request: unknown) => Promise<unknown>;
 }
 
-export class BrokerCalls implements Component {
+export class BrokerCalls extends Connections implements Component {
   readonly name = 'calls between brokers';
   readonly #localId: BrokerId;
   readonly #deps: BrokerCallsDeps;
-  readonly #handlers = new Map<string, (request: unknown) => Promise<unknown>>();
-  readonly #links = new Map<BrokerId, Link>();
-  #lastId = 0;
-  #isStopped = false;
+  readonly #handlers = new Map<string, Handler>();
+  readonly #streamHandlers = new Map<string, StreamHandler<unknown, unknown, unknown>>();
+  readonly #lanes = new Map<string, Link<CallPart, CallPart>>();
 
-  /** `deps.transport` authenticates as a member of the cluster. */
   constructor(localId: BrokerId, deps: BrokerCallsDeps) {
+    super(deps);
     this.#localId = localId;
     this.#deps = deps;
   }
 
-  /** Serves the call `name` on this broker, and returns the function that makes it. All brokers define the same calls. */
+  /** Serves the call `name` on this broker, and returns the function that makes it. */
   define<Request, Response>(
     name: string,
     handler: (request: Request) => Promise<Response>,
+    { lane = '', attach, older }: CallOptions<Request, Response> = {},
   ): BrokerCall<Request, Response> {
     assert(!this.#handlers.has(name), `the call "${name}" is defined once`);
     // Only members of the cluster call, and they use the same types for this name.
-    this.#handlers.set(name, (request) => handler(request as Request));
-    return async (broker, request, deadlineMs = DEADLINE_MS) =>
-      broker === this.#localId
-        ? handler(request)
-        : (this.#call(broker, name, request, deadlineMs) as Promise<Response>);
+    const serve = (request: unknown): Promise<unknown> => handler(request as Request);
+    this.#handlers.set(name, { serve, ...(attach && { attach }) });
+    const link = this.#lanes.get(lane) ?? this.#newLane(attach !== undefined);
+    this.#lanes.set(lane, link);
+    return async (broker, request, deadlineMs = DEADLINE_MS) => {
+      if (broker === this.#localId) return handler(request);
+      if (older !== undefined && this.#isBelowLevel) return older(broker, request, deadlineMs);
+      const answer = await link.call(broker, (id) => valuePart(id, name, request), deadlineMs);
+      const error = errorIn(answer);
+      if (error !== undefined) throw error;
+      return valueIn(answer) as Response;
+    };
+  }
+
+  /**
+   * Serves the stream `name`, and returns the function that opens it. Each is a gRPC stream, so it
+   * has flow control of its own, and each side notices at once when the other broker dies.
+   * `older` reaches other brokers below `metadata.version` 7.
+   */
+  defineStream<Head, Request, Response>(
+    name: string,
+    handler: StreamHandler<Head, Request, Response>,
+    older?: BrokerStream<Head, Request, Response>,
+  ): BrokerStream<Head, Request, Response> {
+    assert(!this.#streamHandlers.has(name), `the stream "${name}" is defined once`);
+    // Only members of the cluster call, and they use the same types for this name.
+    this.#streamHandlers.set(name, handler as StreamHandler<unknown, unknown, unknown>);
+    return (broker, head, events) => {
+      if (broker === this.#localId) {
+        return openLocalStream(this.#deps.timers, events, (stream) => handler(head, stream));
+      }
+      if (older !== undefined && this.#isBelowLevel) return older(broker, head, events);
+      const stream = this.open(
+        broker,
+        PeersService.stream,
+        mapEvents(events, (part) => valueIn(part) as Response),
+      );
+      stream.send(valuePart(0, name, head));
+      return mapStream(stream, partOf);
+    };
+  }
+
+  /** For a method with messages of its own. It has a connection of its own to each broker. */
+  link<Request, Response>(
+    method: Method<Request, Response, 'bidi'>,
+    options: LinkOptions<Request, Response>,
+  ): Link<Request, Response> {
+    const open = (broker: BrokerId, events: StreamEvents<Response>): Sender<Request> =>
+      this.open(broker, method, events, false);
+    return new Link(this.#deps.timers, open, options);
   }
 
   routes(): Route[] {
     return [
-      route(CoordinatorsService.calls, (stream) => {
-        const outbox = this.#outboxOf(stream);
-        return {
-          onMessage: ({ parts }) => {
-            for (const part of parts) void this.#serve(part, outbox);
-          },
-          onEnd: () => undefined,
-        };
-      }),
+      route(CoordinatorsService.calls, (stream) => this.#serveCalls(stream)),
+      route(PeersService.stream, (stream) => this.#serveStream(stream)),
     ];
   }
 
-  /** A fenced broker may never answer, although its connection stays open. */
-  imageChanged(): void {
-    const { brokers } = this.#deps.image();
-    for (const [id, link] of this.#links) {
-      const broker = brokers.get(id);
-      const isUp = broker?.fenced === false && broker.peerAddress === link.channel.address;
-      if (!isUp) this.#drop(id, link, 'it is fenced');
-    }
+  get #isBelowLevel(): boolean {
+    return levelOf(this.#deps.image().features, METADATA_VERSION) < PEERS_LEVEL;
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    for (const [id, link] of this.#links) this.#drop(id, link, 'this broker is stopping');
-  }
-
-  #call(broker: BrokerId, name: string, request: unknown, deadlineMs: number): Promise<unknown> {
-    const link = this.#links.get(broker) ?? this.#open(broker);
-    const { waiting, stream, outbox, received } = link;
-    if (waiting.size >= WAITING_MAX || stream.queuedBytes() > QUEUED_BYTES_MAX) {
-      throw noAnswer(broker, `${waiting.size} calls wait for it`);
-    }
-    const id = ++this.#lastId;
-    outbox.add(valuePart(id, name, request));
-    return new Promise((resolve, reject) => {
-      const timer = this.#deps.timers.after(deadlineMs, () => {
-        const reason = `waited for ${deadlineMs} ms`;
-        waiting.delete(id);
-        reject(noAnswer(broker, reason));
-        // The connection may be dead without having been closed.
-        if (link.received === received) this.#drop(broker, link, reason);
-      });
-      waiting.set(id, { resolve, reject, timer });
-    });
-  }
-
-  #open(broker: BrokerId): Link {
-    const { image, transport } = this.#deps;
-    if (this.#isStopped) throw noAnswer(broker, 'this broker is stopping');
-    const address = image().brokers.get(broker)?.peerAddress;
-    if (address === undefined) throw noAnswer(broker, 'its address is not known here yet');
-    const channel = transport.dial(address);
-    const stream = channel.open(CoordinatorsService.calls, {
-      onMessage: ({ parts }) => {
-        link.received += 1;
-        for (const part of parts) settle(link, part);
-      },
-      onEnd: (error) => this.#drop(broker, link, error?.message ?? 'it has ended the stream'),
-    });
-    const outbox = this.#outboxOf(stream);
-    const link: Link = { channel, stream, outbox, waiting: new Map(), received: 0 };
-    this.#links.set(broker, link);
-    return link;
-  }
-
-  #drop(broker: BrokerId, link: Link, reason: string): void {
-    if (this.#links.get(broker) !== link) return;
-    this.#links.delete(broker);
-    link.stream.cancel(new RpcError('CANCELLED', reason));
-    link.channel.close();
-    for (const { reject, timer } of link.waiting.values()) {
-      timer.cancel();
-      reject(noAnswer(broker, reason));
-    }
-    link.waiting.clear();
+  #newLane(hasBackPressure: boolean): Link<CallPart, CallPart> {
+    const open = (broker: BrokerId, events: StreamEvents<CallPart>): Sender<CallPart> => {
+      const batches: StreamEvents<CallBatch> = {
+        onMessage: ({ parts }) => {
+          for (const part of parts) events.onMessage(part);
+        },
+        onEnd: (error) => events.onEnd(error),
+      };
+      const stream = this.open(broker, CoordinatorsService.calls, batches, false);
+      const outbox = this.#outboxOf(stream);
+      return {
+        send: (part) => outbox.add(part),
+        queuedBytes: () => stream.queuedBytes(),
+        cancel: (error) => stream.cancel(error),
+      };
+    };
+    return new Link(this.#deps.timers, open, { idOf: ({ id }) => id, hasBackPressure });
   }
 
   #outboxOf(stream: MessageStream<CallBatch>): CallOutbox {
@@ -168,18 +175,53 @@ export class BrokerCalls implements Component {
     return new CallOutbox(stream, timers, () => sizeLimits(image().features).messageBytes);
   }
 
-  async #serve(part: CallPart, outbox: CallOutbox): Promise<void> {
+  #serveCalls(stream: MessageStream<CallBatch>): StreamEvents<CallBatch> {
+    const outbox = this.#outboxOf(stream);
+    const outlet = { hold: () => stream.pause(), release: () => stream.resume() };
+    let detach: (() => void) | undefined;
+    return {
+      onMessage: ({ parts }) => {
+        for (const part of parts) {
+          const handler = this.#handlers.get(part.name);
+          detach ??= handler?.attach?.(outlet);
+          void this.#serve(handler, part, outbox);
+        }
+      },
+      onEnd: () => detach?.(),
+    };
+  }
+
+  async #serve(handler: Handler | undefined, part: CallPart, outbox: CallOutbox): Promise<void> {
     const { id, name } = part;
     try {
-      const handler = this.#handlers.get(name);
-      if (handler === undefined) {
-        const message = `broker ${this.#localId} does not know the call "${name}": it may run an older version`;
-        throw new ApiError('UNSUPPORTED_VERSION', message);
-      }
-      outbox.add(valuePart(id, '', await handler(valueIn(part))));
+      if (handler === undefined) throw this.#unknown(name);
+      outbox.add(valuePart(id, '', await handler.serve(valueIn(part))));
     } catch (error) {
       outbox.add(errorPart(id, error instanceof ApiError ? error : this.#failed(name, error)));
     }
+  }
+
+  #serveStream(stream: MessageStream<CallPart>): StreamEvents<CallPart> {
+    let events: StreamEvents<unknown> | undefined;
+    return {
+      onMessage: (part) => {
+        if (events !== undefined) {
+          events.onMessage(valueIn(part));
+          return;
+        }
+        const handler = this.#streamHandlers.get(part.name);
+        if (handler === undefined) throw this.#unknown(part.name);
+        events = handler(valueIn(part), mapStream(stream, partOf));
+      },
+      onDrain: () => events?.onDrain?.(),
+      onHalfClose: () => (events?.onHalfClose === undefined ? stream.end() : events.onHalfClose()),
+      onEnd: (error) => events?.onEnd(error),
+    };
+  }
+
+  #unknown(name: string): ApiError {
+    const message = `broker ${this.#localId} does not know the call "${name}": it may run an older version`;
+    return new ApiError('UNSUPPORTED_VERSION', message);
   }
 
   #failed(call: string, thrown: unknown): ApiError {
@@ -190,18 +232,4 @@ export class BrokerCalls implements Component {
   }
 }
 
-function settle({ waiting }: Link, answer: CallPart): void {
-  const call = waiting.get(answer.id);
-  if (call === undefined) return;
-  waiting.delete(answer.id);
-  call.timer.cancel();
-  const error = errorIn(answer);
-  if (error === undefined) call.resolve(valueIn(answer));
-  else call.reject(error);
-}
-
-const noAnswer = (broker: BrokerId, reason: string): ApiError =>
-  new ApiError(
-    'COORDINATOR_NOT_AVAILABLE',
-    `broker ${broker} does not answer (${reason}): try again shortly`,
-  );
+const partOf = (value: unknown): CallPart => valuePart(0, '', value);

@@ -1,4 +1,5 @@
 /** Calls between brokers and their answers on the wire: see `proto/relevo/cluster/v1/coordinators.proto`. */
+import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { MessageStream, Timers } from '@relevo/base/ports';
 import { callPart } from '@relevo/rpc/gen/cluster/coordinators';
@@ -57,8 +58,10 @@ export class CallOutbox {
 
   /** Throws an ApiError if the part does not fit into a message. */
   add(part: CallPart): void {
-    // A character needs up to three bytes.
-    let bytes = PART_OVERHEAD_BYTES + 3 * part.json.length;
+    const { json } = part;
+    // A character needs up to three bytes. Only long texts are worth measuring.
+    const jsonBytes = json.length < BATCH_BYTES ? 3 * json.length : utf8Encode(json).length;
+    let bytes = PART_OVERHEAD_BYTES + jsonBytes;
     for (const attachment of part.attachments) bytes += 8 + attachment.length;
     const bytesMax = this.#messageBytesMax();
     if (bytes > bytesMax) {

@@ -1,12 +1,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { RpcError } from '@relevo/base/ports';
+import type { MessageStream } from '@relevo/base/ports';
 import { BrokerCalls } from '@relevo/server/peers/broker-calls';
-import type { BrokerCall } from '@relevo/server/peers/broker-calls';
 import { World } from '@relevo/simulation/world';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
-const OTHER = brokerId(2);
+const [HERE, OTHER] = [brokerId(1), brokerId(2)];
 
 async function answer(request: unknown): Promise<unknown> {
   if (request === 'refuse') throw new ApiError('PRODUCER_FENCED', 'refused');
@@ -14,9 +15,16 @@ async function answer(request: unknown): Promise<unknown> {
   return request === 'too much' ? new Uint8Array(RPC_MESSAGE_BYTES_MAX) : request;
 }
 
-async function withTwoBrokers(
-  scenario: (call: BrokerCall<unknown, unknown>, fence: () => void) => Promise<void>,
-): Promise<void> {
+interface TwoBrokers {
+  /** Runs `define` on both, and returns what it gives on the first. */
+  readonly both: <Defined>(define: (calls: BrokerCalls) => Defined) => Defined;
+  readonly fence: () => void;
+  readonly features: Map<string, number>;
+  /** Until all messages have arrived. */
+  readonly settle: () => Promise<void>;
+}
+
+async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>): Promise<void> {
   const world = new World({ seed: 1, limitMs: 600_000 });
   const other = { peerAddress: 'broker-2:1', fenced: false };
   const known = { features: new Map(), brokers: new Map([[OTHER, other]]) };
@@ -29,16 +37,21 @@ async function withTwoBrokers(
     });
   await world.run(async () => {
     const [caller, callee] = await Promise.all([boot(1), boot(2)]);
-    callee.define('echo', answer);
-    await scenario(caller.define('echo', answer), () => {
-      other.fenced = true;
-      caller.imageChanged();
+    await scenario({
+      both: (define) => (define(callee), define(caller)),
+      fence: () => {
+        other.fenced = true;
+        caller.imageChanged();
+      },
+      features: known.features,
+      settle: () => world.sleep(1_000),
     });
   });
 }
 
 test('each call gets its own answer or error', () =>
-  withTwoBrokers(async (call) => {
+  withTwoBrokers(async ({ both }) => {
+    const call = both((calls) => calls.define('echo', answer));
     const nested = { list: [{ bytes: Buffer.from([1, 2]) }, null], text: 'ä' };
     const requests = [nested, 'refuse', undefined, 'too much', Buffer.from([3])];
     expect(await Promise.allSettled(requests.map((each) => call(OTHER, each)))).toMatchObject([
@@ -50,11 +63,87 @@ test('each call gets its own answer or error', () =>
     ]);
   }));
 
-test('a call without an answer ends at its deadline, or when the broker is fenced', () =>
-  withTwoBrokers(async (call, fence) => {
+test('a call without an answer ends at its deadline, or when the broker is fenced or unknown', () =>
+  withTwoBrokers(async ({ both, fence }) => {
+    const call = both((calls) => calls.define('echo', answer));
     await expect(call(OTHER, 'hang', 500)).rejects.toThrow('waited for 500 ms');
+    await expect(call(brokerId(3), 1)).rejects.toThrow('its address is not known');
     const hanging = call(OTHER, 'hang');
     expect(await call(OTHER, 1)).toBe(1);
     fence();
     await expect(hanging).rejects.toThrow('it is fenced');
   }));
+
+test('other brokers are reached by the older route below metadata.version 7', () =>
+  withTwoBrokers(async ({ both, features }) => {
+    const call = both((calls) => calls.define('echo', answer, { older: async () => 'older' }));
+    features.set('metadata.version', 6);
+    expect([await call(OTHER, 1), await call(HERE, 1)]).toEqual(['older', 1]);
+    features.set('metadata.version', 7);
+    expect(await call(OTHER, 1)).toBe(1);
+  }));
+
+test('a lane that is held back does not delay the others', () =>
+  withTwoBrokers(async ({ both, settle }) => {
+    let outlet: { hold(): void; release(): void } | undefined;
+    const attach = (given: typeof outlet) => ((outlet = given), () => undefined);
+    const append = both((calls) => calls.define('append', answer, { lane: 'produce', attach }));
+    const call = both((calls) => calls.define('echo', answer));
+    await append(OTHER, 1);
+    outlet?.hold();
+    const held = append(OTHER, 'held');
+    expect(await call(OTHER, 2)).toBe(2);
+    expect(await Promise.race([held, settle()])).toBeUndefined();
+    outlet?.release();
+    expect(await held).toBe('held');
+  }));
+
+describe.each([HERE, OTHER])('a stream from broker 1 to broker %i', (broker) => {
+  async function opened({ both, settle }: TwoBrokers) {
+    const [served, heard]: unknown[][] = [[], []];
+    const note = (list: unknown[]) => ({
+      onMessage: (message: unknown) => void list.push(message),
+      onDrain: () => void list.push('drain'),
+      onEnd: (error?: RpcError) => void list.push(error?.code ?? 'end'),
+    });
+    let server!: MessageStream<unknown>;
+    const open = both((calls) =>
+      calls.defineStream('talk', (head, stream) => {
+        server = stream;
+        served.push(head);
+        return { ...note(served), onHalfClose: () => void served.push('half') };
+      }),
+    );
+    const client = open(broker, 'caller', note(heard));
+    await settle();
+    return { client, server, served, heard };
+  }
+
+  test('has its messages in order, and the code of its error', () =>
+    withTwoBrokers(async (brokers) => {
+      const { client, server, served, heard } = await opened(brokers);
+      client.send({ bytes: Buffer.from([1]) });
+      client.end();
+      await brokers.settle();
+      server.send('last');
+      server.cancel(new RpcError('FAILED_PRECONDITION', 'moved', { code: 'NOT_COORDINATOR' }));
+      await brokers.settle();
+      expect(served).toEqual(['caller', { bytes: Buffer.from([1]) }, 'half', 'NOT_COORDINATOR']);
+      expect(heard.at(-1)).toBe('NOT_COORDINATOR');
+    }));
+
+  test('holds the sender back while the receiver pauses, and ends once when it is cancelled', () =>
+    withTwoBrokers(async (brokers) => {
+      const { client, server, served, heard } = await opened(brokers);
+      client.pause();
+      let sent = 1;
+      for (; sent < 100 && server.send(new Uint8Array(2 ** 20)); sent++) await brokers.settle();
+      expect([sent < 100, heard.length]).toEqual([true, 0]);
+      client.resume();
+      await brokers.settle();
+      expect([heard.length, served.at(-1)]).toEqual([sent, 'drain']);
+      for (const stream of [client, client]) stream.cancel(new RpcError('CANCELLED', 'gone'));
+      await brokers.settle();
+      expect([heard.slice(sent), served.at(-1)]).toEqual([['end'], 'end']);
+    }));
+});

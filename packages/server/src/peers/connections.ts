@@ -1,0 +1,137 @@
+/**
+ * The connections to other brokers, by broker id. They are dialled on first use, and closed when
+ * the broker is fenced or has another address: it may never answer, although they stay open.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import { RpcError } from '@relevo/base/ports';
+import type { Channel, MessageStream, Method, Ports, StreamEvents } from '@relevo/base/ports';
+import type { FeatureLevels } from '@relevo/controller/features';
+import type { BrokerImage } from '@relevo/controller/image';
+import { openLocalStream } from './local-stream.ts';
+
+/** Streams and calls on a shared connection. A broker accepts only so many on each. */
+const USERS_MAX = 100;
+
+/** The call may still be carried out, even after later ones. */
+export class NoAnswer extends ApiError {
+  constructor(broker: BrokerId, reason: string) {
+    const message = `broker ${broker} does not answer (${reason}): try again shortly`;
+    super('COORDINATOR_NOT_AVAILABLE', message);
+  }
+}
+
+/** `transport` authenticates as a member of the cluster. */
+export interface ConnectionsDeps extends Pick<Ports, 'timers' | 'transport'> {
+  readonly image: () => {
+    readonly features: FeatureLevels;
+    readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
+  };
+}
+
+interface Connection {
+  readonly broker: BrokerId;
+  readonly channel: Channel;
+  readonly isShared: boolean;
+  readonly streams: Set<MessageStream<never>>;
+  calls: number;
+}
+
+export class Connections {
+  readonly #deps: ConnectionsDeps;
+  readonly #all = new Set<Connection>();
+  #isStopped = false;
+
+  constructor(deps: ConnectionsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Like `Channel.open`. Never throws. A stream with much traffic should not share its connection. */
+  open<Request, Response>(
+    broker: BrokerId,
+    method: Method<Request, Response, 'bidi'>,
+    events: StreamEvents<Response>,
+    isShared = true,
+  ): MessageStream<Request> {
+    const connection = this.#connection(broker, isShared);
+    if (connection instanceof NoAnswer) {
+      return openLocalStream(this.#deps.timers, events, () => {
+        throw connection;
+      });
+    }
+    const stream = connection.channel.open(method, {
+      onMessage: (message) => events.onMessage(message),
+      onDrain: () => events.onDrain?.(),
+      onEnd: (error) => {
+        connection.streams.delete(stream);
+        if (error !== undefined || !isShared) this.#closeIfUnused(connection);
+        events.onEnd(error);
+      },
+    });
+    connection.streams.add(stream);
+    return stream;
+  }
+
+  /** Rejects with the ApiError of the other broker, or with NoAnswer. */
+  async call<Request, Response>(
+    broker: BrokerId,
+    method: Method<Request, Response, 'unary'>,
+    request: Request,
+    deadlineMs: number,
+  ): Promise<Response> {
+    const connection = this.#connection(broker, true);
+    if (connection instanceof NoAnswer) throw connection;
+    let isLost = false;
+    connection.calls += 1;
+    try {
+      return await connection.channel.call(method, request, { deadlineMs });
+    } catch (error) {
+      if (!(error instanceof RpcError)) throw error;
+      if (error.code !== undefined) throw new ApiError(error.code, error.message);
+      isLost = true;
+      throw new NoAnswer(broker, error.message);
+    } finally {
+      connection.calls -= 1;
+      if (isLost) this.#closeIfUnused(connection);
+    }
+  }
+
+  imageChanged(): void {
+    const { brokers } = this.#deps.image();
+    for (const connection of [...this.#all]) {
+      const broker = brokers.get(connection.broker);
+      const isUp = broker?.fenced === false && broker.peerAddress === connection.channel.address;
+      if (!isUp) this.#close(connection, 'it is fenced');
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    for (const connection of this.#all) this.#close(connection, 'this broker is stopping');
+  }
+
+  #connection(broker: BrokerId, isShared: boolean): Connection | NoAnswer {
+    if (this.#isStopped) return new NoAnswer(broker, 'this broker is stopping');
+    const address = this.#deps.image().brokers.get(broker)?.peerAddress;
+    if (address === undefined) return new NoAnswer(broker, 'its address is not known here yet');
+    for (const open of isShared ? this.#all : []) {
+      const hasRoom = open.isShared && open.streams.size + open.calls < USERS_MAX;
+      if (open.broker === broker && hasRoom) return open;
+    }
+    const channel = this.#deps.transport.dial(address);
+    const connection: Connection = { broker, channel, isShared, streams: new Set(), calls: 0 };
+    this.#all.add(connection);
+    return connection;
+  }
+
+  /** After a failure, the connection may be dead without having been closed. */
+  #closeIfUnused(connection: Connection): void {
+    if (connection.streams.size + connection.calls === 0) this.#close(connection, '');
+  }
+
+  #close(connection: Connection, reason: string): void {
+    if (!this.#all.delete(connection)) return;
+    for (const stream of connection.streams) stream.cancel(new RpcError('UNAVAILABLE', reason));
+    connection.channel.close();
+  }
+}

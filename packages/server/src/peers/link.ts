@@ -1,0 +1,142 @@
+/**
+ * Requests of one kind to other brokers, over one stream to each. They arrive in the order in which
+ * they were sent, and are answered in any order. When a stream ends, its unanswered requests fail
+ * with NoAnswer, and the next request opens a new one. Nothing is repeated.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import { RpcError } from '@relevo/base/ports';
+import type { MessageStream, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
+import { NoAnswer } from './connections.ts';
+
+/** For each other broker: unanswered requests, and bytes that it has not read yet. */
+const WAITING_MAX = 100_000;
+const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
+/** A stream that has been silent for a whole deadline of at least this length is taken for dead. */
+const SILENCE_MS = 1_000;
+
+export interface LinkOptions<Request, Response> {
+  readonly idOf: (response: Response) => number;
+  /** Tells the other broker that nobody waits any more. Default: it is not told. */
+  readonly cancellation?: (id: number) => Request;
+  /** The other broker may pause the stream, and the senders limit their own bytes. Default: false. */
+  readonly hasBackPressure?: boolean;
+  readonly onEnd?: (broker: BrokerId, reason: string, unanswered: number) => void;
+}
+
+export type Sender<Request> = Pick<MessageStream<Request>, 'queuedBytes' | 'cancel'> & {
+  readonly send: (request: Request) => void;
+};
+type Opener<Request, Response> = (
+  broker: BrokerId,
+  events: StreamEvents<Response>,
+) => Sender<Request>;
+
+interface Waiting<Response> {
+  readonly done: (response: Response | NoAnswer) => void;
+  readonly timer: TimerHandle | undefined;
+}
+
+interface Line<Request, Response> {
+  readonly stream: Sender<Request>;
+  readonly waiting: Map<number, Waiting<Response>>;
+  received: number;
+}
+
+export class Link<Request, Response> {
+  readonly #timers: Timers;
+  readonly #open: Opener<Request, Response>;
+  readonly #options: LinkOptions<Request, Response>;
+  readonly #lines = new Map<BrokerId, Line<Request, Response>>();
+  #lastId = 0;
+
+  constructor(
+    timers: Timers,
+    open: Opener<Request, Response>,
+    options: LinkOptions<Request, Response>,
+  ) {
+    this.#timers = timers;
+    this.#open = open;
+    this.#options = options;
+  }
+
+  /** Rejects with NoAnswer. */
+  call(broker: BrokerId, request: (id: number) => Request, deadlineMs: number): Promise<Response> {
+    return new Promise((resolve, reject) => {
+      const done = (response: Response | NoAnswer): void =>
+        response instanceof NoAnswer ? reject(response) : resolve(response);
+      this.send(broker, request, done, deadlineMs);
+    });
+  }
+
+  /** `done` is called once, later, unless the returned function cancels the request before. */
+  send(
+    broker: BrokerId,
+    request: (id: number) => Request,
+    done: (response: Response | NoAnswer) => void,
+    deadlineMs?: number,
+  ): () => void {
+    const line = this.#lines.get(broker) ?? this.#newLine(broker);
+    const { stream, waiting, received } = line;
+    const { cancellation, hasBackPressure = false } = this.#options;
+    if (
+      waiting.size >= WAITING_MAX ||
+      (!hasBackPressure && stream.queuedBytes() > QUEUED_BYTES_MAX)
+    ) {
+      const error = new NoAnswer(broker, `${waiting.size} calls wait for it`);
+      const timer = this.#timers.after(0, () => done(error));
+      return () => timer.cancel();
+    }
+    // Ids fit into an int32, and are never 0.
+    do this.#lastId = (this.#lastId % (2 ** 31 - 1)) + 1;
+    while (waiting.has(this.#lastId));
+    const id = this.#lastId;
+    stream.send(request(id));
+    const cancel = (): void => {
+      timer?.cancel();
+      if (waiting.delete(id) && cancellation !== undefined) stream.send(cancellation(id));
+    };
+    const timer =
+      deadlineMs === undefined
+        ? undefined
+        : this.#timers.after(deadlineMs, () => {
+            const reason = `waited for ${deadlineMs} ms`;
+            cancel();
+            const isDead = line.received === received && deadlineMs >= SILENCE_MS;
+            if (isDead) this.#drop(broker, line, reason);
+            done(new NoAnswer(broker, reason));
+          });
+    waiting.set(id, { done, timer });
+    return cancel;
+  }
+
+  #newLine(broker: BrokerId): Line<Request, Response> {
+    const waiting = new Map<number, Waiting<Response>>();
+    const stream = this.#open(broker, {
+      onMessage: (response) => {
+        line.received += 1;
+        const id = this.#options.idOf(response);
+        const asked = waiting.get(id);
+        waiting.delete(id);
+        asked?.timer?.cancel();
+        asked?.done(response);
+      },
+      onEnd: (error) => this.#drop(broker, line, error?.message ?? 'it has ended the stream'),
+    });
+    const line: Line<Request, Response> = { stream, waiting, received: 0 };
+    this.#lines.set(broker, line);
+    return line;
+  }
+
+  #drop(broker: BrokerId, line: Line<Request, Response>, reason: string): void {
+    if (this.#lines.get(broker) !== line) return;
+    this.#lines.delete(broker);
+    line.stream.cancel(new RpcError('CANCELLED', reason));
+    this.#options.onEnd?.(broker, reason, line.waiting.size);
+    // One `done` may cancel other requests.
+    for (const [id, { done, timer }] of line.waiting) {
+      line.waiting.delete(id);
+      timer?.cancel();
+      done(new NoAnswer(broker, reason));
+    }
+  }
+}

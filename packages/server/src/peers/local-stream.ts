@@ -1,0 +1,142 @@
+/**
+ * A stream whose two ends are on this broker. It keeps the promises of a `MessageStream` of the
+ * transport: events come later and in order, and a paused receiver holds its sender back. Messages
+ * are not copied.
+ */
+import type { MessageStream, RpcError, StreamEvents, Timers } from '@relevo/base/ports';
+import { rpcErrorOf } from '@relevo/base/rpc-error';
+
+/** `send` returns false when so many messages wait. Their sizes are unknown, and may be large. */
+const QUEUED_MAX = 4;
+
+/** What `serve` or its handlers throw ends the stream. */
+export function openLocalStream<Request, Response>(
+  timers: Timers,
+  client: StreamEvents<Response>,
+  serve: (stream: MessageStream<Response>) => StreamEvents<Request>,
+): MessageStream<Request> {
+  let server: StreamEvents<Request> | undefined;
+  let hasEnded = false;
+  const guarded = (run: () => void): void => {
+    try {
+      run();
+    } catch (error) {
+      end(rpcErrorOf(error));
+    }
+  };
+  const requests = new Pipe<Request>(
+    timers,
+    (message) => guarded(() => server?.onMessage(message)),
+    () => client.onDrain?.(),
+  );
+  const responses = new Pipe<Response>(
+    timers,
+    (message) => client.onMessage(message),
+    () => server?.onDrain?.(),
+  );
+  const endClient = (error: RpcError | undefined): void => {
+    // A later `cancel` must not call it again.
+    responses.abort(() => undefined);
+    client.onEnd(error);
+  };
+  /** The client first gets what the server has sent. */
+  const end = (error?: RpcError): void => {
+    if (hasEnded) return;
+    hasEnded = true;
+    requests.abort(() => server?.onEnd(error));
+    responses.end(() => endClient(error));
+  };
+  const stream = endOf(responses, requests, () => end(), end);
+  timers.soon(() => guarded(() => (server = serve(stream))));
+  return endOf(
+    requests,
+    responses,
+    () => requests.end(() => (server?.onHalfClose === undefined ? end() : server.onHalfClose())),
+    (error) => {
+      responses.abort(() => endClient(error));
+      end(error);
+    },
+  );
+}
+
+const endOf = <Out, In>(
+  outgoing: Pipe<Out>,
+  incoming: Pipe<In>,
+  end: () => void,
+  cancel: (error: RpcError) => void,
+): MessageStream<Out> => ({
+  send: (message) => outgoing.send(message),
+  queuedBytes: () => 0,
+  end,
+  cancel,
+  pause: () => incoming.setPaused(true),
+  resume: () => incoming.setPaused(false),
+});
+
+/** One direction. */
+class Pipe<Message> {
+  readonly #timers: Timers;
+  readonly #onMessage: (message: Message) => void;
+  readonly #onDrain: () => void;
+  #queue: Message[] = [];
+  /** Called after the last message. */
+  #last: (() => void) | undefined;
+  #state: 'open' | 'ended' | 'aborted' = 'open';
+  #isPaused = false;
+  #isFull = false;
+  #isDue = false;
+
+  constructor(timers: Timers, onMessage: (message: Message) => void, onDrain: () => void) {
+    this.#timers = timers;
+    this.#onMessage = onMessage;
+    this.#onDrain = onDrain;
+  }
+
+  send(message: Message): boolean {
+    if (this.#state !== 'open') return false;
+    if (this.#queue.push(message) >= QUEUED_MAX) this.#isFull = true;
+    this.#deliverSoon();
+    return !this.#isFull;
+  }
+
+  end(last: () => void): void {
+    if (this.#state !== 'open') return;
+    this.#state = 'ended';
+    this.#last = last;
+    this.#deliverSoon();
+  }
+
+  /** Drops what has not been delivered. */
+  abort(last: () => void): void {
+    if (this.#state === 'aborted') return;
+    this.#state = 'aborted';
+    this.#queue = [];
+    this.#last = last;
+    this.#deliverSoon();
+  }
+
+  setPaused(isPaused: boolean): void {
+    if (this.#isPaused && !isPaused) this.#deliverSoon();
+    this.#isPaused = isPaused;
+  }
+
+  #deliverSoon(): void {
+    if (!this.#isDue) this.#timers.soon(this.#deliver);
+    this.#isDue = true;
+  }
+
+  readonly #deliver = (): void => {
+    this.#isDue = false;
+    while (!this.#isPaused) {
+      const message = this.#queue.shift();
+      if (message === undefined) break;
+      this.#onMessage(message);
+    }
+    if (this.#queue.length > 0) return;
+    const [last, wasFull] = [this.#last, this.#isFull];
+    this.#last = undefined;
+    this.#isFull = false;
+    if (this.#state !== 'open') last?.();
+    else if (wasFull) this.#onDrain();
+  };
+}

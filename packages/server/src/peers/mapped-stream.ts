@@ -1,0 +1,24 @@
+/** The two sides of a stream, with other messages. */
+import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+
+export const mapStream = <From, To>(
+  stream: MessageStream<To>,
+  encode: (message: From) => To,
+): MessageStream<From> => ({
+  send: (message) => stream.send(encode(message)),
+  queuedBytes: () => stream.queuedBytes(),
+  end: () => stream.end(),
+  cancel: (error) => stream.cancel(error),
+  pause: () => stream.pause(),
+  resume: () => stream.resume(),
+});
+
+/** For the side that opens the stream. */
+export const mapEvents = <From, To>(
+  events: StreamEvents<To>,
+  decode: (message: From) => To,
+): StreamEvents<From> => ({
+  onMessage: (message) => events.onMessage(decode(message)),
+  onDrain: () => events.onDrain?.(),
+  onEnd: (error) => events.onEnd(error),
+});
