@@ -19,7 +19,7 @@ import { AdminDoor } from './admin-door.ts';
 import { FetchDoor } from './fetch-door.ts';
 import { PlainRecords } from '../../services/relay/relay.ts';
 import { MetadataDoor } from './metadata-door.ts';
-import { describeNode } from './node-description.ts';
+import { describeNode } from '../../services/node-description.ts';
 import { ProduceDoor } from './produce-door.ts';
 import { UnadvertisedNames } from './unadvertised-names.ts';
 

@@ -1,7 +1,7 @@
 import { VERSION } from '@relevo/base/version';
 import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { insecureListeners } from '../../config/listener-security.ts';
-import type { NodeConfig } from '../../config/node-config.ts';
+import { insecureListeners } from '../config/listener-security.ts';
+import type { NodeConfig } from '../config/node-config.ts';
 
 /** The parts of the description that change while the node runs. */
 export interface NodeState {
