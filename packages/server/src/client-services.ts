@@ -19,14 +19,16 @@ import type { Standing } from './lifecycle/standing.ts';
 import type { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import type { NodeDeps, StartOptions } from './node-types.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
+import { limitedLogger } from './security/limited-logger.ts';
 import type { Access } from './services/access.ts';
 import type { Admin } from './services/admin.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
-import type { LogsOfNode } from './services/log-dirs.ts';
+import type { LogDirs } from './services/log-dirs.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
 import { createRecordServices } from './services/record-services.ts';
+import type { Topics } from './services/topics.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
 
@@ -41,7 +43,8 @@ export interface ClientServicesDeps extends NodeDeps {
   readonly controller: ControllerAdminClient;
   readonly access: Access;
   readonly admin: Admin;
-  readonly logs: LogsOfNode;
+  readonly topics: Topics;
+  readonly logs: LogDirs;
   readonly topicDefaults: TopicSettings;
 }
 
@@ -82,6 +85,7 @@ export function clientServices(
     groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
     overKafka(config, {
       ...deps,
+      logger: limitedLogger(deps),
       ...transactionServices,
       transactionalOffsets,
       groups,

@@ -35,8 +35,7 @@ import { createQuorumNames } from './quorum/quorum-names.ts';
 import { quorumView } from './quorum/quorum-view.ts';
 import { createMembers } from './security/create-members.ts';
 import { Access } from './services/access.ts';
-import { Admin } from './services/admin.ts';
-import { logsOfNode } from './services/log-dirs.ts';
+import { createClusterServices } from './services/cluster-services.ts';
 import { StartError, startError } from './start-error.ts';
 
 export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
@@ -125,7 +124,6 @@ class RelevoNode implements Node {
 
   #assemble(directory: LogDirectory): Assembled {
     const config = this.#config;
-    const clusterId = config['cluster.id'];
     const voters = config['controller.quorum.voters'];
     const controllers = voters.map(({ address }) => address);
     const defaults = { ...clusterDefaultsOf(config), ...this.#options.defaults };
@@ -164,28 +162,16 @@ class RelevoNode implements Node {
       lifecycle &&
       createPartitions(config, { ...deps, client, lifecycle, standing, diskProof }, topicDefaults);
     const health = new NodeHealth({ standing, directory, partitions, members });
-    const admin = new Admin({
-      ...deps,
-      controller: controllerAdmin,
-      defaults,
-      untilCurrent: () => standing.untilCurrent(),
-      clusterId,
-      voters,
+    const unready = (): string | undefined => this.unready();
+    const node = { ...deps, controller: controllerAdmin, client, standing, topicDefaults };
+    const { component: clusterServices, ...cluster } = createClusterServices(config, {
+      ...node,
+      ...{ defaults, partitions, lifecycle, health, unready },
     });
-    const logs = logsOfNode(config['node.id'], { ...deps, partitions });
-    const forClients = {
-      client,
-      standing,
-      admin,
-      logs,
-      topicDefaults,
-      controller: controllerAdmin,
-    };
     const services =
       lifecycle &&
       partitions &&
-      clientServices(config, { ...deps, ...forClients, partitions, lifecycle }, this.#options);
-    const unready = (): string | undefined => this.unready();
+      clientServices(config, { ...node, ...cluster, partitions, lifecycle }, this.#options);
     const listeners = new Listeners(config, { ...deps, members, components: () => components });
 
     // Started first to last, stopped last to first. Image changes reach the partitions before any
@@ -206,10 +192,8 @@ class RelevoNode implements Node {
       { name: 'metadata follower', start: () => follower?.start(), stop: () => follower?.close() },
       ...(partitions === undefined ? [] : [partitionsComponent(partitions)]),
       ...(services ?? []),
-      metadataOverGrpc(config, {
-        ...deps,
-        ...{ standing, lifecycle, admin, health, unready, logs },
-      }),
+      clusterServices,
+      metadataOverGrpc(config, { ...deps, ...cluster }),
       quorumLeadership(controller?.quorum, deps),
       { name: 'quorum names', start: () => names.start(), stop: () => names.close() },
       ...(lifecycle === undefined ? [] : [lifecycleComponent(lifecycle, config, deps)]),

@@ -1,8 +1,10 @@
 /** Removing the registration of a broker, with real sessions. */
 import { brokerId } from '@relevo/base/ids';
-import { viewDelta } from '@relevo/server/doors/grpc/metadata-view';
+import { CLUSTER } from '@relevo/server/services/access';
+import { MetadataWatches } from '@relevo/server/services/metadata-watches';
 import { expect, test } from 'vitest';
 import { ControllerWorld } from './controller-world.ts';
+import { knownTopics } from './known-topics.ts';
 
 const world = (): ControllerWorld => new ControllerWorld({ controllers: [1, 2, 3] });
 
@@ -15,9 +17,15 @@ test('only a broker that is gone can be removed; when it starts again, it regist
     await cluster.kill(4);
     await cluster.until('4 is fenced', () => cluster.broker(4)?.fenced === true);
     let told: readonly number[] = [];
-    cluster.node(2).publisher.subscribe((delta, image) => {
-      const update = viewDelta(delta, image, new Set(), 'default');
-      told = update?.brokers.map(({ id }) => id) ?? told;
+    const { publisher, ports } = cluster.node(2);
+    const watches = new MetadataWatches({ ...ports, topics: knownTopics(() => publisher.image()) });
+    publisher.subscribe((delta) => watches.imageChanged(delta));
+    watches.watch(CLUSTER, [], {
+      send: ({ brokers }) => {
+        if (brokers.length > 0) told = brokers.map(({ id }) => id);
+        return true;
+      },
+      end: () => undefined,
     });
     await remove();
     expect(cluster.broker(4)).toBeUndefined();

@@ -1,5 +1,6 @@
 /** How the bytes of unanswered batches hold producers back. */
 import type { AppendOutcome } from '@relevo/server/partitions/partition-io';
+import { Access, CLUSTER } from '@relevo/server/services/access';
 import { Produces } from '@relevo/server/services/produces';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { expect, test } from 'vitest';
@@ -12,6 +13,8 @@ function started() {
     clock: { monotonicMs: () => 0, wallMs: () => 0 },
     metrics: new SimulatedMetrics(),
     partitions: { append: (_, __, ___, done) => void appended.push(done) },
+    access: new Access(),
+    topics: { refusal: () => undefined },
     inHandBytesMax: LIMIT,
   });
   return { produces, appended };
@@ -48,7 +51,7 @@ test('a broker is not held back by what this one has passed on, so two never wai
   expect(events.splice(0)).toEqual(['release client']);
   const at = { topicId: 'A'.repeat(22), partition: 0, leaderEpoch: -1 };
   const batch = new Uint8Array(LIMIT);
-  produces.produce({ ...at, acks: -1, timeoutMs: 0, batch }, () => undefined);
+  produces.produce(CLUSTER, { ...at, acks: -1, timeoutMs: 0, batch }, () => undefined);
   expect(events.splice(0)).toEqual(['hold client', 'hold broker']);
   appended[0]?.({ kind: 'refused', code: 'THROTTLED', message: '', written: 'no' });
   expect(events).toEqual(['release broker', 'release client']);

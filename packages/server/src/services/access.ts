@@ -7,6 +7,7 @@
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { ANONYMOUS } from '@relevo/base/ports';
 import type { Caller } from './caller.ts';
 import { OPERATIONS } from './operations.ts';
 import type { Action, Operation, ResourceType, Row } from './operations.ts';
@@ -16,6 +17,18 @@ export interface Authorizer {
   allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
 }
 
+/**
+ * The caller of work that a broker has authorized already, for any number of clients. It may do
+ * everything. It is compared by identity, so no message can carry it, and doors cannot import it.
+ */
+export const CLUSTER: Caller = {
+  principal: ANONYMOUS,
+  listener: '',
+  address: '',
+  clientId: '',
+  protocol: 'cluster',
+};
+
 export class Access {
   readonly #authorizer: Authorizer | undefined;
 
@@ -24,9 +37,18 @@ export class Access {
     this.#authorizer = authorizer;
   }
 
+  /** No rule applies to this caller. */
+  isOpen(caller: Caller): boolean {
+    return this.#authorizer === undefined || caller === CLUSTER;
+  }
+
+  hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+    return this.isOpen(caller) || this.#authorizer?.allows(caller, action, type, name) === true;
+  }
+
   /** For listings, which leave out what the caller may not see. */
   allows(caller: Caller, operation: Operation, type: ResourceType, name = ''): boolean {
-    return this.#authorizer?.allows(caller, actionOf(operation, type), type, name) ?? true;
+    return this.hasRight(caller, actionOf(operation, type), type, name);
   }
 
   /** For requests with an outcome per resource. Undefined: it is allowed. */
@@ -36,10 +58,9 @@ export class Access {
     type: ResourceType,
     name = '',
   ): ApiError | undefined {
-    if (this.allows(caller, operation, type, name)) return undefined;
-    const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
-    const message = `${operation} needs the right "${actionOf(operation, type)}" on ${resource}: ask an operator for it`;
-    return new ApiError(REFUSALS[type], message);
+    return this.allows(caller, operation, type, name)
+      ? undefined
+      : refusalOf(operation, type, name);
   }
 
   /** For requests that fail as a whole. Throws the refusal. */
@@ -47,6 +68,12 @@ export class Access {
     const refusal = this.refusal(caller, operation, type, name);
     if (refusal !== undefined) throw refusal;
   }
+}
+
+export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
+  const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
+  const message = `${operation} needs the right "${actionOf(operation, type)}" on ${resource}: ask an operator for it`;
+  return new ApiError(REFUSALS[type], message);
 }
 
 const REFUSALS: Readonly<Record<ResourceType, ErrorCode>> = {

@@ -7,24 +7,35 @@ import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import type {
-  AlterTopicConfig,
   ClusterDefaults,
   CreatePartitionsAnswer,
   CreateTopicAnswer,
   ElectPreferredAnswer,
 } from '@relevo/controller/commands';
 import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import { isEligible } from '@relevo/controller/image';
+import { EMPTY_IMAGE, isEligible } from '@relevo/controller/image';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import { topicNamed as knownTopic } from '@relevo/controller/refusals';
+import { topicNamed } from '@relevo/controller/refusals';
 import { decideAlterTopicConfig, decideCreatePartitions } from '@relevo/controller/topic-commands';
-import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names';
 import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
+import type { NodeConfig } from '../config/node-config.ts';
 import type { ControllerAdminClient, TopicToCreate } from '../controller/admin-client.ts';
+import { addressOn } from '../metadata/broker-address.ts';
 import { describeCluster, type ClusterDescription } from '../metadata/cluster-description.ts';
+import { refusalOf } from './access.ts';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
 import { checkedBrokerId } from './checked-ids.ts';
+import { describeNode } from './node-description.ts';
+import type { NodeDescription, NodeState } from './node-description.ts';
+import type { Operation } from './operations.ts';
 import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { PresentSettings, WholeValues } from './setting-changes.ts';
+
+export type { ElectionOutcome } from '@relevo/controller/commands';
+export type { ClusterDescription };
 
 /** How long a response waits until this broker's own image shows the change. */
 const IMAGE_WAIT_MS = 2000;
@@ -44,9 +55,9 @@ export interface AdminDeps {
   readonly defaults: ClusterDefaults;
   /** See `Standing.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
-  readonly clusterId: string;
-  /** The configured controllers. */
-  readonly voters: readonly { readonly id: number; readonly address: string }[];
+  readonly access: Access;
+  readonly config: NodeConfig;
+  readonly nodeState: () => NodeState;
 }
 
 /** Broker ids in `assignment` come from the client and are not checked yet. */
@@ -63,11 +74,14 @@ export interface NewPartitions {
   readonly validateOnly: boolean;
 }
 
-/** Settings of a topic to set, and to reset to their defaults. */
-export type SettingsChange = Omit<AlterTopicConfig, 'kind'>;
+export interface CreatedTopic extends CreateTopicAnswer {
+  /** Undefined: the caller may not see them. */
+  readonly settings: readonly DescribedSetting[] | undefined;
+}
 
 export interface DescribedTopic {
   readonly topic: TopicImage;
+  /** Empty: the caller may not see them. */
   readonly config: readonly DescribedSetting[];
 }
 
@@ -97,9 +111,17 @@ export class Admin {
     }
   }
 
-  async createTopic(topic: NewTopic): Promise<CreateTopicAnswer> {
+  /** Throws unless the caller may create this topic. */
+  checkCreates(caller: Caller, name: string): void {
+    const { access } = this.#deps;
+    checkNameLength(name);
+    if (access.allows(caller, 'createTopic', 'cluster')) return;
+    access.check(caller, 'createTopic', 'topic', name);
+  }
+
+  async createTopic(caller: Caller, topic: NewTopic): Promise<CreatedTopic> {
     const { controller, random, defaults } = this.#deps;
-    checkNameLength(topic.name);
+    this.checkCreates(caller, topic.name);
     checkCount('settings', topic.config.size, SETTINGS_MAX);
     const assignment = checkedAssignment(topic.assignment);
     // Drawn once, so that a retry at another controller creates the same topic.
@@ -110,30 +132,40 @@ export class Admin {
       controller.createTopic({ ...topic, topicId, assignment, internal: false }),
     );
     if (!topic.validateOnly) await this.untilImage((image) => image.topicsById.has(topicId));
-    return answer;
+    return { ...answer, settings: this.#visibleSettings(caller, topic) };
   }
 
   /** Returns the id of the deleted topic. `id`: refused if the topic has another one. */
-  async deleteTopic(name: string, id?: Uuid): Promise<Uuid> {
+  async deleteTopic(caller: Caller, name: string, id?: Uuid): Promise<Uuid> {
     checkNameLength(name);
+    if (!this.#deps.access.allows(caller, 'deleteTopic', 'cluster')) {
+      await this.#check(caller, 'deleteTopic', name);
+    }
     const deleted = await this.#deps.controller.deleteTopic(name, id);
     await this.untilImage((image) => !image.topicsById.has(deleted));
     return deleted;
   }
 
-  /** Throws UNKNOWN_TOPIC_ID. */
-  async topicWithId(id: Uuid): Promise<TopicImage> {
-    const { image, untilCurrent } = this.#deps;
+  /** Returns the name of the deleted topic. Rejects with UNKNOWN_TOPIC_ID. */
+  async deleteTopicWithId(caller: Caller, id: Uuid): Promise<string> {
+    const { image, untilCurrent, access } = this.#deps;
     if (!image().topicsById.has(id)) await untilCurrent();
-    const topic = image().topicsById.get(id);
-    if (topic !== undefined) return topic;
-    const hint = 'it was deleted, or the id belongs to another cluster';
-    throw new ApiError('UNKNOWN_TOPIC_ID', `no topic has the id ${id}: ${hint}`);
+    const name = image().topicsById.get(id)?.name;
+    if (name === undefined) {
+      const hint = 'it was deleted, or the id belongs to another cluster';
+      throw new ApiError('UNKNOWN_TOPIC_ID', `no topic has the id ${id}: ${hint}`);
+    }
+    const maySee =
+      access.allows(caller, 'deleteTopic', 'cluster') ||
+      access.allows(caller, 'describeTopic', 'topic', name);
+    if (!maySee) throw refusalOf('describeTopic', 'topic', id);
+    await this.deleteTopic(caller, name, id);
+    return name;
   }
 
-  async createPartitions(wanted: NewPartitions): Promise<CreatePartitionsAnswer> {
+  async createPartitions(caller: Caller, wanted: NewPartitions): Promise<CreatePartitionsAnswer> {
     const { topic: name, partitions, validateOnly } = wanted;
-    checkNameLength(name);
+    await this.#check(caller, 'createPartitions', name);
     const assignment = checkedAssignment(wanted.assignment);
     if (validateOnly) await this.#deps.untilCurrent();
     const image = this.#deps.image();
@@ -154,8 +186,16 @@ export class Admin {
     return answer;
   }
 
-  async alterTopicConfig(change: SettingsChange, validateOnly = false): Promise<void> {
-    checkNameLength(change.topic);
+  /** `wanted` may depend on the present settings. */
+  async alterTopicConfig(
+    caller: Caller,
+    topic: string,
+    wanted: WholeValues | ((present: PresentSettings) => WholeValues),
+    validateOnly = false,
+  ): Promise<void> {
+    await this.#check(caller, 'alterSettings', topic);
+    const values = typeof wanted === 'function' ? wanted(await this.#settingsOf(topic)) : wanted;
+    const change = { topic, ...values };
     checkCount('settings', change.set.size + change.unset.length, SETTINGS_MAX);
     if (!validateOnly) {
       await this.#deps.controller.alterTopicConfig(change);
@@ -166,42 +206,73 @@ export class Admin {
     decideAlterTopicConfig(this.#deps.image(), command, this.#deps.defaults);
   }
 
-  /** `names` empty: all. */
-  async describeTopics(names: readonly string[]): Promise<DescribedTopic[]> {
+  /** `names` empty: all that the caller may see. */
+  async describeTopics(caller: Caller, names: readonly string[]): Promise<DescribedTopic[]> {
+    const { access, untilCurrent } = this.#deps;
     const wanted = distinct('topics', names);
-    await this.#deps.untilCurrent();
+    for (const name of wanted) await this.#check(caller, 'describeTopic', name);
+    await untilCurrent();
     const image = this.#deps.image();
     const topics =
       wanted.length === 0
         ? [...image.topicsById.values()]
         : wanted.map((name) => topicNamed(image, name));
-    return topics.map((topic) => ({
-      topic,
-      config: this.describeSettings(topic.config),
-    }));
+    return topics
+      .filter(({ name }) => access.allows(caller, 'describeTopic', 'topic', name))
+      .map((topic) => ({ topic, config: this.#visibleSettings(caller, topic) ?? [] }));
   }
 
-  /** The settings of a topic with this configuration. */
-  describeSettings(config: ReadonlyMap<string, string>): readonly DescribedSetting[] {
-    return describeTopicSettings(config, this.#deps.defaults.topic);
+  async topicSettings(caller: Caller, name: string): Promise<readonly DescribedSetting[]> {
+    await this.#check(caller, 'describeSettings', name);
+    return this.#settingsOf(name);
+  }
+
+  nodeSettings(caller: Caller): NodeConfig {
+    this.#deps.access.check(caller, 'describeSettings', 'cluster');
+    return this.#deps.config;
+  }
+
+  /** The names of all that has settings. */
+  listConfigured(caller: Caller): Readonly<Record<'topics' | 'groups', readonly string[]>> {
+    this.#deps.access.check(caller, 'describeSettings', 'cluster');
+    const { topicsByName, groupSettings } = this.#deps.image();
+    return { topics: [...topicsByName.keys()], groups: [...groupSettings.keys()] };
+  }
+
+  /** There are none, because replicas stay on the brokers where they were created. */
+  listReassignments(caller: Caller): readonly never[] {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    return [];
+  }
+
+  describeNode(caller: Caller): NodeDescription {
+    const { access, config, nodeState } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    return describeNode(config, caller.listener, nodeState());
   }
 
   /**
-   * The cluster as the active controller sees it. Addresses are those of the brokers' first
-   * listeners. If no controller answers, the cluster as this node last knew it, with the controller
-   * id -1: nobody notices then which brokers are down.
+   * The cluster as the active controller sees it. If no controller answers, the cluster as this node
+   * last knew it, with the controller id -1: nobody notices then which brokers are down.
    */
-  async describeCluster(): Promise<ClusterDescription> {
-    try {
-      return await this.#deps.controller.describeCluster();
-    } catch (error) {
+  async describeCluster(caller: Caller): Promise<ClusterDescription> {
+    const { access, controller, image } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    const cluster = await controller.describeCluster().catch((error: unknown) => {
       if (!(error instanceof ApiError) || error.code !== 'REQUEST_TIMED_OUT') throw error;
       return this.#lastKnownCluster();
-    }
+    });
+    // The controller does not know the caller's listener.
+    const brokers = cluster.brokers.map((described) => {
+      const broker = image().brokers.get(brokerId(described.id));
+      return broker ? { ...described, address: addressOn(broker, caller.listener) } : described;
+    });
+    return { ...cluster, brokers };
   }
 
   #lastKnownCluster(): ClusterDescription {
-    const { image, clusterId, defaults, voters } = this.#deps;
+    const { image, config, defaults } = this.#deps;
+    const { 'cluster.id': clusterId, 'controller.quorum.voters': voters } = config;
     const { index, term } = image();
     const unheard = { directoryId: '', matchIndex: 0, silentForMs: -1 };
     const quorum = {
@@ -216,16 +287,19 @@ export class Admin {
 
   /** `topic` empty: all topics; `partitions` empty: all of the topic. */
   async electPreferredLeaders(
+    caller: Caller,
     topic: string,
     partitions: readonly number[],
   ): Promise<ElectPreferredAnswer> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkNameLength(topic);
     const wanted = distinct('partitions', partitions);
     return this.#deps.controller.electPreferredLeaders(topic, wanted);
   }
 
   /** Forgets a broker. Refused while it runs or has replicas. */
-  async unregisterBroker(id: number): Promise<void> {
+  async unregisterBroker(caller: Caller, id: number): Promise<void> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
     if (!Number.isInteger(id) || id < 0) {
       throw new ApiError('INVALID_REQUEST', `${id} is not a broker id`);
     }
@@ -234,9 +308,37 @@ export class Admin {
   }
 
   /** Removes a controller from the quorum. Refused while it runs. */
-  async removeVoter(id: number): Promise<void> {
+  async removeVoter(caller: Caller, id: number): Promise<void> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
     if (id < 0) throw new ApiError('INVALID_REQUEST', `${id} is not a node id`);
     await this.#deps.controller.removeVoter(brokerId(id));
+  }
+
+  /** Asks `Access` about a topic that must exist. */
+  async #check(caller: Caller, operation: Operation, name: string): Promise<void> {
+    const { access, image, untilCurrent } = this.#deps;
+    checkNameLength(name);
+    access.check(caller, operation, 'topic', name);
+    if (access.isOpen(caller) || image().topicsByName.has(name)) return;
+    await untilCurrent();
+    // The usual error suggests a similar name, which may be hidden from this caller.
+    if (!image().topicsByName.has(name)) topicNamed(EMPTY_IMAGE, name);
+  }
+
+  async #settingsOf(name: string): Promise<readonly DescribedSetting[]> {
+    const { image, untilCurrent, defaults } = this.#deps;
+    checkTopicName(name);
+    await untilCurrent();
+    return describeTopicSettings(topicNamed(image(), name).config, defaults.topic);
+  }
+
+  #visibleSettings(
+    caller: Caller,
+    { name, config }: Pick<TopicImage, 'name' | 'config'>,
+  ): readonly DescribedSetting[] | undefined {
+    const { access, defaults } = this.#deps;
+    if (!access.allows(caller, 'describeSettings', 'topic', name)) return undefined;
+    return describeTopicSettings(config, defaults.topic);
   }
 
   /**
@@ -294,12 +396,6 @@ export class Admin {
       this.#waiters.add(waiter);
     });
   }
-}
-
-/** The controller's `topicNamed`, but a name that is too long is not repeated in the error. */
-function topicNamed(image: ClusterImage, name: string): TopicImage {
-  checkNameLength(name);
-  return knownTopic(image, name);
 }
 
 /** An older controller would ignore the choice. */

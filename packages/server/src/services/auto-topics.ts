@@ -6,13 +6,14 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Admin } from './admin.ts';
+import type { Caller } from './caller.ts';
 
 /** Topics that are being created. More are refused for the moment, so that a client cannot flood the controller. */
 const CREATING_MAX = 200;
 
 export interface AutoTopicsDeps {
   readonly image: () => ClusterImage;
-  readonly admin: Pick<Admin, 'createTopic' | 'untilImage'>;
+  readonly admin: Pick<Admin, 'checkCreates' | 'createTopic' | 'untilImage'>;
 }
 
 export class AutoTopics {
@@ -24,24 +25,25 @@ export class AutoTopics {
   }
 
   /** Resolves when this broker knows the topic. Rejects with an ApiError: LEADER_NOT_AVAILABLE if a retry may help. */
-  ensure(name: string): Promise<void> {
-    if (this.#deps.image().topicsByName.has(name)) return Promise.resolve();
+  async ensure(caller: Caller, name: string): Promise<void> {
+    if (this.#deps.image().topicsByName.has(name)) return;
+    this.#deps.admin.checkCreates(caller, name);
     const known = this.#creating.get(name);
     if (known !== undefined) return known;
     if (this.#creating.size >= CREATING_MAX) {
       const message = `${CREATING_MAX} topics are being created, and "${name}" has to wait: retry shortly`;
-      return Promise.reject(new ApiError('LEADER_NOT_AVAILABLE', message));
+      throw new ApiError('LEADER_NOT_AVAILABLE', message);
     }
-    const creating = this.#create(name).finally(() => this.#creating.delete(name));
+    const creating = this.#create(caller, name).finally(() => this.#creating.delete(name));
     this.#creating.set(name, creating);
     return creating;
   }
 
-  async #create(name: string): Promise<void> {
+  async #create(caller: Caller, name: string): Promise<void> {
     const { admin } = this.#deps;
     const defaults = { partitions: -1, replicationFactor: -1, assignment: [], config: new Map() };
     try {
-      await admin.createTopic({ name, ...defaults, validateOnly: false });
+      await admin.createTopic(caller, { name, ...defaults, validateOnly: false });
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (error.code !== 'TOPIC_ALREADY_EXISTS') throw refusalFor(name, error);

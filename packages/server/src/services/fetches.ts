@@ -6,6 +6,8 @@
  *                    ↑                  └─> wait in the purgatory
  *                    └── woken by newly committed records, a leader change, or the deadline
  *
+ * Each pass asks `Access`, so a request that has waited gets no records without the right.
+ *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
  * Back-pressure: nothing is read for a client that does not accept its responses.
@@ -16,14 +18,21 @@ import { FetchPurgatory } from '@relevo/broker/purgatory';
 import type { WaitingFetch } from '@relevo/broker/purgatory';
 import { endOffsetOf } from '@relevo/record/validate';
 import type {
+  Diverging,
   HeldPartition,
-  PartitionAddress,
+  LedPartition,
   PartitionIo,
   ReadEnd,
   ReadOptions,
   ReadOutcome,
+  ReadRecords,
+  ReadRefusal,
 } from '../partitions/partition-io.ts';
+import type { Caller } from './caller.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
+import type { ClientPartition, Topics } from './topics.ts';
+
+export type { ReadEnd };
 
 /**
  * Upper limit of a response, whatever the request says. A single larger batch is still returned.
@@ -37,7 +46,7 @@ const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
 /** The most that one aborted transaction adds to a response. */
 const ABORTED_BYTES = 32;
 
-export interface FetchTarget extends PartitionAddress {
+export interface FetchTarget extends ClientPartition {
   readonly offset: number;
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
@@ -64,9 +73,18 @@ export interface FetchRequest {
   readonly skipsEmpty?: ReadOptions['skipsEmpty'];
 }
 
+/** The offsets are -1 unless this broker leads the partition and the caller may read it. */
+export interface FetchRefusal extends ReadRefusal {
+  readonly highWatermark: number;
+  readonly lastStableOffset: number;
+  readonly logStartOffset: number;
+}
+
+export type FetchOutcome = ReadRecords | Diverging | FetchRefusal;
+
 export interface FetchedPart {
   readonly target: FetchTarget;
-  readonly outcome: ReadOutcome;
+  readonly outcome: FetchOutcome;
 }
 
 /** The batches may be read until `release` is called: their memory is used again then. */
@@ -100,6 +118,7 @@ export class FetchOutlet {
 }
 
 class Fetch implements WaitingFetch<HeldPartition> {
+  readonly caller: Caller;
   readonly request: FetchRequest;
   /**
    * The partition to read first. It differs for each request, so that the first partitions do not
@@ -114,12 +133,14 @@ class Fetch implements WaitingFetch<HeldPartition> {
   cancelled = false;
 
   constructor(facts: {
+    readonly caller: Caller;
     readonly request: FetchRequest;
     readonly first: number;
     readonly deadlineMs: number;
     readonly reply: FetchReply;
     readonly outlet: FetchOutlet | undefined;
   }) {
+    this.caller = facts.caller;
     this.request = facts.request;
     this.first = facts.first;
     this.deadlineMs = facts.deadlineMs;
@@ -153,6 +174,7 @@ export interface FetchesDeps {
   readonly timers: Timers;
   readonly metrics: Metrics;
   readonly memory: Memory;
+  readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: PartitionIo;
 }
 
@@ -213,14 +235,20 @@ export class Fetches {
    * Serves one request. The returned function cancels it. Throws INVALID_REQUEST if it names too
    * many partitions.
    */
-  fetch(request: FetchRequest, reply: FetchReply, outlet?: FetchOutlet): () => void {
+  fetch(
+    caller: Caller,
+    request: FetchRequest,
+    reply: FetchReply,
+    outlet?: FetchOutlet,
+  ): () => void {
     checkCount('partitions', request.partitions.length);
     this.#requests.add(1);
     const waitMs = Math.min(request.maxWaitMs, FETCH_WAIT_MAX_MS);
     const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-    const fetch = new Fetch({ request, first: this.#count++, deadlineMs, reply, outlet });
+    const fetch = new Fetch({ caller, request, first: this.#count++, deadlineMs, reply, outlet });
     for (const target of request.partitions) {
-      if (target.damaged === true) this.#deps.partitions.damageReported(target, target.offset);
+      if (target.damaged !== true || this.#deps.topics.refusal(caller, 'fetch', target)) continue;
+      this.#deps.partitions.damageReported(target, target.offset);
     }
     this.#serve(fetch);
     return () => {
@@ -302,14 +330,15 @@ export class Fetches {
     for (let at = from; at < partitions.length; at++) {
       const target = partitions[(fetch.first + at) % partitions.length];
       if (target === undefined) continue;
-      const outcome = this.#read(fetch.request, target, found);
+      const refusal = this.#deps.topics.refusal(fetch.caller, 'fetch', target);
+      const outcome = refusal ?? this.#read(fetch.request, target, found);
       if (outcome instanceof Promise) {
         return outcome.then((read) => {
-          add(found, target, read);
+          add(found, target, this.#withEnds(target, read));
           return this.#gather(fetch, at + 1, found);
         });
       }
-      add(found, target, outcome);
+      add(found, target, refusal ? refusalWith(refusal) : this.#withEnds(target, outcome));
       if ((at + 1) % ENTRIES_PER_TURN !== 0 || at + 1 === partitions.length) continue;
       return this.#nextTurn().then(() => this.#gather(fetch, at + 1, found));
     }
@@ -346,6 +375,11 @@ export class Fetches {
     return this.#deps.partitions.read(target, options);
   }
 
+  #withEnds(target: FetchTarget, outcome: ReadOutcome): FetchOutcome {
+    if (outcome.kind !== 'refused') return outcome;
+    return refusalWith(outcome, this.#deps.partitions.led(target));
+  }
+
   #nextTurn(): Promise<void> {
     return new Promise((resume) => this.#deps.timers.soon(resume));
   }
@@ -379,7 +413,14 @@ function hasMore(request: FetchRequest, { target, outcome }: FetchedPart): boole
   return (endOffsetOf(outcome.batches) ?? target.offset) < endFor(request, outcome);
 }
 
-function add(found: Gathered, target: FetchTarget, outcome: ReadOutcome): void {
+const refusalWith = (refusal: ReadRefusal, led?: LedPartition): FetchRefusal => ({
+  ...refusal,
+  highWatermark: led?.highWatermark ?? -1,
+  lastStableOffset: led?.lastStableOffset ?? -1,
+  logStartOffset: led?.logStartOffset ?? -1,
+});
+
+function add(found: Gathered, target: FetchTarget, outcome: FetchOutcome): void {
   found.parts.push({ target, outcome });
   if (outcome.kind === 'records') {
     found.bytes += outcome.batches.length;

@@ -8,40 +8,63 @@ import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicLogs } from '../partitions/log-sizes.ts';
 import type { PartitionManager } from '../partitions/partition-manager.ts';
 import type { Finding } from '../partitions/integrity/receipt-reader.ts';
-import { checkCount } from './request-limits.ts';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import { checkCount, distinct } from './request-limits.ts';
 
-export interface LogsOfNode {
+export interface LogDir {
   readonly nodeId: number;
-  /** The data directory. */
   readonly directory: string;
-  readonly freeBytes: () => number;
-  /** The sizes of the logs of these topics; empty: of all. */
-  readonly sizes: (topics: ReadonlySet<string>) => readonly TopicLogs[];
-  /** What the logs have for the first tokens. Rejects with INVALID_REQUEST or THROTTLED. */
-  readonly verifyReceipts: (tokens: readonly string[]) => Promise<readonly Finding[]>;
+  readonly freeBytes: number;
+  readonly topics: readonly TopicLogs[];
 }
 
-export const logsOfNode = (
-  nodeId: number,
-  deps: {
-    readonly disk: Disk;
-    readonly directory: LogDirectory;
-    /** Undefined: the node is not a broker. */
-    readonly partitions: Pick<PartitionManager, 'logSizes' | 'receipts'> | undefined;
-  },
-): LogsOfNode => ({
-  nodeId,
-  directory: deps.directory.root,
-  freeBytes: () => deps.disk.freeBytes(deps.directory.root),
-  sizes: (topics) => deps.partitions?.logSizes(topics) ?? [],
-  verifyReceipts: async (tokens) => {
+export interface LogDirsDeps {
+  readonly access: Access;
+  readonly disk: Disk;
+  readonly directory: LogDirectory;
+  /** Undefined: the node is not a broker. */
+  readonly partitions: Pick<PartitionManager, 'logSizes' | 'receipts'> | undefined;
+}
+
+export class LogDirs {
+  readonly #nodeId: number;
+  readonly #deps: LogDirsDeps;
+
+  constructor(nodeId: number, deps: LogDirsDeps) {
+    this.#nodeId = nodeId;
+    this.#deps = deps;
+  }
+
+  /** With the sizes of the logs of these topics; empty: of all. */
+  describe(caller: Caller, topics: readonly string[]): LogDir {
+    const { access, disk, directory, partitions } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    return {
+      nodeId: this.#nodeId,
+      directory: directory.root,
+      freeBytes: disk.freeBytes(directory.root),
+      topics: partitions?.logSizes(new Set(distinct('topics', topics))) ?? [],
+    };
+  }
+
+  /** What the logs have for the first tokens. Rejects with INVALID_REQUEST or THROTTLED. */
+  async verifyReceipts(
+    caller: Caller,
+    tokens: readonly string[],
+  ): Promise<{ readonly nodeId: number; readonly findings: readonly Finding[] }> {
+    const { access, partitions } = this.#deps;
+    const nodeId = this.#nodeId;
     checkCount('tokens', tokens.length, RECEIPTS_PER_REQUEST_MAX);
-    if (deps.partitions === undefined) {
+    if (partitions === undefined) {
       throw new ApiError('INVALID_REQUEST', `node ${nodeId} is not a broker: ask the replicas`);
     }
-    return deps.partitions.receipts.check(tokens.map(claimOf));
-  },
-});
+    const claims = tokens.map(claimOf);
+    // A log is only read if both its name and its id are those of the claim.
+    for (const { topic } of claims) access.check(caller, 'verifyReceipts', 'topic', topic);
+    return { nodeId, findings: await partitions.receipts.check(claims) };
+  }
+}
 
 function claimOf(token: string, index: number): ReceiptClaim {
   const claim = parseToken(token);

@@ -1,5 +1,5 @@
 import { VERSION } from '@relevo/base/version';
-import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { insecureListeners } from '../config/listener-security.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 
@@ -18,6 +18,24 @@ export interface NodeState {
   readonly repairedSegments: number;
 }
 
+export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged'> {
+  readonly nodeId: number;
+  readonly clusterId: string;
+  readonly version: string;
+  readonly roles: readonly string[];
+  readonly listener: string;
+  readonly advertised: readonly ListenerAddress[];
+  /** -1: none is known. */
+  readonly controllerId: number;
+  readonly voters: readonly string[];
+  readonly unready: string;
+  readonly interBrokerListener: string;
+  readonly clusterListeners: readonly string[];
+  readonly insecureListeners: readonly string[];
+  readonly offlineReplicas: readonly string[];
+  readonly damagedReplicas: readonly string[];
+}
+
 /** At most this many replicas are listed. */
 const LISTED_MAX = 20;
 
@@ -29,24 +47,23 @@ export const describeNode = (
   config: NodeConfig,
   listener: string,
   state: NodeState,
-): NodeDescription =>
-  nodeDescription({
-    nodeId: config['node.id'],
-    clusterId: config['cluster.id'],
-    version: VERSION,
-    roles: config['process.roles'],
-    clockMs: state.clockMs,
-    listener,
-    advertised: config['advertised.grpc'],
-    controllerId: state.controllerId ?? -1,
-    metadataIndex: state.metadataIndex,
-    voters: config['controller.quorum.voters'].map(({ id, address }) => `${id}@${address}`),
-    unready: state.unready ?? '',
-    interBrokerListener: config['inter.broker.listener.name'],
-    clusterListeners: config['cluster.listener.names'],
-    insecureListeners: insecureListeners(config),
-    membership: state.membership,
-    offlineReplicas: listed(state.offline),
-    damagedReplicas: listed(state.damaged),
-    repairedSegments: state.repairedSegments,
-  });
+): NodeDescription => ({
+  nodeId: config['node.id'],
+  clusterId: config['cluster.id'],
+  version: VERSION,
+  roles: config['process.roles'],
+  clockMs: state.clockMs,
+  listener,
+  advertised: config['advertised.grpc'],
+  controllerId: state.controllerId ?? -1,
+  metadataIndex: state.metadataIndex,
+  voters: config['controller.quorum.voters'].map(({ id, address }) => `${id}@${address}`),
+  unready: state.unready ?? '',
+  interBrokerListener: config['inter.broker.listener.name'],
+  clusterListeners: config['cluster.listener.names'],
+  insecureListeners: insecureListeners(config),
+  membership: state.membership,
+  offlineReplicas: listed(state.offline),
+  damagedReplicas: listed(state.damaged),
+  repairedSegments: state.repairedSegments,
+});

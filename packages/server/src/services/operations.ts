@@ -14,7 +14,9 @@ export type Action =
   | 'alter'
   | 'describe'
   | 'describeConfigs'
-  | 'alterConfigs';
+  | 'alterConfigs'
+  | 'idempotentWrite'
+  | 'clusterAction';
 
 /** What a quota counts: Kafka's two byte rates, its controller mutations, or its request time. */
 export type Cost = 'producedBytes' | 'fetchedBytes' | 'mutations' | 'requests';
@@ -27,6 +29,8 @@ export type Operation = keyof typeof OPERATIONS;
 export const OPERATIONS = {
   // Records
   produce: { transactionalId: 'write', topic: 'write', cost: 'producedBytes' },
+  // The right on the cluster, or that on any topic.
+  initProducer: { cluster: 'idempotentWrite', topic: 'write', cost: 'requests' },
   fetch: { topic: 'read', cost: 'fetchedBytes' },
   listOffsets: { topic: 'describe', cost: 'requests' },
   deleteRecords: { topic: 'delete', cost: 'requests' },
@@ -35,8 +39,9 @@ export const OPERATIONS = {
 
   // Topics
   describeTopic: { topic: 'describe', cost: 'requests' },
-  createTopic: { topic: 'create', cost: 'mutations' },
-  deleteTopic: { topic: 'delete', cost: 'mutations' },
+  // The right on the cluster, or that on the topic.
+  createTopic: { cluster: 'create', topic: 'create', cost: 'mutations' },
+  deleteTopic: { cluster: 'delete', topic: 'delete', cost: 'mutations' },
   createPartitions: { topic: 'alter', cost: 'mutations' },
 
   // Settings

@@ -16,6 +16,8 @@ import {
   isProducerIdIssued,
   producerIdOf,
 } from '@relevo/controller/producer-id-commands';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
 
 export interface ProducerIdBlock {
   readonly first: number;
@@ -30,6 +32,7 @@ export interface NewProducer {
 
 export interface ProducerIdsDeps {
   readonly random: Random;
+  readonly access: Access;
   readonly allocate: () => Promise<ProducerIdBlock>;
   readonly image: () => ClusterImage;
 }
@@ -44,7 +47,20 @@ export class ProducerIds {
     this.#deps = deps;
   }
 
-  /** An id that nobody else has, and its first epoch. */
+  /** For a client. Rejects if it asks for a new epoch of an existing id (-1: no id). */
+  async init(caller: Caller, id = -1, epoch = -1): Promise<NewProducer> {
+    const { access, image } = this.#deps;
+    const refusal = access.refusal(caller, 'initProducer', 'cluster');
+    const mayWrite = (name: string): boolean =>
+      access.allows(caller, 'initProducer', 'topic', name);
+    if (refusal !== undefined && ![...image().topicsByName.keys()].some(mayWrite)) throw refusal;
+    if (id !== -1) throw this.#refusal(id);
+    if (epoch === -1) return this.take();
+    const message = `producer epoch ${epoch} without a producer id: omit both to get a new id`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+
+  /** For services: an id that nobody else has, and its first epoch. */
   async take(): Promise<NewProducer> {
     while (this.#next >= this.#end) {
       this.#asking ??= this.#refill().finally(() => {
@@ -63,14 +79,6 @@ export class ProducerIds {
     const { first, count } = await this.#deps.allocate();
     this.#next = Math.max(first, FIRST_PRODUCER_ID);
     this.#end = first + count;
-  }
-
-  /** Throws if the client asks for a new epoch of an existing id (-1: no id). */
-  assertNew(id: number, epoch: number): void {
-    if (id !== -1) throw this.#refusal(id);
-    if (epoch === -1) return;
-    const message = `producer epoch ${epoch} without a producer id: omit both to get a new id`;
-    throw new ApiError('INVALID_REQUEST', message);
   }
 
   #refusal(id: number): ApiError {

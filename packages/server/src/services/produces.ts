@@ -10,9 +10,14 @@ import type {
   Acks,
   AppendOptions,
   AppendOutcome,
-  PartitionAddress,
+  AppendRefusal,
   PartitionIo,
 } from '../partitions/partition-io.ts';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import type { ClientPartition, Topics } from './topics.ts';
+
+export type { AppendOutcome, AppendRefusal };
 
 /** The default of `inHandBytesMax`. */
 export const IN_HAND_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -25,7 +30,7 @@ const LATENCY_BUCKETS: readonly number[] = [
   0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
 ];
 
-export interface ProduceRequest extends PartitionAddress {
+export interface ProduceRequest extends ClientPartition {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
   /** See `Acks`; anything else is refused. */
@@ -61,6 +66,8 @@ export interface ProducerOutlet {
 export interface ProducesDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
+  readonly access: Access;
+  readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: Pick<PartitionIo, 'append'>;
   /** Default: 64 MiB. */
   readonly inHandBytesMax?: number | undefined;
@@ -183,8 +190,23 @@ export class Produces {
     };
   }
 
+  /** Undefined: the caller may write there. `produce` checks that itself. */
+  refusal(
+    caller: Caller,
+    request: Pick<ProduceRequest, 'topicId' | 'topic' | 'transactionalId'>,
+  ): AppendRefusal | undefined {
+    const { access, topics } = this.#deps;
+    const { transactionalId: id = '' } = request;
+    const refusal =
+      (id === '' ? undefined : access.refusal(caller, 'produce', 'transactionalId', id)) ??
+      topics.refusal(caller, 'produce', request);
+    return (
+      refusal && { kind: 'refused', code: refusal.code, message: refusal.message, written: 'no' }
+    );
+  }
+
   /** Appends one batch. `done` is called once, possibly within this call. */
-  produce(request: ProduceRequest, done: (outcome: AppendOutcome) => void): void {
+  produce(caller: Caller, request: ProduceRequest, done: (outcome: AppendOutcome) => void): void {
     const arrivedMs = this.#deps.clock.monotonicMs();
     const bytes = request.batch.length;
     this.#requests.add(1);
@@ -197,6 +219,11 @@ export class Produces {
       else this.#seconds.observe((this.#deps.clock.monotonicMs() - arrivedMs) / 1000);
       done(outcome);
     };
+    const refusal = this.refusal(caller, request);
+    if (refusal !== undefined) {
+      settled(refusal);
+      return;
+    }
     const { acks } = request;
     if (!isAcks(acks)) {
       const message = `acks is ${acks}: use -1 (all in-sync replicas), 1 (the leader) or 0 (none)`;

@@ -8,12 +8,17 @@ import type { ControllerAdminClient } from '../controller/admin-client.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
+import type { Access } from './access.ts';
 import { Fetches } from './fetches.ts';
 import { InternalTopics } from '../coordinators/internal-topics.ts';
+import { Offsets } from './offsets.ts';
 import { ProducerIds } from './producer-ids.ts';
 import { Produces } from './produces.ts';
+import type { Topics } from './topics.ts';
 
 export interface RecordServicesDeps extends Ports {
+  readonly access: Access;
+  readonly topics: Topics;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'>;
@@ -26,6 +31,7 @@ export interface RecordServices {
   readonly partitions: PartitionIo;
   readonly produces: Produces;
   readonly fetches: Fetches;
+  readonly offsets: Offsets;
   readonly producerIds: ProducerIds;
   readonly internalTopics: InternalTopics;
   readonly component: Component;
@@ -48,5 +54,6 @@ export function createRecordServices(config: NodeConfig, deps: RecordServicesDep
   });
   const component = { name: 'record services', stop: () => fetches.close() };
   const internalTopics = new InternalTopics(deps);
-  return { partitions, produces, fetches, producerIds, internalTopics, component };
+  const offsets = new Offsets(deps);
+  return { partitions, produces, fetches, offsets, producerIds, internalTopics, component };
 }

@@ -3,12 +3,12 @@
  * callers that change the same list at the same moment may therefore undo each other's change.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { isListSetting } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
-import type { SettingsChange } from './admin.ts';
 
 export type PresentSettings = readonly Pick<DescribedSetting, 'name' | 'value' | 'isDefault'>[];
-export type WholeValues = Pick<SettingsChange, 'set' | 'unset'>;
+export type WholeValues = Pick<AlterTopicConfig, 'set' | 'unset'>;
 
 export interface SettingChange {
   readonly name: string;

@@ -15,6 +15,7 @@ import type { KafkaApi, Respond } from '@relevo/server/doors/kafka/api';
 import { ARRIVING_BYTES_MAX, Arrivals } from '@relevo/server/doors/kafka/arrivals';
 import { Connection } from '@relevo/server/doors/kafka/connection';
 import { SlowReaders, UNREAD_BYTES_MAX } from '@relevo/server/doors/kafka/slow-readers';
+import { Access } from '@relevo/server/services/access';
 import { Produces } from '@relevo/server/services/produces';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { expect, test } from 'vitest';
@@ -67,7 +68,8 @@ class Door {
     const clock = { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs };
     const partitions = { append: () => undefined };
     const metrics = new SimulatedMetrics();
-    this.#produces = new Produces({ clock, metrics, partitions, inHandBytesMax });
+    const open = { access: new Access(), topics: { refusal: () => undefined } };
+    this.#produces = new Produces({ ...open, clock, metrics, partitions, inHandBytesMax });
     this.#api = apiWithCallback({
       ...{ key: 12, request: HeartbeatRequestCodec, response: HeartbeatResponseCodec, isPipelined },
       serve: (_, __, respond) => {

@@ -1,6 +1,5 @@
 /** One listener for Kafka clients with APIs that the test answers, and clients that send bytes. */
 import type { LogFields, Logger, Ports, Socket } from '@relevo/base/ports';
-import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { FrameReader, requestFrame } from '@relevo/kafka/frames';
 import {
   ApiVersionsRequestCodec,
@@ -114,7 +113,7 @@ export class DoorWorld {
       [
         this.#produce(),
         this.#heartbeat(),
-        apiVersions({ logger, image: () => EMPTY_IMAGE, apis: () => apis.values() }),
+        apiVersions({ logger, topics: { metadataVersion: 0 }, apis: () => apis.values() }),
       ].map((api) => [api.key, api]),
     );
     await sockets.listen(ADDRESS, (socket) => {

@@ -7,6 +7,7 @@ import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import type { KafkaClient } from '@relevo/server/doors/kafka/api';
 import { Endpoints } from '@relevo/server/doors/kafka/endpoints';
+import { knownTopics } from '../known-topics.ts';
 import { expect, test } from 'vitest';
 
 type Settings = Readonly<Record<string, string>>;
@@ -36,7 +37,7 @@ function told(
   const image: ClusterImage = { ...EMPTY_IMAGE, brokers: new Map(images) };
   const [first = configOf(1, {})] = configs;
   const endpoints = new Endpoints({
-    image: () => image,
+    topics: knownTopics(() => image),
     brokerId: 1 as BrokerId,
     usesDialedHost: usesDialedHost(first),
   });

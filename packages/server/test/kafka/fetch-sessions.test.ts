@@ -6,6 +6,7 @@ import {
   SESSIONS_MAX,
   SESSION_PARTITIONS_MAX,
 } from '@relevo/server/doors/kafka/fetch-sessions';
+import { knownTopics } from '../known-topics.ts';
 import { expect, test } from 'vitest';
 
 function sessionsAt(clock: { nowMs: number }): {
@@ -16,7 +17,7 @@ function sessionsAt(clock: { nowMs: number }): {
   const sessions = new FetchSessions({
     clock: { monotonicMs: () => clock.nowMs, wallMs: () => clock.nowMs },
     random: { float: () => (next += 1e-6), bytes: (length) => new Uint8Array(length) },
-    image: () => EMPTY_IMAGE,
+    topics: knownTopics(() => EMPTY_IMAGE),
   });
   return {
     count: () => sessions.count,

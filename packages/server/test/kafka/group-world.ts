@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { GroupHost } from '@relevo/server/coordinators/group-host';
 import type { KafkaApi, KafkaCall } from '@relevo/server/doors/kafka/api';
+import { kafkaCaller } from '@relevo/server/doors/kafka/api';
 import { groupApi } from '@relevo/server/doors/kafka/group-api';
 import type { GroupApi, GroupApiDeps } from '@relevo/server/doors/kafka/group-api';
 import type { CallOfGroup } from '@relevo/server/coordinators/group-host';
@@ -58,7 +59,13 @@ export async function ask<Response>(
     ...{ listener: '', peer: '10.0.0.7:5000', local: '', isProxied: false, onlyBroker: undefined },
     close: () => undefined,
   };
-  const call: KafkaCall = { client, clientId: 'tool', version, onGone: () => undefined };
+  const call: KafkaCall = {
+    caller: kafkaCaller(client, 'tool'),
+    client,
+    clientId: 'tool',
+    version,
+    onGone: () => undefined,
+  };
   const asked = request.decode(request.encode(message, version), version);
   const answer = await new Promise((resolve) => api.serve(asked, call, resolve));
   return response.decode(response.encode(answer, version), version) as Response;

@@ -10,7 +10,7 @@ test('a refused election has a small response, whatever name and partitions the 
     logger: SILENT,
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
     admin: {
-      electPreferredLeaders: (topic) =>
+      electPreferredLeaders: (_, topic) =>
         Promise.reject(new ApiError('UNKNOWN_TOPIC_OR_PARTITION', `there is no topic "${topic}"`)),
     },
   });

@@ -7,6 +7,7 @@ import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
 import { metadata } from '@relevo/server/doors/kafka/apis/03-metadata';
 import { Endpoints } from '@relevo/server/doors/kafka/endpoints';
+import { knownTopics } from '../known-topics.ts';
 import { expect, test } from 'vitest';
 import { SILENT, ask } from './group-world.ts';
 
@@ -23,13 +24,9 @@ const IMAGE: ClusterImage = {
 };
 
 test('a topic that a request repeats is in the response once', async () => {
-  const image = (): ClusterImage => IMAGE;
-  const api = metadata({
-    ...{ logger: SILENT, clusterId: 'test', brokerId: BROKER, image },
-    ...{ controllerId: () => undefined, autoTopics: undefined },
-    endpoints: new Endpoints({ image, brokerId: BROKER, usesDialedHost: () => false }),
-    standing: { untilCurrent: () => Promise.resolve() },
-  });
+  const known = { topics: knownTopics(() => IMAGE), brokerId: BROKER };
+  const endpoints = new Endpoints({ ...known, usesDialedHost: () => false });
+  const api = metadata({ ...known, logger: SILENT, endpoints });
   const orders = { name: 'orders', topicId: ZERO_UUID };
   const asked = [orders, { ...orders, name: 'gone' }, orders];
   const request = metadataRequest({ topics: asked });

@@ -213,7 +213,7 @@ describe('an idempotent Kafka producer', () => {
     const api = initProducerId({
       transactions: NO_TRANSACTIONS,
       logger: SILENT,
-      producerIds: { take: () => Promise.reject(error) },
+      producerIds: { init: () => Promise.reject(error) },
     });
     const response = await ask<InitProducerIdResponse>(api, 5, initProducerIdRequest({}));
     expect(codeOf(response)).toBe('COORDINATOR_LOAD_IN_PROGRESS');

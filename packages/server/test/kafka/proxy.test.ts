@@ -68,13 +68,7 @@ class Cluster {
     const serve = (): never => {
       throw new Error('broker 1 leads nothing');
     };
-    const logs = {
-      nodeId: 1,
-      directory: 'data',
-      freeBytes: () => 0,
-      sizes: serve,
-      verifyReceipts: serve,
-    };
+    const logs = { describe: serve };
     const silent = (): void => undefined;
     const logger = {
       debug: silent,

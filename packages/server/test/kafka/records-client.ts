@@ -23,6 +23,7 @@ import type { VersionedCodec } from '@relevo/kafka/versioned';
 import { decompressRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import type { KafkaApi, KafkaCall } from '@relevo/server/doors/kafka/api';
+import { kafkaCaller } from '@relevo/server/doors/kafka/api';
 import { produce } from '@relevo/server/doors/kafka/apis/00-produce';
 import { fetch } from '@relevo/server/doors/kafka/apis/01-fetch';
 import { listOffsets } from '@relevo/server/doors/kafka/apis/02-list-offsets';
@@ -70,19 +71,13 @@ export class RecordsClient {
   ): Promise<Response | undefined> {
     const api = this.#apisOf(this.#world.broker(id)).get(asked.key);
     if (api === undefined) throw new Error(`no API ${asked.key}`);
-    const call: KafkaCall = {
-      client: {
-        listener: 'kafka',
-        peer: 'client:1',
-        local: `broker-${id}:9092`,
-        isProxied: false,
-        onlyBroker: undefined,
-        close: (reason) => this.closed.push(reason ?? ''),
-      },
-      clientId: 'test',
-      version,
-      onGone: () => undefined,
+    const client = {
+      ...{ listener: 'kafka', peer: 'client:1', local: `broker-${id}:9092` },
+      ...{ isProxied: false, onlyBroker: undefined },
+      close: (reason = '') => this.closed.push(reason),
     };
+    const caller = kafkaCaller(client, 'test');
+    const call: KafkaCall = { caller, client, version, onGone: () => undefined };
     const decoded = api.request.decode(asked.request.encode(request, version), version);
     return new Promise((resolve) => {
       api.serve(decoded, call, (response, onSent) => {
@@ -172,14 +167,11 @@ export class RecordsClient {
   #apisOf(broker: Broker): ReadonlyMap<number, KafkaApi> {
     let apis = this.#apis.get(broker);
     if (apis !== undefined) return apis;
-    const image = (): Broker['image'] => broker.image;
     const parts = {
       ...broker.ports,
       ...broker,
-      partitions: broker.manager,
       transactions: NO_TRANSACTIONS,
-      image,
-      endpoints: new Endpoints({ image, brokerId: broker.id, usesDialedHost: () => false }),
+      endpoints: new Endpoints({ ...broker, brokerId: broker.id, usesDialedHost: () => false }),
     };
     const all = [
       ...[produce, fetch, listOffsets, deleteRecords, initProducerId].map((make) => make(parts)),

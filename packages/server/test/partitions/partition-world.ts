@@ -3,6 +3,11 @@
  * Only the controller is a stand-in: it makes the production decisions in one place, and each
  * broker gets them after its own delay. Tests fence and unfence brokers themselves.
  */
+import { Access } from '@relevo/server/services/access';
+import type { Authorizer } from '@relevo/server/services/access';
+import { Offsets } from '@relevo/server/services/offsets';
+import type { Topics } from '@relevo/server/services/topics';
+import { knownTopics } from '../known-topics.ts';
 import { gzipSync } from 'node:zlib';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ERRORS, ApiError } from '@relevo/base/errors';
@@ -85,6 +90,8 @@ export interface Broker {
   readonly manager: PartitionManager;
   readonly produces: Produces;
   readonly fetches: Fetches;
+  readonly offsets: Offsets;
+  readonly topics: Topics;
   readonly producerIds: ProducerIds;
   readonly directory: LogDirectory;
   image: ClusterImage;
@@ -95,6 +102,7 @@ export interface Broker {
 }
 
 export interface WorldOptions {
+  readonly authorizer?: Authorizer;
   readonly inHandBytesMax?: number;
   /** Default: no scrubbing. */
   readonly scrub?: ScrubberOptions;
@@ -322,7 +330,10 @@ export class PartitionWorld {
           },
         },
       );
-      const { inHandBytesMax } = this.#options;
+      const { inHandBytesMax, authorizer } = this.#options;
+      const access = new Access(authorizer);
+      const topics = knownTopics(() => broker.image, access);
+      const deps = { ...ports, access, topics, partitions: manager };
       const broker: Broker = {
         id: brokerId(id),
         ports,
@@ -333,10 +344,12 @@ export class PartitionWorld {
         listener: undefined,
         syncs: 0,
         manager,
-        produces: new Produces({ ...ports, partitions: manager, inHandBytesMax }),
-        fetches: new Fetches({ ...ports, partitions: manager }),
+        produces: new Produces({ ...deps, inHandBytesMax }),
+        fetches: new Fetches(deps),
+        offsets: new Offsets(deps),
+        topics,
         producerIds: new ProducerIds({
-          ...ports,
+          ...deps,
           image: () => broker.image,
           allocate: async () => {
             await Promise.resolve();

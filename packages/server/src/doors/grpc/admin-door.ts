@@ -1,127 +1,84 @@
 /** The Admin service of gRPC clients. */
 import { ERRORS } from '@relevo/base/errors';
-import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import {
   CopyState,
   AdminService as methods,
-  alterTopicConfigResponse,
-  createPartitionsResponse,
-  createTopicResponse,
-  deleteTopicResponse,
   describeClusterResponse,
-  describeLogDirsResponse,
   receiptFinding,
-  describeTopicsResponse,
-  electPreferredLeadersResponse,
   topicLogs,
-  removeVoterResponse,
-  unregisterBrokerResponse,
 } from '@relevo/rpc/gen/client/admin';
-import { addressOn } from '../../metadata/broker-address.ts';
 import type { Admin } from '../../services/admin.ts';
 import { checkedUuid } from '../../services/checked-ids.ts';
-import type { LogsOfNode } from '../../services/log-dirs.ts';
-import { distinct } from '../../services/request-limits.ts';
-import { viewTopic } from './metadata-view.ts';
+import type { LogDirs } from '../../services/log-dirs.ts';
+import { grpcCaller } from './grpc-caller.ts';
+import { viewTopic } from './metadata-door.ts';
 
 export interface AdminDoorDeps {
   readonly admin: Admin;
-  readonly image: () => ClusterImage;
-  readonly logs: LogsOfNode;
+  readonly logs: LogDirs;
 }
 
-export class AdminDoor {
-  readonly #deps: AdminDoorDeps;
-
-  constructor(deps: AdminDoorDeps) {
-    this.#deps = deps;
-  }
-
-  routes(): Route[] {
-    const { admin } = this.#deps;
-    return [
-      route(methods.createTopic, async ({ assignment, ...topic }) =>
-        createTopicResponse(
-          await admin.createTopic({
-            ...topic,
-            assignment: assignment.map(({ replicas }) => replicas),
-          }),
+export const adminRoutes = ({ admin, logs }: AdminDoorDeps): Route[] => [
+  route(methods.createTopic, ({ assignment, ...topic }, context) =>
+    admin.createTopic(grpcCaller(context), {
+      ...topic,
+      assignment: assignment.map(({ replicas }) => replicas),
+    }),
+  ),
+  route(methods.deleteTopic, async ({ name, topicId }, context) => {
+    const id = topicId === '' ? undefined : checkedUuid(topicId);
+    return { topicId: await admin.deleteTopic(grpcCaller(context), name, id) };
+  }),
+  route(methods.createPartitions, ({ topic, partitions, assignment }, context) =>
+    admin.createPartitions(grpcCaller(context), {
+      ...{ topic, partitions, validateOnly: false },
+      assignment: assignment.map(({ replicas }) => replicas),
+    }),
+  ),
+  route(methods.alterTopicConfig, async ({ topic, set, unset }, context) => {
+    await admin.alterTopicConfig(grpcCaller(context), topic, { set, unset });
+    return {};
+  }),
+  route(methods.describeTopics, async ({ topics }, context) => {
+    const described = await admin.describeTopics(grpcCaller(context), topics);
+    return {
+      topics: described.map(({ topic, config }) => ({
+        topic: viewTopic(topic),
+        // Settings without an effect matter only to those who have set them. But programs rely on `compression.type`.
+        config: config.filter(
+          ({ name, note, isDefault }) => note === '' || !isDefault || name === 'compression.type',
         ),
+      })),
+    };
+  }),
+  route(methods.describeCluster, async (_, context) =>
+    describeClusterResponse(await admin.describeCluster(grpcCaller(context))),
+  ),
+  route(methods.describeLogDirs, ({ topics }, context) => {
+    const found = logs.describe(grpcCaller(context), topics);
+    return Promise.resolve({ ...found, topics: found.topics.map((sizes) => topicLogs(sizes)) });
+  }),
+  route(methods.verifyReceipts, async ({ tokens }, context) => {
+    const { nodeId, findings } = await logs.verifyReceipts(grpcCaller(context), tokens);
+    return {
+      nodeId,
+      findings: findings.map((finding) =>
+        receiptFinding({ ...finding, state: CopyState[`COPY_${finding.state}`] }),
       ),
-      route(methods.deleteTopic, async ({ name, topicId }) => {
-        const id = topicId === '' ? undefined : checkedUuid(topicId);
-        return deleteTopicResponse({ topicId: await admin.deleteTopic(name, id) });
-      }),
-      route(methods.createPartitions, async ({ topic, partitions, assignment }) =>
-        createPartitionsResponse(
-          await admin.createPartitions({
-            ...{ topic, partitions, validateOnly: false },
-            assignment: assignment.map(({ replicas }) => replicas),
-          }),
-        ),
-      ),
-      route(methods.alterTopicConfig, async (request) => {
-        await admin.alterTopicConfig(request);
-        return alterTopicConfigResponse();
-      }),
-      route(methods.describeTopics, async ({ topics }) => {
-        const described = await admin.describeTopics(topics);
-        return describeTopicsResponse({
-          topics: described.map(({ topic, config }) => ({
-            topic: viewTopic(topic),
-            // Settings without an effect matter only to those who have set them. But programs rely on `compression.type`.
-            config: config.filter(
-              ({ name, note, isDefault }) =>
-                note === '' || !isDefault || name === 'compression.type',
-            ),
-          })),
-        });
-      }),
-      route(methods.describeCluster, async (_, { listener }) => {
-        const cluster = await admin.describeCluster();
-        const brokers = cluster.brokers.map((described) => {
-          const broker = this.#deps.image().brokers.get(described.id as BrokerId);
-          // The controller does not know the client's listener, so look up the address here.
-          return broker === undefined
-            ? described
-            : { ...described, address: addressOn(broker, listener) };
-        });
-        return describeClusterResponse({ ...cluster, brokers });
-      }),
-      route(methods.describeLogDirs, ({ topics }) => {
-        const { nodeId, directory, freeBytes, sizes } = this.#deps.logs;
-        const names = new Set(distinct('topics', topics));
-        return Promise.resolve(
-          describeLogDirsResponse({
-            ...{ nodeId, directory, freeBytes: freeBytes() },
-            topics: sizes(names).map((sizesOfTopic) => topicLogs(sizesOfTopic)),
-          }),
-        );
-      }),
-      route(methods.verifyReceipts, async ({ tokens }) => {
-        const { nodeId, verifyReceipts } = this.#deps.logs;
-        const findings = (await verifyReceipts(tokens)).map((finding) =>
-          receiptFinding({ ...finding, state: CopyState[`COPY_${finding.state}`] }),
-        );
-        return { nodeId, findings };
-      }),
-      route(methods.electPreferredLeaders, async ({ topic, partitions }) => {
-        const { results } = await admin.electPreferredLeaders(topic, partitions);
-        return electPreferredLeadersResponse({
-          results: results.map((result) => ({ ...result, error: ERRORS[result.error].number })),
-        });
-      }),
-      route(methods.unregisterBroker, async ({ brokerId }) => {
-        await admin.unregisterBroker(brokerId);
-        return unregisterBrokerResponse();
-      }),
-      route(methods.removeVoter, async ({ nodeId }) => {
-        await admin.removeVoter(nodeId);
-        return removeVoterResponse();
-      }),
-    ];
-  }
-}
+    };
+  }),
+  route(methods.electPreferredLeaders, async ({ topic, partitions }, context) => {
+    const { results } = await admin.electPreferredLeaders(grpcCaller(context), topic, partitions);
+    return { results: results.map((one) => ({ ...one, error: ERRORS[one.error].number })) };
+  }),
+  route(methods.unregisterBroker, async ({ brokerId }, context) => {
+    await admin.unregisterBroker(grpcCaller(context), brokerId);
+    return {};
+  }),
+  route(methods.removeVoter, async ({ nodeId }, context) => {
+    await admin.removeVoter(grpcCaller(context), nodeId);
+    return {};
+  }),
+];

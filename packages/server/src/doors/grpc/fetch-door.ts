@@ -2,18 +2,15 @@
  * `Fetch.Stream` and `Fetch.ListOffsets`: record batches for consumers. A stream can have many
  * concurrent requests; each is answered as soon as it is ready. Also `Fetch.DeleteRecords`.
  */
+import { defined } from '@relevo/base/assert';
 import { ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import {
   FetchService as methods,
-  deleteRecordsResponse,
   deletedRecords,
   fetchedPartition,
-  listOffsetsResponse,
   listedOffset,
-  type DeleteRecordsPartition,
   type DeletedRecords,
   type FetchRequest,
   type FetchResponse,
@@ -21,16 +18,17 @@ import {
   type ListOffsetsPartition,
   type ListedOffset,
 } from '@relevo/rpc/gen/client/fetch';
+import type { Caller } from '../../services/caller.ts';
+import { FetchOutlet } from '../../services/fetches.ts';
+import type { FetchReply, FetchedPart, Fetches, ReadEnd } from '../../services/fetches.ts';
 import type {
+  DeletionOutcome,
   OffsetOutcome,
   OffsetQuery,
-  PartitionIo,
-  ReadEnd,
-} from '../../partitions/partition-io.ts';
-import { FetchOutlet } from '../../services/fetches.ts';
-import type { FetchReply, FetchedPart, Fetches } from '../../services/fetches.ts';
-import { checkCount } from '../../services/request-limits.ts';
-import { leaderOn } from './current-leader.ts';
+  Offsets,
+} from '../../services/offsets.ts';
+import type { PartitionAddress, Refusal, Topics } from '../../services/topics.ts';
+import { grpcCaller } from './grpc-caller.ts';
 import { readEndOf } from './isolation.ts';
 import { receivable } from './receive-limits.ts';
 
@@ -44,8 +42,8 @@ const LATEST = -1;
 
 export interface FetchDoorDeps {
   readonly fetches: Fetches;
-  readonly partitions: PartitionIo;
-  readonly image: () => ClusterImage;
+  readonly offsets: Offsets;
+  readonly topics: Topics;
 }
 
 export class FetchDoor {
@@ -56,53 +54,39 @@ export class FetchDoor {
   }
 
   routes(): Route[] {
+    const { offsets } = this.#deps;
     return [
-      route(methods.stream, (stream, { listener }) => this.#open(stream, listener)),
-      route(methods.listOffsets, async ({ partitions, isolation }, { listener }) => {
-        checkCount('partitions', partitions.length);
+      route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
+      route(methods.listOffsets, async ({ partitions, isolation }, context) => {
+        const caller = grpcCaller(context);
         const upTo = readEndOf(isolation, 'committed');
-        const queries = partitions.map((target) => queryOf(target, upTo));
-        const outcomes = await this.#deps.partitions.offsetsFor(queries);
-        return listOffsetsResponse({
-          partitions: partitions.flatMap((target, at) => {
-            const outcome = outcomes[at];
-            return outcome === undefined ? [] : [this.#listed(target, outcome, listener)];
-          }),
-        });
+        const outcomes = await offsets.list(
+          caller,
+          partitions.map((target) => queryOf(target, upTo)),
+        );
+        return {
+          partitions: partitions.map((target, at) =>
+            this.#listed(caller, target, defined(outcomes[at], 'an outcome')),
+          ),
+        };
       }),
-      route(methods.deleteRecords, async ({ partitions, timeoutMs }, { listener }) => {
-        checkCount('partitions', partitions.length);
-        const waitMs = timeoutMs === 0 ? DELETE_TIMEOUT_MS : timeoutMs;
-        const deleted = partitions.map((target) => this.#delete(target, waitMs, listener));
-        return deleteRecordsResponse({ partitions: await Promise.all(deleted) });
+      route(methods.deleteRecords, async ({ partitions, timeoutMs }, context) => {
+        const caller = grpcCaller(context);
+        const outcomes = await offsets.deleteRecords(
+          caller,
+          partitions,
+          timeoutMs || DELETE_TIMEOUT_MS,
+        );
+        return {
+          partitions: partitions.map((target, at) =>
+            this.#deleted(caller, target, defined(outcomes[at], 'an outcome')),
+          ),
+        };
       }),
     ];
   }
 
-  #delete(
-    target: DeleteRecordsPartition,
-    timeoutMs: number,
-    listener: string,
-  ): Promise<DeletedRecords> {
-    const { partitions, image } = this.#deps;
-    const { topicId, partition, before } = target;
-    return new Promise((resolve) => {
-      partitions.deleteBefore(target, before, timeoutMs, (outcome) => {
-        if (outcome.kind === 'deleted') {
-          const { logStartOffset } = outcome;
-          resolve(deletedRecords({ topicId, partition, logStartOffset }));
-          return;
-        }
-        const error = ERRORS[outcome.code].number;
-        const currentLeader = leaderOn(image(), listener, target);
-        const { message } = outcome;
-        const refused = { topicId, partition, error, message, currentLeader, logStartOffset: -1 };
-        resolve(deletedRecords(refused));
-      });
-    });
-  }
-
-  #open(stream: MessageStream<FetchResponse>, listener: string): StreamEvents<FetchRequest> {
+  #open(stream: MessageStream<FetchResponse>, caller: Caller): StreamEvents<FetchRequest> {
     const underWay = new Set<FetchRequest>();
     const cancels = new Map<FetchRequest, () => void>();
     const outlet = new FetchOutlet();
@@ -118,13 +102,13 @@ export class FetchDoor {
         const answer: FetchReply = (parts, release) => {
           underWay.delete(request);
           cancels.delete(request);
-          const partitions = parts.map((part) => this.#fetched(part, listener));
+          const partitions = parts.map((part) => this.#fetched(caller, part));
           if (!stream.send(receivable(request, { correlationId, partitions }))) outlet.block();
           release();
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();
         };
-        const cancel = this.#deps.fetches.fetch({ ...request, upTo }, answer, outlet);
+        const cancel = this.#deps.fetches.fetch(caller, { ...request, upTo }, answer, outlet);
         // The request may have been answered within that call.
         if (underWay.has(request)) cancels.set(request, cancel);
         if (underWay.size >= FETCHES_PER_STREAM_MAX) stream.pause();
@@ -141,7 +125,7 @@ export class FetchDoor {
     };
   }
 
-  #fetched({ target, outcome }: FetchedPart, listener: string): FetchedPartition {
+  #fetched(caller: Caller, { target, outcome }: FetchedPart): FetchedPartition {
     const { topicId, partition } = target;
     if (outcome.kind === 'records') {
       return {
@@ -158,46 +142,34 @@ export class FetchDoor {
         batches: outcome.batches,
       };
     }
-    if (outcome.kind === 'diverging') {
-      const { from: diverging, highWatermark, lastStableOffset, logStartOffset } = outcome;
-      return fetchedPartition({
-        topicId,
-        partition,
-        highWatermark,
-        lastStableOffset,
-        logStartOffset,
-        diverging,
-      });
-    }
-    const led = this.#deps.partitions.led(target);
+    const { highWatermark, lastStableOffset, logStartOffset } = outcome;
     return fetchedPartition({
-      topicId,
-      partition,
-      error: ERRORS[outcome.code].number,
-      message: outcome.message,
-      highWatermark: led?.highWatermark ?? -1,
-      lastStableOffset: led?.lastStableOffset ?? -1,
-      logStartOffset: led?.logStartOffset ?? -1,
-      currentLeader: leaderOn(this.#deps.image(), listener, target),
+      ...{ topicId, partition, highWatermark, lastStableOffset, logStartOffset },
+      ...(outcome.kind === 'diverging'
+        ? { diverging: outcome.from }
+        : this.#refused(caller, target, outcome)),
     });
   }
 
-  #listed(target: ListOffsetsPartition, outcome: OffsetOutcome, listener: string): ListedOffset {
-    const { topicId, partition } = target;
-    if (outcome.kind === 'found') {
-      const { offset, timestampMs, leaderEpoch } = outcome;
-      return listedOffset({ topicId, partition, offset, timestampMs, leaderEpoch });
-    }
-    return listedOffset({
-      topicId,
-      partition,
-      error: ERRORS[outcome.code].number,
-      message: outcome.message,
-      offset: -1,
-      timestampMs: -1,
-      leaderEpoch: -1,
-      currentLeader: leaderOn(this.#deps.image(), listener, target),
-    });
+  #listed(caller: Caller, target: ListOffsetsPartition, outcome: OffsetOutcome): ListedOffset {
+    if (outcome.kind === 'found') return listedOffset({ ...target, ...outcome });
+    const nothing = { offset: -1, timestampMs: -1, leaderEpoch: -1 };
+    return listedOffset({ ...this.#refused(caller, target, outcome), ...nothing });
+  }
+
+  #deleted(caller: Caller, target: PartitionAddress, outcome: DeletionOutcome): DeletedRecords {
+    if (outcome.kind === 'deleted') return deletedRecords({ ...target, ...outcome });
+    return deletedRecords({ ...this.#refused(caller, target, outcome), logStartOffset: -1 });
+  }
+
+  /** With the leader, so that the client can go there. */
+  #refused(
+    caller: Caller,
+    { topicId, partition }: PartitionAddress,
+    { code, message }: Refusal,
+  ): Omit<DeletedRecords, 'logStartOffset'> {
+    const currentLeader = this.#deps.topics.leader(caller, { topicId, partition });
+    return { topicId, partition, error: ERRORS[code].number, message, currentLeader };
   }
 }
 

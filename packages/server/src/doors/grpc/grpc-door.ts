@@ -4,76 +4,32 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
-import type { BrokerLifecycle } from '../../lifecycle/broker-lifecycle.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
-import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
-import type { NodeHealth } from '../../node-health.ts';
 import type { NodeDeps } from '../../node-types.ts';
 import type { PartitionIo } from '../../partitions/partition-io.ts';
-import type { Admin } from '../../services/admin.ts';
 import type { Fetches } from '../../services/fetches.ts';
-import type { LogsOfNode } from '../../services/log-dirs.ts';
+import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
-import { AdminDoor } from './admin-door.ts';
+import type { Topics } from '../../services/topics.ts';
+import { adminRoutes } from './admin-door.ts';
+import type { AdminDoorDeps } from './admin-door.ts';
 import { FetchDoor } from './fetch-door.ts';
 import { PlainRecords } from '../../services/relay/relay.ts';
-import { MetadataDoor } from './metadata-door.ts';
-import { describeNode } from '../../services/node-description.ts';
+import { metadataRoutes } from './metadata-door.ts';
+import type { MetadataDoorDeps } from './metadata-door.ts';
 import { ProduceDoor } from './produce-door.ts';
 import { UnadvertisedNames } from './unadvertised-names.ts';
 
-export interface MetadataComponentDeps extends NodeDeps {
-  readonly publisher: MetadataPublisher;
-  readonly standing: Standing;
-  readonly admin: Admin;
-  readonly health: NodeHealth;
-  /** Why the node is not ready; undefined: it is ready. */
-  readonly unready: () => string | undefined;
-  /** Undefined: the node is not a broker. */
-  readonly lifecycle: BrokerLifecycle | undefined;
-  readonly logs: LogsOfNode;
-}
-
 /** Metadata and admin services, on every node. */
-export function metadataOverGrpc(config: NodeConfig, deps: MetadataComponentDeps): Component {
-  const { publisher, standing, clock, timers, logger, admin, health } = deps;
-  const image = (): ClusterImage => publisher.image();
-  const names = new UnadvertisedNames(logger, config['advertised.grpc']);
-  const metadata = new MetadataDoor({
-    timers,
-    clusterId: config['cluster.id'],
-    image,
-    // A fenced broker may only remember a controller that is gone.
-    controllerId: () => (standing.isCurrent ? (publisher.controller()?.id ?? -1) : -1),
-    assertInformed: () => standing.assertInformed(),
-    untilCurrent: () => standing.untilCurrent(),
-    isCurrent: () => standing.isCurrent,
-    reached: (peer) => names.reached(peer),
-    describeNode: (listener) =>
-      describeNode(config, listener, {
-        clockMs: clock.wallMs(),
-        controllerId: publisher.controller()?.id,
-        metadataIndex: image().index,
-        unready: deps.unready(),
-        membership: health.membership,
-        offline: health.offline,
-        ...health.repairs,
-      }),
-  });
-  publisher.onController(() => metadata.controllerChanged());
-  deps.lifecycle?.onFenced((fenced) => {
-    if (fenced) metadata.redirectWatchers();
-  });
-  const adminDoor = new AdminDoor({ admin, image, logs: deps.logs });
+export function metadataOverGrpc(
+  config: NodeConfig,
+  deps: NodeDeps & AdminDoorDeps & Omit<MetadataDoorDeps, 'names'>,
+): Component {
+  const names = new UnadvertisedNames(deps.logger, config['advertised.grpc']);
   return {
     name: 'metadata over gRPC',
-    routes: () => [...metadata.routes(), ...adminDoor.routes()],
-    imageChanged: (delta, changed) => {
-      metadata.imageChanged(delta, changed);
-      admin.imageChanged(changed);
-    },
-    stop: () => metadata.close(),
+    routes: () => [...metadataRoutes({ ...deps, names }), ...adminRoutes(deps)],
   };
 }
 
@@ -85,6 +41,8 @@ export interface RecordsComponentDeps extends Omit<NodeDeps, 'transport'> {
   readonly partitions: PartitionIo;
   readonly produces: Produces;
   readonly fetches: Fetches;
+  readonly offsets: Offsets;
+  readonly topics: Topics;
   readonly producerIds: ProducerIds;
   readonly topicDefaults: TopicSettings;
 }

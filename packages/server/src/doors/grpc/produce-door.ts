@@ -2,23 +2,23 @@
 import { ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import {
   ProduceService as methods,
   initProducerIdResponse,
   type ProduceRequest,
   type ProduceResponse,
 } from '@relevo/rpc/gen/client/produce';
-import type { AppendOutcome } from '../../partitions/partition-io.ts';
+import type { Caller } from '../../services/caller.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
-import type { Produces } from '../../services/produces.ts';
-import { leaderOn } from './current-leader.ts';
+import type { AppendOutcome, Produces } from '../../services/produces.ts';
+import type { Topics } from '../../services/topics.ts';
+import { grpcCaller } from './grpc-caller.ts';
 import { ProduceStream } from './produce-stream.ts';
 
 export interface ProduceDoorDeps {
   readonly produces: Produces;
   readonly producerIds: ProducerIds;
-  readonly image: () => ClusterImage;
+  readonly topics: Topics;
 }
 
 export class ProduceDoor {
@@ -31,25 +31,28 @@ export class ProduceDoor {
   routes(): Route[] {
     const { producerIds } = this.#deps;
     return [
-      route(methods.stream, (stream, { listener }) => this.#open(stream, listener)),
-      route(methods.initProducerId, async ({ producerId = -1, producerEpoch = -1 }) => {
-        producerIds.assertNew(producerId, producerEpoch);
-        const { id, epoch } = await producerIds.take();
+      route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
+      route(methods.initProducerId, async ({ producerId, producerEpoch }, context) => {
+        const { id, epoch } = await producerIds.init(
+          grpcCaller(context),
+          producerId,
+          producerEpoch,
+        );
         return initProducerIdResponse({ producerId: id, producerEpoch: epoch });
       }),
     ];
   }
 
-  #open(stream: MessageStream<ProduceResponse>, listener: string): StreamEvents<ProduceRequest> {
+  #open(stream: MessageStream<ProduceResponse>, caller: Caller): StreamEvents<ProduceRequest> {
     const { produces } = this.#deps;
     const producer = new ProduceStream(stream);
     const detach = produces.attach(producer);
     return {
       onMessage: (request) => {
         producer.took();
-        produces.produce(request, (outcome) => {
+        produces.produce(caller, request, (outcome) => {
           const isSilent = request.acks === 0 && outcome.kind === 'appended';
-          producer.settle(isSilent ? undefined : this.#response(request, outcome, listener));
+          producer.settle(isSilent ? undefined : this.#response(request, outcome, caller));
         });
       },
       onDrain: () => producer.drained(),
@@ -58,7 +61,7 @@ export class ProduceDoor {
     };
   }
 
-  #response(request: ProduceRequest, outcome: AppendOutcome, listener: string): ProduceResponse {
+  #response(request: ProduceRequest, outcome: AppendOutcome, caller: Caller): ProduceResponse {
     const { correlationId } = request;
     if (outcome.kind === 'appended') {
       return {
@@ -84,7 +87,7 @@ export class ProduceDoor {
       logAppendTimeMs: -1,
       logStartOffset: 0,
       syncedOn: [],
-      currentLeader: leaderOn(this.#deps.image(), listener, request),
+      currentLeader: this.#deps.topics.leader(caller, request),
       repeatedTimestampMs: undefined,
       notWritten: outcome.written === 'no',
     };

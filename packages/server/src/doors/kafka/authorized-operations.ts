@@ -1,33 +1,31 @@
-/**
- * What a client may do, as a set of bits: bit N stands for the operation with number N of Kafka's AclOperation. There
- * is no authorization yet, so everything that exists is allowed.
- */
-const bits = (...operations: readonly number[]): number =>
-  operations.reduce((set, operation) => set | (1 << operation), 0);
+/** What a client may do, as a set of bits: bit N stands for the operation with number N of Kafka's AclOperation. */
+import type { Caller } from '../../services/caller.ts';
+import type { Action } from '../../services/operations.ts';
+import type { Topics } from '../../services/topics.ts';
 
-const READ = 3;
-const WRITE = 4;
-const CREATE = 5;
-const DELETE = 6;
-const ALTER = 7;
-const DESCRIBE = 8;
-const CLUSTER_ACTION = 9;
-const DESCRIBE_CONFIGS = 10;
-const ALTER_CONFIGS = 11;
-const IDEMPOTENT_WRITE = 12;
+const NUMBERS: Readonly<Record<Action, number>> = {
+  ...{ read: 3, write: 4, create: 5, delete: 6, alter: 7, describe: 8, clusterAction: 9 },
+  ...{ describeConfigs: 10, alterConfigs: 11, idempotentWrite: 12 },
+};
+
+const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
+const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {
+  topic: [...OF_ALL, 'read', 'write', 'create', 'delete', 'alter'],
+  cluster: [...OF_ALL, 'create', 'alter', 'clusterAction', 'idempotentWrite'],
+  group: [...OF_ALL, 'read', 'delete'],
+};
 
 /** The client did not ask for the operations. */
 export const NOT_ASKED = -2_147_483_648;
-export const TOPIC_OPERATIONS: number = bits(
-  ...[READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS],
-);
-export const CLUSTER_OPERATIONS: number = bits(
-  ...[CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE],
-);
-export const GROUP_OPERATIONS: number = bits(
-  READ,
-  DELETE,
-  DESCRIBE,
-  DESCRIBE_CONFIGS,
-  ALTER_CONFIGS,
-);
+
+const bits = (actions: readonly Action[]): number =>
+  actions.reduce((set, action) => set | (1 << NUMBERS[action]), 0);
+
+export const GROUP_OPERATIONS: number = bits(ACTIONS.group);
+
+export const authorizedOperations = (
+  topics: Pick<Topics, 'hasRight'>,
+  caller: Caller,
+  type: keyof typeof ACTIONS,
+  name = '',
+): number => bits(ACTIONS[type].filter((action) => topics.hasRight(caller, action, type, name)));

@@ -1,6 +1,5 @@
 /** Changes of settings, for AlterConfigs and IncrementalAlterConfigs. */
 import { ApiError } from '@relevo/base/errors';
-import { checkTopicName } from '@relevo/controller/topic-names';
 import type { Admin } from '../../services/admin.ts';
 import type { Caller } from '../../services/caller.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
@@ -24,7 +23,7 @@ const KINDS: ReadonlyMap<number, string> = new Map([
 ]);
 
 export interface AlterResourceDeps {
-  readonly admin: Pick<Admin, 'alterTopicConfig' | 'describeTopics'>;
+  readonly admin: Pick<Admin, 'alterTopicConfig'>;
   readonly queues: QueueAdmin;
 }
 
@@ -48,10 +47,7 @@ export async function alterResource(
     return;
   }
   if (resourceType !== RESOURCE.topic) throw readOnly(resource);
-  checkTopicName(name);
-  for (const { config } of await admin.describeTopics([name])) {
-    await admin.alterTopicConfig({ topic: name, ...changeOf(config) }, validateOnly);
-  }
+  await admin.alterTopicConfig(caller, name, changeOf, validateOnly);
 }
 
 function readOnly(resource: Resource): ApiError {

@@ -3,13 +3,12 @@ import { parseHostPort } from '@relevo/base/host-port';
 import type { HostPort } from '@relevo/base/host-port';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
-import { partitionImage } from '../../metadata/partition-image.ts';
-import type { PartitionAddress } from '../../partitions/partition-io.ts';
+import type { Caller } from '../../services/caller.ts';
+import type { Broker, PartitionAddress, Topics } from '../../services/topics.ts';
 import type { Endpoint, KafkaClient } from './api.ts';
 
 export interface EndpointsDeps {
-  readonly image: () => ClusterImage;
+  readonly topics: Pick<Topics, 'brokers' | 'broker' | 'leader'>;
   readonly brokerId: BrokerId;
   /** Whether the clients of a listener, given by its name, tell better than the configuration how brokers are reached. */
   readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
@@ -30,18 +29,17 @@ export class Endpoints {
   /** The same, and those that are fenced. */
   registered(client: KafkaClient): readonly Endpoint[] {
     if (client.onlyBroker !== undefined) return [client.onlyBroker];
-    const brokers = [...this.#deps.image().brokers.values()];
-    return brokers.flatMap((broker) => this.#of(broker, client) ?? []);
+    return this.#deps.topics.brokers(client).flatMap((broker) => this.#of(broker, client) ?? []);
   }
 
   /** Undefined: the broker is unknown, or has no listener of this name. */
   find(id: number, client: KafkaClient): Endpoint | undefined {
-    const broker = this.#deps.image().brokers.get(id as BrokerId);
+    const broker = this.#deps.topics.broker(client, id);
     return broker && (client.onlyBroker ?? this.#of(broker, client));
   }
 
-  #of(broker: BrokerImage, client: KafkaClient): Endpoint | undefined {
-    const registered = addressOn(broker, client);
+  #of(broker: Broker, client: KafkaClient): Endpoint | undefined {
+    const registered = addressOf(broker);
     const at = registered && (this.#asReached(broker, registered, client) ?? registered);
     const rack = broker.rack === '' ? null : broker.rack;
     return at && { nodeId: broker.id, ...at, rack, isFenced: broker.fenced };
@@ -51,25 +49,27 @@ export class Endpoints {
    * Brokers on the same host as this one are where the client has reached this one. For brokers on other hosts, the
    * connection tells nothing.
    */
-  #asReached(broker: BrokerImage, registered: HostPort, client: KafkaClient): HostPort | undefined {
-    const { brokerId, image, usesDialedHost } = this.#deps;
+  #asReached(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
+    const { brokerId, topics, usesDialedHost } = this.#deps;
     if (!usesDialedHost(client.listener, client.isProxied)) return undefined;
-    const here = image().brokers.get(brokerId);
-    if (here === undefined || addressOn(here, client)?.host !== registered.host) return undefined;
+    const here = topics.broker(client, brokerId);
+    if (here === undefined || addressOf(here)?.host !== registered.host) return undefined;
     const reached = parseHostPort(client.local);
     if (broker.id === brokerId || reached === undefined) return reached;
     return { host: reached.host, port: registered.port };
   }
 
   /** The current leader of a partition, sent with errors so that clients can go there at once (KIP-951). */
-  leader(at: PartitionAddress): { readonly leaderId: number; readonly leaderEpoch: number } {
-    const known = partitionImage(this.#deps.image(), at.topicId, at.partition);
-    if (known === undefined || known.leader === NO_BROKER) return { leaderId: -1, leaderEpoch: -1 };
-    return { leaderId: known.leader, leaderEpoch: known.leaderEpoch };
+  leader(
+    caller: Caller,
+    at: PartitionAddress,
+  ): { readonly leaderId: number; readonly leaderEpoch: number } {
+    const known = this.#deps.topics.leader(caller, at);
+    if (known === undefined || known.brokerId === NO_BROKER)
+      return { leaderId: -1, leaderEpoch: -1 };
+    return { leaderId: known.brokerId, leaderEpoch: known.leaderEpoch };
   }
 }
 
-function addressOn({ listeners }: BrokerImage, client: KafkaClient): HostPort | undefined {
-  const found = listeners.find(({ listener }) => listener === client.listener);
-  return found && parseHostPort(found.address);
-}
+const addressOf = ({ hasListener, address }: Broker): HostPort | undefined =>
+  hasListener ? parseHostPort(address) : undefined;

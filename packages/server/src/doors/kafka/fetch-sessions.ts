@@ -13,10 +13,9 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Random } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
 import type { FetchTarget } from '../../services/fetches.ts';
-import { idOfTopic } from './topic-names.ts';
+import type { Topics } from '../../services/topics.ts';
 
 /** Kafka's default for `max.incremental.fetch.session.cache.slots`. */
 export const SESSIONS_MAX = 1_000;
@@ -76,8 +75,8 @@ class Session {
   readonly usesIds: boolean;
   readonly #byTopic = new Map<string, Map<number, ReadPartition>>();
   #all: readonly ReadPartition[] | undefined;
-  /** For which the names of topics were looked up. */
-  #topicsByName: ClusterImage['topicsByName'] | undefined;
+  /** The version of the metadata in which the names of topics were looked up. */
+  #version = -1;
   epoch = 1;
   usedMs: number;
   size = 0;
@@ -115,11 +114,13 @@ class Session {
   }
 
   /** A topic may have been deleted, and another one created with its name. */
-  lookUp(image: ClusterImage): void {
-    if (this.usesIds || this.#topicsByName === image.topicsByName) return;
-    this.#topicsByName = image.topicsByName;
+  lookUp(topics: FetchSessionsDeps['topics']): void {
+    if (this.usesIds) return;
+    const { version } = topics.stamp;
+    if (this.#version === version) return;
+    this.#version = version;
     for (const [name, ofTopic] of this.#byTopic) {
-      const topicId = idOfTopic(image, name);
+      const { topicId } = topics.named(name);
       for (const read of ofTopic.values()) read.topicId = topicId;
     }
   }
@@ -137,7 +138,7 @@ export interface FetchAsked {
 export interface FetchSessionsDeps {
   readonly clock: Clock;
   readonly random: Random;
-  readonly image: () => ClusterImage;
+  readonly topics: Pick<Topics, 'named' | 'stamp'>;
 }
 
 export class FetchSessions {
@@ -171,9 +172,8 @@ export class FetchSessions {
   }
 
   #all({ topics }: FetchRequest, version: number): readonly ReadPartition[] {
-    const image = this.#deps.image();
     return topics.flatMap(({ topic, topicId, partitions }) => {
-      const id = version >= IDS_FROM ? topicId : idOfTopic(image, topic);
+      const id = version >= IDS_FROM ? topicId : this.#deps.topics.named(topic).topicId;
       return partitions.map((one) => new ReadPartition(topic, id, one.partition).update(one));
     });
   }
@@ -191,15 +191,14 @@ export class FetchSessions {
     this.#sessions.delete(sessionId);
     this.#sessions.set(sessionId, session);
     const before = session.size;
-    const image = this.#deps.image();
-    session.lookUp(image);
+    session.lookUp(this.#deps.topics);
     for (const { topic, topicId, partitions } of topics) {
       const key = usesIds ? topicId : topic;
       for (const one of partitions) {
         const known = session.find(key, one.partition);
         if (known !== undefined) known.update(one);
         else {
-          const id = usesIds ? topicId : idOfTopic(image, topic);
+          const id = usesIds ? topicId : this.#deps.topics.named(topic).topicId;
           session.add(new ReadPartition(topic, id, one.partition).update(one));
         }
       }

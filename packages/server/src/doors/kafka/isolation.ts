@@ -1,4 +1,4 @@
-import type { ReadEnd } from '../../partitions/partition-io.ts';
+import type { ReadEnd } from '../../services/fetches.ts';
 
 const READ_UNCOMMITTED = 0;
 

@@ -17,19 +17,17 @@ import type { NodeConfig } from '../../config/node-config.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { ImageCatalog } from '../../coordinators/image-catalog.ts';
-import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
-import type { PartitionIo } from '../../partitions/partition-io.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
-import { limitedLogger } from '../../security/limited-logger.ts';
 import type { Admin } from '../../services/admin.ts';
-import { AutoTopics } from '../../services/auto-topics.ts';
 import type { Fetches } from '../../services/fetches.ts';
 import type { TransactionalOffsets } from '../../services/groups/transactional-offsets.ts';
-import type { LogsOfNode } from '../../services/log-dirs.ts';
+import type { LogDirs } from '../../services/log-dirs.ts';
+import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { QueueSettings } from '../../services/queues/queue-settings.ts';
+import type { Topics } from '../../services/topics.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
 import type { TransactionServices } from '../../transactions/create-transactions.ts';
 import type { KafkaApi } from './api.ts';
@@ -102,15 +100,15 @@ export interface KafkaDoorDeps extends TransactionServices {
   /** Authenticates as a member of the cluster. */
   readonly transport: Transport;
   readonly image: () => ClusterImage;
-  readonly publisher: MetadataPublisher;
+  readonly topics: Topics;
   readonly standing: Standing;
-  readonly partitions: PartitionIo;
+  readonly offsets: Offsets;
   readonly produces: Produces;
   readonly fetches: Fetches;
   readonly producerIds: ProducerIds;
   readonly transactionalOffsets: TransactionalOffsets;
   readonly admin: Admin;
-  readonly logs: LogsOfNode;
+  readonly logs: LogDirs;
   readonly brokerCalls: BrokerCalls;
   readonly shares: ShareIo;
   readonly queues: QueueAdmin;
@@ -118,8 +116,7 @@ export interface KafkaDoorDeps extends TransactionServices {
   readonly groups: GroupHost;
 }
 
-export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Component {
-  const deps = { ...nodeDeps, logger: limitedLogger(nodeDeps) };
+export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   const id = brokerId(config['node.id']);
   const sharesOfLeaders = new SharesOfLeaders({ ...deps, brokerId: id });
   const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], (client) =>
@@ -152,9 +149,8 @@ function apisOf(
   deps: KafkaDoorDeps & { readonly shareSessions: ShareSessions },
 ): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
-  const { image } = deps;
   const endpoints = new Endpoints({
-    image,
+    ...deps,
     brokerId: id,
     usesDialedHost: usesDialedHost(config),
   });
@@ -162,20 +158,18 @@ function apisOf(
     ...deps,
     endpoints,
     brokerId: id,
-    clusterId: config['cluster.id'],
-    controllerId: () => deps.publisher.controller()?.id,
     config,
-    autoTopics: config['auto.create.topics.enable'] ? new AutoTopics(deps) : undefined,
     topics: new ImageCatalog(deps.image),
     newMemberId: () => uuidFromBytes(deps.random.bytes(16)),
     apis: () => apis.values(),
   };
+  const records = { ...parts, topics: deps.topics };
   const apis: ReadonlyMap<number, KafkaApi> = new Map(
     [
-      produce(parts),
-      fetch(parts),
-      listOffsets(parts),
-      metadata(parts),
+      produce(records),
+      fetch(records),
+      listOffsets(records),
+      metadata(records),
       groupApi(parts, OFFSET_COMMIT),
       offsetFetch(parts),
       findCoordinator(parts),
@@ -185,12 +179,12 @@ function apisOf(
       groupApi(parts, SYNC_GROUP),
       describeGroups(parts),
       listGroups(parts),
-      apiVersions(parts),
+      apiVersions(records),
       createTopics(parts),
       deleteTopics(parts),
-      deleteRecords(parts),
+      deleteRecords(records),
       initProducerId(parts),
-      offsetForLeaderEpoch(parts),
+      offsetForLeaderEpoch(records),
       addPartitionsToTxn(parts),
       addOffsetsToTxn(parts),
       endTxn(parts),
@@ -204,13 +198,13 @@ function apisOf(
       incrementalAlterConfigs(parts),
       listPartitionReassignments(parts),
       describeQuorum(parts),
-      describeCluster(parts),
-      describeProducers(parts),
+      describeCluster(records),
+      describeProducers(records),
       unregisterBroker(parts),
       describeTransactions(parts),
       listTransactions(parts),
       listConfigResources(parts),
-      describeTopicPartitions(parts),
+      describeTopicPartitions(records),
       deleteGroups(parts),
       groupApi(parts, OFFSET_DELETE),
       groupApi(parts, CONSUMER_GROUP_HEARTBEAT),

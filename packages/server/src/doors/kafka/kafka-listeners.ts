@@ -13,8 +13,8 @@ import type {
 } from '@relevo/base/ports';
 import { kafkaListenerName } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
 import type { Produces } from '../../services/produces.ts';
+import type { Topics } from '../../services/topics.ts';
 import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
 import { Arrivals } from './arrivals.ts';
 import { Connection } from './connection.ts';
@@ -39,7 +39,7 @@ export interface KafkaListenersDeps {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
-  readonly standing: Pick<Standing, 'isInformed'>;
+  readonly topics: Pick<Topics, 'isInformed'>;
   readonly produces: Produces;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   /** For clients of `kafka.proxy`. */
@@ -101,9 +101,9 @@ export class KafkaListeners {
    * would take an empty list for the truth.
    */
   #admit(connection: Connection, socket: Socket, deadlineMs: number): void {
-    const { standing, clock, timers } = this.#deps;
+    const { topics, clock, timers } = this.#deps;
     if (!this.#connections.has(connection)) return;
-    if (standing.isInformed) socket.resume();
+    if (topics.isInformed) socket.resume();
     else if (clock.monotonicMs() >= deadlineMs) connection.close();
     else {
       socket.pause();

@@ -1,6 +1,6 @@
 /** Partitions of a topic as clients of the Kafka protocol see them. */
 import { NO_BROKER } from '@relevo/base/ids';
-import type { PartitionImage } from '@relevo/controller/image';
+import type { TopicPartition } from '../../services/topics.ts';
 import type { Endpoint, KafkaClient } from './api.ts';
 import type { Endpoints } from './endpoints.ts';
 import { errorNumber } from './error-numbers.ts';
@@ -17,7 +17,7 @@ export interface PartitionView {
 
 /** The client sees one broker instead of all. */
 function seenAsOne(
-  { leader, leaderEpoch, isr }: PartitionImage,
+  { leader, leaderEpoch, isr }: TopicPartition,
   partitionIndex: number,
   { nodeId }: Endpoint,
 ): PartitionView {
@@ -37,7 +37,7 @@ function seenAsOne(
 export function partitionViews(
   endpoints: Endpoints,
   client: KafkaClient,
-): (partition: PartitionImage, partitionIndex: number) => PartitionView {
+): (partition: TopicPartition, partitionIndex: number) => PartitionView {
   const { onlyBroker } = client;
   if (onlyBroker !== undefined)
     return (partition, index) => seenAsOne(partition, index, onlyBroker);

@@ -1,7 +1,6 @@
 /** Produce: record batches from producers, one for each partition. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { ClusterImage } from '@relevo/controller/image';
 import { ProduceRequestCodec } from '@relevo/kafka/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
 import {
@@ -24,9 +23,9 @@ import {
   MAGIC_AT,
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
-import type { AppendOutcome, AppendRefusal, Refusal } from '../../../partitions/partition-io.ts';
-import type { Produces } from '../../../services/produces.ts';
+import type { AppendOutcome, AppendRefusal, Produces } from '../../../services/produces.ts';
 import { ENTRIES_MAX } from '../../../services/request-limits.ts';
+import type { Refusal, TopicRef, Topics } from '../../../services/topics.ts';
 import { apiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
@@ -46,7 +45,7 @@ const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
 export interface ProduceDeps {
   readonly produces: Produces;
-  readonly image: () => ClusterImage;
+  readonly topics: Topics;
   readonly endpoints: Endpoints;
 }
 
@@ -96,15 +95,15 @@ class Produced {
       this.#respond(undefined);
       return;
     }
-    const { topicsByName } = this.#deps.image();
     for (const { name, topicId, partitionData } of topicData) {
-      const id = this.#call.version >= IDS_FROM ? topicId : topicsByName.get(name)?.id;
+      const ref =
+        this.#call.version >= IDS_FROM ? { topicId, topic: '' } : this.#deps.topics.named(name);
       const partitionResponses: PartitionProduceResponse[] = [];
       this.#topics.push(topicProduceResponse({ name, topicId, partitionResponses }));
       for (const [at, { index, records }] of partitionData.entries()) {
         this.#waiting += 1;
-        this.#append(id, name, index, records, (outcome) => {
-          partitionResponses[at] = this.#answerOf(id, index, outcome);
+        this.#append(ref, index, records, (outcome) => {
+          partitionResponses[at] = this.#answerOf(ref.topicId, index, outcome);
           this.#settled();
         });
       }
@@ -113,38 +112,41 @@ class Produced {
   }
 
   #append(
-    topicId: string | undefined,
-    name: string,
+    ref: Required<TopicRef>,
     partition: number,
     records: Uint8Array | null,
     done: (outcome: AppendOutcome) => void,
   ): void {
-    const { acks, timeoutMs } = this.#request;
-    const refusal = this.#flawOf(records, topicId, name);
-    if (refusal !== undefined || records === null || topicId === undefined) {
-      const { code, message } = refusal ?? NO_RECORDS;
-      done({ kind: 'refused', code, message, written: 'no' });
+    const { produces } = this.#deps;
+    const { caller, version } = this.#call;
+    const { topicId, topic } = ref;
+    const transactionalId = this.#request.transactionalId ?? '';
+    const flaw = this.#flawOf(records, ref);
+    if (flaw !== undefined || records === null) {
+      const refusal = produces.refusal(caller, { topicId, topic, transactionalId });
+      done(refusal ?? { kind: 'refused', ...(flaw ?? NO_RECORDS), written: 'no' });
       return;
     }
-    const at = { topicId, partition, leaderEpoch: -1 };
-    // 0 means "do not wait", not the default.
-    const options = { acks, timeoutMs: Math.max(1, timeoutMs), goesOn: true };
-    const transactionalId = this.#request.transactionalId ?? '';
-    const verifyOnly = this.#call.version < ADDS_PARTITIONS_FROM;
-    this.#deps.produces.produce(
-      { ...at, ...options, transactionalId, verifyOnly, batch: records },
-      done,
-    );
+    const request = {
+      topicId,
+      topic,
+      partition,
+      leaderEpoch: -1,
+      acks: this.#request.acks,
+      // 0 means "do not wait", not the default.
+      timeoutMs: Math.max(1, this.#request.timeoutMs),
+      goesOn: true,
+      transactionalId,
+      verifyOnly: version < ADDS_PARTITIONS_FROM,
+      batch: records,
+    };
+    produces.produce(caller, request, done);
   }
 
   /** Undefined: the request may be carried out. */
-  #flawOf(
-    records: Uint8Array | null,
-    topicId: string | undefined,
-    name: string,
-  ): Refusal | undefined {
-    if (topicId === undefined) {
-      const message = `there is no topic "${shortened(name)}": create it, or check the name`;
+  #flawOf(records: Uint8Array | null, { topicId, topic }: Required<TopicRef>): Refusal | undefined {
+    if (topicId === '') {
+      const message = `there is no topic "${shortened(topic)}": create it, or check the name`;
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
     }
     if (records === null || records.length === 0) return NO_RECORDS;
@@ -169,11 +171,7 @@ class Produced {
     return undefined;
   }
 
-  #answerOf(
-    topicId: string | undefined,
-    index: number,
-    outcome: AppendOutcome,
-  ): PartitionProduceResponse {
+  #answerOf(topicId: string, index: number, outcome: AppendOutcome): PartitionProduceResponse {
     if (outcome.kind === 'appended') {
       const { baseOffset, logAppendTimeMs, logStartOffset } = outcome;
       return partitionProduceResponse({ index, baseOffset, logAppendTimeMs, logStartOffset });
@@ -187,10 +185,13 @@ class Produced {
       const recordErrors = records.map((batchIndex) => ({ batchIndex, batchIndexErrorMessage }));
       return partitionProduceResponse({ ...failed, recordErrors });
     }
-    if (topicId === undefined || errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {
+    if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {
       return partitionProduceResponse(failed);
     }
-    const currentLeader = this.#deps.endpoints.leader({ topicId, partition: index });
+    const currentLeader = this.#deps.endpoints.leader(this.#call.caller, {
+      topicId,
+      partition: index,
+    });
     if (currentLeader.leaderId !== NO_BROKER) this.#leaders.add(currentLeader.leaderId);
     return partitionProduceResponse({ ...failed, currentLeader });
   }

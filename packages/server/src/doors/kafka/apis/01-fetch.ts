@@ -10,8 +10,8 @@ import {
   partitionData,
 } from '@relevo/kafka/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka/gen/fetch-response';
-import type { PartitionIo, ReadOutcome } from '../../../partitions/partition-io.ts';
-import type { FetchedPart, Fetches } from '../../../services/fetches.ts';
+import type { Caller } from '../../../services/caller.ts';
+import type { FetchOutcome, FetchedPart, Fetches } from '../../../services/fetches.ts';
 import { apiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
@@ -27,7 +27,6 @@ const READS_EMPTY_FROM = 11;
 
 export interface FetchDeps extends FetchSessionsDeps {
   readonly fetches: Fetches;
-  readonly partitions: PartitionIo;
   readonly endpoints: Endpoints;
 }
 
@@ -48,6 +47,7 @@ export function fetch(deps: FetchDeps): KafkaApi {
       const upTo = readEndOf(request.isolationLevel);
       const skipsEmpty = call.version >= READS_EMPTY_FROM ? 'allButLast' : 'all';
       const cancel = deps.fetches.fetch(
+        call.caller,
         { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty },
         (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
       );
@@ -59,7 +59,7 @@ export function fetch(deps: FetchDeps): KafkaApi {
 function responseOf(
   deps: FetchDeps,
   { isolationLevel }: FetchRequest,
-  { client }: KafkaCall,
+  { caller, client }: KafkaCall,
   { isIncremental, sessionId }: FetchAsked,
   parts: readonly FetchedPart[],
 ): FetchResponse {
@@ -72,7 +72,7 @@ function responseOf(
   for (const part of parts) {
     const { target } = part;
     if (!(target instanceof ReadPartition)) continue;
-    const data = dataOf(deps, target, part.outcome, listsAborted);
+    const data = dataOf(deps, caller, target, part.outcome, listsAborted);
     const { leaderId } = data.currentLeader;
     if (leaderId >= 0) leaders.add(leaderId);
     if (!tell(target, data) && isIncremental) continue;
@@ -103,29 +103,32 @@ function tell(target: ReadPartition, data: PartitionData): boolean {
 }
 
 function dataOf(
-  { partitions, endpoints }: FetchDeps,
+  { endpoints }: FetchDeps,
+  caller: Caller,
   target: ReadPartition,
-  outcome: ReadOutcome,
+  outcome: FetchOutcome,
   listsAborted: boolean,
 ): PartitionData {
   const aborted = outcome.kind === 'records' ? outcome.aborted : [];
   const abortedTransactions = listsAborted ? aborted : null;
-  const which = { partitionIndex: target.partition, abortedTransactions };
+  const { highWatermark, lastStableOffset, logStartOffset } = outcome;
+  const partitionIndex = target.partition;
+  const known = {
+    partitionIndex,
+    abortedTransactions,
+    highWatermark,
+    lastStableOffset,
+    logStartOffset,
+  };
   if (outcome.kind === 'refused') {
-    const led = partitions.led(target);
     const code = codeFor(target.topic === '' ? outcome.code : codeForName(outcome.code));
     return partitionData({
-      ...which,
+      ...known,
       errorCode: errorNumber(code),
-      highWatermark: led?.highWatermark ?? -1,
-      lastStableOffset: led?.lastStableOffset ?? -1,
-      logStartOffset: led?.logStartOffset ?? -1,
-      ...(MOVED.has(code) && { currentLeader: endpoints.leader(target) }),
+      ...(MOVED.has(code) && { currentLeader: endpoints.leader(caller, target) }),
       records: NO_RECORDS,
     });
   }
-  const { highWatermark, lastStableOffset, logStartOffset } = outcome;
-  const known = { ...which, highWatermark, lastStableOffset, logStartOffset };
   if (outcome.kind === 'records') return partitionData({ ...known, records: outcome.batches });
   const { epoch, endOffset } = outcome.from;
   return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });

@@ -1,7 +1,6 @@
 /** ListOffsets: the first and last offset of partitions, and offsets for times. */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import { ListOffsetsRequestCodec } from '@relevo/kafka/gen/list-offsets-request';
 import type { ListOffsetsPartition } from '@relevo/kafka/gen/list-offsets-request';
 import {
@@ -11,13 +10,13 @@ import {
   listOffsetsTopicResponse,
 } from '@relevo/kafka/gen/list-offsets-response';
 import type { ListOffsetsPartitionResponse } from '@relevo/kafka/gen/list-offsets-response';
-import type { OffsetOutcome, OffsetQuery, PartitionIo } from '../../../partitions/partition-io.ts';
-import { checkCount } from '../../../services/request-limits.ts';
+import type { OffsetOutcome, OffsetQuery, Offsets } from '../../../services/offsets.ts';
+import type { TopicRef, Topics } from '../../../services/topics.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { readEndOf } from '../isolation.ts';
-import { codeForName, idOfTopic } from '../topic-names.ts';
+import { codeForName } from '../topic-names.ts';
 
 /** In `timestamp`. */
 const EARLIEST = -2;
@@ -38,24 +37,23 @@ const SPECIAL: ReadonlyMap<
 /** Older versions do not have OFFSET_NOT_AVAILABLE. */
 const NOT_AVAILABLE_FROM = 5;
 
-export interface ListOffsetsDeps {
+export interface OffsetsDeps {
   readonly logger: Logger;
-  readonly partitions: PartitionIo;
-  readonly image: () => ClusterImage;
+  readonly offsets: Offsets;
+  readonly topics: Topics;
 }
 
-export const listOffsets = (deps: ListOffsetsDeps): KafkaApi =>
+export const listOffsets = (deps: OffsetsDeps): KafkaApi =>
   api(deps, {
     key: 2,
     request: ListOffsetsRequestCodec,
     response: ListOffsetsResponseCodec,
-    handle: async ({ topics, isolationLevel }, { version }) => {
-      const image = deps.image();
+    handle: async ({ topics, isolationLevel }, { caller, version }) => {
       const queries = topics.flatMap(({ name, partitions }) =>
-        partitions.map((one): OffsetQuery => {
+        partitions.map((one): OffsetQuery & TopicRef => {
           const { spec } = specOf(one, version);
           return {
-            topicId: idOfTopic(image, name),
+            ...deps.topics.named(name),
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
             upTo: readEndOf(isolationLevel),
@@ -64,8 +62,7 @@ export const listOffsets = (deps: ListOffsetsDeps): KafkaApi =>
           };
         }),
       );
-      checkCount('partitions', queries.length);
-      const outcomes = (await deps.partitions.offsetsFor(queries)).values();
+      const outcomes = (await deps.offsets.list(caller, queries)).values();
       return listOffsetsResponse({
         topics: topics.map(({ name, partitions }) =>
           listOffsetsTopicResponse({

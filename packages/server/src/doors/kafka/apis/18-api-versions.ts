@@ -1,13 +1,7 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  SHARE_GROUPS_LEVEL,
-  TRANSACTIONS_LEVEL,
-  levelOf,
-} from '@relevo/controller/features';
-import type { ClusterImage } from '@relevo/controller/image';
+import { SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL } from '@relevo/controller/features';
 import { responseFrame } from '@relevo/kafka/frames';
 import { ApiVersionsRequestCodec } from '@relevo/kafka/gen/api-versions-request';
 import type { ApiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
@@ -19,6 +13,7 @@ import {
   supportedFeatureKey,
 } from '@relevo/kafka/gen/api-versions-response';
 import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
+import type { Topics } from '../../../services/topics.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -61,7 +56,7 @@ const announced = (apis: Iterable<KafkaApi>): readonly ApiVersion[] =>
 
 export interface ApiVersionsDeps {
   readonly logger: Logger;
-  readonly image: () => ClusterImage;
+  readonly topics: Pick<Topics, 'metadataVersion'>;
   /** All of them, this one too. */
   readonly apis: () => Iterable<KafkaApi>;
 }
@@ -73,7 +68,7 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
     response: ApiVersionsResponseCodec,
     handle: (request, { version }) => {
       if (version >= NAMED_FROM) checkSoftware(request);
-      const metadataVersion = levelOf(deps.image().features, METADATA_VERSION);
+      const { metadataVersion } = deps.topics;
       // Older Java clients fail on 0.
       const minVersion = version < ZERO_LEVEL_FROM ? 1 : 0;
       return apiVersionsResponse({

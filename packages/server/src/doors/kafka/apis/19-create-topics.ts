@@ -13,18 +13,20 @@ import {
 } from '@relevo/kafka/gen/create-topics-response';
 import type { CreatableTopicResult } from '@relevo/kafka/gen/create-topics-response';
 import type { Admin, NewTopic } from '../../../services/admin.ts';
+import type { Caller } from '../../../services/caller.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { topicEntry } from '../config-entries.ts';
 import { handleEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
+import { errorNumber } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
 
 /** For counts: the cluster's default. */
 const BY_DEFAULT = -1;
 
 export interface CreateTopicsDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'createTopic' | 'describeSettings'>;
+  readonly admin: Pick<Admin, 'createTopic'>;
 }
 
 export const createTopics = (deps: CreateTopicsDeps): KafkaApi =>
@@ -32,10 +34,10 @@ export const createTopics = (deps: CreateTopicsDeps): KafkaApi =>
     key: 19,
     request: CreateTopicsRequestCodec,
     response: CreateTopicsResponseCodec,
-    handle: async ({ topics, timeoutMs, validateOnly }) => {
+    handle: async ({ topics, timeoutMs, validateOnly }, { caller }) => {
       const results = await handleEntries(deps, topics, {
         keyOf: ({ name }) => name,
-        handle: (topic) => create(deps, topic, validateOnly),
+        handle: (topic) => create(deps, caller, topic, validateOnly),
         refuse: refused,
         timeoutMs,
       });
@@ -52,13 +54,18 @@ const refused = (error: WireError, { name }: CreatableTopic): CreatableTopicResu
 
 async function create(
   { admin }: CreateTopicsDeps,
+  caller: Caller,
   asked: CreatableTopic,
   validateOnly: boolean,
 ): Promise<CreatableTopicResult> {
   const topic = newTopicOf(asked, validateOnly);
-  const { topicId, partitions: numPartitions, replicationFactor } = await admin.createTopic(topic);
-  const configs = admin
-    .describeSettings(topic.config)
+  const {
+    topicId,
+    partitions: numPartitions,
+    replicationFactor,
+    settings,
+  } = await admin.createTopic(caller, topic);
+  const configs = (settings ?? [])
     .map(topicEntry)
     .map((entry) =>
       creatableTopicConfigs({ ...entry, value: topic.config.get(entry.name) ?? entry.value }),
@@ -66,7 +73,14 @@ async function create(
   const counts = { numPartitions, replicationFactor };
   // A topic that was only checked has no id.
   const id = validateOnly ? {} : { topicId };
-  return creatableTopicResult({ name: topic.name, ...id, ...counts, configs });
+  const topicConfigErrorCode = settings ? 0 : errorNumber('TOPIC_AUTHORIZATION_FAILED');
+  return creatableTopicResult({
+    name: topic.name,
+    ...id,
+    ...counts,
+    configs,
+    topicConfigErrorCode,
+  });
 }
 
 function newTopicOf(

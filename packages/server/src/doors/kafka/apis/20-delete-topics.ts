@@ -16,13 +16,14 @@ import {
 } from '@relevo/kafka/gen/delete-topics-response';
 import type { DeletableTopicResult } from '@relevo/kafka/gen/delete-topics-response';
 import type { Admin } from '../../../services/admin.ts';
+import type { Caller } from '../../../services/caller.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
 
 export interface DeleteTopicsDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'deleteTopic' | 'topicWithId'>;
+  readonly admin: Pick<Admin, 'deleteTopic' | 'deleteTopicWithId'>;
 }
 
 export const deleteTopics = (deps: DeleteTopicsDeps): KafkaApi =>
@@ -30,10 +31,10 @@ export const deleteTopics = (deps: DeleteTopicsDeps): KafkaApi =>
     key: 20,
     request: DeleteTopicsRequestCodec,
     response: DeleteTopicsResponseCodec,
-    handle: async (request) => {
+    handle: async (request, { caller }) => {
       const responses = await handleEntries(deps, topicsOf(request), {
         keyOf: ({ name, topicId }) => name ?? topicId,
-        handle: (topic) => remove(deps, topic),
+        handle: (topic) => remove(deps, caller, topic),
         refuse: (error, { name, topicId }) => deletableTopicResult({ ...error, name, topicId }),
         timeoutMs: request.timeoutMs,
       });
@@ -54,18 +55,17 @@ const topicsOf = ({ topics, topicNames }: DeleteTopicsRequest): readonly DeleteT
 
 async function remove(
   { admin }: DeleteTopicsDeps,
+  caller: Caller,
   { name, topicId }: DeleteTopicState,
 ): Promise<DeletableTopicResult> {
   if (name !== null) {
     if (topicId !== ZERO_UUID) {
       throw new ApiError('INVALID_REQUEST', `"${name}" has an id as well: send one of them`);
     }
-    return deletableTopicResult({ name, topicId: await admin.deleteTopic(name) });
+    return deletableTopicResult({ name, topicId: await admin.deleteTopic(caller, name) });
   }
   if (topicId === ZERO_UUID)
     throw new ApiError('INVALID_REQUEST', 'send the name or the id of the topic');
-  const id = uuid(topicId);
-  const { name: known } = await admin.topicWithId(id);
-  await admin.deleteTopic(known, id);
+  const known = await admin.deleteTopicWithId(caller, uuid(topicId));
   return deletableTopicResult({ name: known, topicId });
 }

@@ -23,7 +23,7 @@ const KNOWN_FROM = { fenced: 4, abortable: 5 };
 
 export interface InitProducerIdDeps {
   readonly logger: Logger;
-  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly producerIds: Pick<ProducerIds, 'init'>;
   readonly transactions: Pick<Transactions, 'initProducer'>;
 }
 
@@ -41,7 +41,7 @@ export const initProducerId = (deps: InitProducerIdDeps): KafkaApi =>
         producerEpoch,
       } = request;
       if (transactionalId === null) {
-        const { id, epoch } = await deps.producerIds.take();
+        const { id, epoch } = await deps.producerIds.init(call.caller);
         return initProducerIdResponse({ producerId: id, producerEpoch: epoch });
       }
       const isNew = producerId === -1 && producerEpoch === -1;
@@ -55,6 +55,8 @@ export const initProducerId = (deps: InitProducerIdDeps): KafkaApi =>
     },
     refuse: (error, { transactionalId }, { version }) => {
       if (transactionalId !== null) return refused(coordinatorError(error, version, KNOWN_FROM));
+      if (error.errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED'))
+        return refused(error.errorCode);
       // As in Kafka. Clients would give up with other errors, but an id is only missing until a controller is there.
       return refused(errorNumber('COORDINATOR_LOAD_IN_PROGRESS'));
     },

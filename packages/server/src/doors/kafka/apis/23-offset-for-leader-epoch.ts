@@ -1,6 +1,4 @@
 /** OffsetForLeaderEpoch: where leader epochs end, so that consumers notice lost records (KIP-320). */
-import type { Logger } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import { OffsetForLeaderEpochRequestCodec } from '@relevo/kafka/gen/offset-for-leader-epoch-request';
 import {
   OffsetForLeaderEpochResponseCodec,
@@ -8,36 +6,27 @@ import {
   offsetForLeaderEpochResponse,
   offsetForLeaderTopicResult,
 } from '@relevo/kafka/gen/offset-for-leader-epoch-response';
-import type { EpochQuery, PartitionIo } from '../../../partitions/partition-io.ts';
-import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
-import { codeForName, idOfTopic } from '../topic-names.ts';
+import { codeForName } from '../topic-names.ts';
+import type { OffsetsDeps } from './02-list-offsets.ts';
 
-export interface OffsetForLeaderEpochDeps {
-  readonly logger: Logger;
-  readonly partitions: PartitionIo;
-  readonly image: () => ClusterImage;
-}
-
-export const offsetForLeaderEpoch = (deps: OffsetForLeaderEpochDeps): KafkaApi =>
+export const offsetForLeaderEpoch = (deps: OffsetsDeps): KafkaApi =>
   api(deps, {
     key: 23,
     request: OffsetForLeaderEpochRequestCodec,
     response: OffsetForLeaderEpochResponseCodec,
-    handle: async ({ topics }) => {
-      const image = deps.image();
+    handle: async ({ topics }, { caller }) => {
       const queries = topics.flatMap(({ topic, partitions }) =>
-        partitions.map(({ partition, currentLeaderEpoch, leaderEpoch }): EpochQuery => ({
-          topicId: idOfTopic(image, topic),
+        partitions.map(({ partition, currentLeaderEpoch, leaderEpoch }) => ({
+          ...deps.topics.named(topic),
           partition,
           leaderEpoch: currentLeaderEpoch,
           epoch: leaderEpoch,
         })),
       );
-      checkCount('partitions', queries.length);
-      const outcomes = (await deps.partitions.epochEnds(queries)).values();
+      const outcomes = (await deps.offsets.epochEnds(caller, queries)).values();
       return offsetForLeaderEpochResponse({
         topics: topics.map(({ topic, partitions }) =>
           offsetForLeaderTopicResult({

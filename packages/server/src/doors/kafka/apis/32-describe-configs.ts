@@ -1,7 +1,6 @@
 /** DescribeConfigs: the settings of topics, of this broker, and of groups. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { checkTopicName } from '@relevo/controller/topic-names';
 import { DescribeConfigsRequestCodec } from '@relevo/kafka/gen/describe-configs-request';
 import type { DescribeConfigsResource } from '@relevo/kafka/gen/describe-configs-request';
 import {
@@ -25,7 +24,7 @@ import type { EntriesDeps } from '../entries.ts';
 export interface DescribeConfigsDeps extends EntriesDeps {
   readonly config: NodeConfig;
   readonly brokerId: BrokerId;
-  readonly admin: Pick<Admin, 'describeTopics'>;
+  readonly admin: Pick<Admin, 'topicSettings' | 'nodeSettings'>;
   readonly queues: QueueAdmin;
 }
 
@@ -68,21 +67,20 @@ async function entriesOf(
 ): Promise<readonly ConfigEntry[]> {
   const { resourceType, resourceName } = resource;
   switch (resourceType) {
-    case RESOURCE.topic: {
-      checkTopicName(resourceName);
-      const topics = await admin.describeTopics([resourceName]);
-      return topics.flatMap((topic) => topic.config.map(topicEntry));
-    }
-    case RESOURCE.broker:
+    case RESOURCE.topic:
+      return (await admin.topicSettings(caller, resourceName)).map(topicEntry);
+    case RESOURCE.broker: {
+      const settings = admin.nodeSettings(caller);
       // Without an id, clients ask for what was changed for all brokers at run time. There is nothing.
       if (resourceName === '') return [];
       checkBroker(brokerId, resource);
-      return brokerSettings(config);
-    case RESOURCE.brokerLogger:
+      return brokerSettings(settings);
+    }
+    case RESOURCE.brokerLogger: {
+      const level = admin.nodeSettings(caller)['log.level'];
       checkBroker(brokerId, resource);
-      return [
-        readOnlyEntry('root', config['log.level'].toUpperCase(), TYPE.text, 'See log.level.'),
-      ];
+      return [readOnlyEntry('root', level.toUpperCase(), TYPE.text, 'See log.level.')];
+    }
     case RESOURCE.group:
       return [
         ...consumerSettings(config),

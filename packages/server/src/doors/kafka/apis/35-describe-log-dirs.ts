@@ -10,14 +10,13 @@ import {
   describeLogDirsTopic,
 } from '@relevo/kafka/gen/describe-log-dirs-response';
 import type { DescribeLogDirsTopic } from '@relevo/kafka/gen/describe-log-dirs-response';
-import type { LogsOfNode } from '../../../services/log-dirs.ts';
-import { checkCount } from '../../../services/request-limits.ts';
+import type { LogDir, LogDirs } from '../../../services/log-dirs.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export interface DescribeLogDirsDeps {
   readonly logger: Logger;
-  readonly logs: LogsOfNode;
+  readonly logs: Pick<LogDirs, 'describe'>;
 }
 
 export const describeLogDirs = (deps: DescribeLogDirsDeps): KafkaApi =>
@@ -25,31 +24,30 @@ export const describeLogDirs = (deps: DescribeLogDirsDeps): KafkaApi =>
     key: 35,
     request: DescribeLogDirsRequestCodec,
     response: DescribeLogDirsResponseCodec,
-    handle: ({ topics }) => {
-      const { directory: logDir, freeBytes } = deps.logs;
-      const found = topicsOf(deps.logs, topics);
-      const directory = { logDir, usableBytes: freeBytes(), topics: found };
+    handle: ({ topics }, { caller }) => {
+      const found = deps.logs.describe(caller, topics?.map(({ topic }) => topic) ?? []);
+      const directory = {
+        logDir: found.directory,
+        usableBytes: found.freeBytes,
+        topics: topicsOf(found, topics),
+      };
       return describeLogDirsResponse({ results: [describeLogDirsResult(directory)] });
     },
+    // Before version 3, only a directory has an error.
     refuse: ({ errorCode }) =>
-      describeLogDirsResponse({
-        errorCode,
-        results: [describeLogDirsResult({ errorCode, logDir: deps.logs.directory })],
-      }),
+      describeLogDirsResponse({ errorCode, results: [describeLogDirsResult({ errorCode })] }),
   });
 
 function topicsOf(
-  logs: LogsOfNode,
+  found: LogDir,
   asked: DescribeLogDirsRequest['topics'],
 ): readonly DescribeLogDirsTopic[] {
   // No names would mean all topics.
   if (asked?.length === 0) return [];
-  checkCount('topics', asked?.length ?? 0);
   const wanted = new Map(
     (asked ?? []).map(({ topic, partitions }) => [topic, new Set(partitions)]),
   );
-  return logs
-    .sizes(new Set(wanted.keys()))
+  return found.topics
     .map(({ topic: name, partitions }) =>
       describeLogDirsTopic({
         name,

@@ -20,13 +20,13 @@ export const createPartitions = (deps: CreatePartitionsDeps): KafkaApi =>
     key: 37,
     request: CreatePartitionsRequestCodec,
     response: CreatePartitionsResponseCodec,
-    handle: async ({ topics, timeoutMs, validateOnly }) => {
+    handle: async ({ topics, timeoutMs, validateOnly }, { caller }) => {
       const results = await handleEntries(deps, topics, {
         keyOf: ({ name }) => name,
         handle: async ({ name, count, assignments }) => {
           const assignment = (assignments ?? []).map(({ brokerIds }) => brokerIds);
           const wanted = { topic: name, partitions: count, assignment, validateOnly };
-          await deps.admin.createPartitions(wanted);
+          await deps.admin.createPartitions(caller, wanted);
           return createPartitionsTopicResult({ name });
         },
         refuse: (error, { name }) => createPartitionsTopicResult({ ...error, name }),

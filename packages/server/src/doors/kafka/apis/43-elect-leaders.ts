@@ -1,6 +1,5 @@
 /** ElectLeaders: moves leadership back to the preferred replicas. */
 import { ApiError } from '@relevo/base/errors';
-import type { ElectionOutcome } from '@relevo/controller/commands';
 import { ElectLeadersRequestCodec } from '@relevo/kafka/gen/elect-leaders-request';
 import type { TopicPartitions } from '@relevo/kafka/gen/elect-leaders-request';
 import {
@@ -13,7 +12,8 @@ import type {
   PartitionResult,
   ReplicaElectionResult,
 } from '@relevo/kafka/gen/elect-leaders-response';
-import type { Admin } from '../../../services/admin.ts';
+import type { Admin, ElectionOutcome } from '../../../services/admin.ts';
+import type { Caller } from '../../../services/caller.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -33,15 +33,15 @@ export const electLeaders = (deps: ElectLeadersDeps): KafkaApi =>
     key: 43,
     request: ElectLeadersRequestCodec,
     response: ElectLeadersResponseCodec,
-    handle: async ({ electionType, topicPartitions, timeoutMs }) => {
+    handle: async ({ electionType, topicPartitions, timeoutMs }, { caller }) => {
       if (electionType !== PREFERRED) throw unclean();
       if (topicPartitions === null) {
-        const { results } = await deps.admin.electPreferredLeaders('', []);
+        const { results } = await deps.admin.electPreferredLeaders(caller, '', []);
         return electLeadersResponse({ replicaElectionResults: byTopic(results) });
       }
       checkCount('partitions', topicPartitions.flatMap(({ partitions }) => partitions).length);
       const replicaElectionResults = await handleEntries(deps, topicPartitions, {
-        handle: (asked) => elect(deps, asked),
+        handle: (asked) => elect(deps, caller, asked),
         refuse: refused,
         timeoutMs,
       });
@@ -65,13 +65,14 @@ const unclean = (): ApiError =>
 
 async function elect(
   { admin }: ElectLeadersDeps,
+  caller: Caller,
   { topic, partitions }: TopicPartitions,
 ): Promise<ReplicaElectionResult> {
   // No partitions would mean all of them.
   const { results } =
     partitions.length === 0
       ? { results: [] }
-      : await admin.electPreferredLeaders(topic, partitions);
+      : await admin.electPreferredLeaders(caller, topic, partitions);
   const outcomes = new Map(results.map((outcome) => [outcome.partition, outcome]));
   return replicaElectionResult({
     topic,

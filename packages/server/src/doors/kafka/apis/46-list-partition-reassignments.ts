@@ -1,18 +1,23 @@
-/** ListPartitionReassignments: there are none, because replicas stay on the brokers where they were created. */
+/** ListPartitionReassignments: replicas that are being moved. */
 import type { Logger } from '@relevo/base/ports';
 import { ListPartitionReassignmentsRequestCodec } from '@relevo/kafka/gen/list-partition-reassignments-request';
 import {
   ListPartitionReassignmentsResponseCodec,
   listPartitionReassignmentsResponse,
 } from '@relevo/kafka/gen/list-partition-reassignments-response';
+import type { Admin } from '../../../services/admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export const listPartitionReassignments = (deps: { readonly logger: Logger }): KafkaApi =>
+export const listPartitionReassignments = (deps: {
+  readonly logger: Logger;
+  readonly admin: Pick<Admin, 'listReassignments'>;
+}): KafkaApi =>
   api(deps, {
     key: 46,
     request: ListPartitionReassignmentsRequestCodec,
     response: ListPartitionReassignmentsResponseCodec,
-    handle: () => listPartitionReassignmentsResponse(),
+    handle: (_, { caller }) =>
+      listPartitionReassignmentsResponse({ topics: deps.admin.listReassignments(caller) }),
     refuse: (error) => listPartitionReassignmentsResponse(error),
   });

@@ -14,8 +14,7 @@ import {
   topicData,
 } from '@relevo/kafka/gen/describe-quorum-response';
 import type { PartitionData, ReplicaState } from '@relevo/kafka/gen/describe-quorum-response';
-import type { ClusterDescription } from '../../../metadata/cluster-description.ts';
-import type { Admin } from '../../../services/admin.ts';
+import type { Admin, ClusterDescription } from '../../../services/admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -36,8 +35,8 @@ export const describeQuorum = (deps: DescribeQuorumDeps): KafkaApi =>
     key: 55,
     request: DescribeQuorumRequestCodec,
     response: DescribeQuorumResponseCodec,
-    handle: async ({ topics }) => {
-      const cluster = await deps.admin.describeCluster();
+    handle: async ({ topics }, { caller }) => {
+      const cluster = await deps.admin.describeCluster(caller);
       if (cluster.controllerId === -1) {
         const hint = 'retry shortly, or run "relevo doctor"';
         throw new ApiError('LEADER_NOT_AVAILABLE', `no controller answers: ${hint}`);

@@ -1,5 +1,4 @@
 /** DescribeCluster: the brokers and the active controller. */
-import type { Logger } from '@relevo/base/ports';
 import { DescribeClusterRequestCodec } from '@relevo/kafka/gen/describe-cluster-request';
 import {
   DescribeClusterResponseCodec,
@@ -8,7 +7,7 @@ import {
 } from '@relevo/kafka/gen/describe-cluster-response';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { CLUSTER_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
+import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
 import { controllerAmong } from './03-metadata.ts';
 import type { MetadataDeps } from './03-metadata.ts';
 
@@ -18,17 +17,12 @@ const CONTROLLERS = 2;
 const MISMATCHED_ENDPOINT_TYPE = 114;
 const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
-export type DescribeClusterDeps = Pick<
-  MetadataDeps,
-  'clusterId' | 'brokerId' | 'controllerId' | 'endpoints'
-> & { readonly logger: Logger };
-
-export const describeCluster = (deps: DescribeClusterDeps): KafkaApi =>
+export const describeCluster = (deps: MetadataDeps): KafkaApi =>
   api(deps, {
     key: 60,
     request: DescribeClusterRequestCodec,
     response: DescribeClusterResponseCodec,
-    handle: (request, { client }) => {
+    handle: (request, { caller, client }) => {
       const { endpointType } = request;
       if (endpointType !== BROKERS) {
         const errorMessage =
@@ -40,13 +34,13 @@ export const describeCluster = (deps: DescribeClusterDeps): KafkaApi =>
       const brokers = deps.endpoints.all(client);
       const shown = request.includeFencedBrokers ? deps.endpoints.registered(client) : brokers;
       return describeClusterResponse({
-        clusterId: deps.clusterId,
+        clusterId: deps.topics.stamp.clusterId,
         controllerId: controllerAmong(brokers, deps),
         brokers: shown.map(({ nodeId, ...at }) =>
           describeClusterBroker({ brokerId: nodeId, ...at }),
         ),
         clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
-          ? CLUSTER_OPERATIONS
+          ? authorizedOperations(deps.topics, caller, 'cluster')
           : NOT_ASKED,
       });
     },

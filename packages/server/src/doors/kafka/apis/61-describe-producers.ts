@@ -1,7 +1,5 @@
 /** DescribeProducers: the recent producers of partitions, and their open transactions (KIP-664). */
-import type { Logger } from '@relevo/base/ports';
 import { isTopicName } from '@relevo/base/topic-name';
-import type { ClusterImage } from '@relevo/controller/image';
 import { DescribeProducersRequestCodec } from '@relevo/kafka/gen/describe-producers-request';
 import type { TopicRequest } from '@relevo/kafka/gen/describe-producers-request';
 import {
@@ -12,32 +10,29 @@ import {
   topicResponse,
 } from '@relevo/kafka/gen/describe-producers-response';
 import type { PartitionResponse } from '@relevo/kafka/gen/describe-producers-response';
-import type { PartitionIo } from '../../../partitions/partition-io.ts';
+import type { Caller } from '../../../services/caller.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { joined } from '../joined.ts';
-import { codeForName, idOfTopic } from '../topic-names.ts';
+import { codeForName } from '../topic-names.ts';
+import type { OffsetsDeps } from './02-list-offsets.ts';
 
-export interface DescribeProducersDeps {
-  readonly logger: Logger;
-  readonly partitions: PartitionIo;
-  readonly image: () => ClusterImage;
-}
-
-export const describeProducers = (deps: DescribeProducersDeps): KafkaApi =>
+export const describeProducers = (deps: OffsetsDeps): KafkaApi =>
   api(deps, {
     key: 61,
     request: DescribeProducersRequestCodec,
     response: DescribeProducersResponseCodec,
-    handle: ({ topics }) => {
+    handle: ({ topics }, { caller }) => {
       checkCount('partitions', topics.flatMap(({ partitionIndexes }) => partitionIndexes).length);
       return describeProducersResponse({
         topics: topicsOnce(topics).map(({ name, partitionIndexes }) =>
           topicResponse({
             name,
-            partitions: partitionIndexes.map((partition) => describe(deps, name, partition)),
+            partitions: partitionIndexes.map((partition) =>
+              describe(deps, caller, name, partition),
+            ),
           }),
         ),
       });
@@ -65,14 +60,12 @@ const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
   );
 
 function describe(
-  { partitions, image }: DescribeProducersDeps,
+  { offsets, topics }: OffsetsDeps,
+  caller: Caller,
   topic: string,
   partitionIndex: number,
 ): PartitionResponse {
-  const found = partitions.producers({
-    topicId: idOfTopic(image(), topic),
-    partition: partitionIndex,
-  });
+  const found = offsets.producers(caller, { ...topics.named(topic), partition: partitionIndex });
   if ('kind' in found) {
     const errorCode = errorNumber(
       isTopicName(topic) ? codeForName(found.code) : 'INVALID_TOPIC_EXCEPTION',

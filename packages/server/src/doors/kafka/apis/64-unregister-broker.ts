@@ -19,8 +19,8 @@ export const unregisterBroker = (deps: UnregisterBrokerDeps): KafkaApi =>
     key: 64,
     request: UnregisterBrokerRequestCodec,
     response: UnregisterBrokerResponseCodec,
-    handle: async ({ brokerId }) => {
-      await deps.admin.unregisterBroker(brokerId);
+    handle: async ({ brokerId }, { caller }) => {
+      await deps.admin.unregisterBroker(caller, brokerId);
       return unregisterBrokerResponse();
     },
     refuse: (error) => unregisterBrokerResponse(error),

@@ -1,12 +1,12 @@
 /** ListConfigResources: everything that has settings. Tools describe the settings of each then. */
 import type { Logger } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import { ListConfigResourcesRequestCodec } from '@relevo/kafka/gen/list-config-resources-request';
 import {
   ListConfigResourcesResponseCodec,
   configResource,
   listConfigResourcesResponse,
 } from '@relevo/kafka/gen/list-config-resources-response';
+import type { Admin } from '../../../services/admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { RESOURCE } from '../config-entries.ts';
@@ -17,7 +17,7 @@ const TYPES_FROM = 1;
 
 export interface ListConfigResourcesDeps {
   readonly logger: Logger;
-  readonly image: () => ClusterImage;
+  readonly admin: Pick<Admin, 'listConfigured'>;
   readonly endpoints: Endpoints;
 }
 
@@ -26,14 +26,15 @@ export const listConfigResources = (deps: ListConfigResourcesDeps): KafkaApi =>
     key: 74,
     request: ListConfigResourcesRequestCodec,
     response: ListConfigResourcesResponseCodec,
-    handle: ({ resourceTypes }, { client, version }) => {
+    handle: ({ resourceTypes }, { caller, client, version }) => {
+      const { topics, groups } = deps.admin.listConfigured(caller);
       if (version < TYPES_FROM) return listConfigResourcesResponse();
       const brokers = deps.endpoints.all(client).map(({ nodeId }) => String(nodeId));
       const named = [
-        { resourceType: RESOURCE.topic, names: [...deps.image().topicsByName.keys()] },
+        { resourceType: RESOURCE.topic, names: topics },
         { resourceType: RESOURCE.broker, names: brokers },
         { resourceType: RESOURCE.brokerLogger, names: brokers },
-        { resourceType: RESOURCE.group, names: [...deps.image().groupSettings.keys()] },
+        { resourceType: RESOURCE.group, names: groups },
       ];
       return listConfigResourcesResponse({
         configResources: named

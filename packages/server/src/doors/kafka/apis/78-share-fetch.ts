@@ -84,11 +84,7 @@ async function serve(
     fetches ? acquire(deps, session, request, call) : [],
   ]);
   // A session that has ended meanwhile has released the records.
-  const topics = byTopic(
-    deps,
-    call.client,
-    answersOf(outcomes, sessions.isOpen(session) ? parts : []),
-  );
+  const topics = byTopic(deps, call, answersOf(outcomes, sessions.isOpen(session) ? parts : []));
   const isRefused = parts.length > 0 && parts.every(({ kind }) => kind === 'refused');
   if (isRefused && topics.nodeEndpoints.length === 0) await pause(deps, request);
   const { recordLockDurationMs } = deps.queueSettings.of(session.holder.group);

@@ -16,7 +16,7 @@ export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
     key: 79,
     request: ShareAcknowledgeRequestCodec,
     response: ShareAcknowledgeResponseCodec,
-    handle: async (request, { client }) => {
+    handle: async (request, call) => {
       const session = deps.shareSessions.resume(request);
       const acknowledged = acknowledgeAll(session, partitionsIn(request), request.isRenewAck);
       if (request.shareSessionEpoch === CLOSE_EPOCH) deps.shareSessions.close(session);
@@ -27,7 +27,7 @@ export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
       }));
       const { recordLockDurationMs } = deps.queueSettings.of(session.holder.group);
       return shareAcknowledgeResponse({
-        ...byTopic(deps, client, answers),
+        ...byTopic(deps, call, answers),
         acquisitionLockTimeoutMs: recordLockDurationMs,
       });
     },

@@ -6,7 +6,7 @@ import type { Logger } from '@relevo/base/ports';
 import type { LeaderIdAndEpoch, NodeEndpoint } from '@relevo/kafka/gen/share-fetch-response';
 import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
 import type { QueueSettings } from '../../../services/queues/queue-settings.ts';
-import type { KafkaClient } from '../api.ts';
+import type { KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
 import type { ShareSessions } from './share-sessions.ts';
@@ -61,13 +61,13 @@ const NO_HINT: LeaderIdAndEpoch = { leaderId: -1, leaderEpoch: -1 };
 /** A refused partition names its leader, if that is another broker which the client can reach (KIP-951). */
 export function byTopic<Data>(
   { endpoints, brokerId }: ShareApiDeps,
-  client: KafkaClient,
+  { caller, client }: KafkaCall,
   answers: Iterable<PartitionAnswer<Data>>,
 ): ByTopic<Data> {
   const topics = new Map<string, Placed<Data>[]>();
   const leaders = new Map<number, NodeEndpoint>();
   const hintFor = (at: PartitionAddress): LeaderIdAndEpoch => {
-    const leader = endpoints.leader(at);
+    const leader = endpoints.leader(caller, at);
     const endpoint = endpoints.find(leader.leaderId, client);
     if (endpoint === undefined || endpoint.nodeId === brokerId) return NO_HINT;
     leaders.set(endpoint.nodeId, endpoint);

@@ -1,0 +1,73 @@
+/** What every node offers to clients, also one that is only a controller. */
+import type { Component } from '../component.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
+import type { NodeHealth } from '../node-health.ts';
+import { Admin } from './admin.ts';
+import type { AdminDeps } from './admin.ts';
+import { AutoTopics } from './auto-topics.ts';
+import { LogDirs } from './log-dirs.ts';
+import type { LogDirsDeps } from './log-dirs.ts';
+import { MetadataWatches } from './metadata-watches.ts';
+import { Topics } from './topics.ts';
+
+export interface ClusterServicesDeps
+  extends Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>, LogDirsDeps {
+  readonly publisher: MetadataPublisher;
+  readonly standing: Standing;
+  /** Undefined: the node is not a broker. */
+  readonly lifecycle: BrokerLifecycle | undefined;
+  readonly health: NodeHealth;
+  /** Why the node is not ready; undefined: it is ready. */
+  readonly unready: () => string | undefined;
+}
+
+export interface ClusterServices {
+  readonly admin: Admin;
+  readonly topics: Topics;
+  readonly watches: MetadataWatches;
+  readonly logs: LogDirs;
+  readonly component: Component;
+}
+
+export function createClusterServices(
+  config: NodeConfig,
+  deps: ClusterServicesDeps,
+): ClusterServices {
+  const { publisher, standing, health, image } = deps;
+  const controllerId = (): number | undefined => publisher.controller()?.id;
+  const admin = new Admin({
+    ...deps,
+    config,
+    untilCurrent: () => standing.untilCurrent(),
+    nodeState: () => ({
+      clockMs: deps.clock.wallMs(),
+      controllerId: controllerId(),
+      metadataIndex: image().index,
+      unready: deps.unready(),
+      membership: health.membership,
+      offline: health.offline,
+      ...health.repairs,
+    }),
+  });
+  const autoTopics = config['auto.create.topics.enable']
+    ? new AutoTopics({ image, admin })
+    : undefined;
+  const topics = new Topics({ ...deps, clusterId: config['cluster.id'], controllerId, autoTopics });
+  const watches = new MetadataWatches({ ...deps, topics });
+  publisher.onController(() => watches.controllerChanged());
+  deps.lifecycle?.onFenced((fenced) => {
+    if (fenced) watches.redirect();
+  });
+  const component: Component = {
+    name: 'cluster services',
+    imageChanged: (delta, changed) => {
+      watches.imageChanged(delta);
+      admin.imageChanged(changed);
+    },
+    stop: () => watches.close(),
+  };
+  return { admin, topics, watches, logs: new LogDirs(config['node.id'], deps), component };
+}

@@ -1,0 +1,162 @@
+/**
+ * Watches of the metadata. A watcher first gets everything, then each change of what it may see. If
+ * it cannot keep up, changes are not queued: it gets everything again once it has drained.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { TimerHandle, Timers } from '@relevo/base/ports';
+import { isNeverLed } from '@relevo/controller/image';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { Caller } from './caller.ts';
+import { distinct } from './request-limits.ts';
+import type { Metadata, Topic, Topics } from './topics.ts';
+
+/** If nothing arrives for longer, the broker hangs. */
+const HEARTBEAT_MS = 250;
+
+/** `brokers` is empty if they have not changed. `topics` has the new ones. */
+export interface MetadataChange extends Metadata {
+  /** It replaces all that the watcher knows. */
+  readonly full: boolean;
+  /** The numbers of the partitions that have changed. */
+  readonly changed: ReadonlyMap<Topic, readonly number[]>;
+  readonly deletedTopicIds: readonly string[];
+}
+
+export interface Watcher {
+  /** False: its buffer is full. */
+  send(change: MetadataChange): boolean;
+  /** Without an error, the node stops. */
+  end(error?: ApiError): void;
+}
+
+interface Watch {
+  readonly caller: Caller;
+  /** Empty: all topics. */
+  readonly names: ReadonlySet<string>;
+  readonly watcher: Watcher;
+  isBehind: boolean;
+  sentSinceHeartbeat: boolean;
+}
+
+export interface MetadataWatchesDeps {
+  readonly timers: Timers;
+  readonly topics: Topics;
+}
+
+const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), deletedTopicIds: [] };
+
+/** Clients do not need partitions that never had a leader: the count of partitions is enough. */
+export const everLed = (
+  { partitions }: Topic,
+  numbers: readonly number[] = [...partitions.keys()],
+): readonly number[] =>
+  numbers.filter((number) => partitions[number] !== undefined && !isNeverLed(partitions[number]));
+
+export class MetadataWatches {
+  readonly #deps: MetadataWatchesDeps;
+  readonly #watches = new Set<Watch>();
+  #heartbeat: TimerHandle | undefined;
+  #closed = false;
+
+  constructor(deps: MetadataWatchesDeps) {
+    this.#deps = deps;
+  }
+
+  /** `names` empty: all topics. Throws LEADER_NOT_AVAILABLE during the start. */
+  watch(
+    caller: Caller,
+    names: readonly string[],
+    watcher: Watcher,
+  ): { readonly onDrain: () => void; readonly onEnd: () => void } {
+    const state = { isBehind: false, sentSinceHeartbeat: true };
+    const watch: Watch = { caller, names: new Set(distinct('topics', names)), watcher, ...state };
+    this.#sendAll(watch);
+    this.#watches.add(watch);
+    if (this.#heartbeat === undefined && !this.#closed) this.#beat();
+    return {
+      onDrain: () => {
+        if (watch.isBehind) this.#sendAll(watch);
+      },
+      onEnd: () => this.#watches.delete(watch),
+    };
+  }
+
+  /** Must be called after every change of the image, once the node has applied it. */
+  imageChanged({ createdTopics, removedTopics, partitions, ...delta }: MetadataDelta): void {
+    if (this.#watches.size === 0) return;
+    const { topics } = this.#deps;
+    const createdIds = new Set(createdTopics.map(({ id }) => id));
+    const changed = new Map<Topic, number[]>();
+    for (const { topic, partition } of partitions) {
+      if (createdIds.has(topic.id)) continue;
+      const numbers = changed.get(topic);
+      if (numbers === undefined) changed.set(topic, [partition]);
+      else numbers.push(partition);
+    }
+    const haveBrokersChanged = delta.brokers.length + delta.removedBrokers.length > 0;
+    for (const watch of this.#watches) {
+      const { caller, names } = watch;
+      const isWatched = ({ name }: Topic): boolean =>
+        (names.size === 0 || names.has(name)) && topics.isVisible(caller, name);
+      const change = {
+        brokers: haveBrokersChanged ? topics.brokers(caller) : [],
+        topics: createdTopics.filter(isWatched),
+        changed: new Map([...changed].filter(([topic]) => isWatched(topic))),
+        deletedTopicIds: removedTopics.filter(isWatched).map(({ id }) => id),
+      };
+      const count = change.brokers.length + change.topics.length + change.deletedTopicIds.length;
+      if (count + change.changed.size > 0) this.#send(watch, change);
+    }
+  }
+
+  controllerChanged(): void {
+    for (const watch of this.#watches) this.#send(watch);
+  }
+
+  /**
+   * This broker has lost contact to the controllers, or may have, so its metadata may be old. Ends
+   * all watches, so that clients use other brokers. A client that finds no better broker may come
+   * back.
+   */
+  redirect(): void {
+    const message =
+      'this broker is fenced, or is not connected to the controllers: watch another broker';
+    this.#endAll(new ApiError('LEADER_NOT_AVAILABLE', message));
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#heartbeat?.cancel();
+    this.#endAll();
+  }
+
+  #endAll(error?: ApiError): void {
+    const watches = [...this.#watches];
+    this.#watches.clear();
+    for (const { watcher } of watches) watcher.end(error);
+  }
+
+  #sendAll(watch: Watch): void {
+    const { caller, names } = watch;
+    const all = this.#deps.topics.known(caller, names.size === 0 ? undefined : [...names]);
+    watch.isBehind = false;
+    this.#send(watch, { ...all, full: true });
+  }
+
+  #send(watch: Watch, change?: Partial<MetadataChange>): void {
+    if (watch.isBehind) return;
+    watch.sentSinceHeartbeat = true;
+    watch.isBehind = !watch.watcher.send({ ...NO_CHANGE, ...this.#deps.topics.stamp, ...change });
+  }
+
+  #beat(): void {
+    this.#heartbeat = this.#deps.timers.after(HEARTBEAT_MS, () => {
+      this.#heartbeat = undefined;
+      for (const watch of this.#watches) {
+        if (!watch.sentSinceHeartbeat) this.#send(watch);
+        watch.sentSinceHeartbeat = false;
+      }
+      if (this.#watches.size > 0 && !this.#closed) this.#beat();
+    });
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * Questions about the logs that this broker leads, and the deletion of their oldest records. Each
+ * partition of a request has its own outcome, in order. Too many reject with INVALID_REQUEST.
+ */
+import { defined } from '@relevo/base/assert';
+import type {
+  DeletionOutcome,
+  EpochOutcome,
+  EpochQuery,
+  KnownProducer,
+  OffsetOutcome,
+  OffsetQuery,
+  PartitionIo,
+  ReadRefusal,
+} from '../partitions/partition-io.ts';
+import type { Caller } from './caller.ts';
+import type { Operation } from './operations.ts';
+import { checkCount } from './request-limits.ts';
+import type { ClientPartition, TopicRef, Topics } from './topics.ts';
+
+export type { DeletionOutcome, OffsetOutcome, OffsetQuery };
+
+export interface Deletion extends ClientPartition {
+  /** The first offset to keep; -1: the high watermark. */
+  readonly before: number;
+}
+
+export interface OffsetsDeps {
+  readonly topics: Pick<Topics, 'refusal'>;
+  readonly partitions: PartitionIo;
+}
+
+export class Offsets {
+  readonly #deps: OffsetsDeps;
+
+  constructor(deps: OffsetsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The first and last offsets, and offsets for times. */
+  list(
+    caller: Caller,
+    queries: readonly (OffsetQuery & TopicRef)[],
+  ): Promise<readonly OffsetOutcome[]> {
+    const { partitions } = this.#deps;
+    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
+  }
+
+  /** Where leader epochs end (KIP-101). */
+  epochEnds(
+    caller: Caller,
+    queries: readonly (EpochQuery & TopicRef)[],
+  ): Promise<readonly EpochOutcome[]> {
+    const { partitions } = this.#deps;
+    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
+  }
+
+  /** Least recently active first. */
+  producers(caller: Caller, at: ClientPartition): readonly KnownProducer[] | ReadRefusal {
+    const { topics, partitions } = this.#deps;
+    return topics.refusal(caller, 'describeProducers', at) ?? partitions.producers(at);
+  }
+
+  /** Resolves when neither a crash nor a failover can bring the records back. */
+  deleteRecords(
+    caller: Caller,
+    deletions: readonly Deletion[],
+    timeoutMs: number,
+  ): Promise<readonly DeletionOutcome[]> {
+    const deleteIn = (at: Deletion): Promise<DeletionOutcome> =>
+      new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
+    return this.#each(caller, 'deleteRecords', deletions, (all) => Promise.all(all.map(deleteIn)));
+  }
+
+  async #each<Target extends TopicRef, Outcome>(
+    caller: Caller,
+    operation: Operation,
+    targets: readonly Target[],
+    carryOut: (allowed: readonly Target[]) => Promise<readonly Outcome[]>,
+  ): Promise<readonly (Outcome | ReadRefusal)[]> {
+    checkCount('partitions', targets.length);
+    const refusals = targets.map((target) => this.#deps.topics.refusal(caller, operation, target));
+    const outcomes = await carryOut(targets.filter((_, at) => refusals[at] === undefined));
+    let next = 0;
+    return refusals.map((refusal) => refusal ?? defined(outcomes[next++], 'an outcome'));
+  }
+}

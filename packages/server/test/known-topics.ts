@@ -1,0 +1,13 @@
+import type { ClusterImage } from '@relevo/controller/image';
+import { Access } from '@relevo/server/services/access';
+import { Topics } from '@relevo/server/services/topics';
+
+/** The topics of a node that is always up to date. */
+export const knownTopics = (image: () => ClusterImage, access: Access = new Access()): Topics =>
+  new Topics({
+    ...{ clusterId: 'test', access, image, controllerId: () => undefined },
+    standing: {
+      ...{ isInformed: true, isCurrent: true, assertInformed: () => undefined },
+      untilCurrent: () => Promise.resolve(),
+    },
+  });
