@@ -28,6 +28,7 @@ import type { LogDirs } from './services/log-dirs.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
 import { createRecordServices } from './services/record-services.ts';
+import { createRelay } from './services/relay/create-relay.ts';
 import type { Topics } from './services/topics.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
@@ -56,12 +57,9 @@ export function clientServices(
 ): Component[] {
   const brokerCalls = new BrokerCalls(brokerId(config['node.id']), nodeDeps);
   const records = createRecordServices(config, nodeDeps);
-  const deps = { ...nodeDeps, ...records, brokerCalls };
-  const recordsDoor = recordsOverGrpc(deps);
-  const offsets = new LogOffsets({
-    ...deps,
-    lookUp: (address, at) => recordsDoor.plain.offsets.lookUp(address, at),
-  });
+  const { relay, leaders } = createRelay({ ...nodeDeps, ...records, brokerCalls });
+  const deps = { ...nodeDeps, ...records, relay, leaders, brokerCalls };
+  const offsets = new LogOffsets(deps);
   const { groups, component: groupCoordinators } = createGroups(config, deps);
   const { component: transactionCoordinators, ...transactionServices } = createTransactions(
     config,
@@ -74,7 +72,8 @@ export function clientServices(
   return [
     brokerCalls,
     records.component,
-    recordsDoor.component,
+    relay,
+    recordsOverGrpc(deps),
     ...(options.components?.({ ...deps, shares }) ?? []),
     groupCoordinators,
     sharePartitions,
@@ -82,7 +81,7 @@ export function clientServices(
     transactionsOverGrpc(config, transactionServices),
     queuesOverGrpc(config, { ...deps, groups, shares, queues, queueSettings }),
     groupsOverGrpc({ ...deps, groups, transactionalOffsets }),
-    groupToolsOverGrpc(config, { ...deps, groups, offsets, plain: recordsDoor.plain }),
+    groupToolsOverGrpc(config, { ...deps, groups, offsets }),
     overKafka(config, {
       ...deps,
       logger: limitedLogger(deps),

@@ -10,6 +10,7 @@ import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Authorizer } from './services/access.ts';
 import type { InternalTopics } from './coordinators/internal-topics.ts';
 import type { ProducerIds } from './services/producer-ids.ts';
+import type { Relay } from './services/relay/relay.ts';
 import type { ShareIo } from './shares/share-io.ts';
 import type { StartError } from './start-error.ts';
 
@@ -54,6 +55,7 @@ export interface BrokerParts {
   readonly partitions: PartitionIo;
   readonly controller: ControllerAdminClient;
   readonly producerIds: ProducerIds;
+  readonly relay: Relay;
   readonly shares: ShareIo;
   readonly internalTopics: InternalTopics;
   readonly image: () => ClusterImage;

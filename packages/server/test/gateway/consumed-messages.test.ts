@@ -37,7 +37,7 @@ describe('records in messages', () => {
     const large = consumedRecord({ offset: 7, headers });
     const { messages, tooLarge } = inMessages([record(6, 1), large, record(8, 1)], 'orders-0');
     expect(messages.flat().map(({ offset }) => offset)).toEqual([6]);
-    expect(tooLarge).toMatchObject({ status: 'RESOURCE_EXHAUSTED', code: 'MESSAGE_TOO_LARGE' });
+    expect(tooLarge).toMatchObject({ kind: 'tooLarge', code: 'MESSAGE_TOO_LARGE' });
     expect(tooLarge?.message).toMatch(/orders-0 offset 7: .* start at offset 8 to skip it/);
   });
 });

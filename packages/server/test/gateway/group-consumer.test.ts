@@ -1,8 +1,6 @@
 /** A member of a group for a caller without an SDK. The test decides when the leaders answer where their logs start. */
-import { ApiError } from '@relevo/base/errors';
 import type { MessageStream, Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
-import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
 import {
   GroupAdminService,
   groupSubscribe,
@@ -10,6 +8,8 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import type { GroupConsumedRecords } from '@relevo/rpc/gen/client/groups';
 import { GroupConsumer } from '@relevo/server/doors/grpc/gateway/group-consumer';
+import { CLUSTER } from '@relevo/server/services/access';
+import type { ConsumeRequest } from '@relevo/server/services/relay/records';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -38,14 +38,16 @@ class Caller {
       currentTopics: () => undefined,
       coordinator: () => Promise.resolve(addressOf(0)),
       offsets: { find: () => new Promise<number>((resolve) => this.lookUps.push(resolve)) },
-      consumer: ({ from }: ConsumeRequest) => {
-        this.starts.push(from.case === 'offset' ? from.value : -1);
-        throw new ApiError('LEADER_NOT_AVAILABLE', 'no records are needed here');
+      relay: {
+        consume: (_: unknown, { from }: ConsumeRequest) => {
+          this.starts.push(typeof from === 'object' && 'offset' in from ? from.offset : -1);
+          return { drained: () => undefined, stop: () => undefined };
+        },
       },
     };
     const subscription = groupSubscription({ topics: ['orders'] });
     const subscribe = groupSubscribe({ group: 'billing', subscription, start: 'latest' });
-    new GroupConsumer(deps, subscribe, STREAM, 'caller').start();
+    new GroupConsumer(deps, subscribe, STREAM, { ...CLUSTER, address: 'caller' }).start();
   }
 
   answer(offset: number): void {

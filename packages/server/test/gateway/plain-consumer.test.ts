@@ -1,81 +1,63 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
-import type { Channel, MessageStream, RpcError, Timers } from '@relevo/base/ports';
-import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
-import type {
-  ConsumedRecords,
-  ConsumeRequest,
-  FetchRequest,
-  FetchResponse,
-} from '@relevo/rpc/gen/client/fetch';
-import { BatchDecoder, RECORDS_PER_TURN } from '@relevo/server/services/relay/decoded-batches';
-import { LeaderCalls } from '@relevo/server/peers/leader-calls';
-import { LeaderFetches } from '@relevo/server/services/relay/leader-fetches';
-import { LeaderOffsets } from '@relevo/server/services/relay/leader-offsets';
-import { PlainConsumer } from '@relevo/server/services/relay/plain-consumer';
+import type { RpcError, Timers } from '@relevo/base/ports';
+import { consumeRequest } from '@relevo/rpc/gen/client/fetch';
+import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
+import { openConsume } from '@relevo/server/doors/grpc/plain-door';
+import type { Leaders } from '@relevo/server/peers/leaders';
+import { CLUSTER } from '@relevo/server/services/access';
+import { RECORDS_PER_TURN } from '@relevo/server/services/relay/decoded-batches';
+import type { ConsumedRecord, RecordSink } from '@relevo/server/services/relay/records';
+import { Relay } from '@relevo/server/services/relay/relay';
+import type { RelayDeps } from '@relevo/server/services/relay/relay';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../partitions/partition-world.ts';
 import { compactOn, leading } from '../partitions/replicated-world.ts';
-import { outcomeOf, withOrders } from './plain-world.ts';
+import { outcomeOf, plainDeps, withOrders } from './plain-world.ts';
 
 const BIG = 'x'.repeat(20_000);
 
-/** A stream to a client that reads everything at once. */
-const streamInto = (
-  values: string[],
-  onEnd: (error: RpcError | undefined) => void = () => undefined,
-): MessageStream<ConsumedRecords> => ({
-  send: ({ records }) => {
-    values.push(...records.map(({ value }) => utf8Decode(value ?? new Uint8Array(0))));
+const textOf = ({ value }: ConsumedRecord): string => utf8Decode(value ?? new Uint8Array(0));
+
+/** A client that reads everything at once. */
+const into = (values: string[], onRecords = (): unknown => undefined): RecordSink => ({
+  records: (records) => {
+    values.push(...records.map(textOf));
+    onRecords();
     return true;
   },
-  queuedBytes: () => 0,
-  end: () => onEnd(undefined),
-  cancel: onEnd,
-  pause: () => undefined,
-  resume: () => undefined,
+  end: (error) => values.push(`end: ${error?.code}`),
 });
 
-const offsetsOf = (
-  { timers }: { readonly timers: Timers },
-  calls: LeaderCalls<FetchRequest, FetchResponse>,
-): LeaderOffsets => new LeaderOffsets({ timers, channel: (address) => calls.channel(address) });
-
-/** Returns everything that a call sent until it ended. */
+/** Returns everything that a gRPC call sent until it ended. */
 async function consume(
   world: PartitionWorld,
-  { ports }: Pick<TestClient, 'ports'>,
+  client: Pick<TestClient, 'ports'>,
   request: Partial<ConsumeRequest>,
 ): Promise<{ values: string[]; error: RpcError | undefined }> {
   const values: string[] = [];
   let ended = false;
   let failure: RpcError | undefined;
-  const stream = streamInto(values, (error) => {
+  const end = (error?: RpcError): void => {
     failure = error;
     ended = true;
-  });
-  const calls = new LeaderCalls(ports.transport, FetchService.stream);
-  const fetches = new LeaderFetches({ timers: ports.timers, calls });
-  const consumer = new PlainConsumer(
+  };
+  const all = {
+    topic: 'orders',
+    from: { case: 'earliest', value: true },
+    stopAtEnd: true,
+  } as const;
+  openConsume(
+    new Relay(plainDeps(world, client)),
+    CLUSTER,
+    consumeRequest({ ...all, ...request }),
     {
-      ...ports,
-      decoder: new BatchDecoder({ ...ports, codecs: simulatedCodecs }),
-      fetches,
-      offsets: offsetsOf(ports, calls),
-      image: () => world.image,
+      send: ({ records }) => into(values).records(records),
+      end,
+      cancel: end,
     },
-    consumeRequest({
-      topic: 'orders',
-      from: { case: 'earliest', value: true },
-      stopAtEnd: true,
-      ...request,
-    }),
-    stream,
   );
-  consumer.start();
   await world.world.until('the call has ended', () => ended, 20_000);
-  calls.close();
   return { values, error: failure };
 }
 
@@ -202,45 +184,26 @@ test('an offset that is not in the log is refused with the bounds of the log', (
     expect(before).toEqual({ values: ['c'], error: undefined });
   }));
 
-class CountedCalls extends LeaderCalls<FetchRequest, FetchResponse> {
-  count = 0;
-  lookUps = 0;
-
-  override call(
-    address: string,
-    request: (correlationId: number) => FetchRequest,
-  ): Promise<FetchResponse> {
-    this.count += 1;
-    return super.call(address, request);
-  }
-
-  override channel(address: string): Channel {
-    this.lookUps += 1;
-    return super.channel(address);
-  }
+/** A relay, and how many requests it has sent to leaders. */
+function countedRelay(deps: RelayDeps): {
+  relay: Relay;
+  calls: { count: number; lookUps: number };
+} {
+  const calls = { count: 0, lookUps: 0 };
+  const leaders: Leaders = {
+    ...deps.leaders,
+    fetch: (...request) => (calls.count++, deps.leaders.fetch(...request)),
+    offsets: (...request) => (calls.lookUps++, deps.leaders.offsets(...request)),
+  };
+  return { relay: new Relay({ ...deps, leaders }), calls };
 }
 
 test('many idle calls cost a leader only a few requests, and each gets the next records', () =>
   withOrders([1], async (world, client) => {
-    const { ports } = client;
-    const calls = new CountedCalls(ports.transport, FetchService.stream);
-    const fetches = new LeaderFetches({ timers: ports.timers, calls });
-    const deps = {
-      ...ports,
-      decoder: new BatchDecoder({ ...ports, codecs: simulatedCodecs }),
-      fetches,
-      offsets: offsetsOf(ports, calls),
-      image: () => world.image,
-    };
-    const got = new Map<number, string[]>();
-    const consumers = Array.from({ length: 500 }, (_, index) => {
-      const values: string[] = [];
-      got.set(index, values);
-      const request = consumeRequest({ topic: 'orders', from: { case: 'latest', value: true } });
-      return new PlainConsumer(deps, request, streamInto(values));
-    });
-    for (const consumer of consumers) {
-      consumer.start();
+    const { relay, calls } = countedRelay(plainDeps(world, client));
+    const got = Array.from({ length: 500 }, (): string[] => []);
+    for (const values of got) {
+      relay.consume(CLUSTER, { topic: 'orders' }, into(values));
       await world.world.sleep(0.5);
     }
     await world.world.sleep(1_000);
@@ -250,17 +213,16 @@ test('many idle calls cost a leader only a few requests, and each gets the next 
     expect(calls.count).toBeLessThan(50);
 
     for (const value of ['a', 'b']) await client.produce(1, 'orders', [value]);
-    const all = (): boolean => [...got.values()].every((values) => values.length === 2);
+    const all = (): boolean => got.every((values) => values.length === 2);
     await world.world.until('each has both records', all, 1_000);
-    expect(new Set([...got.values()].map((values) => values.join()))).toEqual(new Set(['a,b']));
+    expect(new Set(got.map((values) => values.join()))).toEqual(new Set(['a,b']));
 
     // Nothing is fetched for consumers that are gone.
-    for (const consumer of consumers) consumer.stop();
+    relay.stop();
     await world.world.sleep(5_000);
     calls.count = 0;
     await world.world.sleep(10_000);
     expect(calls.count).toBe(0);
-    calls.close();
   }));
 
 test('records for hundreds of calls are delivered to a few per event-loop turn', () =>
@@ -280,28 +242,11 @@ test('records for hundreds of calls are delivered to a few per event-loop turn',
           run();
         }),
     };
-    const calls = new CountedCalls(ports.transport, FetchService.stream);
-    const fetches = new LeaderFetches({ timers, calls });
-    const deps = {
-      ...ports,
-      timers,
-      decoder: new BatchDecoder({ ...ports, codecs: simulatedCodecs }),
-      fetches,
-      offsets: offsetsOf(ports, calls),
-      image: () => world.image,
-    };
+    const { relay, calls } = countedRelay({ ...plainDeps(world, client), timers });
     const read = Array.from({ length: 500 }, () => {
       const values: string[] = [];
-      const stream = streamInto(values);
-      const request = consumeRequest({ topic: 'orders', from: { case: 'latest', value: true } });
-      const counted: MessageStream<ConsumedRecords> = {
-        ...stream,
-        send: (message) => {
-          sentIn.set(turn, (sentIn.get(turn) ?? 0) + 1);
-          return stream.send(message);
-        },
-      };
-      new PlainConsumer(deps, request, counted).start();
+      const count = (): unknown => sentIn.set(turn, (sentIn.get(turn) ?? 0) + 1);
+      relay.consume(CLUSTER, { topic: 'orders' }, into(values, count));
       return values;
     });
     await world.world.sleep(1_000);
@@ -310,32 +255,20 @@ test('records for hundreds of calls are delivered to a few per event-loop turn',
     const all = (): boolean => read.every((values) => values.length === 1);
     await world.world.until('each has read it', all, 1_000);
     expect(Math.max(...sentIn.values())).toBeLessThanOrEqual(32);
-    calls.close();
   }));
 
 test('several offsets of a partition can be read at the same time', () =>
   withOrders([1], async (world, client) => {
-    const { ports } = client;
     await client.produce(1, 'orders', ['a', 'b', 'c', 'd']);
-    const calls = new LeaderCalls(ports.transport, FetchService.stream);
-    const fetches = new LeaderFetches({ timers: ports.timers, calls });
-    const deps = {
-      ...ports,
-      decoder: new BatchDecoder({ ...ports, codecs: simulatedCodecs }),
-      fetches,
-      offsets: offsetsOf(ports, calls),
-      image: () => world.image,
-    };
-    const read = [0, 1, 2, 3].map((value) => {
+    const relay = new Relay(plainDeps(world, client));
+    const read = [0, 1, 2, 3].map((offset) => {
       const values: string[] = [];
-      const request = consumeRequest({ topic: 'orders', from: { case: 'offset', value } });
-      new PlainConsumer(deps, request, streamInto(values)).start();
+      relay.consume(CLUSTER, { topic: 'orders', from: { offset, leaderEpoch: -1 } }, into(values));
       return values;
     });
     const all = (): boolean => read.every((values) => values.at(-1) === 'd');
     await world.world.until('each has read to the end', all, 1_000);
     expect(read.map((values) => values.join(''))).toEqual(['abcd', 'bcd', 'cd', 'd']);
-    calls.close();
   }));
 
 test.each(['earliest', 'latest'] as const)('%s: false is refused', (from) =>

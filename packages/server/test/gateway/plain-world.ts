@@ -1,16 +1,26 @@
-/** The plain-record services with simulated brokers, on a host of their own. */
+/** A relay with simulated brokers, on a host of its own. */
+import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
-import { plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
-import type { PlainRecord, Receipt, SendRequest } from '@relevo/rpc/gen/client/produce';
-import { PlainProducer } from '@relevo/server/services/relay/plain-producer';
-import type { PlainProducerDeps } from '@relevo/server/services/relay/plain-producer';
+import { BrokerCalls } from '@relevo/server/peers/broker-calls';
+import { oldLeaders } from '@relevo/server/peers/old-leaders';
+import { Access, CLUSTER } from '@relevo/server/services/access';
+import type { Receipt, SendRequest } from '@relevo/server/services/relay/records';
+import { Relay } from '@relevo/server/services/relay/relay';
+import type { RelayDeps } from '@relevo/server/services/relay/relay';
+import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { utf8Encode } from '@relevo/base/bytes';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
 
-export const plainDeps = (world: PartitionWorld, { ports }: TestClient): PlainProducerDeps => ({
+export const plainDeps = (
+  world: PartitionWorld,
+  { ports }: Pick<TestClient, 'ports'>,
+): RelayDeps => ({
   ...ports,
+  access: new Access(),
+  codecs: simulatedCodecs,
+  leaders: oldLeaders(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
   image: () => world.image,
   untilCurrent: () => Promise.resolve(),
   topicDefaults: TOPIC_DEFAULTS,
@@ -18,20 +28,19 @@ export const plainDeps = (world: PartitionWorld, { ports }: TestClient): PlainPr
 });
 
 export class PlainSender {
-  readonly #producer: PlainProducer;
+  readonly #relay: Relay;
 
   constructor(world: PartitionWorld, client: TestClient) {
-    this.#producer = new PlainProducer(plainDeps(world, client));
+    this.#relay = new Relay(plainDeps(world, client));
   }
 
-  async send(
+  send(
     topic: string,
     values: readonly string[],
     more: Partial<SendRequest> = {},
   ): Promise<readonly Receipt[]> {
-    const records = values.map((value): PlainRecord => plainRecord({ value: utf8Encode(value) }));
-    const { receipts } = await this.#producer.send(sendRequest({ topic, records, ...more }));
-    return receipts;
+    const records = values.map((value) => ({ value: utf8Encode(value) }));
+    return this.#relay.send(CLUSTER, { topic, records, ...more });
   }
 
   /** Returns `CODE: message` if the call was refused, else `acknowledged`. */

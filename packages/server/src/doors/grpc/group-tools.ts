@@ -15,7 +15,7 @@ import { GroupMonitor } from '../../services/groups/group-monitor.ts';
 import { GroupStatuses } from '../../services/groups/group-status.ts';
 import type { LogOffsets } from '../../services/groups/log-offsets.ts';
 import { GroupConsumers } from './gateway/group-consumers.ts';
-import type { PlainRecords } from '../../services/relay/relay.ts';
+import type { Relay } from '../../services/relay/relay.ts';
 import { GroupAdminDoor } from './group-admin-door.ts';
 
 export interface GroupToolsDeps extends Omit<NodeDeps, 'transport'> {
@@ -25,12 +25,12 @@ export interface GroupToolsDeps extends Omit<NodeDeps, 'transport'> {
   readonly partitions: PartitionIo;
   readonly groups: GroupHost;
   readonly standing: Pick<Standing, 'isCurrent'>;
-  readonly plain: PlainRecords;
+  readonly relay: Relay;
   readonly offsets: LogOffsets;
 }
 
 export function groupToolsOverGrpc(config: NodeConfig, deps: GroupToolsDeps): Component {
-  const { groups, plain, image, offsets } = deps;
+  const { groups, image, offsets } = deps;
   const backlogs = new Backlogs(deps);
   const stallMs = config['group.stall.ms'];
   const statuses = new GroupStatuses({ ...deps, backlogs, offsets }, stallMs);
@@ -39,7 +39,6 @@ export function groupToolsOverGrpc(config: NodeConfig, deps: GroupToolsDeps): Co
     ...deps,
     offsets,
     currentTopics: () => (deps.standing.isCurrent ? image().topicsById.values() : undefined),
-    consumer: (request, stream) => plain.consumer(request, stream),
     coordinator: async (group) => {
       const { brokerId } = await groups.locate(group);
       const address = image().brokers.get(brokerId)?.peerAddress;

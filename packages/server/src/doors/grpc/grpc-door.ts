@@ -1,23 +1,19 @@
 /** The gRPC services for clients, as components of a node. */
-import type { Transport } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
 import type { NodeDeps } from '../../node-types.ts';
-import type { PartitionIo } from '../../partitions/partition-io.ts';
 import type { Fetches } from '../../services/fetches.ts';
 import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
+import type { Relay } from '../../services/relay/relay.ts';
 import type { Topics } from '../../services/topics.ts';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
 import { FetchDoor } from './fetch-door.ts';
-import { PlainRecords } from '../../services/relay/relay.ts';
 import { metadataRoutes } from './metadata-door.ts';
 import type { MetadataDoorDeps } from './metadata-door.ts';
+import { plainRoutes } from './plain-door.ts';
 import { ProduceDoor } from './produce-door.ts';
 import { UnadvertisedNames } from './unadvertised-names.ts';
 
@@ -33,38 +29,21 @@ export function metadataOverGrpc(
   };
 }
 
-export interface RecordsComponentDeps extends Omit<NodeDeps, 'transport'> {
-  /** For connections to partition leaders, including this broker. */
-  readonly transport: Transport;
-  readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
-  readonly partitions: PartitionIo;
+export interface RecordsComponentDeps {
   readonly produces: Produces;
   readonly fetches: Fetches;
   readonly offsets: Offsets;
   readonly topics: Topics;
   readonly producerIds: ProducerIds;
-  readonly topicDefaults: TopicSettings;
-}
-
-export interface RecordsOverGrpc {
-  readonly component: Component;
-  readonly plain: PlainRecords;
+  readonly relay: Relay;
 }
 
 /** Produce and fetch services, with batches or plain records, on brokers. */
-export function recordsOverGrpc(deps: RecordsComponentDeps): RecordsOverGrpc {
+export function recordsOverGrpc(deps: RecordsComponentDeps): Component {
   const produce = new ProduceDoor(deps);
   const fetch = new FetchDoor(deps);
-  const plain = new PlainRecords({
-    ...deps,
-    newProducer: () => deps.producerIds.take(),
-    untilCurrent: () => deps.standing.untilCurrent(),
-  });
-  const component: Component = {
+  return {
     name: 'records over gRPC',
-    routes: () => [...produce.routes(), ...fetch.routes(), ...plain.routes()],
-    stop: () => plain.close(),
+    routes: () => [...produce.routes(), ...fetch.routes(), ...plainRoutes(deps.relay)],
   };
-  return { component, plain };
 }

@@ -10,6 +10,3 @@ export function readEndOf(isolation: number, byDefault: ReadEnd): ReadEnd {
   const message = `isolation is ${isolation}: use READ_COMMITTED or READ_UNCOMMITTED`;
   throw new ApiError('INVALID_REQUEST', message);
 }
-
-export const isolationOf = (upTo: ReadEnd): number =>
-  upTo === 'stable' ? Isolation.READ_COMMITTED : Isolation.READ_UNCOMMITTED;

@@ -3,8 +3,8 @@
  * one message can.
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { RpcError } from '@relevo/base/ports';
-import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
+import { ReadError } from './records.ts';
+import type { ConsumedRecord } from './records.ts';
 
 /** Target size of a message in bytes; a single larger record is sent alone. */
 const MESSAGE_BYTES_AIM = 1024 * 1024;
@@ -22,7 +22,7 @@ export const TOO_MANY_HEADERS: number = Math.ceil(RPC_MESSAGE_BYTES_MAX / FIELD_
 export function inMessages(
   records: readonly ConsumedRecord[],
   partitionName: string,
-): { readonly messages: readonly ConsumedRecord[][]; readonly tooLarge: RpcError | undefined } {
+): { readonly messages: readonly ConsumedRecord[][]; readonly tooLarge: ReadError | undefined } {
   const messages: ConsumedRecord[][] = [];
   let room = 0;
   for (const record of records) {
@@ -52,11 +52,11 @@ export function sizeOf({ key, value, headers }: ConsumedRecord): number {
   return bytes;
 }
 
-const tooLargeError = (record: ConsumedRecord, partitionName: string, bytes: number): RpcError =>
-  new RpcError(
-    'RESOURCE_EXHAUSTED',
+const tooLargeError = (record: ConsumedRecord, partitionName: string, bytes: number): ReadError =>
+  new ReadError(
+    'tooLarge',
+    'MESSAGE_TOO_LARGE',
     `${partitionName} offset ${record.offset}: the record has about ${bytes} bytes uncompressed, but a ` +
       `message can have at most ${RPC_MESSAGE_BYTES_MAX}: read it with Fetch (as the SDK does), or start at offset ` +
       `${record.offset + 1} to skip it`,
-    { code: 'MESSAGE_TOO_LARGE' },
   );

@@ -10,9 +10,9 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { openRecords } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
-import type { ConsumedRecord, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
-import { recordHeader } from '@relevo/rpc/gen/client/produce';
+import type { FetchedBatches } from '../../peers/leaders.ts';
 import { TOO_MANY_HEADERS, sizeOf } from './consumed-messages.ts';
+import type { ConsumedRecord } from './records.ts';
 
 export interface DecodedBatch {
   /** Within the batch, if the rest of it is left for the next fetch. */
@@ -45,7 +45,7 @@ export class BatchDecoder {
   readonly #deps: BatchDecoderDeps;
   /** An entry lives as long as a consumer holds the response. */
   readonly #decoded = new WeakMap<
-    FetchedPartition,
+    FetchedBatches,
     { from: number; result: Promise<DecodedBatches> }
   >();
 
@@ -54,7 +54,7 @@ export class BatchDecoder {
   }
 
   /** The result is shared: callers must not change it. */
-  decode(fetched: FetchedPartition, from: number): Promise<DecodedBatches> {
+  decode(fetched: FetchedBatches, from: number): Promise<DecodedBatches> {
     const known = this.#decoded.get(fetched);
     if (known?.from === from) return known.result;
     const result = this.#decode(fetched, from);
@@ -62,7 +62,7 @@ export class BatchDecoder {
     return result;
   }
 
-  async #decode(fetched: FetchedPartition, from: number): Promise<DecodedBatches> {
+  async #decode(fetched: FetchedBatches, from: number): Promise<DecodedBatches> {
     const { partition, aborted, batches: bytes } = fetched;
     const batches: DecodedBatch[] = [];
     const progress = { partition, from, room: EXPANDED_BYTES_AIM };
@@ -129,7 +129,7 @@ export class BatchDecoder {
 function copyOf(record: ConsumedRecord): ConsumedRecord {
   const copy = (bytes: Uint8Array | undefined): Uint8Array | undefined =>
     bytes && new Uint8Array(bytes);
-  const headers = record.headers.map(({ key, value }) => recordHeader({ key, value: copy(value) }));
+  const headers = record.headers.map(({ key, value }) => ({ key, value: copy(value) }));
   return { ...record, key: copy(record.key), value: copy(record.value), headers };
 }
 
@@ -146,6 +146,6 @@ export function plainRecord(
     timestampMs: cursor.timestamp,
     key: cursor.key ?? undefined,
     value: cursor.value ?? undefined,
-    headers: headers.map(([name, of]) => recordHeader({ key: name, value: of ?? undefined })),
+    headers: headers.map(([name, of]) => ({ key: name, value: of ?? undefined })),
   };
 }

@@ -13,26 +13,17 @@
  * Responses are delivered over several event-loop turns. So thousands of consumers of one partition
  * do not delay heartbeats and replication, and each gets more records at a time.
  */
-import { messageOf } from '@relevo/base/errors';
-import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { RpcError } from '@relevo/base/ports';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import { fetchRequest } from '@relevo/rpc/gen/client/fetch';
-import type {
-  FetchPartition,
-  FetchRequest,
-  FetchResponse,
-  FetchedPartition,
-} from '@relevo/rpc/gen/client/fetch';
 import type { ReadEnd } from '../../partitions/partition-io.ts';
-import { isolationOf } from '../../doors/grpc/isolation.ts';
-import type { LeaderCalls } from '../../peers/leader-calls.ts';
+import type { FetchPosition, Fetched, Leaders } from '../../peers/leaders.ts';
 
 /** Long-poll time of the only request to a leader. */
 const LONG_WAIT_MS = 2000;
 /** Long-poll time of all other requests. */
 const SHORT_WAIT_MS = 50;
-/** Concurrent requests to one leader, by isolation. FetchService accepts 16 per stream. */
+/** Concurrent requests to one leader, by isolation. The old route accepts 16 in all. */
 const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
 /** Entries in one request. */
 const WANTS_PER_REQUEST_MAX = 1_000;
@@ -52,13 +43,13 @@ export interface FetchWaiter {
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
   readonly wantsEmpty: boolean;
-  readonly fetched: (answer: FetchedPartition) => void;
-  /** The leader could not be reached, or the stream has ended. */
-  readonly failed: (error: RpcError) => void;
+  readonly fetched: (answer: Fetched) => void;
+  /** The leader did not answer. */
+  readonly failed: (error: ApiError) => void;
 }
 
 interface Want {
-  readonly at: FetchPartition;
+  readonly at: FetchPosition;
   waiters: FetchWaiter[];
   /** At least one waiter has not been part of a request yet. */
   isNew: boolean;
@@ -66,17 +57,17 @@ interface Want {
 
 interface Delivery {
   readonly waiter: FetchWaiter;
-  readonly answer: FetchedPartition;
+  readonly answer: Fetched;
 }
 
 /** The requests to one leader with one isolation. */
 interface Lane {
   readonly key: string;
   readonly upTo: ReadEnd;
-  readonly address: string;
+  readonly leader: BrokerId;
   /** Entries by everything that they ask for. */
   readonly queued: Map<string, Want>;
-  underWay: number;
+  inFlight: number;
   /** How many of them have the short wait time. */
   short: number;
   scheduled: boolean;
@@ -84,7 +75,7 @@ interface Lane {
 
 export interface LeaderFetchesDeps {
   readonly timers: Timers;
-  readonly calls: LeaderCalls<FetchRequest, FetchResponse>;
+  readonly leaders: Leaders;
 }
 
 export class LeaderFetches {
@@ -98,19 +89,19 @@ export class LeaderFetches {
     this.#deps = deps;
   }
 
-  /** Fetches from the leader at `address`. Calls the waiter once, unless it is gone. */
-  fetch(address: string, at: FetchPartition, waiter: FetchWaiter): void {
+  /** Calls the waiter once, unless it is gone. */
+  fetch(leader: BrokerId, at: FetchPosition, waiter: FetchWaiter): void {
     const { upTo } = waiter;
-    const key = `${address} ${upTo}`;
+    const key = `${leader} ${upTo}`;
     let lane = this.#lanes.get(key);
     if (lane === undefined) {
-      lane = { key, upTo, address, queued: new Map(), underWay: 0, short: 0, scheduled: false };
+      lane = { key, upTo, leader, queued: new Map(), inFlight: 0, short: 0, scheduled: false };
       this.#lanes.set(key, lane);
     }
     this.#queue(lane, at, [waiter], true);
   }
 
-  #queue(lane: Lane, at: FetchPartition, waiters: readonly FetchWaiter[], isNew: boolean): void {
+  #queue(lane: Lane, at: FetchPosition, waiters: readonly FetchWaiter[], isNew: boolean): void {
     const key = keyOf(at);
     const known = lane.queued.get(key);
     if (known === undefined) lane.queued.set(key, { at, waiters: [...waiters], isNew });
@@ -122,7 +113,7 @@ export class LeaderFetches {
   }
 
   #schedule(lane: Lane): void {
-    if (lane.scheduled || lane.underWay >= REQUESTS_MAX[lane.upTo]) return;
+    if (lane.scheduled || lane.inFlight >= REQUESTS_MAX[lane.upTo]) return;
     lane.scheduled = true;
     this.#deps.timers.after(GATHER_MS, () => {
       lane.scheduled = false;
@@ -135,37 +126,31 @@ export class LeaderFetches {
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
     if (wants.size === 0) {
-      if (lane.queued.size === 0 && lane.underWay === 0) this.#lanes.delete(lane.key);
+      if (lane.queued.size === 0 && lane.inFlight === 0) this.#lanes.delete(lane.key);
       return;
     }
-    const isShort = lane.underWay > 0;
-    lane.underWay += 1;
+    const isShort = lane.inFlight > 0;
+    lane.inFlight += 1;
     if (isShort) lane.short += 1;
     const settled = (): void => {
-      lane.underWay -= 1;
+      lane.inFlight -= 1;
       if (isShort) lane.short -= 1;
       this.#schedule(lane);
     };
-    this.#deps.calls
-      .call(lane.address, (correlationId) =>
-        fetchRequest({
-          correlationId,
-          maxWaitMs: isShort ? SHORT_WAIT_MS : LONG_WAIT_MS,
-          minBytes: 1,
-          isolation: isolationOf(lane.upTo),
-          maxBytes: FETCH_BYTES,
-          receiveBytesMax: RPC_MESSAGE_BYTES_MAX,
-          partitions: [...wants.values()].map(({ at }) => at),
-        }),
-      )
+    this.#deps.leaders
+      .fetch(lane.leader, {
+        partitions: [...wants.values()].map(({ at }) => at),
+        upTo: lane.upTo,
+        maxWaitMs: isShort ? SHORT_WAIT_MS : LONG_WAIT_MS,
+        maxBytes: FETCH_BYTES,
+      })
       .then(
         (response) => {
           this.#answered(lane, wants, response);
           settled();
         },
         (error: unknown) => {
-          const failure =
-            error instanceof RpcError ? error : new RpcError('INTERNAL', messageOf(error));
+          const failure = new ApiError('LEADER_NOT_AVAILABLE', messageOf(error));
           for (const { waiters } of wants.values()) {
             for (const waiter of waiters) if (!waiter.isGone()) waiter.failed(failure);
           }
@@ -176,9 +161,9 @@ export class LeaderFetches {
     if (lane.queued.size > 0) this.#schedule(lane);
   }
 
-  #answered(lane: Lane, wants: ReadonlyMap<string, Want>, response: FetchResponse): void {
+  #answered(lane: Lane, wants: ReadonlyMap<string, Want>, response: readonly Fetched[]): void {
     const told = new Set<Want>();
-    for (const fetched of response.partitions) {
+    for (const fetched of response) {
       const want = wants.get(nameOf(fetched.topicId, fetched.partition));
       if (want === undefined || told.has(want)) continue;
       told.add(want);
@@ -188,8 +173,8 @@ export class LeaderFetches {
       if (!told.has(want)) this.#requeue(lane, want.at, want.waiters);
   }
 
-  #settle(lane: Lane, { at, waiters }: Want, fetched: FetchedPartition): void {
-    const isEmpty = fetched.error === 0 && fetched.batches.length === 0;
+  #settle(lane: Lane, { at, waiters }: Want, fetched: Fetched): void {
+    const isEmpty = fetched.kind === 'records' && fetched.batches.length === 0;
     const waiting: FetchWaiter[] = [];
     for (const waiter of waiters) {
       if (isEmpty && !waiter.wantsEmpty) waiting.push(waiter);
@@ -213,7 +198,7 @@ export class LeaderFetches {
       }
       this.#delivered += 1;
       if (next.waiter.isGone()) continue;
-      room -= next.answer.batches.length + DELIVERY_BYTES;
+      room -= DELIVERY_BYTES + (next.answer.kind === 'records' ? next.answer.batches.length : 0);
       next.waiter.fetched(next.answer);
     }
     if (this.#delivered > this.#deliveries.length / 2) {
@@ -223,7 +208,7 @@ export class LeaderFetches {
     this.#deps.timers.soon(() => this.#deliver());
   }
 
-  #requeue(lane: Lane, at: FetchPartition, waiters: readonly FetchWaiter[]): void {
+  #requeue(lane: Lane, at: FetchPosition, waiters: readonly FetchWaiter[]): void {
     const live = waiters.filter((waiter) => !waiter.isGone());
     if (live.length > 0) this.#queue(lane, at, live, false);
   }
@@ -249,4 +234,4 @@ function takeWants(lane: Lane): Map<string, Want> {
 const nameOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;
 
 /** Entries are equal if they ask for the same. */
-const keyOf = (at: FetchPartition): string => Object.values(at).join('/');
+const keyOf = (at: FetchPosition): string => Object.values(at).join('/');

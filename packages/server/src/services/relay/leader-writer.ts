@@ -9,19 +9,16 @@
  * records are removed from the batch, unless they may already be in the log.
  */
 import { defined } from '@relevo/base/assert';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
-import type { Uuid } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Random, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
-import type { BatchNumbers, Pending } from '@relevo/client-core/partition-producer';
+import type { BatchNumbers, LeaderAnswer, Pending } from '@relevo/client-core/partition-producer';
 import { tokensOf } from '@relevo/record/receipt-token';
-import { produceRequest } from '@relevo/rpc/gen/client/produce';
-import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
-import { answerWithin } from '../../peers/leader-calls.ts';
-import type { LeaderCalls } from '../../peers/leader-calls.ts';
+import type { AppendAnswer, Appended, Leaders } from '../../peers/leaders.ts';
 import { buildBatch } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
 
@@ -34,7 +31,7 @@ export interface LeaderWriterDeps {
   readonly random: Random;
   readonly crc32c: Crc32c;
   readonly image: () => ClusterImage;
-  readonly calls: LeaderCalls<ProduceRequest, ProduceResponse>;
+  readonly leaders: Leaders;
 }
 
 export interface WriterOptions {
@@ -55,7 +52,7 @@ interface PlainBatch {
   readonly recordCount: number;
 }
 
-type PendingBatch = Pending<PlainBatch, ProduceResponse>;
+type PendingBatch = Pending<PlainBatch, LeaderAnswer>;
 
 /** Why records are not written yet. */
 type Reason = Pick<ApiError, 'code' | 'message'>;
@@ -72,7 +69,7 @@ const NOT_ISSUED: Reason = {
 export class LeaderWriter {
   readonly #options: WriterOptions;
   readonly #deps: LeaderWriterDeps;
-  readonly #producer: PartitionProducer<PlainBatch, ProduceResponse>;
+  readonly #producer: PartitionProducer<PlainBatch, LeaderAnswer>;
 
   constructor(options: WriterOptions, deps: LeaderWriterDeps) {
     this.#options = options;
@@ -140,24 +137,27 @@ export class LeaderWriter {
   /** Returns why another attempt is needed; undefined if the batch is written. Throws if it failed. */
   async #try(pending: PendingBatch, leftMs: number): Promise<Reason | undefined> {
     const producer = this.#producer;
-    const address = this.#leaderAddress();
-    if (address === undefined) return NO_LEADER;
+    const leader = this.#leader();
+    if (leader === NO_BROKER) return NO_LEADER;
     if (producer.needsIdentity) {
       const first = await this.#options.firstNumbers();
       if (first === undefined) return NOT_ISSUED;
       producer.identify(first, first.baseSequence);
     }
     const attempt = producer.send();
-    let answer: ProduceResponse;
+    let answer: AppendAnswer;
     try {
-      answer = await this.#ask(address, pending.batch, attempt.numbers, leftMs);
+      answer = await this.#ask(leader, pending.batch, attempt.numbers, leftMs);
     } catch (error) {
       producer.broken(attempt);
       return { code: 'REQUEST_TIMED_OUT', message: messageOf(error) };
     }
-    const [decision] = producer.answered(attempt, answer);
+    const [decision] = producer.answered(attempt, {
+      error: answer.kind === 'refused' ? ERRORS[answer.code].number : 0,
+      notWritten: answer.kind === 'refused' && answer.written === 'no',
+    });
     const { kind, code } = defined(decision, 'the decision about the only batch');
-    if (kind === 'written') {
+    if (answer.kind === 'appended') {
       const { parts } = pending.batch;
       settle(parts, answer, this.#tokens(parts, attempt.numbers, answer));
       return undefined;
@@ -168,11 +168,7 @@ export class LeaderWriter {
   }
 
   /** The tokens of all records in the batch; empty if no call needs them. */
-  #tokens(
-    parts: readonly Part[],
-    numbers: BatchNumbers | undefined,
-    answer: ProduceResponse,
-  ): string[] {
+  #tokens(parts: readonly Part[], numbers: BatchNumbers | undefined, answer: Appended): string[] {
     if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
     const { crc32c } = this.#deps;
     let records = parts.flatMap((part) => part.records);
@@ -186,42 +182,36 @@ export class LeaderWriter {
   }
 
   #ask(
-    address: string,
+    leader: BrokerId,
     { parts }: PlainBatch,
     numbers: BatchNumbers | undefined,
     leftMs: number,
-  ): Promise<ProduceResponse> {
-    const { timers, calls, crc32c } = this.#deps;
+  ): Promise<AppendAnswer> {
+    const { timers, leaders, crc32c } = this.#deps;
     const { topicId, partition } = this.#options;
     const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, ATTEMPT_MS)));
     const acks = parts[0]?.call.acks ?? -1;
-    // Build the batch again for each attempt: if the leader is this process, it has changed the
-    // bytes.
+    // Build the batch again for each attempt: if this broker leads, its log keeps these bytes.
     const batch = buildBatch(parts, numbers, crc32c);
-    const answer = calls.call(address, (correlationId) =>
-      produceRequest({
-        correlationId,
-        topicId,
-        partition,
-        leaderEpoch: -1,
-        acks,
-        timeoutMs,
-        batch,
-      }),
-    );
-    return answerWithin(timers, timeoutMs, answer);
+    return new Promise((resolve, reject) => {
+      const timer = timers.after(timeoutMs, () =>
+        reject(new Error(`the leader did not respond within ${timeoutMs} ms`)),
+      );
+      leaders
+        .append(leader, { topicId, partition, acks, timeoutMs, batch })
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
   }
 
-  #leaderAddress(): string | undefined {
+  #leader(): BrokerId {
     const { topicId, topic, partition } = this.#options;
-    const image = this.#deps.image();
-    const partitions = image.topicsById.get(topicId)?.partitions;
+    const partitions = this.#deps.image().topicsById.get(topicId)?.partitions;
     if (partitions === undefined) {
       const message = `topic "${topic}" was deleted during the call`;
       throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
     }
-    const leader = partitions[partition]?.leader ?? NO_BROKER;
-    return leader === NO_BROKER ? undefined : image.brokers.get(leader)?.peerAddress;
+    return partitions[partition]?.leader ?? NO_BROKER;
   }
 
   /** Adds to an error that the records may be in the log, if so. */
@@ -241,7 +231,7 @@ const batchOf = (parts: readonly Part[]): PlainBatch => ({
   recordCount: parts.reduce((sum, { records }) => sum + records.length, 0),
 });
 
-function settle(parts: readonly Part[], answer: ProduceResponse, all: readonly string[]): void {
+function settle(parts: readonly Part[], answer: Appended, all: readonly string[]): void {
   let at = 0;
   for (const { call, records, resolve } of parts) {
     const tokens = call.receiptTokens === true ? all.slice(at, at + records.length) : undefined;

@@ -1,5 +1,5 @@
 /**
- * Handles `Produce.Send` calls with producer id, epoch, partition and sequence set by the client.
+ * Handles sends with producer id, epoch, partition and sequence set by the client.
  * Each call becomes one batch with these numbers. So the partition's log detects duplicates,
  * whichever broker they come through, this broker keeps no state, and a call can be repeated as often
  * as needed.
@@ -15,10 +15,10 @@ import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
-import type { SendRequest } from '@relevo/rpc/gen/client/produce';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps, Part } from './leader-writer.ts';
 import type { Written } from './plain-jobs.ts';
+import type { SendRequest } from './records.ts';
 
 /** How long this broker may lag behind another one that knows of a new producer id. */
 const ISSUED_LAG_MS = 2_000;

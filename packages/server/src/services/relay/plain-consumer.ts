@@ -1,55 +1,48 @@
 /**
- * One `Consume` call. It has one fetch per partition in flight, decodes the responses and sends the
- * records. It fetches only as fast as the client reads.
+ * One consumer of a topic. It has one fetch per partition in flight, decodes the responses and
+ * passes the records to its sink. It fetches only as fast as the sink takes them.
  */
-import { ApiError, errorCodeOf, messageOf, ERRORS } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
-import { RpcError } from '@relevo/base/ports';
-import type { Clock, MessageStream, Random, Timers } from '@relevo/base/ports';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock, Random, Timers } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
-import {
-  consumedRecords,
-  fetchPartition,
-  type ConsumedRecord,
-  type ConsumedRecords,
-  type ConsumeRequest,
-  type EpochEnd,
-  type FetchedPartition,
-} from '@relevo/rpc/gen/client/fetch';
 import { whyNoLeader } from '../../metadata/no-leader.ts';
-import type { ReadEnd } from '../../partitions/partition-io.ts';
+import type { Fetched, FetchedBatches, OffsetLookUp } from '../../peers/leaders.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
 import { checkCount } from '../request-limits.ts';
-import { readEndOf } from '../../doors/grpc/isolation.ts';
 import { inMessages } from './consumed-messages.ts';
 import type { BatchDecoder } from './decoded-batches.ts';
 import type { LeaderFetches } from './leader-fetches.ts';
 import type { LeaderOffsets } from './leader-offsets.ts';
+import { LogTruncated, ReadError } from './records.ts';
+import type { ConsumeRequest, ConsumedRecord, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
 /** How long a partition may be unreadable before the call ends with an error. */
 export const UNREADABLE_MAX_MS = 10_000;
 /** How often data that arrived damaged from the leader is fetched again before the call ends. */
 const REFETCHES_MAX = 5;
-const EARLIEST = -2;
-const LATEST = -1;
+const DEFAULTS = {
+  partitions: [],
+  from: 'latest',
+  upTo: 'stable',
+  maxRecords: 0,
+  stopAtEnd: false,
+} as const;
 
 export interface PlainConsumerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
+  readonly access: Access;
   readonly decoder: BatchDecoder;
   readonly fetches: LeaderFetches;
   readonly offsets: LeaderOffsets;
   readonly image: () => ClusterImage;
-}
-
-/** Where a consumer continues in a partition. */
-export interface NextOffset {
-  readonly offset: number;
-  /** Leader epoch of the record before the offset; -1: unknown. */
-  readonly leaderEpoch: number;
 }
 
 interface Position {
@@ -77,14 +70,13 @@ interface Position {
 
 export class PlainConsumer {
   readonly #deps: PlainConsumerDeps;
-  readonly #request: ConsumeRequest;
-  readonly #stream: MessageStream<ConsumedRecords>;
+  readonly #caller: Caller;
+  readonly #request: Required<ConsumeRequest>;
+  readonly #sink: RecordSink;
   readonly #topic: TopicImage;
   readonly #positions: readonly Position[];
-  readonly #upTo: ReadEnd;
-  #onSent: ((next: NextOffset) => void) | undefined;
   #blocked = false;
-  /** Called when the stream has room again, or the call has ended. */
+  /** Called when the sink has room again, or the call has ended. */
   readonly #waiting: (() => void)[] = [];
   #ended = false;
   /** Number of records sent, or about to be sent. */
@@ -94,16 +86,17 @@ export class PlainConsumer {
   #receiving: Promise<void> = Promise.resolve();
 
   /** Throws an ApiError if the topic or a partition does not exist. */
-  constructor(
-    deps: PlainConsumerDeps,
-    request: ConsumeRequest,
-    stream: MessageStream<ConsumedRecords>,
-  ) {
+  constructor(deps: PlainConsumerDeps, caller: Caller, given: ConsumeRequest, sink: RecordSink) {
+    const request = { ...DEFAULTS, ...given };
+    const { from } = request;
     this.#deps = deps;
+    this.#caller = caller;
     this.#request = request;
-    this.#stream = stream;
-    this.#upTo = readEndOf(request.isolation, 'stable');
-    checkFrom(request);
+    this.#sink = sink;
+    if (typeof from === 'object' && 'timestampMs' in from && from.timestampMs < 0) {
+      const message = `timestamp_ms is ${from.timestampMs}, but must be at least 0: use earliest or latest for the ends`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
     checkCount('partitions', request.partitions.length);
     const topic = deps.image().topicsByName.get(request.topic);
     if (topic === undefined) {
@@ -119,13 +112,13 @@ export class PlainConsumer {
       const message = `${topic.name} has no partition ${number}: it has 0 to ${all.length - 1}`;
       throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
     }
-    const offset = request.from.case === 'offset' ? request.from.value : undefined;
+    const at = typeof from === 'object' && 'offset' in from ? from : undefined;
     this.#positions = wanted.map((partition) => ({
       partition,
-      offset,
+      offset: at?.offset,
       endOffset: undefined,
       isInLog: false,
-      lastEpoch: offset === undefined ? undefined : knownEpoch(request.leaderEpoch),
+      lastEpoch: at === undefined || at.leaderEpoch < 0 ? undefined : at.leaderEpoch,
       busy: false,
       failures: 0,
       failsSinceMs: undefined,
@@ -134,9 +127,7 @@ export class PlainConsumer {
     }));
   }
 
-  /** `onSent`: all records below `next` were sent. Markers and aborted records move it too. */
-  start(onSent?: (next: NextOffset) => void): void {
-    this.#onSent = onSent;
+  start(): void {
     this.#fetchMore();
   }
 
@@ -156,33 +147,32 @@ export class PlainConsumer {
   #fetchMore(): void {
     if (this.#ended || this.#blocked) return;
     if (this.#isDone()) {
-      this.#ended = true;
-      this.#stream.end();
+      this.#end();
       return;
     }
-    const byLeader = new Map<string, Position[]>();
+    const byLeader = new Map<BrokerId, Position[]>();
     for (const position of this.#positions) {
       if (position.busy || this.#isAtEnd(position)) continue;
-      const address = this.#leaderAddress(position.partition);
-      if (address === undefined) {
+      const leader = this.#leaderOf(position.partition);
+      if (leader === NO_BROKER) {
         this.#later([position], this.#whyNotLed(position));
         continue;
       }
-      const others = byLeader.get(address);
-      if (others === undefined) byLeader.set(address, [position]);
+      const others = byLeader.get(leader);
+      if (others === undefined) byLeader.set(leader, [position]);
       else others.push(position);
     }
-    for (const [address, positions] of byLeader) {
+    for (const [leader, positions] of byLeader) {
       for (const position of positions) position.busy = true;
-      void this.#ask(address, positions);
+      void this.#ask(leader, positions);
     }
   }
 
-  async #ask(address: string, positions: readonly Position[]): Promise<void> {
+  async #ask(leader: BrokerId, positions: readonly Position[]): Promise<void> {
     const lookUp = positions.filter((position) => this.#needsLookUp(position));
-    const refused = new Map<number, RpcError>();
+    const refused = new Map<number, ApiError>();
     try {
-      if (lookUp.length > 0) await this.#lookUp(address, lookUp, refused);
+      if (lookUp.length > 0) await this.#lookUp(leader, lookUp, refused);
     } catch (error) {
       this.#failedWith(error, positions);
       return;
@@ -192,7 +182,7 @@ export class PlainConsumer {
     for (const position of positions) {
       if (unknown.includes(position)) continue;
       if (this.#isAtEnd(position)) position.busy = false;
-      else this.#fetch(address, position);
+      else this.#fetch(leader, position);
     }
     for (const position of unknown) {
       this.#later([position], refused.get(position.partition) ?? this.#whyNotLed(position));
@@ -206,7 +196,7 @@ export class PlainConsumer {
 
   /**
    * Waits before the next of several messages: for other work on the event loop, and for room in
-   * the stream.
+   * the sink.
    */
   async #untilRoom(): Promise<void> {
     await new Promise<void>((resume) => this.#deps.timers.soon(resume));
@@ -221,10 +211,9 @@ export class PlainConsumer {
 
   #failedWith(error: unknown, positions: readonly Position[]): void {
     if (this.#ended) return;
-    if (error instanceof ApiError) this.#fail(error);
-    else if (!(error instanceof RpcError)) this.#fail(asApiError(error));
-    else if (error.status === 'DATA_LOSS') this.#end(error);
-    else this.#later(positions, error);
+    const failure = asApiError(error);
+    if (failure.retriable || error instanceof Refetch) this.#later(positions, failure);
+    else this.#end(failure);
   }
 
   #needsLookUp(position: Position): boolean {
@@ -238,33 +227,29 @@ export class PlainConsumer {
    * partition.
    */
   async #lookUp(
-    address: string,
+    leader: BrokerId,
     positions: readonly Position[],
-    refused: Map<number, RpcError>,
+    refused: Map<number, ApiError>,
   ): Promise<void> {
-    const { from, stopAtEnd } = this.#request;
-    const ask = async (timestampMs: number): Promise<Map<number, number>> => {
-      const topicId = this.#topic.id;
-      const answers = await Promise.all(
-        positions.map(({ partition }) =>
-          this.#deps.offsets.lookUp(address, { topicId, partition, timestampMs, upTo: this.#upTo }),
-        ),
-      );
-      return new Map(
-        answers.flatMap(({ partition, error, offset, message }): [number, number][] => {
-          const code = errorCodeOf(error);
-          if (code === 'NONE') return [[partition, offset]];
-          if (!ERRORS[code].retriable) throw new ApiError(code, message);
-          refused.set(partition, new RpcError(ERRORS[code].status, message, { code }));
-          return [];
+    const { from, stopAtEnd, upTo } = this.#request;
+    const ask = async (spec: OffsetLookUp['spec']): Promise<Map<number, number>> => {
+      const found = new Map<number, number>();
+      await Promise.all(
+        positions.map(async ({ partition }) => {
+          const at = { topicId: this.#topic.id, partition, spec };
+          const answer = await this.#deps.offsets.lookUp(leader, at, upTo);
+          if (answer.kind === 'found') return void found.set(partition, answer.offset);
+          const error = new ApiError(answer.code, answer.message);
+          if (!error.retriable) throw error;
+          refused.set(partition, error);
         }),
       );
+      return found;
     };
-    const latest = await ask(LATEST);
+    const latest = await ask('latest');
+    const isTime = typeof from === 'object' && 'timestampMs' in from;
     const begin =
-      from.case === 'earliest' || from.case === 'timestampMs'
-        ? await ask(from.case === 'earliest' ? EARLIEST : from.value)
-        : latest;
+      isTime || from === 'earliest' ? await ask(isTime ? from.timestampMs : from) : latest;
     for (const position of positions) {
       const end = latest.get(position.partition);
       const start = begin.get(position.partition);
@@ -276,28 +261,27 @@ export class PlainConsumer {
   }
 
   /** Each partition is answered separately, as soon as it has records. */
-  #fetch(address: string, position: Position): void {
+  #fetch(leader: BrokerId, position: Position): void {
     const failed = (error: unknown): void => this.#failedWith(error, [position]);
     const taken = (): void => {
       position.busy = false;
       this.#fetchMore();
     };
-    const at = fetchPartition({
+    const at = {
       topicId: this.#topic.id,
       partition: position.partition,
-      leaderEpoch: -1,
       offset: position.offset ?? 0,
       lastEpoch: position.lastEpoch,
       maxBytes: PARTITION_BYTES,
       damaged: position.mustReportDamage,
-    });
+    };
     position.mustReportDamage = false;
-    this.#deps.fetches.fetch(address, at, {
-      upTo: this.#upTo,
+    this.#deps.fetches.fetch(leader, at, {
+      upTo: this.#request.upTo,
       isGone: () => this.#ended,
       wantsEmpty: !position.isInLog,
       fetched: (answer) => {
-        // One at a time, and only into a stream with room: a small response may become large.
+        // One at a time, and only into a sink with room: a small response may become large.
         this.#receiving = this.#receiving
           .then(() => this.#whileBlocked())
           .then(() => (this.#ended ? undefined : this.#receive(position, answer)))
@@ -308,15 +292,13 @@ export class PlainConsumer {
     });
   }
 
-  async #receive(position: Position, fetched: FetchedPartition): Promise<void> {
-    const code = errorCodeOf(fetched.error);
-    if (code !== 'NONE') {
-      const name = partitionName(this.#topic.name, position.partition);
-      if (!ERRORS[code].retriable) throw new ApiError(code, fetched.message || name);
-      throw new RpcError(ERRORS[code].status, fetched.message, { code });
-    }
-    if (fetched.diverging !== undefined) {
-      throw new LogTruncated(this.#topic, position, fetched.diverging);
+  async #receive(position: Position, fetched: Fetched): Promise<void> {
+    // Not when the fetch is sent: it may wait for hours, and the rules may change meanwhile.
+    this.#deps.access.check(this.#caller, 'fetch', 'topic', this.#topic.name);
+    const name = partitionName(this.#topic.name, position.partition);
+    if (fetched.kind === 'refused') throw new ApiError(fetched.code, fetched.message || name);
+    if (fetched.kind === 'diverging') {
+      throw new LogTruncated(name, Math.min(fetched.endOffset, position.offset ?? 0));
     }
     position.failures = 0;
     position.failsSinceMs = undefined;
@@ -329,10 +311,10 @@ export class PlainConsumer {
     if (this.#ended) return;
     this.#sentCount += some.length;
     this.#sending++;
-    await this.#send(some, partitionName(this.#topic.name, position.partition));
+    await this.#send(some, name);
     this.#sending--;
     if (this.#ended) return;
-    this.#onSent?.({ offset: position.offset ?? 0, leaderEpoch: position.lastEpoch ?? -1 });
+    this.#sink.advanced?.({ offset: position.offset ?? 0, leaderEpoch: position.lastEpoch ?? -1 });
     // The records before the damage were sent, and may be all that the client wants.
     if (damage === undefined || this.#hasEnough()) return;
     if (this.#request.stopAtEnd && this.#isAtEnd(position)) return;
@@ -341,7 +323,7 @@ export class PlainConsumer {
     // intact.
     position.mustReportDamage = true;
     position.failures = position.refetches++;
-    throw new RpcError('UNAVAILABLE', damage.error.message, { code: 'CORRUPT_MESSAGE' });
+    throw new Refetch('CORRUPT_MESSAGE', damage.error.message);
   }
 
   async #send(records: readonly ConsumedRecord[], name: string): Promise<void> {
@@ -349,7 +331,7 @@ export class PlainConsumer {
     for (const [at, message] of messages.entries()) {
       if (at > 0) await this.#untilRoom();
       if (this.#ended) return;
-      if (!this.#stream.send(consumedRecords({ records: message }))) this.#blocked = true;
+      if (!this.#sink.records(message)) this.#blocked = true;
     }
     if (tooLarge !== undefined) this.#end(tooLarge);
   }
@@ -360,7 +342,7 @@ export class PlainConsumer {
    */
   async #decodeAll(
     position: Position,
-    fetched: FetchedPartition,
+    fetched: FetchedBatches,
     into: ConsumedRecord[],
   ): Promise<Damage | undefined> {
     const { batches, damage, afterDamage } = await this.#deps.decoder.decode(
@@ -383,11 +365,11 @@ export class PlainConsumer {
     const message = `${name} at offset ${position.offset ?? 0}: the stored batch cannot be read: ${damage.message}${past}`;
     // If the CRC matches, the batch was written this way, so the damage did not happen on the way.
     const onTheWay = afterDamage === undefined || damage.code === 'BAD_CRC';
-    return { onTheWay, error: new RpcError('DATA_LOSS', message, { code: damage.wireCode }) };
+    return { onTheWay, error: new ReadError('damaged', damage.wireCode, message) };
   }
 
   /** Tries these partitions again after a delay. */
-  #later(positions: readonly Position[], why: RpcError): void {
+  #later(positions: readonly Position[], why: ApiError): void {
     const attempt = Math.max(0, ...positions.map(({ failures }) => failures));
     const nowMs = this.#deps.clock.monotonicMs();
     for (const position of positions) {
@@ -399,7 +381,7 @@ export class PlainConsumer {
     }
     if (!this.#deps.image().topicsById.has(this.#topic.id)) {
       const message = `topic "${this.#topic.name}" was deleted`;
-      this.#fail(new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message));
+      this.#end(new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message));
       return;
     }
     const stuck = positions.find(
@@ -415,16 +397,10 @@ export class PlainConsumer {
     });
   }
 
-  #fail(error: ApiError): void {
-    const { status } = ERRORS[error.code];
-    this.#end(new RpcError(status, messageOf(error), { code: error.code }));
-  }
-
-  #end(error: RpcError): void {
+  #end(error?: ApiError): void {
     if (this.#ended) return;
-    this.#ended = true;
-    this.#resumeAll();
-    this.#stream.cancel(error);
+    this.stop();
+    this.#sink.end(error);
   }
 
   #isAtEnd({ offset, endOffset, isInLog, lastEpoch }: Position): boolean {
@@ -447,73 +423,43 @@ export class PlainConsumer {
     return maxRecords > 0 && this.#sentCount >= maxRecords;
   }
 
-  #whyNotLed({ partition }: Position): RpcError {
+  #whyNotLed({ partition }: Position): ApiError {
     const known = this.#deps.image().topicsById.get(this.#topic.id)?.partitions[partition];
     const name = partitionName(this.#topic.name, partition);
     const message =
       known === undefined || known.leader !== NO_BROKER
         ? `the leader of ${name} did not respond`
         : `${name} has no leader: ${whyNoLeader(known)}`;
-    return new RpcError('UNAVAILABLE', message, { code: 'LEADER_NOT_AVAILABLE' });
+    return new ApiError('LEADER_NOT_AVAILABLE', message);
   }
 
-  #leaderAddress(partition: number): string | undefined {
-    const image = this.#deps.image();
-    const leader = image.topicsById.get(this.#topic.id)?.partitions[partition]?.leader ?? NO_BROKER;
-    return leader === NO_BROKER ? undefined : image.brokers.get(leader)?.peerAddress;
+  #leaderOf(partition: number): BrokerId {
+    const topic = this.#deps.image().topicsById.get(this.#topic.id);
+    return topic?.partitions[partition]?.leader ?? NO_BROKER;
   }
 }
 
 /** Why fetched data cannot be read; `onTheWay`: it was damaged after the leader sent it. */
 interface Damage {
   readonly onTheWay: boolean;
-  readonly error: RpcError;
+  readonly error: ApiError;
 }
 
-const unreadable = (name: string, why: RpcError): RpcError =>
-  new RpcError(
-    'UNAVAILABLE',
+/** Worth another fetch, although its code is not retriable. */
+class Refetch extends ApiError {}
+
+const unreadable = (name: string, why: ApiError): ReadError =>
+  new ReadError(
+    'unavailable',
+    why.code,
     `${name} could not be read for ${UNREADABLE_MAX_MS / 1000} s: ${why.message}. Continue after the last ` +
       'record that you received, or read only the other partitions',
-    { code: why.code ?? 'LEADER_NOT_AVAILABLE' },
   );
 
-function checkFrom({ from }: ConsumeRequest): void {
-  if (from.case === 'timestampMs' && from.value < 0) {
-    const message = `timestamp_ms is ${from.value}, but must be at least 0: use earliest or latest for the ends`;
-    throw new ApiError('INVALID_REQUEST', message);
-  }
-  if ((from.case !== 'earliest' && from.case !== 'latest') || from.value) return;
-  const other = from.case === 'earliest' ? 'omit it to start with new records' : 'omit it';
-  throw new ApiError(
-    'INVALID_REQUEST',
-    `${from.case} is false, which does not say where to start: set it to true, or ${other}`,
-  );
-}
-
-const knownEpoch = (epoch: number | undefined): number | undefined =>
-  epoch === undefined || epoch < 0 ? undefined : epoch;
-
-/** Records that were sent before are no longer in the log; the client must know. */
-export class LogTruncated extends RpcError {
-  /** The first record that replaced them. */
-  readonly offset: number;
-
-  constructor(topic: TopicImage, { partition, offset: next }: Position, at: EpochEnd) {
-    const offset = Math.min(at.endOffset, next ?? 0);
-    super(
-      ERRORS.LOG_TRUNCATED.status,
-      `${partitionName(topic.name, partition)}: records that were already read are no longer in the log (after an ` +
-        'unclean election, or because a disk lost unsynced records): start again at offset ' +
-        `${offset}, without leader_epoch, to read the records that replaced them`,
-      { code: 'LOG_TRUNCATED' },
-    );
-    this.offset = offset;
-  }
-}
-
-/** An internal error: a retry would fail again. */
-const asApiError = (error: unknown): ApiError =>
-  new ApiError('UNKNOWN_SERVER_ERROR', `records cannot be read: ${messageOf(error)}`, {
-    cause: error,
-  });
+/** Anything else is an internal error: a retry would fail again. */
+export const asApiError = (error: unknown): ApiError =>
+  error instanceof ApiError
+    ? error
+    : new ApiError('UNKNOWN_SERVER_ERROR', `records cannot be read: ${messageOf(error)}`, {
+        cause: error,
+      });

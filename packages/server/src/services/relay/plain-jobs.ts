@@ -7,7 +7,8 @@ import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { whyBadDeliverAt } from '@relevo/record/deliver-at';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
-import type { PlainRecord, ProduceResponse } from '@relevo/rpc/gen/client/produce';
+import type { Appended } from '../../peers/leaders.ts';
+import type { PlainRecord } from './records.ts';
 
 /** Target size of a batch made from several waiting jobs. */
 const BATCH_BYTES = 64 * 1024;
@@ -39,7 +40,7 @@ export interface Call {
 }
 
 /** The leader's answer, for the records of one job. */
-export interface Written extends ProduceResponse {
+export interface Written extends Appended {
   /** One for each record, if the call asked for them. */
   readonly tokens: readonly string[] | undefined;
 }
@@ -66,19 +67,18 @@ export interface BatchLimit extends SizeLimit {
 
 /** Throws an ApiError if the record does not fit into any batch. */
 export function jobRecord(
-  record: PlainRecord | undefined,
+  record: PlainRecord,
   index: number,
   wallMs: number,
   limit: BatchLimit,
 ): JobRecord {
-  if (record === undefined) throw new RangeError('a record is missing');
   const timestampMs = record.timestampMs ?? wallMs;
   if (!(timestampMs >= TIMESTAMP_MIN_MS && timestampMs <= TIMESTAMP_MAX_MS)) {
     const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
     throw new ApiError('INVALID_TIMESTAMP', message);
   }
   // The leader would refuse the whole batch, with the records of other calls.
-  for (const header of record.headers) {
+  for (const header of record.headers ?? []) {
     if (header.key !== DELIVER_AT_HEADER) continue;
     const why = whyBadDeliverAt(header.value ?? null, wallMs);
     if (why !== undefined)
@@ -86,7 +86,10 @@ export function jobRecord(
   }
   const key = record.key ?? null;
   const value = record.value ?? null;
-  const headers = record.headers.map((header): HeaderInput => [header.key, header.value ?? null]);
+  const headers = (record.headers ?? []).map((header): HeaderInput => [
+    header.key,
+    header.value ?? null,
+  ]);
   const alone = MEASURE.sizeAfter(key, value, headers, timestampMs);
   if (alone > limit.bytes) {
     const message =

@@ -6,45 +6,29 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Clock, Crc32c, Random, Timers, Transport } from '@relevo/base/ports';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { TopicImage } from '@relevo/controller/image';
 import { batchLimit } from '@relevo/controller/size-limits';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { partitionForKey } from '@relevo/record/murmur2';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
-import {
-  ProduceService as methods,
-  sendResponse,
-  type PlainRecord,
-  type ProduceRequest,
-  type ProduceResponse,
-  type Receipt,
-  type SendRequest,
-  type SendResponse,
-} from '@relevo/rpc/gen/client/produce';
 import type { NewProducer } from '../producer-ids.ts';
-import { LeaderCalls } from '../../peers/leader-calls.ts';
 import { LeaderWriter } from './leader-writer.ts';
+import type { LeaderWriterDeps } from './leader-writer.ts';
 import { NumberedSends, numbersOf } from './numbered-sends.ts';
 import type { CallNumbers } from './numbered-sends.ts';
 import { jobRecord, runsOf } from './plain-jobs.ts';
 import type { Call, Job, JobRecord, Written } from './plain-jobs.ts';
 import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
+import type { PlainRecord, Receipt, SendRequest } from './records.ts';
 
 export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
 export const SEND_TIMEOUT_MAX_MS = 300_000;
 /** Limit of records in one call. */
 export const SEND_RECORDS_MAX = 10_000;
 
-export interface PlainProducerDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-  readonly transport: Transport;
-  readonly crc32c: Crc32c;
-  readonly image: () => ClusterImage;
+export interface PlainProducerDeps extends LeaderWriterDeps {
   /** See `Standing.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
@@ -73,7 +57,6 @@ interface Lane {
 
 export class PlainProducer {
   readonly #deps: PlainProducerDeps;
-  readonly #calls: LeaderCalls<ProduceRequest, ProduceResponse>;
   readonly #lanes = new Map<string, Lane>();
   readonly #held = new Held();
   readonly #numbered: NumberedSends;
@@ -81,16 +64,11 @@ export class PlainProducer {
 
   constructor(deps: PlainProducerDeps) {
     this.#deps = deps;
-    this.#calls = new LeaderCalls(deps.transport, methods.stream);
-    this.#numbered = new NumberedSends({ ...deps, calls: this.#calls });
+    this.#numbered = new NumberedSends(deps);
   }
 
-  close(): void {
-    this.#calls.close();
-  }
-
-  async send(request: SendRequest): Promise<SendResponse> {
-    const { records, receiptTokens } = request;
+  async send(request: SendRequest): Promise<Receipt[]> {
+    const { records, receiptTokens = false } = request;
     const acks = request.acks ?? -1;
     if (acks !== -1 && acks !== 1) {
       const message = `acks is ${acks}: use -1 (all in-sync replicas) or 1 (the leader)`;
@@ -118,7 +96,7 @@ export class PlainProducer {
           portion.records.forEach(({ index }, i) => (receipts[index] = made[i] as Receipt));
         }),
       );
-      return sendResponse({ receipts });
+      return receipts;
     } finally {
       timer.cancel();
       for (const each of jobs) each.giveUp();
@@ -130,7 +108,7 @@ export class PlainProducer {
     call: Call,
     records: readonly PlainRecord[],
     numbers: CallNumbers,
-  ): Promise<SendResponse> {
+  ): Promise<Receipt[]> {
     const { partition } = numbers;
     const placed = records.map((record) => ({ ...record, partition }));
     const [portion, second] = this.#portions(topic, placed);
@@ -153,8 +131,8 @@ export class PlainProducer {
       // For a duplicate without own timestamps, return those of the original call.
       const stored =
         records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
-      if (stored === undefined) return sendResponse({ receipts });
-      return sendResponse({ receipts: receipts.map((each) => ({ ...each, timestampMs: stored })) });
+      if (stored === undefined) return receipts;
+      return receipts.map((each) => ({ ...each, timestampMs: stored }));
     } finally {
       lane.queue.release([portion]);
       this.#forgetIfDeleted(lane);
@@ -236,7 +214,7 @@ export class PlainProducer {
       const queue = new JobQueue(partitionName(name, partition), this.#held);
       const firstNumbers = (): Promise<BatchNumbers> => this.#firstNumbers();
       const options = { topicId, topic: name, partition, isNumbered: false, firstNumbers };
-      const writer = new LeaderWriter(options, { ...this.#deps, calls: this.#calls });
+      const writer = new LeaderWriter(options, this.#deps);
       lane = { key, topicId, queue, writer, busy: false };
       this.#lanes.set(key, lane);
     }

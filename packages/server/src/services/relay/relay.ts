@@ -1,103 +1,78 @@
 /**
- * `Produce.Send` and `Fetch.Consume`: plain records, on any broker, for clients that cannot encode
- * batches.
+ * Produces and consumes plain records through this broker, wherever the leaders are. Callers are
+ * authorized here: their requests are merged on the way, so a leader cannot tell them apart.
  */
-import { route } from '@relevo/base/ports';
-import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
-import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { CompressionCodecs } from '@relevo/record/compression';
-import {
-  FetchService,
-  type ConsumeRequest,
-  type ConsumedRecords,
-  type FetchRequest,
-  type FetchResponse,
-} from '@relevo/rpc/gen/client/fetch';
-import { ProduceService } from '@relevo/rpc/gen/client/produce';
+import type { Component } from '../../component.ts';
+import type { Caller } from '../caller.ts';
 import { BatchDecoder } from './decoded-batches.ts';
-import { LeaderCalls } from '../../peers/leader-calls.ts';
+import type { BatchDecoderDeps } from './decoded-batches.ts';
 import { LeaderFetches } from './leader-fetches.ts';
 import { LeaderOffsets } from './leader-offsets.ts';
-import { PlainConsumer } from './plain-consumer.ts';
-import { PlainProducer, type PlainProducerDeps } from './plain-producer.ts';
+import { PlainConsumer, asApiError } from './plain-consumer.ts';
+import type { PlainConsumerDeps } from './plain-consumer.ts';
+import { PlainProducer } from './plain-producer.ts';
+import type { PlainProducerDeps } from './plain-producer.ts';
+import type { ConsumeRequest, Consumer, Receipt, RecordSink, SendRequest } from './records.ts';
 
-export interface PlainRecordsDeps extends PlainProducerDeps {
-  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
-}
+export type RelayDeps = PlainProducerDeps &
+  BatchDecoderDeps &
+  Omit<PlainConsumerDeps, 'decoder' | 'fetches' | 'offsets'>;
 
-export class PlainRecords {
-  readonly offsets: LeaderOffsets;
-  readonly #deps: PlainRecordsDeps;
+export class Relay implements Component {
+  readonly name = 'relay';
+  readonly #deps: RelayDeps & PlainConsumerDeps;
   readonly #producer: PlainProducer;
-  readonly #calls: LeaderCalls<FetchRequest, FetchResponse>;
-  readonly #fetches: LeaderFetches;
-  readonly #decoder: BatchDecoder;
-  readonly #consumers = new Set<PlainConsumer>();
+  readonly #consumers = new Set<Consumer>();
 
-  constructor(deps: PlainRecordsDeps) {
-    this.#deps = deps;
+  constructor(deps: RelayDeps) {
+    const fetches = new LeaderFetches(deps);
+    const offsets = new LeaderOffsets(deps);
+    this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
     this.#producer = new PlainProducer(deps);
-    this.#calls = new LeaderCalls(deps.transport, FetchService.stream);
-    this.#fetches = new LeaderFetches({ timers: deps.timers, calls: this.#calls });
-    this.offsets = new LeaderOffsets({
-      timers: deps.timers,
-      channel: (address) => this.#calls.channel(address),
-    });
-    this.#decoder = new BatchDecoder(deps);
   }
 
-  routes(): Route[] {
-    return [
-      route(ProduceService.send, (request) => this.#producer.send(request)),
-      route(FetchService.consume, (request, stream) => this.#consume(request, stream)),
-    ];
+  /** One receipt per record, in order. Rejects with an ApiError; some records may be written then. */
+  async send(caller: Caller, request: SendRequest): Promise<readonly Receipt[]> {
+    this.#deps.access.check(caller, 'produce', 'topic', request.topic);
+    return this.#producer.send(request);
   }
 
-  /** Reads for a service of this broker, which must stop the consumer. Throws an ApiError like `PlainConsumer`. */
-  consumer(request: ConsumeRequest, stream: MessageStream<ConsumedRecords>): PlainConsumer {
-    const shared = { fetches: this.#fetches, offsets: this.offsets, decoder: this.#decoder };
-    return new PlainConsumer({ ...this.#deps, ...shared }, request, stream);
-  }
-
-  #consume(
-    request: ConsumeRequest,
-    stream: MessageStream<ConsumedRecords>,
-  ): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
-    let consumer: PlainConsumer | undefined;
-    let isGone = false;
-    const begin = (): void => {
-      if (isGone) return;
-      consumer = this.consumer(request, stream);
-      this.#consumers.add(consumer);
-      consumer.start();
-    };
-    if (this.#isKnown(request)) begin();
-    // It may just have been made through another broker.
-    else {
-      this.#deps
-        .untilCurrent()
-        .then(begin)
-        .catch((error: unknown) => stream.cancel(rpcErrorOf(error)));
-    }
-    return {
-      onDrain: () => consumer?.drained(),
-      onEnd: () => {
-        isGone = true;
-        if (consumer === undefined) return;
-        consumer.stop();
+  /** The sink is not called within this call. It gets all errors, and refusals too. */
+  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): Consumer {
+    let reader: PlainConsumer | undefined;
+    const consumer: Consumer = {
+      drained: () => reader?.drained(),
+      stop: () => {
         this.#consumers.delete(consumer);
+        reader?.stop();
       },
     };
+    const end: RecordSink['end'] = (error) => {
+      if (this.#consumers.delete(consumer)) sink.end(error);
+    };
+    const begin = async (): Promise<void> => {
+      this.#deps.access.check(caller, 'fetch', 'topic', request.topic);
+      // It may just have been created through another broker.
+      await (this.#isKnown(request) ? undefined : this.#deps.untilCurrent());
+      if (!this.#consumers.has(consumer)) return;
+      reader = new PlainConsumer(this.#deps, caller, request, {
+        records: (records) => sink.records(records),
+        advanced: (next) => sink.advanced?.(next),
+        end,
+      });
+      reader.start();
+    };
+    this.#consumers.add(consumer);
+    begin().catch((error: unknown) => end(asApiError(error)));
+    return consumer;
   }
 
-  #isKnown({ topic, partitions }: ConsumeRequest): boolean {
+  stop(): void {
+    for (const consumer of this.#consumers) consumer.stop();
+  }
+
+  #isKnown({ topic, partitions = [] }: ConsumeRequest): boolean {
     const known = this.#deps.image().topicsByName.get(topic)?.partitions.length ?? 0;
     return known > 0 && partitions.every((partition) => partition < known);
-  }
-
-  close(): void {
-    for (const consumer of this.#consumers) consumer.stop();
-    this.#producer.close();
-    this.#calls.close();
   }
 }

@@ -22,13 +22,14 @@ import {
   type GroupSubscription,
 } from '@relevo/rpc/gen/client/groups';
 import type { ReadEnd } from '../../../partitions/partition-io.ts';
+import type { Caller } from '../../../services/caller.ts';
 import { EARLIEST, LATEST } from '../../../services/groups/log-offsets.ts';
 import { readEndOf } from '../isolation.ts';
 import { GroupMember, isTemporary } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
 import { GroupReader } from './group-reader.ts';
 import type { GroupReaderDeps } from './group-reader.ts';
-import type { NextOffset } from '../../../services/relay/plain-consumer.ts';
+import type { NextOffset } from '../../../services/relay/records.ts';
 
 const RECORDS_DEFAULT = 500;
 const UNPROCESSED_MAX = 1_000;
@@ -62,7 +63,7 @@ export class GroupConsumer {
   readonly #deps: GroupConsumerDeps;
   readonly #subscribe: GroupSubscribe;
   readonly #stream: MessageStream<GroupConsumedRecords>;
-  readonly #caller: string;
+  readonly #caller: Caller;
   #member: GroupMember;
   readonly #upTo: ReadEnd;
   readonly #recordsMax: number;
@@ -82,12 +83,12 @@ export class GroupConsumer {
   #isFinishing = false;
   #isOver = false;
 
-  /** `caller`: its address. Throws an ApiError if the request is invalid. */
+  /** Throws an ApiError if the request is invalid. */
   constructor(
     deps: GroupConsumerDeps,
     subscribe: GroupSubscribe,
     stream: MessageStream<GroupConsumedRecords>,
-    caller: string,
+    caller: Caller,
   ) {
     check(subscribe);
     this.#upTo = readEndOf(subscribe.isolation, 'stable');
@@ -104,7 +105,7 @@ export class GroupConsumer {
     const { group, instanceId, subscription = NOTHING } = this.#subscribe;
     return new GroupMember(
       this.#deps,
-      { group, instanceId, subscription, name: this.#caller },
+      { group, instanceId, subscription, name: this.#caller.address },
       {
         assigned: (topics) => this.#assigned(topics),
         renewed: () => this.#goOn(),
@@ -233,7 +234,11 @@ export class GroupConsumer {
       this.#end(error);
       return;
     }
-    const fields = { group: this.#subscribe.group, caller: this.#caller, reason: error.message };
+    const fields = {
+      group: this.#subscribe.group,
+      caller: this.#caller.address,
+      reason: error.message,
+    };
     this.#deps.logger.warn('a caller has lost its partitions, and joins the group again', fields);
     this.#member.abandon();
     for (const { reader } of this.#held.values()) reader?.stop();
@@ -325,8 +330,16 @@ export class GroupConsumer {
   #read(held: Held, { offset, leaderEpoch = -1 }: CommittedOffset): void {
     if (!this.#canStart(held)) return;
     const { topic, partition } = held;
-    const { group, isolation } = this.#subscribe;
-    const options = { group, isolation, topic, partition, offset, leaderEpoch };
+    const { group } = this.#subscribe;
+    const options = {
+      caller: this.#caller,
+      group,
+      upTo: this.#upTo,
+      topic,
+      partition,
+      offset,
+      leaderEpoch,
+    };
     held.reader = new GroupReader(this.#deps, options, () => {
       this.#skip(held);
       this.#deliver();

@@ -5,6 +5,8 @@ import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import type { GroupConsumeRequest, GroupConsumedRecords } from '@relevo/rpc/gen/client/groups';
+import type { Caller } from '../../../services/caller.ts';
+import { grpcCaller } from '../grpc-caller.ts';
 import { GroupConsumer } from './group-consumer.ts';
 import type { GroupConsumerDeps } from './group-consumer.ts';
 import { SharedChannels } from './shared-channels.ts';
@@ -19,13 +21,15 @@ export class GroupConsumers {
 
   routes(): Route[] {
     return [
-      route(GroupAdminService.consume, (stream, { address }) => this.#consume(stream, address)),
+      route(GroupAdminService.consume, (stream, context) =>
+        this.#consume(stream, grpcCaller(context)),
+      ),
     ];
   }
 
   #consume(
     stream: MessageStream<GroupConsumedRecords>,
-    caller: string,
+    caller: Caller,
   ): StreamEvents<GroupConsumeRequest> {
     let consumer: GroupConsumer | undefined;
     return {

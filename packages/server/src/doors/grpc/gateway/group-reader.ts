@@ -2,16 +2,17 @@
  * Reads one partition for a group. It keeps at most one message of records ahead, and goes on through everything that
  * can happen to a partition: it has no leader for a while, retention was faster, records were replaced.
  */
+import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { RpcError } from '@relevo/base/ports';
-import type { Clock, Logger, MessageStream, Random, TimerHandle, Timers } from '@relevo/base/ports';
+import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import { consumeRequest } from '@relevo/rpc/gen/client/fetch';
-import type { ConsumeRequest, ConsumedRecord, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
+import type { Caller } from '../../../services/caller.ts';
+import type { ReadEnd } from '../../../partitions/partition-io.ts';
 import { EARLIEST } from '../../../services/groups/log-offsets.ts';
 import type { LogOffsets } from '../../../services/groups/log-offsets.ts';
-import { LogTruncated } from '../../../services/relay/plain-consumer.ts';
-import type { NextOffset, PlainConsumer } from '../../../services/relay/plain-consumer.ts';
+import { LogTruncated } from '../../../services/relay/records.ts';
+import type { ConsumedRecord, Consumer, NextOffset } from '../../../services/relay/records.ts';
+import type { Relay } from '../../../services/relay/relay.ts';
 
 export interface GroupReaderDeps {
   readonly clock: Clock;
@@ -19,19 +20,15 @@ export interface GroupReaderDeps {
   readonly random: Random;
   readonly logger: Logger;
   readonly offsets: Pick<LogOffsets, 'find'>;
-  /** Throws an ApiError if the topic does not exist. */
-  readonly consumer: (
-    request: ConsumeRequest,
-    stream: MessageStream<ConsumedRecords>,
-  ) => PlainConsumer;
+  readonly relay: Pick<Relay, 'consume'>;
 }
 
 export interface GroupReaderOptions extends NextOffset {
   readonly group: string;
   readonly topic: string;
   readonly partition: number;
-  /** As in `ConsumeRequest`. */
-  readonly isolation: number;
+  readonly caller: Caller;
+  readonly upTo: ReadEnd;
 }
 
 /** Records that follow each other, and what is missing before them. */
@@ -46,9 +43,10 @@ export class GroupReader {
   readonly partition: number;
   readonly #deps: GroupReaderDeps;
   readonly #group: string;
-  readonly #isolation: number;
+  readonly #caller: Caller;
+  readonly #upTo: ReadEnd;
   readonly #onRecords: () => void;
-  #consumer: PlainConsumer | undefined;
+  #consumer: Consumer | undefined;
   #records: readonly ConsumedRecord[] = [];
   #next: NextOffset;
   /** How far the consumer has read. */
@@ -62,7 +60,8 @@ export class GroupReader {
   constructor(deps: GroupReaderDeps, options: GroupReaderOptions, onRecords: () => void) {
     this.#deps = deps;
     this.#group = options.group;
-    this.#isolation = options.isolation;
+    this.#caller = options.caller;
+    this.#upTo = options.upTo;
     this.topic = options.topic;
     this.partition = options.partition;
     this.#next = options;
@@ -70,31 +69,25 @@ export class GroupReader {
   }
 
   start(): void {
-    const { offset, leaderEpoch } = this.#next;
-    const { topic, partition } = this;
-    const at = { topic, partitions: [partition], leaderEpoch, isolation: this.#isolation };
-    const request = consumeRequest({ ...at, from: { case: 'offset', value: offset } });
-    try {
-      this.#consumer = this.#deps.consumer(request, {
-        send: ({ records }) => {
-          this.#failures = 0;
-          this.#records = this.#records.length === 0 ? records : [...this.#records, ...records];
-          this.#onRecords();
-          return this.#records.length === 0;
-        },
-        queuedBytes: () => 0,
-        end: () => undefined,
-        cancel: (error) => void this.#failed(error),
-        pause: () => undefined,
-        resume: () => undefined,
-      });
-      this.#consumer.start((next) => {
+    const request = {
+      topic: this.topic,
+      partitions: [this.partition],
+      from: this.#next,
+      upTo: this.#upTo,
+    };
+    this.#consumer = this.#deps.relay.consume(this.#caller, request, {
+      records: (records) => {
+        this.#failures = 0;
+        this.#records = this.#records.length === 0 ? records : [...this.#records, ...records];
+        this.#onRecords();
+        return this.#records.length === 0;
+      },
+      advanced: (next) => {
         this.#readTo = next;
         if (next.offset > this.#next.offset) this.#onRecords();
-      });
-    } catch (error) {
-      void this.#failed(error);
-    }
+      },
+      end: (error) => void this.#failed(error),
+    });
   }
 
   stop(): void {
@@ -144,7 +137,7 @@ export class GroupReader {
         this.start();
         return;
       }
-      if (error instanceof RpcError && error.code === 'OFFSET_OUT_OF_RANGE') {
+      if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE') {
         await this.#skipMissing(name);
         return;
       }

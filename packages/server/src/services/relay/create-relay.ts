@@ -1,0 +1,74 @@
+/** The relay of a broker, and what the broker does as a leader for the relays of all brokers. */
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { BrokerCalls } from '../../peers/broker-calls.ts';
+import type {
+  AppendAnswer,
+  Fetched,
+  LeaderAppend,
+  LeaderFetch,
+  LeaderLookUps,
+  Leaders,
+} from '../../peers/leaders.ts';
+import { oldLeaders } from '../../peers/old-leaders.ts';
+import { CLUSTER } from '../access.ts';
+import type { FetchedPart } from '../fetches.ts';
+import type { RecordServices } from '../record-services.ts';
+import { Relay } from './relay.ts';
+import type { RelayDeps } from './relay.ts';
+
+export interface CreateRelayDeps
+  extends Omit<RelayDeps, 'leaders' | 'newProducer' | 'untilCurrent'>, RecordServices {
+  readonly brokerCalls: BrokerCalls;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+}
+
+export function createRelay(deps: CreateRelayDeps): {
+  readonly relay: Relay;
+  readonly leaders: Leaders;
+} {
+  const leaders = defineLeaders(deps);
+  const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
+  const untilCurrent = (): Promise<void> => deps.standing.untilCurrent();
+  return { relay: new Relay({ ...deps, leaders, newProducer, untilCurrent }), leaders };
+}
+
+/**
+ * The requests come from this process, or over a cluster service, and are authorized already.
+ * Appends may be held back and fetches have large answers, so each has a lane of its own.
+ */
+function defineLeaders({ brokerCalls, produces, fetches, offsets }: CreateRelayDeps): Leaders {
+  const old = oldLeaders(brokerCalls);
+  const append = (request: LeaderAppend): Promise<AppendAnswer> =>
+    new Promise((done) => produces.produce(CLUSTER, { ...request, leaderEpoch: -1 }, done));
+  const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
+    new Promise((done) => {
+      const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
+      fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1 }, (parts, release) => {
+        done(parts.map(fetchedOf));
+        release();
+      });
+    });
+  const lookUp = ({ lookUps, upTo }: LeaderLookUps): ReturnType<Leaders['offsets']> =>
+    offsets.list(
+      CLUSTER,
+      lookUps.map((at) => ({ ...at, leaderEpoch: -1, upTo })),
+    );
+  return {
+    append: brokerCalls.define('relay.append', append, {
+      lane: 'produce',
+      attach: (stream) => produces.attachBroker(stream),
+      older: old.append,
+    }),
+    fetch: brokerCalls.define('relay.fetch', fetch, { lane: 'fetch', older: old.fetch }),
+    offsets: brokerCalls.define('relay.offsets', lookUp, { older: old.offsets }),
+  };
+}
+
+function fetchedOf({ target: { topicId, partition }, outcome }: FetchedPart): Fetched {
+  const { kind } = outcome;
+  if (kind === 'refused') return { topicId, partition, ...outcome };
+  if (kind === 'diverging') return { topicId, partition, kind, endOffset: outcome.from.endOffset };
+  // The memory of the read is used again, but decoded records are views of these bytes.
+  const batches = new Uint8Array(outcome.batches);
+  return { topicId, partition, kind, batches, aborted: outcome.aborted };
+}
