@@ -16,7 +16,7 @@ import { nearest } from '@relevo/base/nearest';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
-import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
+import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
 import { AnyBroker } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
@@ -24,7 +24,7 @@ import { ClusterView } from './cluster-view.ts';
 import type { KnownBroker, PartitionView, TopicView, ViewChange } from './cluster-view.ts';
 import { StatusKeeper } from './connection-status.ts';
 import type { Connections } from './connections.ts';
-import { RelevoError, abortedError, closedError } from './errors.ts';
+import { RelevoError, abortedError, brokerError, closedError } from './errors.ts';
 import { bounded, deferred, onAbort, sleep } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
@@ -58,6 +58,12 @@ export interface FirstContact {
   /** Whether to keep trying while every address refuses the connection. */
   readonly waitForBrokers: boolean;
   readonly signal?: AbortSignal | undefined;
+}
+
+/** Throws if the broker refuses to describe the topic, which says nothing about its existence. */
+export function checkDescribed(told: TopicMetadata | undefined): void {
+  if (told === undefined || errorCodeOf(told.error) !== 'TOPIC_AUTHORIZATION_FAILED') return;
+  throw brokerError(`looking up topic "${told.name}"`, told.error, '');
 }
 
 export class Metadata {
@@ -185,6 +191,7 @@ export class Metadata {
       if (found !== undefined) return found;
       // A broker without contact to the controllers cannot know whether the topic exists.
       const told = metadata.topics.find((topic) => topic.name === name);
+      checkDescribed(told);
       const isSure = told === undefined || errorCodeOf(told.error) !== 'LEADER_NOT_AVAILABLE';
       const nowMs = clock.monotonicMs();
       if (isSure && nowMs >= giveUpMs) throw this.unknownTopic(name);

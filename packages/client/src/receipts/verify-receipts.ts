@@ -8,6 +8,7 @@ import type { ReceiptFinding } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { Metadata } from '../metadata.ts';
+import { checkDescribed } from '../metadata.ts';
 import { askReplica } from './ask-replica.ts';
 import type { Asking } from './ask-replica.ts';
 import { copiesOf, judge } from './verdict.ts';
@@ -119,6 +120,7 @@ class Places {
   constructor(metadata: ClusterMetadata) {
     this.#metadata = metadata;
     const { topics } = metadata;
+    topics.forEach(checkDescribed);
     this.#isCurrent = topics.some(
       ({ error }) => errorCodeOf(error) === 'UNKNOWN_TOPIC_OR_PARTITION',
     );

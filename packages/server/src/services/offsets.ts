@@ -7,6 +7,7 @@ import type {
   DeletionOutcome,
   EpochOutcome,
   EpochQuery,
+  FoundOffset,
   KnownProducer,
   OffsetOutcome,
   OffsetQuery,
@@ -18,7 +19,7 @@ import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
 import type { ClientPartition, TopicRef, Topics } from './topics.ts';
 
-export type { DeletionOutcome, OffsetOutcome, OffsetQuery };
+export type { DeletionOutcome, FoundOffset, OffsetOutcome, OffsetQuery, ReadRefusal };
 
 export interface Deletion extends ClientPartition {
   /** The first offset to keep; -1: the high watermark. */

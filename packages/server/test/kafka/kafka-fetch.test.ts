@@ -9,8 +9,10 @@ import { RecordsClient, codeOf, valuesOf } from './records-client.ts';
 type Scenario = (kafka: RecordsClient, client: TestClient, world: PartitionWorld) => Promise<void>;
 
 /** Runs a scenario with the topics `orders` and `bills` on broker 1, with two partitions each. */
-async function withTopics(scenario: Scenario): Promise<void> {
-  const world = new PartitionWorld();
+async function withTopics(scenario: Scenario, denied: readonly string[] = []): Promise<void> {
+  const world = new PartitionWorld(1, {
+    authorizer: { allows: (_, action, __, name) => !denied.includes(`${action} ${name}`) },
+  });
   await world.run(async () => {
     await world.boot(1);
     world.createTopic('orders', [[1], [1]]);
@@ -55,6 +57,26 @@ describe('a fetch session', () => {
   };
   const begin = (kafka: RecordsClient): Promise<FetchResponse> =>
     kafka.fetch(1, { orders: BOTH, bills: BOTH }, { sessionEpoch: 0 }, 12);
+
+  test('gets no records of a topic whose right is gone, also if it has been waiting', () => {
+    const denied: string[] = [];
+    return withTopics(async (kafka, client, { world }) => {
+      const next = session(kafka, await begin(kafka));
+      const waiting = next({}, { maxWaitMs: 3000 });
+      await world.sleep(100);
+      denied.push('read bills', 'read none', 'write none');
+      await client.produce(1, 'bills', ['a']);
+      const refused = ['TOPIC_AUTHORIZATION_FAILED'];
+      const bills = { 'bills-0': refused, 'bills-1': refused };
+      expect(await newsOf(await waiting)).toEqual(bills);
+      await client.produce(1, 'orders', ['b']);
+      // The answer does not tell that there is no such topic.
+      const found = await next({ none: [{}] });
+      expect(await newsOf(found)).toEqual({ ...bills, 'none-0': refused, 'orders-0': ['b'] });
+      expect([codeOf(await kafka.produce(1, 'none', null, {}, 12))]).toEqual(refused);
+      expect((await kafka.fetchOne(1, 'bills')).highWatermark).toBe(-1);
+    }, denied);
+  });
 
   test('tells only what is new', () =>
     withTopics(async (kafka, client) => {

@@ -67,7 +67,7 @@ export interface KafkaCall {
  */
 export type Respond<Response> = (response: Response | undefined, onSent?: () => void) => void;
 
-interface Messages<Request, Response> {
+export interface Messages<Request, Response> {
   /** The number of the API. */
   readonly key: number;
   readonly request: MessageCodec<Request>;

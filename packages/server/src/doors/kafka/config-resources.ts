@@ -1,10 +1,16 @@
 /** Changes of settings, for AlterConfigs and IncrementalAlterConfigs. */
 import { ApiError } from '@relevo/base/errors';
-import type { Admin } from '../../services/admin.ts';
+import {
+  alterConfigsResourceResponse,
+  alterConfigsResponse,
+} from '@relevo/kafka/gen/alter-configs-response';
+import type { AlterConfigsResponse } from '@relevo/kafka/gen/alter-configs-response';
 import type { Caller } from '../../services/caller.ts';
-import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
+import type { ApiDeps } from './api-deps.ts';
+import type { KafkaApi, Messages } from './api.ts';
 import { RESOURCE } from './config-entries.ts';
+import { entriesApi } from './entries.ts';
 
 export interface Resource {
   readonly resourceType: number;
@@ -22,14 +28,31 @@ const KINDS: ReadonlyMap<number, string> = new Map([
   [RESOURCE.group, 'group'],
 ]);
 
-export interface AlterResourceDeps {
-  readonly admin: Pick<Admin, 'alterTopicConfig'>;
-  readonly queues: QueueAdmin;
+interface AlterRequest<Asked> {
+  readonly resources: readonly Asked[];
+  readonly validateOnly: boolean;
 }
 
-/** Throws an ApiError. */
-export async function alterResource(
-  { admin, queues }: AlterResourceDeps,
+/** `changeOf` may throw an ApiError. */
+export const alterApi = <Asked extends Resource, Request extends AlterRequest<Asked>>(
+  deps: ApiDeps,
+  messages: Messages<Request, AlterConfigsResponse>,
+  changeOf: (resource: Asked) => (present: PresentSettings) => WholeValues,
+): KafkaApi =>
+  entriesApi(deps, {
+    ...messages,
+    entriesOf: ({ resources }) => resources,
+    keyOf: resourceKey,
+    handle: async (caller, resource: Asked, { validateOnly }) => {
+      await alterResource(deps, caller, resource, changeOf(resource), validateOnly);
+      return alterConfigsResourceResponse(resource);
+    },
+    refuse: (error, resource) => alterConfigsResourceResponse({ ...resource, ...error }),
+    responseOf: (responses) => alterConfigsResponse({ responses }),
+  });
+
+async function alterResource(
+  { admin, queues }: ApiDeps,
   caller: Caller,
   resource: Resource,
   changeOf: (present: PresentSettings) => WholeValues,

@@ -1,9 +1,15 @@
 /** Handles the entries of a request, such as topics to create. Each has an outcome of its own. */
+import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { Caller } from '../../services/caller.ts';
 import { checkCount } from '../../services/request-limits.ts';
-import { wireErrorOf } from './error-numbers.ts';
+import type { ReadRefusal } from '../../services/offsets.ts';
+import { api } from './api.ts';
+import type { KafkaApi, KafkaCall, Messages } from './api.ts';
+import { errorNumber, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
+import { codeForName } from './topic-names.ts';
 
 /** Entries of one request. */
 const ENTRIES_MAX = 5000;
@@ -24,6 +30,65 @@ export interface EntryHandler<Entry, Result> {
   /** How long the client waits; 0 or less: as long as it takes. */
   readonly timeoutMs?: number;
 }
+
+interface EntriesApi<Request, Response, Entry, Result>
+  extends Messages<Request, Response>, Pick<EntryHandler<Entry, Result>, 'keyOf' | 'refuse'> {
+  readonly entriesOf: (request: Request) => readonly Entry[];
+  readonly handle: (caller: Caller, entry: Entry, request: Request) => Promise<Result>;
+  readonly timeoutOf?: (request: Request) => number;
+  readonly responseOf: (results: readonly Result[]) => Response;
+}
+
+/** An API whose response is one result for each entry. */
+export function entriesApi<Request, Response, Entry, Result>(
+  deps: EntriesDeps,
+  definition: EntriesApi<Request, Response, Entry, Result>,
+): KafkaApi {
+  const { entriesOf, handle, refuse, timeoutOf, responseOf } = definition;
+  return api<Request, Response>(deps, {
+    ...definition,
+    handle: (request, { caller }) =>
+      handleEntries(deps, entriesOf(request), {
+        ...definition,
+        handle: (entry) => handle(caller, entry, request),
+        timeoutMs: timeoutOf?.(request) ?? 0,
+      }).then(responseOf),
+    refuse: (error, request) => responseOf(entriesOf(request).map((one) => refuse(error, one))),
+  });
+}
+
+interface PartitionsApi<Request, Response, Found> extends Messages<Request, Response> {
+  /** One outcome for each partition, in order. */
+  readonly ask: (request: Request, call: KafkaCall) => Promise<readonly (Found | ReadRefusal)[]>;
+  /** `next` returns them one by one. */
+  readonly responseOf: (
+    request: Request,
+    next: () => Found | WireError,
+    version: number,
+  ) => Response;
+}
+
+/** An API that asks a service about partitions of topics, which it names. */
+export const partitionsApi = <Request, Response, Found extends { readonly kind: string }>(
+  deps: EntriesDeps,
+  { ask, responseOf, ...messages }: PartitionsApi<Request, Response, Found>,
+): KafkaApi =>
+  api<Request, Response>(deps, {
+    ...messages,
+    handle: async (request, call) => {
+      const outcomes = (await ask(request, call)).values();
+      const next = (): Found | WireError => {
+        const outcome = defined(outcomes.next().value, 'an outcome');
+        if (!isRefused(outcome)) return outcome;
+        return { errorCode: errorNumber(codeForName(outcome.code)), errorMessage: outcome.message };
+      };
+      return responseOf(request, next, call.version);
+    },
+    refuse: (error, request, { version }) => responseOf(request, () => error, version),
+  });
+
+const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =>
+  outcome.kind === 'refused';
 
 /** One result for each key, in the order of the entries. */
 export async function handleEntries<Entry, Result>(

@@ -23,12 +23,12 @@ import {
   MAGIC_AT,
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
-import type { AppendOutcome, AppendRefusal, Produces } from '../../../services/produces.ts';
+import type { AppendOutcome, AppendRefusal } from '../../../services/produces.ts';
 import { ENTRIES_MAX } from '../../../services/request-limits.ts';
-import type { Refusal, TopicRef, Topics } from '../../../services/topics.ts';
+import type { Refusal, TopicRef } from '../../../services/topics.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { apiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
-import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
 import { codeForName } from '../topic-names.ts';
 import { codeForVersion } from '../transaction-api.ts';
@@ -43,13 +43,7 @@ const ADDS_PARTITIONS_FROM = 12;
 /** A fenced producer gets INVALID_PRODUCER_EPOCH in all versions. It then aborts, and the coordinator tells it more. */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
-export interface ProduceDeps {
-  readonly produces: Produces;
-  readonly topics: Topics;
-  readonly endpoints: Endpoints;
-}
-
-export const produce = (deps: ProduceDeps): KafkaApi =>
+export const produce = (deps: ApiDeps): KafkaApi =>
   apiWithCallback({
     key: 0,
     request: ProduceRequestCodec,
@@ -63,7 +57,7 @@ export const produce = (deps: ProduceDeps): KafkaApi =>
 
 /** One request, until all its batches have an outcome. */
 class Produced {
-  readonly #deps: ProduceDeps;
+  readonly #deps: ApiDeps;
   readonly #request: ProduceRequest;
   readonly #call: KafkaCall;
   readonly #respond: Respond<ProduceResponse>;
@@ -74,7 +68,7 @@ class Produced {
   readonly #leaders = new Set<number>();
 
   constructor(
-    deps: ProduceDeps,
+    deps: ApiDeps,
     request: ProduceRequest,
     call: KafkaCall,
     respond: Respond<ProduceResponse>,

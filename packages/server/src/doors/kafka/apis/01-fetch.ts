@@ -11,13 +11,13 @@ import {
 } from '@relevo/kafka/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka/gen/fetch-response';
 import type { Caller } from '../../../services/caller.ts';
-import type { FetchOutcome, FetchedPart, Fetches } from '../../../services/fetches.ts';
+import type { FetchOutcome, FetchedPart } from '../../../services/fetches.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { apiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
-import type { Endpoints } from '../endpoints.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { FetchSessions, ReadPartition } from '../fetch-sessions.ts';
-import type { FetchAsked, FetchSessionsDeps } from '../fetch-sessions.ts';
+import type { FetchAsked } from '../fetch-sessions.ts';
 import { readEndOf } from '../isolation.ts';
 import { codeForName } from '../topic-names.ts';
 
@@ -25,12 +25,7 @@ const NO_RECORDS = new Uint8Array(0);
 /** kafka-go's Reader, which cannot read a response with only an empty batch, uses the version before. */
 const READS_EMPTY_FROM = 11;
 
-export interface FetchDeps extends FetchSessionsDeps {
-  readonly fetches: Fetches;
-  readonly endpoints: Endpoints;
-}
-
-export function fetch(deps: FetchDeps): KafkaApi {
+export function fetch(deps: ApiDeps): KafkaApi {
   const sessions = new FetchSessions(deps);
   return apiWithCallback({
     key: 1,
@@ -57,7 +52,7 @@ export function fetch(deps: FetchDeps): KafkaApi {
 }
 
 function responseOf(
-  deps: FetchDeps,
+  deps: ApiDeps,
   { isolationLevel }: FetchRequest,
   { caller, client }: KafkaCall,
   { isIncremental, sessionId }: FetchAsked,
@@ -103,7 +98,7 @@ function tell(target: ReadPartition, data: PartitionData): boolean {
 }
 
 function dataOf(
-  { endpoints }: FetchDeps,
+  { endpoints }: ApiDeps,
   caller: Caller,
   target: ReadPartition,
   outcome: FetchOutcome,

@@ -1,22 +1,20 @@
 /** ListOffsets: the first and last offset of partitions, and offsets for times. */
-import type { ErrorCode } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
 import { ListOffsetsRequestCodec } from '@relevo/kafka/gen/list-offsets-request';
 import type { ListOffsetsPartition } from '@relevo/kafka/gen/list-offsets-request';
 import {
   ListOffsetsResponseCodec,
   listOffsetsPartitionResponse,
   listOffsetsResponse,
-  listOffsetsTopicResponse,
 } from '@relevo/kafka/gen/list-offsets-response';
 import type { ListOffsetsPartitionResponse } from '@relevo/kafka/gen/list-offsets-response';
-import type { OffsetOutcome, OffsetQuery, Offsets } from '../../../services/offsets.ts';
-import type { TopicRef, Topics } from '../../../services/topics.ts';
-import { api } from '../api.ts';
+import type { FoundOffset, OffsetQuery } from '../../../services/offsets.ts';
+import type { TopicRef } from '../../../services/topics.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
+import { partitionsApi } from '../entries.ts';
 import { errorNumber } from '../error-numbers.ts';
+import type { WireError } from '../error-numbers.ts';
 import { readEndOf } from '../isolation.ts';
-import { codeForName } from '../topic-names.ts';
 
 /** In `timestamp`. */
 const EARLIEST = -2;
@@ -37,18 +35,12 @@ const SPECIAL: ReadonlyMap<
 /** Older versions do not have OFFSET_NOT_AVAILABLE. */
 const NOT_AVAILABLE_FROM = 5;
 
-export interface OffsetsDeps {
-  readonly logger: Logger;
-  readonly offsets: Offsets;
-  readonly topics: Topics;
-}
-
-export const listOffsets = (deps: OffsetsDeps): KafkaApi =>
-  api(deps, {
+export const listOffsets = (deps: ApiDeps): KafkaApi =>
+  partitionsApi(deps, {
     key: 2,
     request: ListOffsetsRequestCodec,
     response: ListOffsetsResponseCodec,
-    handle: async ({ topics, isolationLevel }, { caller, version }) => {
+    ask: ({ topics, isolationLevel }, { caller, version }) => {
       const queries = topics.flatMap(({ name, partitions }) =>
         partitions.map((one): OffsetQuery & TopicRef => {
           const { spec } = specOf(one, version);
@@ -62,26 +54,14 @@ export const listOffsets = (deps: OffsetsDeps): KafkaApi =>
           };
         }),
       );
-      const outcomes = (await deps.offsets.list(caller, queries)).values();
-      return listOffsetsResponse({
-        topics: topics.map(({ name, partitions }) =>
-          listOffsetsTopicResponse({
-            name,
-            partitions: partitions.map((one) => answerOf(one, version, outcomes.next().value)),
-          }),
-        ),
-      });
+      return deps.offsets.list(caller, queries);
     },
-    refuse: ({ errorCode }, { topics }) =>
+    responseOf: ({ topics }, next, version) =>
       listOffsetsResponse({
-        topics: topics.map(({ name, partitions }) =>
-          listOffsetsTopicResponse({
-            name,
-            partitions: partitions.map(({ partitionIndex }) =>
-              listOffsetsPartitionResponse({ partitionIndex, errorCode }),
-            ),
-          }),
-        ),
+        topics: topics.map(({ name, partitions }) => ({
+          name,
+          partitions: partitions.map((one) => answerOf(one, version, next())),
+        })),
       }),
   });
 
@@ -98,12 +78,14 @@ function specOf(
 function answerOf(
   one: ListOffsetsPartition,
   version: number,
-  outcome: OffsetOutcome | undefined,
+  outcome: FoundOffset | WireError,
 ): ListOffsetsPartitionResponse {
   const { partitionIndex } = one;
   const { spec, isKnown } = specOf(one, version);
-  if (outcome?.kind !== 'found') {
-    const errorCode = errorNumber(codeFor(outcome?.code ?? 'UNKNOWN_SERVER_ERROR', version));
+  if ('errorCode' in outcome) {
+    const isTooNew =
+      outcome.errorCode === errorNumber('OFFSET_NOT_AVAILABLE') && version < NOT_AVAILABLE_FROM;
+    const errorCode = isTooNew ? errorNumber('LEADER_NOT_AVAILABLE') : outcome.errorCode;
     return listOffsetsPartitionResponse({ partitionIndex, errorCode });
   }
   if (!isKnown) {
@@ -114,8 +96,3 @@ function answerOf(
   const { offset, timestampMs: timestamp, recordEpoch: leaderEpoch } = outcome;
   return listOffsetsPartitionResponse({ partitionIndex, offset, timestamp, leaderEpoch });
 }
-
-const codeFor = (code: ErrorCode, version: number): ErrorCode =>
-  code === 'OFFSET_NOT_AVAILABLE' && version < NOT_AVAILABLE_FROM
-    ? 'LEADER_NOT_AVAILABLE'
-    : codeForName(code);

@@ -1,7 +1,5 @@
 /** Metadata: the brokers, and the partitions of topics with their leaders. */
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
-import type { Logger } from '@relevo/base/ports';
 import { MetadataRequestCodec } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import {
@@ -11,25 +9,18 @@ import {
   metadataResponseTopic,
 } from '@relevo/kafka/gen/metadata-response';
 import { checkCount } from '../../../services/request-limits.ts';
-import type { Topics, WantedTopic } from '../../../services/topics.ts';
+import type { WantedTopic } from '../../../services/topics.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { Endpoint, KafkaApi } from '../api.ts';
 import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
-import type { Endpoints } from '../endpoints.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
 
 /** The version from which clients say whether missing topics may be created. */
 const ASKS_TO_CREATE_FROM = 4;
 
-export interface MetadataDeps {
-  readonly logger: Logger;
-  readonly brokerId: BrokerId;
-  readonly topics: Topics;
-  readonly endpoints: Endpoints;
-}
-
-export const metadata = (deps: MetadataDeps): KafkaApi =>
+export const metadata = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 3,
     request: MetadataRequestCodec,
@@ -86,7 +77,7 @@ export const metadata = (deps: MetadataDeps): KafkaApi =>
 /** The broker to which clients send changes of topics. Every broker can pass them on. */
 export function controllerAmong(
   brokers: readonly Endpoint[],
-  { topics, brokerId }: MetadataDeps,
+  { topics, brokerId }: ApiDeps,
 ): number {
   const active = topics.stamp.controllerId;
   const found = [active, brokerId].flatMap((id) => brokers.filter(({ nodeId }) => nodeId === id));

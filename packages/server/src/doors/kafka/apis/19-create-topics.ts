@@ -12,48 +12,32 @@ import {
   createTopicsResponse,
 } from '@relevo/kafka/gen/create-topics-response';
 import type { CreatableTopicResult } from '@relevo/kafka/gen/create-topics-response';
-import type { Admin, NewTopic } from '../../../services/admin.ts';
+import type { NewTopic } from '../../../services/admin.ts';
 import type { Caller } from '../../../services/caller.ts';
-import { api } from '../api.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { topicEntry } from '../config-entries.ts';
-import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
+import { entriesApi } from '../entries.ts';
 import { errorNumber } from '../error-numbers.ts';
-import type { WireError } from '../error-numbers.ts';
 
 /** For counts: the cluster's default. */
 const BY_DEFAULT = -1;
 
-export interface CreateTopicsDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'createTopic'>;
-}
-
-export const createTopics = (deps: CreateTopicsDeps): KafkaApi =>
-  api(deps, {
+export const createTopics = (deps: ApiDeps): KafkaApi =>
+  entriesApi(deps, {
     key: 19,
     request: CreateTopicsRequestCodec,
     response: CreateTopicsResponseCodec,
-    handle: async ({ topics, timeoutMs, validateOnly }, { caller }) => {
-      const results = await handleEntries(deps, topics, {
-        keyOf: ({ name }) => name,
-        handle: (topic) => create(deps, caller, topic, validateOnly),
-        refuse: refused,
-        timeoutMs,
-      });
-      return createTopicsResponse({ topics: results });
-    },
-    refuse: (error, { topics }) =>
-      createTopicsResponse({
-        topics: topics.map((topic) => refused(error, topic)),
-      }),
+    entriesOf: ({ topics }) => topics,
+    keyOf: ({ name }) => name,
+    timeoutOf: ({ timeoutMs }) => timeoutMs,
+    handle: (caller, topic, { validateOnly }) => create(deps, caller, topic, validateOnly),
+    refuse: (error, { name }) => creatableTopicResult({ ...error, name, configs: [] }),
+    responseOf: (topics) => createTopicsResponse({ topics }),
   });
 
-const refused = (error: WireError, { name }: CreatableTopic): CreatableTopicResult =>
-  creatableTopicResult({ ...error, name, configs: [] });
-
 async function create(
-  { admin }: CreateTopicsDeps,
+  { admin }: ApiDeps,
   caller: Caller,
   asked: CreatableTopic,
   validateOnly: boolean,

@@ -5,56 +5,36 @@ import {
   DeleteTopicsRequestCodec,
   deleteTopicState,
 } from '@relevo/kafka/gen/delete-topics-request';
-import type {
-  DeleteTopicState,
-  DeleteTopicsRequest,
-} from '@relevo/kafka/gen/delete-topics-request';
+import type { DeleteTopicState } from '@relevo/kafka/gen/delete-topics-request';
 import {
   DeleteTopicsResponseCodec,
   deletableTopicResult,
   deleteTopicsResponse,
 } from '@relevo/kafka/gen/delete-topics-response';
 import type { DeletableTopicResult } from '@relevo/kafka/gen/delete-topics-response';
-import type { Admin } from '../../../services/admin.ts';
 import type { Caller } from '../../../services/caller.ts';
-import { api } from '../api.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
+import { entriesApi } from '../entries.ts';
 
-export interface DeleteTopicsDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'deleteTopic' | 'deleteTopicWithId'>;
-}
-
-export const deleteTopics = (deps: DeleteTopicsDeps): KafkaApi =>
-  api(deps, {
+export const deleteTopics = (deps: ApiDeps): KafkaApi =>
+  entriesApi(deps, {
     key: 20,
     request: DeleteTopicsRequestCodec,
     response: DeleteTopicsResponseCodec,
-    handle: async (request, { caller }) => {
-      const responses = await handleEntries(deps, topicsOf(request), {
-        keyOf: ({ name, topicId }) => name ?? topicId,
-        handle: (topic) => remove(deps, caller, topic),
-        refuse: (error, { name, topicId }) => deletableTopicResult({ ...error, name, topicId }),
-        timeoutMs: request.timeoutMs,
-      });
-      return deleteTopicsResponse({ responses });
-    },
-    refuse: (error, request) =>
-      deleteTopicsResponse({
-        responses: topicsOf(request).map(({ name, topicId }) =>
-          deletableTopicResult({ ...error, name, topicId }),
-        ),
-      }),
+    entriesOf: ({ topics, topicNames }) => [
+      ...topics,
+      ...topicNames.map((name) => deleteTopicState({ name })),
+    ],
+    keyOf: ({ name, topicId }) => name ?? topicId,
+    timeoutOf: ({ timeoutMs }) => timeoutMs,
+    handle: (caller, topic) => remove(deps, caller, topic),
+    refuse: (error, { name, topicId }) => deletableTopicResult({ ...error, name, topicId }),
+    responseOf: (responses) => deleteTopicsResponse({ responses }),
   });
 
-const topicsOf = ({ topics, topicNames }: DeleteTopicsRequest): readonly DeleteTopicState[] => [
-  ...topics,
-  ...topicNames.map((name) => deleteTopicState({ name })),
-];
-
 async function remove(
-  { admin }: DeleteTopicsDeps,
+  { admin }: ApiDeps,
   caller: Caller,
   { name, topicId }: DeleteTopicState,
 ): Promise<DeletableTopicResult> {

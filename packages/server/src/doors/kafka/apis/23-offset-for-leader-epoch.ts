@@ -4,20 +4,17 @@ import {
   OffsetForLeaderEpochResponseCodec,
   epochEndOffset,
   offsetForLeaderEpochResponse,
-  offsetForLeaderTopicResult,
 } from '@relevo/kafka/gen/offset-for-leader-epoch-response';
-import { api } from '../api.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { codeForName } from '../topic-names.ts';
-import type { OffsetsDeps } from './02-list-offsets.ts';
+import { partitionsApi } from '../entries.ts';
 
-export const offsetForLeaderEpoch = (deps: OffsetsDeps): KafkaApi =>
-  api(deps, {
+export const offsetForLeaderEpoch = (deps: ApiDeps): KafkaApi =>
+  partitionsApi(deps, {
     key: 23,
     request: OffsetForLeaderEpochRequestCodec,
     response: OffsetForLeaderEpochResponseCodec,
-    handle: async ({ topics }, { caller }) => {
+    ask: ({ topics }, { caller }) => {
       const queries = topics.flatMap(({ topic, partitions }) =>
         partitions.map(({ partition, currentLeaderEpoch, leaderEpoch }) => ({
           ...deps.topics.named(topic),
@@ -26,31 +23,18 @@ export const offsetForLeaderEpoch = (deps: OffsetsDeps): KafkaApi =>
           epoch: leaderEpoch,
         })),
       );
-      const outcomes = (await deps.offsets.epochEnds(caller, queries)).values();
-      return offsetForLeaderEpochResponse({
-        topics: topics.map(({ topic, partitions }) =>
-          offsetForLeaderTopicResult({
-            topic,
-            partitions: partitions.map(({ partition }) => {
-              const outcome = outcomes.next().value;
-              if (outcome?.kind !== 'found') {
-                const code = codeForName(outcome?.code ?? 'UNKNOWN_SERVER_ERROR');
-                return epochEndOffset({ partition, errorCode: errorNumber(code) });
-              }
-              const { epoch: leaderEpoch, endOffset } = outcome;
-              return epochEndOffset({ partition, leaderEpoch, endOffset });
-            }),
-          }),
-        ),
-      });
+      return deps.offsets.epochEnds(caller, queries);
     },
-    refuse: ({ errorCode }, { topics }) =>
+    responseOf: ({ topics }, next) =>
       offsetForLeaderEpochResponse({
-        topics: topics.map(({ topic, partitions }) =>
-          offsetForLeaderTopicResult({
-            topic,
-            partitions: partitions.map(({ partition }) => epochEndOffset({ partition, errorCode })),
+        topics: topics.map(({ topic, partitions }) => ({
+          topic,
+          partitions: partitions.map(({ partition }) => {
+            const outcome = next();
+            if ('errorCode' in outcome) return epochEndOffset({ partition, ...outcome });
+            const { epoch: leaderEpoch, endOffset } = outcome;
+            return epochEndOffset({ partition, leaderEpoch, endOffset });
           }),
-        ),
+        })),
       }),
   });

@@ -9,59 +9,38 @@ import {
   describeConfigsResult,
 } from '@relevo/kafka/gen/describe-configs-response';
 import type { NodeConfig } from '../../../config/node-config.ts';
-import type { Admin } from '../../../services/admin.ts';
 import type { Caller } from '../../../services/caller.ts';
-import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
-import { api } from '../api.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { brokerSettings } from '../broker-settings.ts';
 import { RESOURCE, SOURCE, TYPE, groupEntry, topicEntry } from '../config-entries.ts';
 import type { ConfigEntry } from '../config-entries.ts';
 import { resourceKey } from '../config-resources.ts';
-import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
+import { entriesApi } from '../entries.ts';
 
-export interface DescribeConfigsDeps extends EntriesDeps {
-  readonly config: NodeConfig;
-  readonly brokerId: BrokerId;
-  readonly admin: Pick<Admin, 'topicSettings' | 'nodeSettings'>;
-  readonly queues: QueueAdmin;
-}
-
-export const describeConfigs = (deps: DescribeConfigsDeps): KafkaApi =>
-  api(deps, {
+export const describeConfigs = (deps: ApiDeps): KafkaApi =>
+  entriesApi(deps, {
     key: 32,
     request: DescribeConfigsRequestCodec,
     response: DescribeConfigsResponseCodec,
-    handle: async ({ resources, includeSynonyms, includeDocumentation }, { caller }) => {
-      const results = await handleEntries(deps, resources, {
-        handle: async (resource) => {
-          const { resourceType, resourceName, configurationKeys: names } = resource;
-          const entries = await entriesOf(deps, caller, resource);
-          const configs = entries
-            .filter(({ name }) => names === null || names.length === 0 || names.includes(name))
-            .map((entry) => ({
-              ...entry,
-              synonyms: includeSynonyms ? entry.synonyms : [],
-              documentation: includeDocumentation ? entry.documentation : null,
-            }));
-          return describeConfigsResult({ resourceType, resourceName, configs });
-        },
-        refuse: (error, { resourceType, resourceName }) =>
-          describeConfigsResult({ ...error, resourceType, resourceName }),
-      });
-      return describeConfigsResponse({ results });
+    entriesOf: ({ resources }) => resources,
+    handle: async (caller, resource, { includeSynonyms, includeDocumentation }) => {
+      const { resourceType, resourceName, configurationKeys: names } = resource;
+      const configs = (await entriesOf(deps, caller, resource))
+        .filter(({ name }) => names === null || names.length === 0 || names.includes(name))
+        .map((entry) => ({
+          ...entry,
+          synonyms: includeSynonyms ? entry.synonyms : [],
+          documentation: includeDocumentation ? entry.documentation : null,
+        }));
+      return describeConfigsResult({ resourceType, resourceName, configs });
     },
-    refuse: (error, { resources }) =>
-      describeConfigsResponse({
-        results: resources.map(({ resourceType, resourceName }) =>
-          describeConfigsResult({ ...error, resourceType, resourceName }),
-        ),
-      }),
+    refuse: (error, resource) => describeConfigsResult({ ...resource, ...error }),
+    responseOf: (results) => describeConfigsResponse({ results }),
   });
 
 async function entriesOf(
-  { admin, queues, config, brokerId }: DescribeConfigsDeps,
+  { admin, queues, config, brokerId }: ApiDeps,
   caller: Caller,
   resource: DescribeConfigsResource,
 ): Promise<readonly ConfigEntry[]> {

@@ -2,52 +2,22 @@
 import { ApiError } from '@relevo/base/errors';
 import { AlterConfigsRequestCodec } from '@relevo/kafka/gen/alter-configs-request';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/alter-configs-request';
-import {
-  AlterConfigsResponseCodec,
-  alterConfigsResourceResponse,
-  alterConfigsResponse,
-} from '@relevo/kafka/gen/alter-configs-response';
+import { AlterConfigsResponseCodec } from '@relevo/kafka/gen/alter-configs-response';
 import { replacedSettings } from '../../../services/setting-changes.ts';
-import { api } from '../api.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { alterResource, resourceKey } from '../config-resources.ts';
-import type { AlterResourceDeps } from '../config-resources.ts';
-import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
+import { alterApi } from '../config-resources.ts';
 
-export type AlterConfigsDeps = EntriesDeps & AlterResourceDeps;
+const MESSAGES = {
+  key: 33,
+  request: AlterConfigsRequestCodec,
+  response: AlterConfigsResponseCodec,
+};
 
-export const alterConfigs = (deps: AlterConfigsDeps): KafkaApi =>
-  api(deps, {
-    key: 33,
-    request: AlterConfigsRequestCodec,
-    response: AlterConfigsResponseCodec,
-    handle: async ({ resources, validateOnly }, { caller }) => {
-      const responses = await handleEntries(deps, resources, {
-        keyOf: resourceKey,
-        handle: async (resource) => {
-          const wanted = settingsOf(resource);
-          await alterResource(
-            deps,
-            caller,
-            resource,
-            (present) => replacedSettings(present, wanted),
-            validateOnly,
-          );
-          const { resourceType, resourceName } = resource;
-          return alterConfigsResourceResponse({ resourceType, resourceName });
-        },
-        refuse: (error, { resourceType, resourceName }) =>
-          alterConfigsResourceResponse({ ...error, resourceType, resourceName }),
-      });
-      return alterConfigsResponse({ responses });
-    },
-    refuse: (error, { resources }) =>
-      alterConfigsResponse({
-        responses: resources.map(({ resourceType, resourceName }) =>
-          alterConfigsResourceResponse({ ...error, resourceType, resourceName }),
-        ),
-      }),
+export const alterConfigs = (deps: ApiDeps): KafkaApi =>
+  alterApi(deps, MESSAGES, (resource: AlterConfigsResource) => {
+    const wanted = settingsOf(resource);
+    return (present) => replacedSettings(present, wanted);
   });
 
 const settingsOf = ({ configs }: AlterConfigsResource): ReadonlyMap<string, string> =>

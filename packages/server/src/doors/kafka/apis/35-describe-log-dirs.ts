@@ -1,5 +1,4 @@
 /** DescribeLogDirs: the sizes of the logs on this broker. */
-import type { Logger } from '@relevo/base/ports';
 import { DescribeLogDirsRequestCodec } from '@relevo/kafka/gen/describe-log-dirs-request';
 import type { DescribeLogDirsRequest } from '@relevo/kafka/gen/describe-log-dirs-request';
 import {
@@ -10,16 +9,12 @@ import {
   describeLogDirsTopic,
 } from '@relevo/kafka/gen/describe-log-dirs-response';
 import type { DescribeLogDirsTopic } from '@relevo/kafka/gen/describe-log-dirs-response';
-import type { LogDir, LogDirs } from '../../../services/log-dirs.ts';
+import type { LogDir } from '../../../services/log-dirs.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export interface DescribeLogDirsDeps {
-  readonly logger: Logger;
-  readonly logs: Pick<LogDirs, 'describe'>;
-}
-
-export const describeLogDirs = (deps: DescribeLogDirsDeps): KafkaApi =>
+export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 35,
     request: DescribeLogDirsRequestCodec,

@@ -5,37 +5,24 @@ import {
   createPartitionsResponse,
   createPartitionsTopicResult,
 } from '@relevo/kafka/gen/create-partitions-response';
-import type { Admin } from '../../../services/admin.ts';
-import { api } from '../api.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
+import { entriesApi } from '../entries.ts';
 
-export interface CreatePartitionsDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'createPartitions'>;
-}
-
-export const createPartitions = (deps: CreatePartitionsDeps): KafkaApi =>
-  api(deps, {
+export const createPartitions = (deps: ApiDeps): KafkaApi =>
+  entriesApi(deps, {
     key: 37,
     request: CreatePartitionsRequestCodec,
     response: CreatePartitionsResponseCodec,
-    handle: async ({ topics, timeoutMs, validateOnly }, { caller }) => {
-      const results = await handleEntries(deps, topics, {
-        keyOf: ({ name }) => name,
-        handle: async ({ name, count, assignments }) => {
-          const assignment = (assignments ?? []).map(({ brokerIds }) => brokerIds);
-          const wanted = { topic: name, partitions: count, assignment, validateOnly };
-          await deps.admin.createPartitions(caller, wanted);
-          return createPartitionsTopicResult({ name });
-        },
-        refuse: (error, { name }) => createPartitionsTopicResult({ ...error, name }),
-        timeoutMs,
-      });
-      return createPartitionsResponse({ results });
+    entriesOf: ({ topics }) => topics,
+    keyOf: ({ name }) => name,
+    timeoutOf: ({ timeoutMs }) => timeoutMs,
+    handle: async (caller, { name, count, assignments }, { validateOnly }) => {
+      const assignment = (assignments ?? []).map(({ brokerIds }) => brokerIds);
+      const wanted = { topic: name, partitions: count, assignment, validateOnly };
+      await deps.admin.createPartitions(caller, wanted);
+      return createPartitionsTopicResult({ name });
     },
-    refuse: (error, { topics }) =>
-      createPartitionsResponse({
-        results: topics.map(({ name }) => createPartitionsTopicResult({ ...error, name })),
-      }),
+    refuse: (error, { name }) => createPartitionsTopicResult({ ...error, name }),
+    responseOf: (results) => createPartitionsResponse({ results }),
   });

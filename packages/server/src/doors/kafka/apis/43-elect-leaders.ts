@@ -12,23 +12,19 @@ import type {
   PartitionResult,
   ReplicaElectionResult,
 } from '@relevo/kafka/gen/elect-leaders-response';
-import type { Admin, ElectionOutcome } from '../../../services/admin.ts';
+import type { ElectionOutcome } from '../../../services/admin.ts';
 import type { Caller } from '../../../services/caller.ts';
 import { checkCount } from '../../../services/request-limits.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
 import { errorNumber } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
 
 const PREFERRED = 0;
 
-export interface ElectLeadersDeps extends EntriesDeps {
-  readonly admin: Pick<Admin, 'electPreferredLeaders'>;
-}
-
-export const electLeaders = (deps: ElectLeadersDeps): KafkaApi =>
+export const electLeaders = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 43,
     request: ElectLeadersRequestCodec,
@@ -64,7 +60,7 @@ const unclean = (): ApiError =>
   );
 
 async function elect(
-  { admin }: ElectLeadersDeps,
+  { admin }: ApiDeps,
   caller: Caller,
   { topic, partitions }: TopicPartitions,
 ): Promise<ReplicaElectionResult> {

@@ -1,18 +1,14 @@
 /** ListPartitionReassignments: replicas that are being moved. */
-import type { Logger } from '@relevo/base/ports';
 import { ListPartitionReassignmentsRequestCodec } from '@relevo/kafka/gen/list-partition-reassignments-request';
 import {
   ListPartitionReassignmentsResponseCodec,
   listPartitionReassignmentsResponse,
 } from '@relevo/kafka/gen/list-partition-reassignments-response';
-import type { Admin } from '../../../services/admin.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export const listPartitionReassignments = (deps: {
-  readonly logger: Logger;
-  readonly admin: Pick<Admin, 'listReassignments'>;
-}): KafkaApi =>
+export const listPartitionReassignments = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 46,
     request: ListPartitionReassignmentsRequestCodec,

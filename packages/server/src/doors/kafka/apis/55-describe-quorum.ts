@@ -2,7 +2,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { Clock, Logger } from '@relevo/base/ports';
 import { DescribeQuorumRequestCodec } from '@relevo/kafka/gen/describe-quorum-request';
 import {
   DescribeQuorumResponseCodec,
@@ -14,7 +13,8 @@ import {
   topicData,
 } from '@relevo/kafka/gen/describe-quorum-response';
 import type { PartitionData, ReplicaState } from '@relevo/kafka/gen/describe-quorum-response';
-import type { Admin, ClusterDescription } from '../../../services/admin.ts';
+import type { ClusterDescription } from '../../../services/admin.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -24,13 +24,7 @@ const METADATA_TOPIC = '__cluster_metadata';
 /** Controllers talk to each other over gRPC. */
 const LISTENER = 'GRPC';
 
-export interface DescribeQuorumDeps {
-  readonly logger: Logger;
-  readonly clock: Clock;
-  readonly admin: Pick<Admin, 'describeCluster'>;
-}
-
-export const describeQuorum = (deps: DescribeQuorumDeps): KafkaApi =>
+export const describeQuorum = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 55,
     request: DescribeQuorumRequestCodec,

@@ -5,11 +5,11 @@ import {
   describeClusterBroker,
   describeClusterResponse,
 } from '@relevo/kafka/gen/describe-cluster-response';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
 import { controllerAmong } from './03-metadata.ts';
-import type { MetadataDeps } from './03-metadata.ts';
 
 const BROKERS = 1;
 const CONTROLLERS = 2;
@@ -17,7 +17,7 @@ const CONTROLLERS = 2;
 const MISMATCHED_ENDPOINT_TYPE = 114;
 const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
-export const describeCluster = (deps: MetadataDeps): KafkaApi =>
+export const describeCluster = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 60,
     request: DescribeClusterRequestCodec,

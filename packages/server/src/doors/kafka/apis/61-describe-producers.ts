@@ -12,14 +12,14 @@ import {
 import type { PartitionResponse } from '@relevo/kafka/gen/describe-producers-response';
 import type { Caller } from '../../../services/caller.ts';
 import { checkCount } from '../../../services/request-limits.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { joined } from '../joined.ts';
 import { codeForName } from '../topic-names.ts';
-import type { OffsetsDeps } from './02-list-offsets.ts';
 
-export const describeProducers = (deps: OffsetsDeps): KafkaApi =>
+export const describeProducers = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 61,
     request: DescribeProducersRequestCodec,
@@ -60,7 +60,7 @@ const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
   );
 
 function describe(
-  { offsets, topics }: OffsetsDeps,
+  { offsets, topics }: ApiDeps,
   caller: Caller,
   topic: string,
   partitionIndex: number,

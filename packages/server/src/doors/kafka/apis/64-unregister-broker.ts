@@ -1,20 +1,14 @@
 /** UnregisterBroker: forgets a broker that is gone for good. */
-import type { Logger } from '@relevo/base/ports';
 import { UnregisterBrokerRequestCodec } from '@relevo/kafka/gen/unregister-broker-request';
 import {
   UnregisterBrokerResponseCodec,
   unregisterBrokerResponse,
 } from '@relevo/kafka/gen/unregister-broker-response';
-import type { Admin } from '../../../services/admin.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export interface UnregisterBrokerDeps {
-  readonly logger: Logger;
-  readonly admin: Pick<Admin, 'unregisterBroker'>;
-}
-
-export const unregisterBroker = (deps: UnregisterBrokerDeps): KafkaApi =>
+export const unregisterBroker = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 64,
     request: UnregisterBrokerRequestCodec,

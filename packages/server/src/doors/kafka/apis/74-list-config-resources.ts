@@ -1,27 +1,19 @@
 /** ListConfigResources: everything that has settings. Tools describe the settings of each then. */
-import type { Logger } from '@relevo/base/ports';
 import { ListConfigResourcesRequestCodec } from '@relevo/kafka/gen/list-config-resources-request';
 import {
   ListConfigResourcesResponseCodec,
   configResource,
   listConfigResourcesResponse,
 } from '@relevo/kafka/gen/list-config-resources-response';
-import type { Admin } from '../../../services/admin.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { RESOURCE } from '../config-entries.ts';
-import type { Endpoints } from '../endpoints.ts';
 
 /** Version 0 asks only for client metrics. There are none. */
 const TYPES_FROM = 1;
 
-export interface ListConfigResourcesDeps {
-  readonly logger: Logger;
-  readonly admin: Pick<Admin, 'listConfigured'>;
-  readonly endpoints: Endpoints;
-}
-
-export const listConfigResources = (deps: ListConfigResourcesDeps): KafkaApi =>
+export const listConfigResources = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 74,
     request: ListConfigResourcesRequestCodec,

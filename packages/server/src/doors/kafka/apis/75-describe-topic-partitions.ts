@@ -11,17 +11,17 @@ import {
 import type { Cursor } from '@relevo/kafka/gen/describe-topic-partitions-response';
 import { distinct } from '../../../services/request-limits.ts';
 import type { MissingTopic, Topic } from '../../../services/topics.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { authorizedOperations } from '../authorized-operations.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
-import type { MetadataDeps } from './03-metadata.ts';
 
 /** Partitions in one response. */
 const PARTITIONS_MAX = 2000;
 
-export const describeTopicPartitions = (deps: MetadataDeps): KafkaApi =>
+export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     key: 75,
     request: DescribeTopicPartitionsRequestCodec,

@@ -1,0 +1,31 @@
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
+import type { NodeConfig } from '../../config/node-config.ts';
+import type { Admin } from '../../services/admin.ts';
+import type { Fetches } from '../../services/fetches.ts';
+import type { LogDirs } from '../../services/log-dirs.ts';
+import type { Offsets } from '../../services/offsets.ts';
+import type { ProducerIds } from '../../services/producer-ids.ts';
+import type { Produces } from '../../services/produces.ts';
+import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { Topics } from '../../services/topics.ts';
+import type { Endpoints } from './endpoints.ts';
+
+/** What the APIs for records, topics, settings and the cluster work with. */
+export interface ApiDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly config: NodeConfig;
+  readonly brokerId: BrokerId;
+  readonly endpoints: Endpoints;
+  readonly topics: Topics;
+  readonly produces: Produces;
+  readonly fetches: Fetches;
+  readonly offsets: Offsets;
+  readonly producerIds: ProducerIds;
+  readonly admin: Admin;
+  readonly logs: LogDirs;
+  readonly queues: QueueAdmin;
+}
