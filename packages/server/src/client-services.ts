@@ -22,14 +22,15 @@ import type { PartitionIo } from './partitions/partition-io.ts';
 import { limitedLogger } from './security/limited-logger.ts';
 import type { Access } from './services/access.ts';
 import type { Admin } from './services/admin.ts';
+import { createGroupServices } from './services/groups/create-group-services.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
-import { TransactionalOffsets } from './services/groups/transactional-offsets.ts';
 import type { LogDirs } from './services/log-dirs.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
 import { createRecordServices } from './services/record-services.ts';
 import { createRelay } from './services/relay/create-relay.ts';
 import type { Topics } from './services/topics.ts';
+import { createTransactionServices } from './services/transactions/create-transaction-services.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
 
@@ -61,14 +62,21 @@ export function clientServices(
   const deps = { ...nodeDeps, ...records, relay, leaders, brokerCalls };
   const offsets = new LogOffsets(deps);
   const { groups, component: groupCoordinators } = createGroups(config, deps);
-  const { component: transactionCoordinators, ...transactionServices } = createTransactions(
-    config,
-    { ...deps, groups },
-  );
-  const transactionalOffsets = new TransactionalOffsets({ ...transactionServices, groups });
+  const { component: transactionCoordinators, ...running } = createTransactions(config, {
+    ...deps,
+    groups,
+  });
+  const transactionServices = createTransactionServices(config, { ...deps, ...running, groups });
   const { shares, component: sharePartitions } = createShares(config, deps);
   const queueSettings = new QueueSettings(config, deps);
   const queues = new QueueAdmin({ ...deps, groups, shares, offsets, queueSettings });
+  const { component: groupComponent, ...groupServices } = createGroupServices(config, {
+    ...deps,
+    groups,
+    offsets,
+    queues,
+  });
+  const forDoors = { ...deps, ...transactionServices, ...groupServices };
   return [
     brokerCalls,
     records.component,
@@ -78,19 +86,11 @@ export function clientServices(
     groupCoordinators,
     sharePartitions,
     transactionCoordinators,
-    transactionsOverGrpc(config, transactionServices),
+    transactionsOverGrpc(transactionServices),
     queuesOverGrpc(config, { ...deps, groups, shares, queues, queueSettings }),
-    groupsOverGrpc({ ...deps, groups, transactionalOffsets }),
-    groupToolsOverGrpc(config, { ...deps, groups, offsets }),
-    overKafka(config, {
-      ...deps,
-      logger: limitedLogger(deps),
-      ...transactionServices,
-      transactionalOffsets,
-      groups,
-      shares,
-      queues,
-      queueSettings,
-    }),
+    groupComponent,
+    groupsOverGrpc(forDoors),
+    groupToolsOverGrpc({ ...deps, groups, offsets }),
+    overKafka(config, { ...forDoors, logger: limitedLogger(deps), shares, queues, queueSettings }),
   ];
 }

@@ -63,13 +63,20 @@ export const OPERATIONS = {
   alterCluster: { cluster: 'alter', cost: 'requests' },
 
   // Groups
+  findCoordinator: { transactionalId: 'describe', group: 'describe', cost: 'requests' },
   joinGroup: { group: 'read', topic: 'describe', cost: 'requests' },
+  removeMember: { group: 'read', cost: 'requests' },
   commitOffsets: { transactionalId: 'write', group: 'read', topic: 'read', cost: 'requests' },
+  fetchOffsets: { group: 'describe', topic: 'describe', cost: 'requests' },
+  deleteOffsets: { group: 'delete', topic: 'read', cost: 'requests' },
+  /** Either right shows a group. */
+  listGroups: { cluster: 'describe', group: 'describe', cost: 'requests' },
   describeGroup: { group: 'describe', topic: 'describe', cost: 'requests' },
   deleteGroup: { group: 'delete', topic: 'read', cost: 'requests' },
 
   // Transactions
   transact: { transactionalId: 'write', group: 'read', topic: 'write', cost: 'requests' },
+  abortTransaction: { transactionalId: 'write', topic: 'describe', cost: 'requests' },
   describeTransaction: { transactionalId: 'describe', topic: 'describe', cost: 'requests' },
 
   // Queues

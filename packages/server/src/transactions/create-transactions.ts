@@ -13,40 +13,26 @@ import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { Coordinators } from '../coordinators/coordinators.ts';
 import type { CoordinatorsDeps } from '../coordinators/coordinators.ts';
-import type { Standing } from '../lifecycle/standing.ts';
 import { limitedLogger } from '../security/limited-logger.ts';
-import type { ProducerIds } from '../services/producer-ids.ts';
-import type { Produces } from '../services/produces.ts';
 import { MarkerSender } from './marker-sender.ts';
 import { MarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps, OrderedMarker } from './marker-writer.ts';
-import { PartitionProducers } from '../services/transactions/partition-producers.ts';
-import { TransactionAdmin } from '../services/transactions/transaction-admin.ts';
+import type { TransactionCoordinators } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
-import { TransactionalAppends } from '../services/transactions/transactional-appends.ts';
-import { Transactions } from '../services/transactions/transactions.ts';
-import type { TransactionCoordinators } from '../services/transactions/transactions.ts';
 
 /** About the memory that each partition adds to a waiting call. */
 const PARTITION_BYTES = 100;
 
-export interface CreateTransactionsDeps extends CoordinatorsDeps, Pick<MarkerWriterDeps, 'groups'> {
-  readonly standing: Pick<Standing, 'untilCurrent'>;
-  readonly producerIds: ProducerIds;
-  readonly produces: Produces;
-}
-
-/** What the doors use. */
-export interface TransactionServices {
-  readonly transactions: Transactions;
-  readonly transactionAdmin: TransactionAdmin;
-  readonly partitionProducers: PartitionProducers;
+export interface RunningTransactions {
+  readonly coordinators: TransactionCoordinators;
+  readonly markerWriter: MarkerWriter;
+  readonly component: Component;
 }
 
 export function createTransactions(
   config: NodeConfig,
-  deps: CreateTransactionsDeps,
-): TransactionServices & { readonly component: Component } {
+  deps: CoordinatorsDeps & Pick<MarkerWriterDeps, 'groups'>,
+): RunningTransactions {
   const coordinators = createCoordinators(config, deps, (order, shard) =>
     sender.send(order, shard),
   );
@@ -61,14 +47,7 @@ export function createTransactions(
       deps.partitions.led({ topicId: coordinators.topic?.id ?? '', partition })?.leaderEpoch,
     report: (shard, order) => coordinators.callShard(shard, 'markersWritten', order),
   });
-  const transactions = new Transactions({ ...deps, coordinators });
-  deps.produces.useTransactions(new TransactionalAppends({ ...deps, transactions }));
-  const transactionAdmin = new TransactionAdmin(coordinators);
-  const partitionProducers = new PartitionProducers({ ...deps, transactionAdmin, markerWriter });
-  const monitor = new TransactionMonitor(
-    { ...deps, coordinators, transactionAdmin },
-    config['transaction.stall.ms'],
-  );
+  const monitor = new TransactionMonitor({ ...deps, coordinators }, config['transaction.stall.ms']);
   const component: Component = {
     name: 'coordinators of transactions',
     start: () => monitor.start(),
@@ -78,7 +57,7 @@ export function createTransactions(
       coordinators.stop();
     },
   };
-  return { transactions, transactionAdmin, partitionProducers, component };
+  return { coordinators, markerWriter, component };
 }
 
 function createCoordinators(

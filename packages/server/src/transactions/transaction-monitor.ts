@@ -6,9 +6,8 @@ import { messageOf } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { TransactionCounts } from '@relevo/coordination/transactions/transaction-calls';
 import type { HeldPartition, OpenTransaction, PartitionIo } from '../partitions/partition-io.ts';
-import { keyOfOpen } from '../services/transactions/partition-producers.ts';
-import type { TransactionAdmin } from '../services/transactions/transaction-admin.ts';
-import type { TransactionCoordinators } from '../services/transactions/transactions.ts';
+import { listTransactions } from './transaction-coordinators.ts';
+import type { TransactionCoordinators } from './transaction-coordinators.ts';
 
 const INTERVAL_MS = 5_000;
 /** Stalled partitions with a series and a log line, the oldest first. */
@@ -22,7 +21,6 @@ export interface TransactionMonitorDeps extends Pick<
 > {
   readonly partitions: Pick<PartitionIo, 'led' | 'openTransactions'>;
   readonly coordinators: TransactionCoordinators;
-  readonly transactionAdmin: Pick<TransactionAdmin, 'list'>;
 }
 
 interface Stall extends OpenTransaction {
@@ -146,7 +144,7 @@ export class TransactionMonitor {
 
   async #transactionalIdsOf(producerIds: readonly number[]): Promise<ReadonlyMap<number, string>> {
     if (producerIds.length === 0) return new Map();
-    const { transactions } = await this.#deps.transactionAdmin.list({ producerIds });
+    const { transactions } = await listTransactions(this.#deps.coordinators, { producerIds });
     return new Map(transactions.map((found) => [found.producerId, found.transactionalId]));
   }
 
@@ -162,3 +160,7 @@ export class TransactionMonitor {
     });
   }
 }
+
+/** The same for as long as the transaction is open in its partition. */
+export const keyOfOpen = ({ held, producerId, transaction }: OpenTransaction): string =>
+  `${held.name} ${producerId} ${transaction.firstOffset}`;

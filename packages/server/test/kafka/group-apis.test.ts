@@ -271,9 +271,8 @@ test('tools list, describe and delete groups', async () => {
   expect(errorOf(await forget('orders'))).toBe(code('GROUP_SUBSCRIBED_TO_TOPIC'));
   expect(errorOf(await forget('gone'))).toBe(code('UNKNOWN_TOPIC_OR_PARTITION'));
 
-  const queues = { delete: () => Promise.reject(new Error('these are no share groups')) };
   const remove = (): Promise<DeleteGroupsResponse> =>
-    ask(deleteGroups({ ...world.deps, queues }), 2, { groupsNames: ['billing', 'gone'] });
+    ask(deleteGroups(world.deps), 2, { groupsNames: ['billing', 'gone'] });
   const missing = { groupId: 'gone', errorCode: code('GROUP_ID_NOT_FOUND') };
   expect((await remove()).results).toMatchObject([
     { groupId: 'billing', errorCode: code('NON_EMPTY_GROUP') },

@@ -1,12 +1,14 @@
 /** The group APIs of the Kafka door, on a coordinator without a network. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import type { GroupHost } from '@relevo/server/coordinators/group-host';
-import type { KafkaApi, KafkaCall } from '@relevo/server/doors/kafka/api';
+import { Access } from '@relevo/server/services/access';
+import { GroupAdmin } from '@relevo/server/services/groups/group-admin';
+import type { ClientCall } from '@relevo/server/services/groups/group-rules';
+import { GroupService } from '@relevo/server/services/groups/group-service';
 import { kafkaCaller } from '@relevo/server/doors/kafka/api';
+import type { KafkaApi, KafkaCall } from '@relevo/server/doors/kafka/api';
 import { groupApi } from '@relevo/server/doors/kafka/group-api';
 import type { GroupApi, GroupApiDeps } from '@relevo/server/doors/kafka/group-api';
-import type { CallOfGroup } from '@relevo/server/coordinators/group-host';
 import { Coordinator } from '../../../coordination/test/coordinator.ts';
 
 export const SILENT: Logger = {
@@ -19,29 +21,31 @@ export const SILENT: Logger = {
 
 export class GroupWorld {
   readonly coordinator: Coordinator = new Coordinator();
-  readonly deps: GroupApiDeps & { readonly groups: Pick<GroupHost, 'callHere' | 'listHere'> };
+  readonly deps: GroupApiDeps & { readonly groupAdmin: GroupAdmin };
   #members = 0;
 
   constructor() {
     const { coordinator } = this;
     coordinator.topics.set('orders', 6);
+    const groups = {
+      callHere: async (kind: ClientCall, request: never) => {
+        const { outcome } = coordinator.ask(kind, request);
+        if (outcome === undefined) throw new Error(`${kind} got no answer`);
+        if ('response' in outcome) return outcome.response;
+        throw new ApiError(outcome.refusal.code, outcome.refusal.message);
+      },
+      listHere: async () => coordinator.call('listGroups', undefined),
+    };
+    const deps = { access: new Access(), groups, catalog: coordinator.topics } as never;
     this.deps = {
       logger: SILENT,
-      topics: coordinator.topics,
       newMemberId: () => `new-${++this.#members}`,
-      groups: {
-        callHere: async (kind, request) => {
-          const { outcome } = coordinator.ask(kind, request);
-          if (outcome === undefined) throw new Error(`${kind} got no answer`);
-          if ('response' in outcome) return outcome.response as never;
-          throw new ApiError(outcome.refusal.code, outcome.refusal.message);
-        },
-        listHere: async () => coordinator.call('listGroups', undefined),
-      },
+      groupService: new GroupService(deps),
+      groupAdmin: new GroupAdmin(deps),
     };
   }
 
-  api<Kind extends CallOfGroup, Request, Response>(
+  api<Kind extends ClientCall, Request, Response>(
     definition: GroupApi<Kind, Request, Response>,
   ): KafkaApi {
     return groupApi(this.deps, definition);

@@ -97,13 +97,13 @@ class Cluster {
             serve,
           }),
         ],
-        [16, listGroups({ logger, groups: { listHere: serve } })],
+        [16, listGroups({ logger, groupService: { listHere: serve } })],
         [35, describeLogDirs({ logger, logs })],
       ]),
       {
         clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
         ...{ logger, brokerId: 1 as BrokerId, image: () => this.#image() },
-        groups: { locate: () => Promise.reject(new Error('no groups here')) },
+        groupService: { locate: () => Promise.reject(new Error('no groups here')) },
         forwarding: {
           ask: (broker, _, request, __, done) => {
             const asked: Asked<unknown> = { broker, request, done, isCancelled: false };

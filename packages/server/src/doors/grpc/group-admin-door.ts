@@ -3,6 +3,7 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type {
+  GroupSummary,
   MemberDescription,
   RebalanceDescription,
   TopicPartitions,
@@ -11,7 +12,6 @@ import {
   GroupAdminService as methods,
   assignedTopic,
   deleteGroupResponse,
-  deleteOffsetsResponse,
   describeGroupResponse,
   groupAssignment,
   groupMember,
@@ -31,70 +31,56 @@ import {
   type ResetOffsetsRequest,
   type ResetOffsetsResponse,
 } from '@relevo/rpc/gen/client/groups';
-import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { Caller } from '../../services/caller.ts';
+import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { GroupAdmin } from '../../services/groups/group-admin.ts';
 import type { PartitionStatus } from '../../services/groups/group-status.ts';
 import type { ResetTarget } from '../../services/groups/reset-plan.ts';
 import { checkCount } from '../../services/request-limits.ts';
+import { commitAnswer, orUndefined } from './group-messages.ts';
+import { grpcCaller } from './grpc-caller.ts';
 
-export class GroupAdminDoor {
-  readonly #admin: GroupAdmin;
-
-  constructor(admin: GroupAdmin) {
-    this.#admin = admin;
-  }
-
-  routes(): Route[] {
-    const admin = this.#admin;
-    return [
-      route(methods.listGroups, async ({ states }) => {
-        const { groups, missingBrokers } = await admin.list(states);
-        return listGroupsResponse({ groups: groups.map(listed), missingBrokers });
-      }),
-      route(methods.describeGroup, async ({ group: name }) => {
-        const group = await admin.describe(name);
-        const { epoch, assignor, members, partitions, rebalances } = group;
-        return describeGroupResponse({
-          ...{ group: listed(group), epoch, assignor },
-          members: members.map(memberMessage),
-          partitions: partitions.map(partitionMessage),
-          rebalances: rebalances.map(rebalanceMessage),
-        });
-      }),
-      route(methods.deleteGroup, async ({ group }) => {
-        await admin.delete(group);
-        return deleteGroupResponse();
-      }),
-      route(methods.removeMember, async ({ group, memberId, instanceId }) => {
-        await admin.removeMember({
-          group,
-          memberId: memberId === '' ? undefined : memberId,
-          instanceId: instanceId === '' ? undefined : instanceId,
-        });
-        return removeMemberResponse();
-      }),
-      route(methods.resetOffsets, (request) => resetWith(admin, request)),
-      route(methods.deleteOffsets, async ({ group, topics }) => {
-        checkCount('topics', topics.length);
-        const refusals = await admin.deleteOffsets(group, topics);
-        return deleteOffsetsResponse({
-          errors: refusals.map(({ code, ...refusal }) => ({
-            ...{ ...refusal, error: ERRORS[code].number },
-          })),
-        });
-      }),
-    ];
-  }
-}
+export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): Route[] => [
+  route(methods.listGroups, async ({ states }, context) => {
+    const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
+    return listGroupsResponse({ groups: groups.map(listed), missingBrokers });
+  }),
+  route(methods.describeGroup, async ({ group: name }, context) => {
+    const group = await groupAdmin.describe(grpcCaller(context), name);
+    const { epoch, assignor, members, partitions, rebalances } = group;
+    return describeGroupResponse({
+      ...{ group: listed(group), epoch, assignor },
+      members: members.map(memberMessage),
+      partitions: partitions.map(partitionMessage),
+      rebalances: rebalances.map(rebalanceMessage),
+    });
+  }),
+  route(methods.deleteGroup, async ({ group }, context) => {
+    await groupService.call(grpcCaller(context), 'deleteGroup', { group });
+    return deleteGroupResponse();
+  }),
+  route(methods.removeMember, async ({ group, memberId, instanceId }, context) => {
+    const member = { group, memberId: orUndefined(memberId), instanceId: orUndefined(instanceId) };
+    await groupService.call(grpcCaller(context), 'removeMember', member);
+    return removeMemberResponse();
+  }),
+  route(methods.resetOffsets, (request, context) =>
+    resetWith(groupAdmin, grpcCaller(context), request),
+  ),
+  route(methods.deleteOffsets, async ({ group, topics }, context) =>
+    commitAnswer(await groupAdmin.deleteOffsets(grpcCaller(context), group, topics)),
+  ),
+];
 
 /** Serves a reset, for groups or for queues. */
 export async function resetWith(
   admin: Pick<GroupAdmin, 'reset'>,
+  caller: Caller,
   request: ResetOffsetsRequest,
 ): Promise<ResetOffsetsResponse> {
   const { group, topics, execute } = request;
   checkCount('topics', topics.length);
-  const offsets = await admin.reset({ group, topics, execute, to: targetOf(request) });
+  const offsets = await admin.reset(caller, { group, topics, execute, to: targetOf(request) });
   return resetOffsetsResponse({
     offsets: offsets.map(({ error, ...reset }) =>
       resetOffset({ ...reset, error: ERRORS[error].number }),
@@ -102,7 +88,7 @@ export async function resetWith(
   });
 }
 
-type Listed = Awaited<ReturnType<GroupHost['list']>>['groups'][number];
+type Listed = GroupSummary & { readonly coordinator: number };
 
 export const listed = ({ group, type, state, memberCount, coordinator }: Listed): ListedGroup =>
   listedGroup({ group, type, state, members: memberCount, coordinator });

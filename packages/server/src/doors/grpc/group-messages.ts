@@ -2,16 +2,12 @@
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type {
-  Caller,
   CommitOffsets,
-  ConsumerHeartbeat,
-  ConsumerHeartbeatAnswer,
   FetchOffsets,
   FetchedOffset,
   OffsetRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
-import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import {
   commitOffsetsResponse,
   committedOffset,
@@ -21,59 +17,52 @@ import {
   type CommittedOffset,
   type FetchOffsetsRequest,
   type FetchOffsetsResponse,
-  type GroupHeartbeat,
-  type GroupHeartbeatResponse,
+  type MemberRequest,
+  type MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
-import { checkCount } from '../../services/request-limits.ts';
+import type { MemberAnswer, MemberCall } from '../../services/groups/member-stream.ts';
 
-const orUndefined = (text: string): string | undefined => (text === '' ? undefined : text);
+export const orUndefined = (text: string): string | undefined => (text === '' ? undefined : text);
 
-/**
- * `member` is known from the stream. Throws INVALID_REQUEST if it names too many topics or
- * partitions. This runs for each heartbeat, so it creates one object.
- */
-export function heartbeatOf(
-  message: GroupHeartbeat,
-  { group, memberId }: Pick<ConsumerHeartbeat, 'group' | 'memberId'>,
-  caller: Caller,
-): ConsumerHeartbeat {
-  const { subscription, rebalanceTimeoutMs } = message;
-  const owned = message.owned?.topics;
-  if (subscription !== undefined) checkCount('topics', subscription.topics.length);
-  if (owned !== undefined) checkCount('partitions', partitionsIn(owned));
-  return {
-    group,
-    memberId,
+export function memberCallOf({ correlationId, request }: MemberRequest): MemberCall {
+  if (request.case === undefined) return { correlationId };
+  if (request.case === 'commit') return { correlationId, commit: commitOf(request.value) };
+  const message = request.value;
+  const heartbeat = {
+    group: message.group,
+    memberId: message.memberId,
     memberEpoch: message.memberEpoch,
     instanceId: orUndefined(message.instanceId),
     rack: orUndefined(message.rack),
-    rebalanceTimeoutMs: rebalanceTimeoutMs === 0 ? undefined : rebalanceTimeoutMs,
-    subscription,
+    rebalanceTimeoutMs: message.rebalanceTimeoutMs || undefined,
+    subscription: message.subscription,
     assignor: orUndefined(message.assignor),
-    owned,
-    caller,
+    owned: message.owned?.topics,
   };
+  return { correlationId, heartbeat };
 }
 
-export function heartbeatAnswer(answer: ConsumerHeartbeatAnswer): GroupHeartbeatResponse {
-  const { assignment } = answer;
+export function memberResponseOf({
+  correlationId,
+  heartbeat,
+  commit,
+  error,
+}: MemberAnswer): MemberResponse {
+  const topics = heartbeat?.assignment;
   return {
-    memberId: answer.memberId,
-    memberEpoch: answer.memberEpoch,
-    heartbeatIntervalMs: answer.heartbeatIntervalMs,
-    sessionTimeoutMs: answer.sessionTimeoutMs,
-    disconnectGraceMs: answer.disconnectGraceMs,
-    assignment: assignment && { topics: assignment },
-    reason: answer.reason,
+    correlationId,
+    error: ERRORS[error?.code ?? 'NONE'].number,
+    message: error?.message ?? '',
+    heartbeat: heartbeat && { ...heartbeat, assignment: topics && { topics } },
+    commit: commit && commitAnswer(commit),
   };
 }
 
-/** Throws INVALID_REQUEST if there are too many offsets. */
-export function commitOf({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets {
-  checkGroupId(claim.group);
-  checkCount('offsets', offsets.length);
-  return { ...claim, instanceId: undefined, offsets: offsets.map(offsetOf) };
-}
+export const commitOf = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets => ({
+  ...claim,
+  instanceId: undefined,
+  offsets: offsets.map(offsetOf),
+});
 
 /** Field by field: this runs for each offset, and a spread takes ten times as long. */
 const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
@@ -92,12 +81,11 @@ export const commitAnswer = (refusals: readonly OffsetRefusal[]): CommitOffsetsR
     ),
   });
 
-/** Throws INVALID_REQUEST if there are too many partitions. */
-export function fetchOf({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets {
-  checkGroupId(claim.group);
-  checkCount('partitions', partitionsIn(topics));
-  return { ...claim, instanceId: undefined, topics: topics.length === 0 ? undefined : topics };
-}
+export const fetchOf = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets => ({
+  ...claim,
+  instanceId: undefined,
+  topics: topics.length === 0 ? undefined : topics,
+});
 
 /** Throws UNSTABLE_OFFSET_COMMIT if an open transaction may change one of the offsets. */
 export function fetchAnswer(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
@@ -108,6 +96,3 @@ export function fetchAnswer(offsets: readonly FetchedOffset[]): FetchOffsetsResp
   }
   return { offsets: offsets.flatMap((each) => (each.offset < 0 ? [] : committedOffset(each))) };
 }
-
-const partitionsIn = (topics: readonly { readonly partitions: readonly number[] }[]): number =>
-  topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);

@@ -5,10 +5,11 @@ import type { Logger } from '@relevo/base/ports';
 import type { Caller, GroupCalls, MemberClaim } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { MessageCodec } from '@relevo/kafka/wire';
-import type { LocalCallOptions } from '../../coordinators/coordinators.ts';
-import type { CallOfGroup, GroupHost } from '../../coordinators/group-host.ts';
+import type { ClientCall } from '../../services/groups/group-rules.ts';
+import { clientOf } from '../../services/groups/group-service.ts';
+import type { GroupService } from '../../services/groups/group-service.ts';
 import { api } from './api.ts';
-import type { KafkaApi, KafkaCall } from './api.ts';
+import type { KafkaApi } from './api.ts';
 import type { WireError } from './error-numbers.ts';
 
 /** What a request does not say about itself. */
@@ -21,7 +22,7 @@ export interface GroupRequestContext {
 }
 
 /** An API that is one call of a coordinator. The functions are pure. */
-export interface GroupApi<Kind extends CallOfGroup, Request, Response> {
+export interface GroupApi<Kind extends ClientCall, Request, Response> {
   /** The number of the API. */
   readonly key: number;
   readonly request: MessageCodec<Request>;
@@ -39,25 +40,25 @@ export interface GroupApi<Kind extends CallOfGroup, Request, Response> {
 
 export interface GroupApiDeps {
   readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'callHere'>;
-  readonly topics: TopicCatalog;
+  readonly groupService: GroupService;
   readonly newMemberId: () => string;
 }
 
-export function groupApi<Kind extends CallOfGroup, Request, Response>(
+export function groupApi<Kind extends ClientCall, Request, Response>(
   deps: GroupApiDeps,
   { kind, callOf, answer, refuse, ...messages }: GroupApi<Kind, Request, Response>,
 ): KafkaApi {
-  const { groups, topics, newMemberId } = deps;
+  const { groupService, newMemberId } = deps;
   return api<Request, Response>(deps, {
     ...messages,
     handle: async (request, call) => {
-      const { version } = call;
-      const context = { version, caller: callerOf(call), topics, newMemberId };
+      const { version, caller } = call;
+      const topics = groupService.catalog;
+      const context = { version, caller: clientOf(caller), topics, newMemberId };
       // Members of classic groups wait for each other, perhaps for minutes.
       const onStart = (forget: () => void): void => call.onGone(forget);
-      const asked = callOf(request, context);
-      return answer(await askCoordinator(groups, kind, asked, { onStart }), request, context);
+      const asked = groupService.callHere(caller, kind, callOf(request, context), { onStart });
+      return answer(await withCoordinatorCodes(asked), request, context);
     },
     refuse: (error, request, { version }) => refuse(error, request, version),
   });
@@ -75,16 +76,6 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 };
 
 /** Rejects with an ApiError whose code Kafka's coordinators use. */
-export function askCoordinator<Kind extends CallOfGroup>(
-  groups: Pick<GroupHost, 'callHere'>,
-  kind: Kind,
-  request: GroupCalls[Kind][0],
-  options?: LocalCallOptions,
-): Promise<GroupCalls[Kind][1]> {
-  return withCoordinatorCodes(groups.callHere(kind, request, options));
-}
-
-/** Rejects like `askCoordinator`. */
 export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promise<Answer> {
   try {
     return await call;
@@ -94,11 +85,6 @@ export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promi
     throw new ApiError(INSTEAD[code] ?? code, message, { cause: error });
   }
 }
-
-const callerOf = ({ clientId, client }: KafkaCall): Caller => ({
-  clientId,
-  host: client.peer.replace(/:\d+$/, ''),
-});
 
 /** As Kafka writes hosts: the name, which it never looks up, would stand before the slash. */
 export const hostText = ({ host }: Caller): string => (host.startsWith('/') ? host : `/${host}`);

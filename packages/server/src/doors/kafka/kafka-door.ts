@@ -15,12 +15,10 @@ import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
-import type { GroupHost } from '../../coordinators/group-host.ts';
-import { ImageCatalog } from '../../coordinators/image-catalog.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { Admin } from '../../services/admin.ts';
 import type { Fetches } from '../../services/fetches.ts';
-import type { TransactionalOffsets } from '../../services/groups/transactional-offsets.ts';
+import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { LogDirs } from '../../services/log-dirs.ts';
 import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
@@ -29,7 +27,7 @@ import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { QueueSettings } from '../../services/queues/queue-settings.ts';
 import type { Topics } from '../../services/topics.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
-import type { TransactionServices } from '../../transactions/create-transactions.ts';
+import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
 import type { KafkaApi } from './api.ts';
 import { produce } from './apis/00-produce.ts';
 import { fetch } from './apis/01-fetch.ts';
@@ -89,7 +87,7 @@ import { proxiedApis } from './proxy/proxied-apis.ts';
 import { SharesOfLeaders } from './proxy/shares-of-leaders.ts';
 import { ShareSessions } from './shares/share-sessions.ts';
 
-export interface KafkaDoorDeps extends TransactionServices {
+export interface KafkaDoorDeps extends GroupServices, TransactionServices {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -106,14 +104,12 @@ export interface KafkaDoorDeps extends TransactionServices {
   readonly produces: Produces;
   readonly fetches: Fetches;
   readonly producerIds: ProducerIds;
-  readonly transactionalOffsets: TransactionalOffsets;
   readonly admin: Admin;
   readonly logs: LogDirs;
   readonly brokerCalls: BrokerCalls;
   readonly shares: ShareIo;
   readonly queues: QueueAdmin;
   readonly queueSettings: QueueSettings;
-  readonly groups: GroupHost;
 }
 
 export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
@@ -159,7 +155,6 @@ function apisOf(
     endpoints,
     brokerId: id,
     config,
-    topics: new ImageCatalog(deps.image),
     newMemberId: () => uuidFromBytes(deps.random.bytes(16)),
     apis: () => apis.values(),
   };

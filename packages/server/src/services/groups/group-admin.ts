@@ -7,9 +7,14 @@ import type {
   CommittedOffset,
   GroupDescription,
   OffsetRefusal,
-  RemoveMember,
 } from '@relevo/coordination/groups/group-calls';
-import type { GroupHost, ListedGroups } from '../../coordinators/group-host.ts';
+import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import type { Operation } from '../operations.ts';
+import type { QueueAdmin } from '../queues/queue-admin.ts';
+import { checkCount } from '../request-limits.ts';
+import type { GroupService } from './group-service.ts';
 import type { GroupStatus, GroupStatuses } from './group-status.ts';
 import type { LogOffsets } from './log-offsets.ts';
 import { ResetPlanner, checkPlans, exactOffsets } from './reset-planner.ts';
@@ -20,7 +25,10 @@ const OFFSETS_PER_COMMIT = 2_000;
 
 export interface GroupAdminDeps {
   readonly image: () => ClusterImage;
-  readonly groups: Pick<GroupHost, 'call' | 'list' | 'locate'>;
+  readonly access: Access;
+  readonly groups: Pick<GroupHost, 'call' | 'callHere' | 'locate'>;
+  readonly groupService: GroupService;
+  readonly queues: Pick<QueueAdmin, 'delete'>;
   readonly statuses: GroupStatuses;
   readonly offsets: Pick<LogOffsets, 'find'>;
 }
@@ -34,37 +42,41 @@ export class GroupAdmin {
     this.#planner = new ResetPlanner(deps);
   }
 
-  /** Sorted by name. `states`: only groups in these; empty: all. */
-  async list(states: readonly string[]): Promise<ListedGroups> {
-    const { groups, missingBrokers } = await this.#deps.groups.list();
-    const wanted = new Set(states.map((state) => state.toLowerCase()));
-    const chosen = groups.filter(
-      ({ state }) => wanted.size === 0 || wanted.has(state.toLowerCase()),
-    );
-    return { groups: chosen.toSorted((a, b) => (a.group < b.group ? -1 : 1)), missingBrokers };
-  }
-
-  async describe(group: string): Promise<GroupStatus & { readonly coordinator: BrokerId }> {
-    const { groups, statuses } = this.#deps;
-    const description = await groups.call('describeGroup', { group });
+  async describe(
+    caller: Caller,
+    group: string,
+  ): Promise<GroupStatus & { readonly coordinator: BrokerId }> {
+    const { groups, groupService, statuses } = this.#deps;
+    const description = await groupService.call(caller, 'describeGroup', { group });
     const { brokerId: coordinator } = await groups.locate(group);
     const [status = { ...description, partitions: [] }] = await statuses.of([description]);
     return { ...status, coordinator };
   }
 
-  async delete(group: string): Promise<void> {
-    await this.#deps.groups.call('deleteGroup', { group });
-  }
-
-  async removeMember(request: RemoveMember): Promise<void> {
-    if ((request.memberId === undefined) === (request.instanceId === undefined)) {
-      const message = 'name the member by its member id or by its instance id';
-      throw new ApiError('INVALID_REQUEST', message);
+  /** Deletes a group of any type that this broker coordinates. A share group keeps its settings, as in Kafka. */
+  async deleteHere(caller: Caller, group: string): Promise<void> {
+    const { access, groups, queues } = this.#deps;
+    access.check(caller, 'deleteGroup', 'group', group);
+    if (group === '') return groups.callHere('deleteGroup', { group });
+    try {
+      await groups.callHere('describeShareGroup', { group });
+    } catch (error) {
+      const code = error instanceof ApiError ? error.code : undefined;
+      // It is no share group, or the cluster has none yet.
+      if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
+      return groups.callHere('deleteGroup', { group });
     }
-    await this.#deps.groups.call('removeMember', request);
+    return queues.delete(caller, group, { keepsSettings: true });
   }
 
-  deleteOffsets(group: string, topics: readonly Named[]): Promise<readonly OffsetRefusal[]> {
+  /** A topic without partitions stands for all of them. Named partitions need not exist any more. */
+  async deleteOffsets(
+    caller: Caller,
+    group: string,
+    topics: readonly Named[],
+  ): Promise<readonly OffsetRefusal[]> {
+    this.#check(caller, 'deleteOffsets', group, topics);
+    checkCount('topics', topics.length);
     if (topics.length === 0) {
       throw new ApiError('INVALID_REQUEST', 'name the topics whose offsets should be deleted');
     }
@@ -78,15 +90,26 @@ export class GroupAdmin {
    * Plans where the offsets move, and moves them with `execute`. If one of them cannot be moved, none is: the call then
    * fails. Without `execute`, each partition has its own error.
    */
-  async reset({ group, topics, to, execute }: OffsetReset): Promise<readonly ResetPartition[]> {
+  async reset(
+    caller: Caller,
+    { group, topics, to, execute }: OffsetReset,
+  ): Promise<readonly ResetPartition[]> {
+    const operation = execute ? 'commitOffsets' : 'describeGroup';
+    this.#check(
+      caller,
+      operation,
+      group,
+      to.kind === 'exact' ? [...topics, ...to.offsets] : topics,
+    );
     const isNewAllowed = topics.length > 0 || to.kind === 'exact';
-    const description = await this.#describe(group, isNewAllowed);
+    const description = await this.#describe(caller, group, isNewAllowed);
     const committed = (description?.partitions ?? []).flatMap(
       ({ topic, partition, committed: at }) =>
         at === undefined ? [] : [{ topic, partition, offset: at.offset }],
     );
     const plans = await this.#planner.plan({ topics, to }, committed);
     if (!execute) return plans;
+    this.#check(caller, operation, group, plans);
     checkPlans(plans);
     const exact = exactOffsets(to);
     const refusals = await this.#commit(
@@ -105,10 +128,25 @@ export class GroupAdmin {
     });
   }
 
+  #check(
+    caller: Caller,
+    operation: Operation,
+    group: string,
+    topics: readonly Pick<Named, 'topic'>[],
+  ): void {
+    const { access } = this.#deps;
+    access.check(caller, operation, 'group', group);
+    for (const { topic } of topics) access.check(caller, operation, 'topic', topic);
+  }
+
   /** Undefined: there is no such group. Rejects if it has members, because they would go on from their own offsets. */
-  async #describe(group: string, isNewAllowed: boolean): Promise<GroupDescription | undefined> {
+  async #describe(
+    caller: Caller,
+    group: string,
+    isNewAllowed: boolean,
+  ): Promise<GroupDescription | undefined> {
     try {
-      const description = await this.#deps.groups.call('describeGroup', { group });
+      const description = await this.#deps.groupService.call(caller, 'describeGroup', { group });
       const { length } = description.members;
       if (length === 0) return description;
       const message =

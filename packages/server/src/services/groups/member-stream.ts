@@ -3,22 +3,22 @@
  * coordinator that the member is gone, so its partitions move after a short grace. Silence never
  * does, nor an end that comes from this broker.
  */
-import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
-import type { Caller } from '@relevo/coordination/groups/group-calls';
-import {
-  memberResponse,
-  type MemberRequest,
-  type MemberResponse,
-} from '@relevo/rpc/gen/client/groups';
+import type {
+  CommitOffsets,
+  ConsumerHeartbeat,
+  ConsumerHeartbeatAnswer,
+  OffsetRefusal,
+} from '@relevo/coordination/groups/group-calls';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
-import {
-  commitAnswer,
-  commitOf,
-  heartbeatAnswer,
-  heartbeatOf,
-} from '../../doors/grpc/group-messages.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { clientOf } from './group-service.ts';
+import type { GroupService } from './group-service.ts';
 
 /** Requests without an answer, per stream. At this limit the stream is paused. */
 const REQUESTS_MAX = 16;
@@ -30,11 +30,31 @@ export const SILENCE_MS = 4_000;
 /** How often the coordinator is told that a member is gone. It forgets that when it loads its state again. */
 const TELL_EVERY_MS = 250;
 
+/** A heartbeat or a commit. The first one names the group and the member; later ones may leave both empty. */
+export interface MemberCall {
+  /** Not 0. */
+  readonly correlationId: number;
+  readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
+  readonly commit?: CommitOffsets;
+}
+
+export interface MemberAnswer {
+  /** 0: the member has a new assignment, and should send a heartbeat now. */
+  readonly correlationId: number;
+  readonly heartbeat?: ConsumerHeartbeatAnswer;
+  readonly commit?: readonly OffsetRefusal[];
+  readonly error?: { readonly code: ErrorCode; readonly message: string };
+}
+
+export type MemberLink = Omit<MessageStream<MemberAnswer>, 'queuedBytes'>;
+
 export interface MemberStreamDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  readonly groups: GroupHost;
+  readonly access: Access;
+  readonly groups: Pick<GroupHost, 'callHere'>;
+  readonly groupService: GroupService;
 }
 
 /** Who the stream belongs to, from the first heartbeat on. */
@@ -43,7 +63,7 @@ export interface StreamMember {
   readonly memberId: string;
 }
 
-export interface MemberStreamEvents {
+export interface MemberRegistry {
   /** The first heartbeat has arrived. */
   joined(stream: MemberStream, member: StreamMember): void;
   /** The stream has ended. `isAway`: the member has ended it, and the coordinator must hear of that. */
@@ -54,16 +74,16 @@ export interface MemberStreamEvents {
   told(stream: MemberStream, member: StreamMember): void;
 }
 
-export class MemberStream implements StreamEvents<MemberRequest> {
+export class MemberStream implements StreamEvents<MemberCall> {
   readonly #deps: MemberStreamDeps;
-  readonly #events: MemberStreamEvents;
-  readonly #stream: MessageStream<MemberResponse>;
+  readonly #registry: MemberRegistry;
+  readonly #stream: MemberLink;
   readonly #caller: Caller;
   #member: StreamMember | undefined;
   /** From the last answer; undefined: it is not in the group. */
   #epoch: number | undefined;
   #heardMs = 0;
-  #inHand = 0;
+  #inFlight = 0;
   #hasNotice = false;
   #isBlocked = false;
   #isPaused = false;
@@ -72,15 +92,15 @@ export class MemberStream implements StreamEvents<MemberRequest> {
   #isGone = false;
 
   constructor(
-    stream: MessageStream<MemberResponse>,
     caller: Caller,
+    stream: MemberLink,
     deps: MemberStreamDeps,
-    events: MemberStreamEvents,
+    registry: MemberRegistry,
   ) {
     this.#stream = stream;
     this.#caller = caller;
     this.#deps = deps;
-    this.#events = events;
+    this.#registry = registry;
   }
 
   /** The coordinator has a new assignment. The member is told after the answers that it waits for. */
@@ -90,9 +110,9 @@ export class MemberStream implements StreamEvents<MemberRequest> {
   }
 
   #tellNotice(): void {
-    if (!this.#hasNotice || this.#inHand > 0) return;
+    if (!this.#hasNotice || this.#inFlight > 0) return;
     this.#hasNotice = false;
-    this.#send(memberResponse());
+    this.#send({ correlationId: 0 });
   }
 
   /** Ends the stream from this side. The member keeps its partitions for the session timeout. */
@@ -101,13 +121,13 @@ export class MemberStream implements StreamEvents<MemberRequest> {
     this.#stream.cancel(new RpcError('FAILED_PRECONDITION', message, { code: 'NOT_COORDINATOR' }));
   }
 
-  onMessage({ correlationId, request }: MemberRequest): void {
+  onMessage(call: MemberCall): void {
     this.#heardMs = this.#deps.clock.monotonicMs();
-    this.#inHand += 1;
+    this.#inFlight += 1;
     this.#review();
-    this.#ask(request).then(
-      (answer) => this.#answer(memberResponse({ correlationId, ...answer })),
-      (thrown: unknown) => this.#answer(this.#refusal(correlationId, thrown)),
+    this.#ask(call).then(
+      (answer) => this.#answer(answer),
+      (thrown: unknown) => this.#answer(this.#refusal(call.correlationId, thrown)),
     );
   }
 
@@ -118,23 +138,23 @@ export class MemberStream implements StreamEvents<MemberRequest> {
 
   onHalfClose(): void {
     this.#isHalfClosed = true;
-    if (this.#inHand === 0) this.#stream.end();
+    if (this.#inFlight === 0) this.#stream.end();
   }
 
   onEnd(): void {
     if (this.#member === undefined) return;
     const silentMs = this.#deps.clock.monotonicMs() - this.#heardMs;
     this.#isGone = !this.#isEnded && silentMs < SILENCE_MS;
-    this.#events.ended(this, this.#member, this.#isGone);
+    this.#registry.ended(this, this.#member, this.#isGone);
     if (this.#isGone) this.#tellGone();
   }
 
   /** Once every request is answered: only then the member's epoch is known. */
   #tellGone(): void {
     const member = this.#member;
-    if (this.#inHand > 0 || member === undefined) return;
-    if (this.#epoch === undefined || !this.#events.isAway(this, member)) {
-      this.#events.told(this, member);
+    if (this.#inFlight > 0 || member === undefined) return;
+    if (this.#epoch === undefined || !this.#registry.isAway(this, member)) {
+      this.#registry.told(this, member);
       return;
     }
     const request = { ...member, memberEpoch: this.#epoch };
@@ -150,53 +170,51 @@ export class MemberStream implements StreamEvents<MemberRequest> {
 
   #tellAgain(member: StreamMember, isNeeded: boolean): void {
     if (isNeeded) this.#deps.timers.after(TELL_EVERY_MS, () => this.#tellGone());
-    else this.#events.told(this, member);
+    else this.#registry.told(this, member);
   }
 
-  #answer(response: MemberResponse): void {
-    this.#inHand -= 1;
+  #answer(response: MemberAnswer): void {
+    this.#inFlight -= 1;
     this.#send(response);
     this.#tellNotice();
     this.#review();
     if (this.#isGone) this.#tellGone();
-    else if (this.#isHalfClosed && this.#inHand === 0) this.#stream.end();
+    else if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
   }
 
-  async #ask(request: MemberRequest['request']): Promise<Partial<MemberResponse>> {
-    const { groups } = this.#deps;
-    switch (request.case) {
-      case 'heartbeat': {
-        const { value } = request;
-        const heartbeat = heartbeatOf(value, this.#memberOf(value), this.#caller);
-        const answer = await groups.callHere('consumerHeartbeat', heartbeat);
-        this.#epoch = value.memberEpoch < 0 ? undefined : answer.memberEpoch;
-        return { heartbeat: heartbeatAnswer(answer) };
-      }
-      case 'commit': {
-        const commit = commitOf({ ...request.value, ...this.#memberOf(request.value) });
-        return { commit: commitAnswer(await groups.callHere('commitOffsets', commit)) };
-      }
-      case undefined:
-        throw new ApiError('INVALID_REQUEST', 'the request has neither a heartbeat nor a commit');
+  async #ask({ correlationId, heartbeat, commit }: MemberCall): Promise<MemberAnswer> {
+    const { groupService } = this.#deps;
+    const caller = this.#caller;
+    if (heartbeat !== undefined) {
+      const request = { ...heartbeat, ...this.#memberOf(heartbeat), caller: clientOf(caller) };
+      const answer = await groupService.callHere(caller, 'consumerHeartbeat', request);
+      this.#epoch = heartbeat.memberEpoch < 0 ? undefined : answer.memberEpoch;
+      return { correlationId, heartbeat: answer };
     }
+    if (commit === undefined) {
+      throw new ApiError('INVALID_REQUEST', 'the request has neither a heartbeat nor a commit');
+    }
+    const request = { ...commit, ...this.#memberOf(commit) };
+    checkGroupId(request.group);
+    return { correlationId, commit: await groupService.callHere(caller, 'commitOffsets', request) };
   }
 
-  #refusal(correlationId: number, thrown: unknown): MemberResponse {
+  #refusal(correlationId: number, thrown: unknown): MemberAnswer {
     if (!(thrown instanceof ApiError)) {
       const { group } = this.#member ?? {};
       this.#deps.logger.error('a call of a member failed', { group, error: messageOf(thrown) });
     }
-    const { number: error } =
-      ERRORS[thrown instanceof ApiError ? thrown.code : 'UNKNOWN_SERVER_ERROR'];
-    return memberResponse({ correlationId, error, message: messageOf(thrown) });
+    const code = thrown instanceof ApiError ? thrown.code : 'UNKNOWN_SERVER_ERROR';
+    return { correlationId, error: { code, message: messageOf(thrown) } };
   }
 
-  /** The first heartbeat names the member. Later messages may leave it out. */
   #memberOf({ group, memberId }: StreamMember): StreamMember {
     const member = this.#member;
     if (member === undefined) {
+      // Before this stream takes the place of the member's previous one.
+      this.#deps.access.check(this.#caller, 'joinGroup', 'group', group);
       this.#member = { group, memberId };
-      this.#events.joined(this, this.#member);
+      this.#registry.joined(this, this.#member);
       return this.#member;
     }
     const isSame =
@@ -206,13 +224,13 @@ export class MemberStream implements StreamEvents<MemberRequest> {
     throw new ApiError('INVALID_REQUEST', message);
   }
 
-  #send(response: MemberResponse): void {
+  #send(response: MemberAnswer): void {
     if (!this.#stream.send(response)) this.#isBlocked = true;
   }
 
   /** The stream is paused while too many requests wait, or the member does not read its answers. */
   #review(): void {
-    const isPaused = this.#isBlocked || this.#inHand >= REQUESTS_MAX;
+    const isPaused = this.#isBlocked || this.#inFlight >= REQUESTS_MAX;
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;
     if (isPaused) this.#stream.pause();

@@ -18,13 +18,15 @@ import type { Standing } from '../../lifecycle/standing.ts';
 import { whyNoLeader } from '../../metadata/no-leader.ts';
 import type {
   KnownProducer,
-  OpenTransaction,
   PartitionAddress,
   PartitionIo,
 } from '../../partitions/partition-io.ts';
-import { distinct } from '../request-limits.ts';
 import type { MarkerWriter } from '../../transactions/marker-writer.ts';
-import type { TransactionAdmin } from './transaction-admin.ts';
+import type { TransactionCoordinators } from '../../transactions/transaction-coordinators.ts';
+import { keyOfOpen } from '../../transactions/transaction-monitor.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { distinct } from '../request-limits.ts';
 
 /** Producers in one answer. */
 const PRODUCERS_MAX = 30_000;
@@ -56,7 +58,8 @@ export interface PartitionProducersDeps {
   readonly standing: Pick<Standing, 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'producers' | 'openTransactions'>;
   readonly brokerCalls: BrokerCalls;
-  readonly transactionAdmin: Pick<TransactionAdmin, 'openOf'>;
+  readonly access: Access;
+  readonly coordinators: TransactionCoordinators;
   readonly markerWriter: Pick<MarkerWriter, 'write'>;
 }
 
@@ -78,9 +81,11 @@ export class PartitionProducers {
 
   /** `partitions`: empty means all. */
   async describe(
+    caller: Caller,
     topic: string,
     partitions: readonly number[],
   ): Promise<readonly PartitionProducer[]> {
+    this.#deps.access.check(caller, 'describeProducers', 'topic', topic);
     await this.#untilReady();
     const numbers =
       partitions.length > 0
@@ -98,24 +103,29 @@ export class PartitionProducers {
     );
   }
 
-  /** Looks in all partitions that have a leader. */
-  async findHanging(filter: HangingFilter): Promise<readonly PartitionProducer[]> {
+  /** Looks in all partitions that have a leader. Topics that the caller may not read are left out. */
+  async findHanging(caller: Caller, filter: HangingFilter): Promise<readonly PartitionProducer[]> {
+    const { access, image } = this.#deps;
+    if (filter.topic !== undefined)
+      access.check(caller, 'describeProducers', 'topic', filter.topic);
     await this.#untilReady();
     const topics =
-      filter.topic === undefined
-        ? [...this.#deps.image().topicsById.values()]
-        : [this.#topic(filter.topic)];
+      filter.topic === undefined ? [...image().topicsById.values()] : [this.#topic(filter.topic)];
     const leaders = new Set(
       topics.flatMap(({ partitions }) => partitions.map(({ leader }) => leader)),
     );
     leaders.delete(NO_BROKER);
-    return merged(
-      await Promise.all([...leaders].map((leader) => this.#findHanging(leader, filter))),
+    const lists = await Promise.all(
+      [...leaders].map((leader) => this.#findHanging(leader, filter)),
+    );
+    return merged(lists).filter(({ topic }) =>
+      access.allows(caller, 'describeProducers', 'topic', topic),
     );
   }
 
   /** Rejects with INVALID_TXN_STATE if the transaction is not open, or does not hang. */
-  async abortHanging(named: HangingTransaction): Promise<PartitionProducer> {
+  async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducer> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
     await this.#untilReady();
     return this.#abortHanging(this.#leaderOf(named), named);
   }
@@ -133,14 +143,14 @@ export class PartitionProducers {
   }
 
   async #findHere({ topic, minOpenMs }: HangingFilter): Promise<readonly PartitionProducer[]> {
-    const { clock, partitions, transactionAdmin } = this.#deps;
+    const { clock, partitions } = this.#deps;
     const wallMs = clock.wallMs();
     const suspects = partitions
       .openTransactions()
       .filter(({ held }) => topic === undefined || held.topic === topic)
       .filter(({ transaction }) => Math.max(0, wallMs - transaction.startedMs) >= minOpenMs);
     if (suspects.length === 0) return [];
-    const live = await transactionAdmin.openOf(suspects.map(({ producerId }) => producerId));
+    const live = await this.#openOf(suspects.map(({ producerId }) => producerId));
     const stillOpen = new Set(partitions.openTransactions().map(keyOfOpen));
     return suspects
       .filter((open) => stillOpen.has(keyOfOpen(open)))
@@ -149,13 +159,13 @@ export class PartitionProducers {
   }
 
   async #abortHere(named: HangingTransaction): Promise<PartitionProducer> {
-    const { transactionAdmin, markerWriter, logger } = this.#deps;
+    const { markerWriter, logger } = this.#deps;
     const { topic, partition } = named;
     const name = partitionName(topic, partition);
     const producer = this.#openProducer(named);
     const { producerId, producerEpoch } = producer;
     const firstOffset = producer.transaction?.firstOffset;
-    const live = (await transactionAdmin.openOf([producerId])).get(producerId);
+    const live = (await this.#openOf([producerId])).get(producerId);
     if (live !== undefined && hasPartition(live, named)) {
       const message = `the transaction at offset ${firstOffset} of ${name} is not hanging: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
       throw new ApiError('INVALID_TXN_STATE', message);
@@ -176,6 +186,13 @@ export class PartitionProducers {
       firstOffset,
     });
     return { ...producer, topic, partition };
+  }
+
+  /** The open transactions of these producers, by producer id. Rejects unless all coordinators answer. */
+  async #openOf(producerIds: readonly number[]): Promise<Map<number, TransactionDescription>> {
+    const filter = { producerIds: [...new Set(producerIds)], minOpenMs: 0, withTopics: true };
+    const lists = await Promise.all(this.#deps.coordinators.callEach('listTransactions', filter));
+    return new Map(lists.flat().map((found) => [found.producerId, found]));
   }
 
   #openProducer(named: HangingTransaction): KnownProducer {
@@ -228,10 +245,6 @@ export class PartitionProducers {
     throw new ApiError('LEADER_NOT_AVAILABLE', message);
   }
 }
-
-/** The same for as long as the transaction is open in its partition. */
-export const keyOfOpen = ({ held, producerId, transaction }: OpenTransaction): string =>
-  `${held.name} ${producerId} ${transaction.firstOffset}`;
 
 const hasPartition = (live: TransactionDescription | undefined, named: NamedPartition): boolean =>
   live?.topics.find(({ topic }) => topic === named.topic)?.partitions.includes(named.partition) ===

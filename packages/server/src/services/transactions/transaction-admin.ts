@@ -1,89 +1,118 @@
 /** What operators ask the coordinators of transactions (KIP-664). All calls reject with an ApiError. */
 import { ApiError } from '@relevo/base/errors';
-import { NO_BROKER } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
+import {
+  STEPS_PER_SLICE,
+  TopicPatterns,
+  stepsToMatch,
+} from '@relevo/coordination/groups/topic-patterns';
+import {
+  TRANSACTION_STATES,
+  isTransactionState,
+} from '@relevo/coordination/transactions/transaction';
 import { checkTransactionalId } from '@relevo/coordination/transactions/transaction-calls';
 import type {
   TransactionDescription,
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
-import type { TransactionCoordinators } from './transactions.ts';
+import { listTransactions } from '../../transactions/transaction-coordinators.ts';
+import type {
+  ListedTransactions,
+  LocatedTransaction,
+  TransactionCoordinators,
+} from '../../transactions/transaction-coordinators.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { checkCount } from '../request-limits.ts';
 
-export interface LocatedTransaction extends TransactionDescription {
-  readonly coordinator: BrokerId;
-}
+/** Listings have no topics. */
+type Filter = Omit<TransactionFilter, 'withTopics'>;
 
-export interface ListedTransactions {
-  /** Sorted by transactional id. */
-  readonly transactions: readonly LocatedTransaction[];
-  /** Coordinators that did not answer; `NO_BROKER`: a partition has none. */
-  readonly missingBrokers: readonly BrokerId[];
+export interface TransactionAdminDeps {
+  readonly timers: Timers;
+  readonly access: Access;
+  readonly coordinators: TransactionCoordinators;
 }
 
 export class TransactionAdmin {
-  readonly #coordinators: TransactionCoordinators;
+  readonly #deps: TransactionAdminDeps;
 
-  constructor(coordinators: TransactionCoordinators) {
-    this.#coordinators = coordinators;
+  constructor(deps: TransactionAdminDeps) {
+    this.#deps = deps;
   }
 
-  describe(transactionalId: string): Promise<LocatedTransaction> {
-    return this.#ask('describeTransaction', transactionalId);
+  describe(caller: Caller, transactionalId: string): Promise<LocatedTransaction> {
+    return this.#ask(caller, 'describeTransaction', transactionalId);
   }
 
   /** The producer learns of it with its next call, and can start a new transaction. */
-  abort(transactionalId: string): Promise<LocatedTransaction> {
-    return this.#ask('abortTransaction', transactionalId);
+  abort(caller: Caller, transactionalId: string): Promise<LocatedTransaction> {
+    return this.#ask(caller, 'abortTransaction', transactionalId);
   }
 
   /** From all coordinators that answer. */
-  async list(filter: TransactionFilter): Promise<ListedTransactions> {
-    const partitions = this.#coordinators.topic?.partitions ?? [];
-    const missing = new Set<BrokerId>();
-    const lists = this.#coordinators
-      .callEach('listTransactions', filter)
-      .map(async (answer, partition) => {
-        const coordinator = partitions[partition]?.leader ?? NO_BROKER;
-        try {
-          return (await answer).map((found) => ({ ...found, coordinator }));
-        } catch (error) {
-          if (!(error instanceof ApiError && error.retriable)) throw error;
-          missing.add(coordinator);
-          return [];
-        }
-      });
-    const transactions = (await Promise.all(lists)).flat();
-    transactions.sort((a, b) => (a.transactionalId < b.transactionalId ? -1 : 1));
-    return { transactions, missingBrokers: [...missing] };
+  async list(caller: Caller, filter: Filter): Promise<ListedTransactions> {
+    checkFilter(filter);
+    filter.states?.forEach(checkState);
+    const listed = await listTransactions(this.#deps.coordinators, filter);
+    return { ...listed, transactions: this.#visible(caller, listed.transactions) };
   }
 
-  /** From the coordinators on this broker. Rejects while one of them loads its state. */
-  async listHere(filter: TransactionFilter): Promise<readonly TransactionDescription[]> {
-    const coordinators = this.#coordinators;
+  /**
+   * From the coordinators on this broker. Rejects while one of them loads its state. `pattern`: for the transactional id, in
+   * RE2 syntax; empty: all. It is matched in slices, so that other requests are answered meanwhile.
+   */
+  async listHere(
+    caller: Caller,
+    filter: Filter,
+    pattern: string,
+  ): Promise<readonly TransactionDescription[]> {
+    const { coordinators, timers } = this.#deps;
+    checkFilter(filter);
     const lists = coordinators
       .partitionsHere()
       .map((partition) => coordinators.callShard(partition, 'listTransactions', filter));
-    return (await Promise.all(lists)).flat();
-  }
-
-  /** The open transactions of these producers, by producer id. Rejects unless all coordinators answer. */
-  async openOf(
-    producerIds: readonly number[],
-  ): Promise<ReadonlyMap<number, TransactionDescription>> {
-    const filter = { producerIds: [...new Set(producerIds)], minOpenMs: 0, withTopics: true };
-    const lists = await Promise.all(this.#coordinators.callEach('listTransactions', filter));
-    return new Map(lists.flat().map((found) => [found.producerId, found]));
+    const all = this.#visible(caller, (await Promise.all(lists)).flat());
+    if (pattern === '') return all;
+    const compiled = new TopicPatterns().compile(pattern);
+    const found: TransactionDescription[] = [];
+    let steps = 0;
+    for (const transaction of all) {
+      if (compiled.matcher(transaction.transactionalId).matches()) found.push(transaction);
+      steps += stepsToMatch(compiled.programSize(), transaction.transactionalId);
+      if (steps < STEPS_PER_SLICE) continue;
+      steps = 0;
+      await new Promise<void>((resume) => timers.soon(resume));
+    }
+    return found;
   }
 
   async #ask(
+    caller: Caller,
     kind: 'describeTransaction' | 'abortTransaction',
     transactionalId: string,
   ): Promise<LocatedTransaction> {
+    const { access, coordinators } = this.#deps;
+    access.check(caller, kind, 'transactionalId', transactionalId);
     checkTransactionalId(transactionalId);
-    const { brokerId: coordinator } = await this.#coordinators.locate(transactionalId);
-    return {
-      ...(await this.#coordinators.call(transactionalId, kind, { transactionalId })),
-      coordinator,
-    };
+    const { brokerId: coordinator } = await coordinators.locate(transactionalId);
+    const found = await coordinators.call(transactionalId, kind, { transactionalId });
+    const topics = found.topics.filter(({ topic }) => access.allows(caller, kind, 'topic', topic));
+    return { ...found, topics, coordinator };
   }
+
+  #visible<Found extends TransactionDescription>(caller: Caller, all: readonly Found[]): Found[] {
+    return all.filter(({ transactionalId }) =>
+      this.#deps.access.allows(caller, 'describeTransaction', 'transactionalId', transactionalId),
+    );
+  }
+}
+
+const checkFilter = ({ states = [], producerIds = [] }: Filter): void =>
+  checkCount('filters', states.length + producerIds.length);
+
+function checkState(state: string): void {
+  if (isTransactionState(state)) return;
+  const message = `"${state.slice(0, 100)}" is not a valid transaction state: use ${TRANSACTION_STATES.join(', ')}`;
+  throw new ApiError('INVALID_REQUEST', message);
 }

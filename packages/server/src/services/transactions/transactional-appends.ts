@@ -25,7 +25,7 @@ import type {
   VerificationGuard,
 } from '../../partitions/partition-io.ts';
 import type { ProduceRequest } from '../produces.ts';
-import type { TransactionHost, TransactionalWrite } from './transaction-host.ts';
+import type { TransactionalWrite, Transactions } from './transactions.ts';
 
 /** How long the coordinator is asked again before the producer gets a retriable error. */
 const RETRY_MS = 2_000;
@@ -36,7 +36,7 @@ export interface TransactionalAppendsDeps extends Pick<
 > {
   readonly image: () => ClusterImage;
   readonly partitions: Pick<PartitionIo, 'append' | 'verify'>;
-  readonly transactions: TransactionHost;
+  readonly transactions: Pick<Transactions, 'addOrVerify'>;
 }
 
 interface Batch {

@@ -1,25 +1,49 @@
 /** The calls of transactional producers, for any client protocol. */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  CommitInTransaction,
+  OffsetRefusal,
+  TopicPartitions,
+} from '@relevo/coordination/groups/group-calls';
 import { PRODUCER_EPOCH_MAX } from '@relevo/coordination/transactions/transaction';
 import type { ProducerIdentity } from '@relevo/coordination/transactions/transaction';
 import { checkTransactionalId } from '@relevo/coordination/transactions/transaction-calls';
 import type {
-  AddPartitions,
   EndTransaction,
   InitProducer,
-  MarkerOrder,
   TransactionCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
-import type { Coordinators, LocatedCoordinator } from '../../coordinators/coordinators.ts';
+import type { LocatedCoordinator } from '../../coordinators/coordinators.ts';
+import type { Groups } from '../../coordinators/groups.ts';
 import type { PartitionAddress } from '../../partitions/partition-io.ts';
+import type { TransactionCoordinators } from '../../transactions/transaction-coordinators.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { TopicRights, commitAllowed } from '../groups/group-rules.ts';
 import type { ProducerIds } from '../producer-ids.ts';
-import type { TransactionHost, TransactionalWrite } from './transaction-host.ts';
+import { checkCount } from '../request-limits.ts';
 
-export type TransactionCoordinators = Coordinators<TransactionCalls, MarkerOrder>;
+const TIMEOUT_DEFAULT_MS = 60_000;
 
 export interface TransactionsDeps {
+  readonly access: Access;
+  readonly image: () => ClusterImage;
   readonly coordinators: TransactionCoordinators;
+  readonly groups: Pick<Groups, 'locate' | 'callHere' | 'guard'>;
   readonly producerIds: Pick<ProducerIds, 'take'>;
+}
+
+interface ProducerClaim extends ProducerIdentity {
+  readonly transactionalId: string;
+}
+
+export interface TransactionalWrite extends ProducerClaim {
+  readonly at: PartitionAddress;
+  /** True (transaction.version 2): add the partition. False: the producer must have added it. */
+  readonly adds: boolean;
 }
 
 /** `any`: pass the call on if another broker is the coordinator. `here`: refuse it with NOT_COORDINATOR then. */
@@ -32,34 +56,131 @@ interface Gathered {
 }
 
 /** All calls reject with an ApiError, and may be repeated if it is retriable. */
-export class Transactions implements TransactionHost {
+export class Transactions {
+  /** For producers that choose no timeout. */
+  readonly defaultTimeoutMs: number;
   readonly #deps: TransactionsDeps;
   /** By producer. An entry lives until the code that made it has returned. */
   readonly #gathered = new Map<string, Gathered>();
 
-  constructor(deps: TransactionsDeps) {
+  /** `timeoutMaxMs`: `transaction.max.timeout.ms`. */
+  constructor(deps: TransactionsDeps, timeoutMaxMs: number) {
+    this.defaultTimeoutMs = Math.min(TIMEOUT_DEFAULT_MS, timeoutMaxMs);
     this.#deps = deps;
   }
 
   /** Creates `__transaction_state` on first use. */
-  async locate(transactionalId: string): Promise<LocatedCoordinator> {
+  async locate(caller: Caller, transactionalId: string): Promise<LocatedCoordinator> {
+    this.#deps.access.check(caller, 'findCoordinator', 'transactionalId', transactionalId);
     checkTransactionalId(transactionalId);
     return this.#deps.coordinators.locate(transactionalId);
   }
 
   async initProducer(
+    caller: Caller,
     request: Omit<InitProducer, 'spareProducerId'>,
     reach: Reach,
   ): Promise<ProducerIdentity> {
+    this.#deps.access.check(caller, 'transact', 'transactionalId', request.transactionalId);
     const spareProducerId = await this.#newProducerId();
     return this.#call('initProducer', { ...request, spareProducerId }, reach);
   }
 
-  async addPartitions(request: AddPartitions, reach: Reach): Promise<void> {
-    await this.#call('addPartitions', request, reach);
+  /** For transaction.version 1. All partitions are added, or none. Returns a code for each, in order. */
+  async addPartitions(
+    caller: Caller,
+    claim: ProducerClaim,
+    topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[],
+    reach: Reach,
+  ): Promise<readonly ErrorCode[]> {
+    const { access, image } = this.#deps;
+    access.check(caller, 'transact', 'transactionalId', claim.transactionalId);
+    checkCount(
+      'partitions',
+      topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
+    );
+    const named = topics.flatMap(({ topic, partitions }) => {
+      const isAllowed = access.allows(caller, 'transact', 'topic', topic);
+      const known = image().topicsByName.get(topic);
+      const codeOf = (partition: number): ErrorCode => {
+        if (!isAllowed) return 'TOPIC_AUTHORIZATION_FAILED';
+        if (known?.partitions[partition] === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION';
+        return known.internal ? 'INVALID_TOPIC_EXCEPTION' : 'NONE';
+      };
+      return partitions.map((partition) => ({
+        at: { topicId: known?.id ?? '', partition },
+        code: codeOf(partition),
+      }));
+    });
+    const codes = named.map(({ code }) => code);
+    if (codes.some((code) => code !== 'NONE')) {
+      return codes.map((code) => (code === 'NONE' ? 'OPERATION_NOT_ATTEMPTED' : code));
+    }
+    const partitions = named.map(({ at }) => at);
+    await this.#call(
+      'addPartitions',
+      { ...claim, partitions, verifyOnly: false, version: 1 },
+      reach,
+    );
+    return codes;
   }
 
-  /** The partitions of one produce request share a call, and so one record of the coordinator. */
+  /** For transaction.version 1: adds the partition that has the offsets of the group. */
+  async addOffsets(
+    caller: Caller,
+    claim: ProducerClaim,
+    group: string,
+    reach: Reach,
+  ): Promise<void> {
+    const { access, groups, image } = this.#deps;
+    access.check(caller, 'transact', 'transactionalId', claim.transactionalId);
+    access.check(caller, 'transact', 'group', group);
+    const { partition } = await groups.locate(group);
+    const partitions = [{ topicId: image().topicsByName.get(GROUPS_TOPIC)?.id ?? '', partition }];
+    await this.#call(
+      'addPartitions',
+      { ...claim, partitions, verifyOnly: false, version: 1 },
+      reach,
+    );
+  }
+
+  /**
+   * Commits offsets in a transaction (KIP-447), on the coordinator of the group. Returns the offsets that were refused.
+   * The transaction's coordinator must know this partition first, and the transaction must not end while it is asked
+   * (KIP-890). Otherwise no marker would follow.
+   */
+  async commitOffsets(
+    caller: Caller,
+    request: CommitInTransaction,
+    transaction: Pick<TransactionalWrite, 'transactionalId' | 'adds'>,
+  ): Promise<readonly OffsetRefusal[]> {
+    const { access, groups } = this.#deps;
+    access.check(caller, 'commitOffsets', 'transactionalId', transaction.transactionalId);
+    access.check(caller, 'commitOffsets', 'group', request.group);
+    const rights = new TopicRights(access, caller, 'commitOffsets');
+    return commitAllowed(request, rights, async (allowed) => {
+      const guard = groups.guard(request.group, request.producer);
+      try {
+        await this.addOrVerify({ ...transaction, ...request.producer, at: guard.at });
+      } catch (error) {
+        // The caller must not look for another coordinator of its group.
+        const isRetriable = error instanceof ApiError && error.retriable;
+        throw isRetriable ? new ApiError('COORDINATOR_NOT_AVAILABLE', error.message) : error;
+      } finally {
+        guard.release();
+      }
+      if (guard.isValid()) return groups.callHere('commitInTransaction', allowed);
+      const message = `the transaction of "${transaction.transactionalId}" may have ended meanwhile: nothing was committed, try again`;
+      throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
+    });
+  }
+
+  /**
+   * For services that have authorized a write. Resolves when the partition is durably part of the producer's open
+   * transaction (KIP-890). Rejects with PRODUCER_FENCED, INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING,
+   * TRANSACTION_ABORTABLE, INVALID_REQUEST, or a code that is retriable. The partitions of one produce request share a
+   * call, and so one record of the coordinator.
+   */
   addOrVerify({
     transactionalId,
     producerId,
@@ -71,17 +192,13 @@ export class Transactions implements TransactionHost {
     let gathered = this.#gathered.get(key);
     if (gathered === undefined) {
       const partitions: PartitionAddress[] = [];
-      const added = Promise.resolve().then(() => {
+      const added = Promise.resolve().then(async () => {
         this.#gathered.delete(key);
-        return this.addPartitions(
-          {
-            transactionalId,
-            producerId,
-            producerEpoch,
-            partitions,
-            verifyOnly: !adds,
-            version: adds ? 2 : 1,
-          },
+        const claim = { transactionalId, producerId, producerEpoch };
+        const version = adds ? 2 : 1;
+        await this.#call(
+          'addPartitions',
+          { ...claim, partitions, verifyOnly: !adds, version },
           'any',
         );
       });
@@ -94,9 +211,11 @@ export class Transactions implements TransactionHost {
 
   /** Resolves when the decision is committed, with the identity for the next transaction. */
   async end(
+    caller: Caller,
     request: Omit<EndTransaction, 'spareProducerId'>,
     reach: Reach,
   ): Promise<ProducerIdentity> {
+    this.#deps.access.check(caller, 'transact', 'transactionalId', request.transactionalId);
     const needsNewId = request.version === 2 && request.producerEpoch === PRODUCER_EPOCH_MAX;
     const spareProducerId = needsNewId ? await this.#newProducerId() : -1;
     return this.#call('endTransaction', { ...request, spareProducerId }, reach);

@@ -24,9 +24,7 @@ export const queueAdminRoutes = (queues: QueueAdmin): Route[] => [
   route(methods.alterQueue, async (change, context) => ({
     settings: await queues.alter(grpcCaller(context), change.group, () => change),
   })),
-  route(methods.resetQueue, (request, context) =>
-    resetWith({ reset: (reset) => queues.reset(grpcCaller(context), reset) }, request),
-  ),
+  route(methods.resetQueue, (request, context) => resetWith(queues, grpcCaller(context), request)),
   route(methods.deleteQueue, async ({ group }, context) => {
     await queues.delete(grpcCaller(context), group);
     return {};

@@ -1,5 +1,4 @@
 /** OffsetFetch: the offsets that groups have committed. */
-import type { Logger } from '@relevo/base/ports';
 import type { FetchedOffset } from '@relevo/coordination/groups/group-calls';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import {
@@ -24,12 +23,12 @@ import type {
   OffsetFetchResponseGroup,
   OffsetFetchResponsePartitions,
 } from '@relevo/kafka/gen/offset-fetch-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
-import type { KafkaApi } from '../api.ts';
+import type { KafkaApi, KafkaCall } from '../api.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
-import { askCoordinator } from '../group-api.ts';
+import { withCoordinatorCodes } from '../group-api.ts';
+import type { GroupApiDeps } from '../group-api.ts';
 import { joined } from '../joined.ts';
 
 /** Before this version, only partitions have errors. */
@@ -39,24 +38,18 @@ const WITH_GROUPS = 8;
 /** From this version on, topics have ids instead of names. */
 const WITH_TOPIC_IDS = 10;
 
-export interface OffsetFetchDeps {
-  readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'callHere'>;
-  readonly topics: TopicCatalog;
-}
-
-export const offsetFetch = (deps: OffsetFetchDeps): KafkaApi =>
+export const offsetFetch = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
     key: 9,
     request: OffsetFetchRequestCodec,
     response: OffsetFetchResponseCodec,
-    handle: async (request, { version }) => {
-      const groups = groupsOf(request, version);
+    handle: async (request, call) => {
+      const groups = groupsOf(request, call.version);
       checkCount('partitions', groups.reduce(countEntries, 0));
       const found = await Promise.all(
-        withoutRepeats(groups).map((group) => fetchGroup(deps, group, version, request)),
+        withoutRepeats(groups).map((group) => fetchGroup(deps, group, call, request)),
       );
-      return responseOf(found, version);
+      return responseOf(found, call.version);
     },
     refuse: ({ errorCode }, request, { version }) => {
       const groups = groupsOf(request, version);
@@ -125,16 +118,17 @@ const countEntries = (sum: number, { topics }: OffsetFetchRequestGroup): number 
   );
 
 async function fetchGroup(
-  { groups, topics, logger }: OffsetFetchDeps,
+  { groupService, logger }: GroupApiDeps,
   group: OffsetFetchRequestGroup,
-  version: number,
+  { caller, version }: KafkaCall,
   { requireStable }: OffsetFetchRequest,
 ): Promise<OffsetFetchResponseGroup> {
+  const topics = groupService.catalog;
   const find = (topic: OffsetFetchRequestTopics): string | undefined =>
     version >= WITH_TOPIC_IDS ? topics.byId(topic.topicId)?.name : topic.name;
   const { groupId, memberId, memberEpoch } = group;
   try {
-    const offsets = await askCoordinator(groups, 'fetchOffsets', {
+    const asked = groupService.fetchOffsetsHere(caller, {
       ...{ group: groupId, memberId: memberId ?? '', memberEpoch, instanceId: undefined },
       requireStable,
       topics: group.topics?.flatMap((topic) => {
@@ -144,6 +138,7 @@ async function fetchGroup(
         return name === undefined || partitions.length === 0 ? [] : [{ topic: name, partitions }];
       }),
     });
+    const { offsets, refusals } = await withCoordinatorCodes(asked);
     const byTopic = new Map<string, Map<number, FetchedOffset>>();
     for (const offset of offsets) {
       const partitions = byTopic.get(offset.topic);
@@ -157,7 +152,8 @@ async function fetchGroup(
       topics: group.topics.map((topic) => {
         const name = find(topic);
         const found = byTopic.get(name ?? '');
-        const errorCode = name === undefined ? errorNumber('UNKNOWN_TOPIC_ID') : 0;
+        const code = name === undefined ? 'UNKNOWN_TOPIC_ID' : refusals.get(name)?.code;
+        const errorCode = errorNumber(code ?? 'NONE');
         return offsetFetchResponseTopics({
           name: topic.name,
           topicId: topic.topicId,

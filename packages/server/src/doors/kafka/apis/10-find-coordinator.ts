@@ -12,11 +12,11 @@ import type {
   Coordinator,
   FindCoordinatorResponse,
 } from '@relevo/kafka/gen/find-coordinator-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { GroupService } from '../../../services/groups/group-service.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
-import type { Endpoint, KafkaApi, KafkaClient } from '../api.ts';
+import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
@@ -29,7 +29,7 @@ const TRANSACTION = 1;
 
 export interface FindCoordinatorDeps {
   readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'locate'>;
+  readonly groupService: Pick<GroupService, 'locate'>;
   readonly transactions: Pick<Transactions, 'locate'>;
   readonly endpoints: Endpoints;
 }
@@ -39,11 +39,12 @@ export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
     key: 10,
     request: FindCoordinatorRequestCodec,
     response: FindCoordinatorResponseCodec,
-    handle: async (request, { version, client }) => {
+    handle: async (request, call) => {
       const { keyType } = request;
+      const { version } = call;
       const found = distinct('keys', keysOf(request, version)).map(async (key) => {
         try {
-          return coordinator({ key, ...(await find(deps, keyType, key, client)) });
+          return coordinator({ key, ...(await find(deps, keyType, key, call)) });
         } catch (thrown) {
           return nobody(key, wireErrorOf(thrown, deps.logger));
         }
@@ -74,16 +75,16 @@ const nobody = (key: string, error: WireError): Coordinator =>
   coordinator({ ...error, key, nodeId: -1, port: -1 });
 
 async function find(
-  { groups, transactions, endpoints }: FindCoordinatorDeps,
+  { groupService, transactions, endpoints }: FindCoordinatorDeps,
   keyType: number,
   key: string,
-  client: KafkaClient,
+  { caller, client }: KafkaCall,
 ): Promise<Endpoint> {
   if (keyType !== GROUP && keyType !== TRANSACTION) {
     const message = `keys of type ${keyType} have no coordinator: only groups and transactional ids have one`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  const { brokerId } = await (keyType === GROUP ? groups : transactions).locate(key);
+  const { brokerId } = await (keyType === GROUP ? groupService : transactions).locate(caller, key);
   const endpoint = endpoints.find(brokerId, client);
   if (endpoint !== undefined) return endpoint;
   const message = `broker ${brokerId} is the coordinator, but its address for Kafka clients is not known here: check its listener.kafka, or try again shortly`;

@@ -1,6 +1,5 @@
 /** DescribeGroups: the members of classic groups. ConsumerGroupDescribe is for the others. */
 import { ApiError } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
 import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import { DescribeGroupsRequestCodec } from '@relevo/kafka/gen/describe-groups-request';
 import {
@@ -10,33 +9,29 @@ import {
   describedGroupMember,
 } from '@relevo/kafka/gen/describe-groups-response';
 import type { DescribedGroup } from '@relevo/kafka/gen/describe-groups-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { GROUP_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { askCoordinator, hostText } from '../group-api.ts';
+import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import type { GroupApiDeps } from '../group-api.ts';
 
 /** Before this version, a missing group is one in state Dead. */
 const WITH_MISSING_GROUPS = 6;
 
-export interface DescribeGroupsDeps {
-  readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'callHere'>;
-}
-
-export const describeGroups = (deps: DescribeGroupsDeps): KafkaApi =>
+export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
     key: 15,
     request: DescribeGroupsRequestCodec,
     response: DescribeGroupsResponseCodec,
-    handle: async ({ groups: ids, includeAuthorizedOperations }, { version }) => {
+    handle: async ({ groups: ids, includeAuthorizedOperations }, { caller, version }) => {
       const authorizedOperations = includeAuthorizedOperations ? GROUP_OPERATIONS : NOT_ASKED;
       const groups = distinct('groups', ids).map(async (group) => {
         try {
-          const description = await askCoordinator(deps.groups, 'describeGroup', { group });
+          const asked = deps.groupService.callHere(caller, 'describeGroup', { group });
+          const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
           const missing = refused(group, wireErrorOf(thrown, deps.logger), version);

@@ -7,7 +7,7 @@ import {
   listGroupsResponse,
   listedGroup,
 } from '@relevo/kafka/gen/list-groups-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { GroupService } from '../../../services/groups/group-service.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -15,7 +15,7 @@ import { errorNumber } from '../error-numbers.ts';
 
 export interface ListGroupsDeps {
   readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'listHere'>;
+  readonly groupService: Pick<GroupService, 'listHere'>;
 }
 
 export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
@@ -23,11 +23,11 @@ export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
     key: 16,
     request: ListGroupsRequestCodec,
     response: ListGroupsResponseCodec,
-    handle: async ({ statesFilter, typesFilter }) => {
+    handle: async ({ statesFilter, typesFilter }, { caller }) => {
       checkCount('filters', statesFilter.length + typesFilter.length);
       const isWanted = filterOf(statesFilter);
       const isWantedType = filterOf(typesFilter);
-      const groups = await deps.groups.listHere();
+      const groups = await deps.groupService.listHere(caller);
       return listGroupsResponse({
         groups: groups
           .filter((group) => isWanted(group.state) && isWantedType(typeOf(group)))

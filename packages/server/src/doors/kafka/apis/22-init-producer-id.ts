@@ -48,6 +48,7 @@ export const initProducerId = (deps: InitProducerIdDeps): KafkaApi =>
       const current = isNew ? undefined : { producerId, producerEpoch };
       return initProducerIdResponse(
         await deps.transactions.initProducer(
+          call.caller,
           { transactionalId, timeoutMs, current },
           reachOf(call),
         ),

@@ -25,7 +25,7 @@ export const endTxn = (deps: EndTxnDeps): KafkaApi =>
       const result = committed ? 'commit' : 'abort';
       const version = call.version >= NEW_EPOCH_FROM ? 2 : 1;
       return endTxnResponse(
-        await deps.transactions.end({ ...claim, result, version }, reachOf(call)),
+        await deps.transactions.end(call.caller, { ...claim, result, version }, reachOf(call)),
       );
     },
     refuse: (error, _, { version }) =>

@@ -11,6 +11,7 @@ import type {
 } from '@relevo/kafka/gen/write-txn-markers-request';
 import { WriteTxnMarkersResponseCodec } from '@relevo/kafka/gen/write-txn-markers-response';
 import type { WriteTxnMarkersResponse } from '@relevo/kafka/gen/write-txn-markers-response';
+import type { Caller } from '../../../services/caller.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import type { PartitionProducers } from '../../../services/transactions/partition-producers.ts';
 import { api } from '../api.ts';
@@ -30,7 +31,7 @@ export const writeTxnMarkers = (deps: WriteTxnMarkersDeps): KafkaApi =>
     key: 27,
     request: WriteTxnMarkersRequestCodec,
     response: WriteTxnMarkersResponseCodec,
-    handle: async (request) => {
+    handle: async (request, { caller }) => {
       const topics = request.markers.flatMap((marker) => marker.topics);
       const count = topics.reduce((sum, { partitionIndexes }) => sum + partitionIndexes.length, 0);
       checkCount('partitions', count, PARTITIONS_MAX);
@@ -38,7 +39,7 @@ export const writeTxnMarkers = (deps: WriteTxnMarkersDeps): KafkaApi =>
       for (const marker of request.markers) {
         for (const { name, partitionIndexes } of marker.topics) {
           for (const partition of partitionIndexes)
-            errors.push(await abort(deps, marker, name, partition));
+            errors.push(await abort(deps, caller, marker, name, partition));
         }
       }
       return responseOf(request, () => errors.shift() ?? 0);
@@ -49,6 +50,7 @@ export const writeTxnMarkers = (deps: WriteTxnMarkersDeps): KafkaApi =>
 /** Returns the error number. */
 async function abort(
   { partitionProducers, logger }: WriteTxnMarkersDeps,
+  caller: Caller,
   { producerId, producerEpoch, transactionResult: commits }: WritableTxnMarker,
   topic: string,
   partition: number,
@@ -59,7 +61,7 @@ async function abort(
         'CLUSTER_AUTHORIZATION_FAILED',
         'only its coordinator may commit a transaction',
       );
-    await partitionProducers.abortHanging({ topic, partition, producerId, producerEpoch });
+    await partitionProducers.abortHanging(caller, { topic, partition, producerId, producerEpoch });
     return 0;
   } catch (thrown) {
     const { errorCode, errorMessage: reason } = wireErrorOf(thrown, logger);

@@ -11,8 +11,8 @@ import {
   txnOffsetCommitResponse,
 } from '@relevo/kafka/gen/txn-offset-commit-response';
 import type { TxnOffsetCommitResponse } from '@relevo/kafka/gen/txn-offset-commit-response';
-import type { TransactionalOffsets } from '../../../services/groups/transactional-offsets.ts';
 import { checkCount } from '../../../services/request-limits.ts';
+import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -34,7 +34,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 
 export interface TxnOffsetCommitDeps {
   readonly logger: Logger;
-  readonly transactionalOffsets: TransactionalOffsets;
+  readonly transactions: Pick<Transactions, 'commitOffsets'>;
 }
 
 export const txnOffsetCommit = (deps: TxnOffsetCommitDeps): KafkaApi =>
@@ -42,9 +42,13 @@ export const txnOffsetCommit = (deps: TxnOffsetCommitDeps): KafkaApi =>
     key: 28,
     request: TxnOffsetCommitRequestCodec,
     response: TxnOffsetCommitResponseCodec,
-    handle: async (request, { version }) => {
+    handle: async (request, { caller, version }) => {
       const transaction = { transactionalId: request.transactionalId, adds: version >= ADDING };
-      const refusals = await deps.transactionalOffsets.commit(commitOf(request), transaction);
+      const refusals = await deps.transactions.commitOffsets(
+        caller,
+        commitOf(request),
+        transaction,
+      );
       const codes = new Map(refusals.map((at) => [partitionName(at.topic, at.partition), at.code]));
       return responseOf(request, version, (name) => codes.get(name) ?? 'NONE');
     },

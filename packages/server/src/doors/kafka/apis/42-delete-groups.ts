@@ -1,5 +1,4 @@
 /** DeleteGroups: groups without members go, with their offsets. Their settings stay, as in Kafka. */
-import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { DeleteGroupsRequestCodec } from '@relevo/kafka/gen/delete-groups-request';
 import {
@@ -7,19 +6,16 @@ import {
   deletableGroupResult,
   deleteGroupsResponse,
 } from '@relevo/kafka/gen/delete-groups-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
-import type { Caller } from '../../../services/caller.ts';
-import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
+import type { GroupAdmin } from '../../../services/groups/group-admin.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { askCoordinator, withCoordinatorCodes } from '../group-api.ts';
+import { withCoordinatorCodes } from '../group-api.ts';
 
 export interface DeleteGroupsDeps {
   readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'callHere'>;
-  readonly queues: Pick<QueueAdmin, 'delete'>;
+  readonly groupAdmin: Pick<GroupAdmin, 'deleteHere'>;
 }
 
 export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
@@ -30,7 +26,7 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
     handle: async ({ groupsNames }, { caller }) => {
       const results = distinct('groups', groupsNames).map(async (groupId) => {
         try {
-          await deleteGroup(deps, caller, groupId);
+          await withCoordinatorCodes(deps.groupAdmin.deleteHere(caller, groupId));
           return deletableGroupResult({ groupId });
         } catch (thrown) {
           const { errorCode } = wireErrorOf(thrown, deps.logger);
@@ -44,20 +40,3 @@ export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
         results: groupsNames.map((groupId) => deletableGroupResult({ groupId, errorCode })),
       }),
   });
-
-async function deleteGroup(
-  { groups, queues }: DeleteGroupsDeps,
-  caller: Caller,
-  group: string,
-): Promise<void> {
-  if (group === '') return askCoordinator(groups, 'deleteGroup', { group });
-  try {
-    await askCoordinator(groups, 'describeShareGroup', { group });
-  } catch (error) {
-    const code = error instanceof ApiError ? error.code : undefined;
-    // It is no share group, or the cluster has none yet.
-    if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
-    return askCoordinator(groups, 'deleteGroup', { group });
-  }
-  return withCoordinatorCodes(queues.delete(caller, group, { keepsSettings: true }));
-}

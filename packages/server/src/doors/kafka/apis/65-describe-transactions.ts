@@ -1,4 +1,5 @@
 /** DescribeTransactions: the state of transactional ids (KIP-664). */
+import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
 import { DescribeTransactionsRequestCodec } from '@relevo/kafka/gen/describe-transactions-request';
 import {
   DescribeTransactionsResponseCodec,
@@ -24,10 +25,10 @@ export const describeTransactions = (deps: DescribeTransactionsDeps): KafkaApi =
     key: 65,
     request: DescribeTransactionsRequestCodec,
     response: DescribeTransactionsResponseCodec,
-    handle: async ({ transactionalIds }) =>
+    handle: async ({ transactionalIds }, { caller }) =>
       describeTransactionsResponse({
         transactionStates: await handleEntries(deps, distinct('ids', transactionalIds), {
-          handle: (id) => describe(deps, id),
+          handle: async (id) => described(await deps.transactionAdmin.describe(caller, id)),
           refuse: refused,
         }),
       }),
@@ -37,13 +38,9 @@ export const describeTransactions = (deps: DescribeTransactionsDeps): KafkaApi =
       }),
   });
 
-async function describe(
-  { transactionAdmin }: DescribeTransactionsDeps,
-  transactionalId: string,
-): Promise<TransactionState> {
-  const found = await transactionAdmin.describe(transactionalId);
-  return transactionState({
-    transactionalId,
+const described = (found: TransactionDescription): TransactionState =>
+  transactionState({
+    transactionalId: found.transactionalId,
     transactionState: found.state,
     transactionTimeoutMs: found.timeoutMs,
     transactionStartTimeMs: found.startedMs,
@@ -51,7 +48,6 @@ async function describe(
     producerEpoch: found.producerEpoch,
     topics: found.topics,
   });
-}
 
 const refused = (error: WireError, transactionalId: string): TransactionState =>
   transactionState({ transactionalId, errorCode: coordinatorError(error) });

@@ -32,10 +32,6 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
       topicPartitions: owned,
     } = request;
     checkCount('topics', names?.length ?? 0);
-    checkCount(
-      'partitions',
-      (owned ?? []).reduce((sum, { partitions }) => sum + 1 + partitions.length, 0),
-    );
     // Since version 1, members choose their ids.
     const needsId = version === 0 && memberEpoch === 0 && memberId === '';
     return {

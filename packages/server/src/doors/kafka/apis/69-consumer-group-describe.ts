@@ -1,6 +1,5 @@
 /** ConsumerGroupDescribe: the members of consumer groups. DescribeGroups is for classic ones. */
 import { ApiError } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
 import type {
   GroupDescription,
   MemberDescription,
@@ -20,33 +19,29 @@ import type {
   DescribedGroup,
   Member,
 } from '@relevo/kafka/gen/consumer-group-describe-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { GROUP_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { askCoordinator, hostText } from '../group-api.ts';
+import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import type { GroupApiDeps } from '../group-api.ts';
 
 /** In `memberType`. */
 const CLASSIC = 0;
 const CONSUMER = 1;
 
-export interface ConsumerGroupDescribeDeps {
-  readonly logger: Logger;
-  readonly groups: Pick<GroupHost, 'callHere'>;
-}
-
-export const consumerGroupDescribe = (deps: ConsumerGroupDescribeDeps): KafkaApi =>
+export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
     key: 69,
     request: ConsumerGroupDescribeRequestCodec,
     response: ConsumerGroupDescribeResponseCodec,
-    handle: async ({ groupIds, includeAuthorizedOperations }) => {
+    handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
       const authorizedOperations = includeAuthorizedOperations ? GROUP_OPERATIONS : NOT_ASKED;
       const groups = distinct('groups', groupIds).map(async (groupId) => {
         try {
-          const found = await askCoordinator(deps.groups, 'describeGroup', { group: groupId });
+          const asked = deps.groupService.callHere(caller, 'describeGroup', { group: groupId });
+          const found = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(found), authorizedOperations });
         } catch (thrown) {
           return describedGroup({ groupId, ...wireErrorOf(thrown, deps.logger) });

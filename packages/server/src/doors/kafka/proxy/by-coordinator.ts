@@ -20,7 +20,8 @@ import type { ListTransactionsResponse } from '@relevo/kafka/gen/list-transactio
 import type { OffsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
 import { offsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
 import type { OffsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { Caller } from '../../../services/caller.ts';
+import type { GroupService } from '../../../services/groups/group-service.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
@@ -31,7 +32,8 @@ import type { Ask } from './ask.ts';
 
 interface Deps extends AskAllDeps {
   readonly image: () => ClusterImage;
-  readonly groups: Pick<GroupHost, 'locate'>;
+  readonly brokerId: BrokerId;
+  readonly groupService: Pick<GroupService, 'locate'>;
 }
 
 /** APIs whose requests have one group each. */
@@ -69,7 +71,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
     join: (responses: readonly Response[]) => Response,
   ): KafkaApi =>
     serving<Request, Response>(api, (request, call, respond) => {
-      locateAll(deps, groupsOf(request, call)).then(
+      locateAll(deps, call.caller, groupsOf(request, call)).then(
         (located) => {
           const requests = new Map(
             [...located].map(([broker, groups]) => [broker, only(request, groups, call)]),
@@ -168,13 +170,18 @@ const errorOf = (responses: readonly { readonly errorCode: number }[]): number =
 
 /** Rejects with an ApiError if a coordinator is not known. */
 async function locateAll(
-  { groups }: Deps,
+  deps: Deps,
+  caller: Caller,
   names: readonly string[],
 ): Promise<ReadonlyMap<BrokerId, ReadonlySet<string>>> {
   checkCount('groups', names.length);
   const found = new Map<BrokerId, Set<string>>();
   for (const name of names) {
-    const { brokerId } = await groups.locate(name);
+    const { brokerId } = await deps.groupService.locate(caller, name).catch((error: unknown) => {
+      // This broker answers with the refusal, for this group alone.
+      if (error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED') return deps;
+      throw error;
+    });
     const known = found.get(brokerId);
     if (known === undefined) found.set(brokerId, new Set([name]));
     else known.add(name);

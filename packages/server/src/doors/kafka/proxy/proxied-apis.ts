@@ -14,7 +14,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
+import type { GroupService } from '../../../services/groups/group-service.ts';
 import type { KafkaApi } from '../api.ts';
 import { askWith } from './ask.ts';
 import { byCoordinator } from './by-coordinator.ts';
@@ -32,7 +32,7 @@ export interface ProxyDeps {
   readonly logger: Logger;
   readonly brokerId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly groups: Pick<GroupHost, 'locate'>;
+  readonly groupService: Pick<GroupService, 'locate'>;
   readonly forwarding: Pick<Forwarding, 'ask'>;
 }
 

@@ -1,0 +1,52 @@
+import type { Component } from '../../component.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { ImageCatalog } from '../../coordinators/image-catalog.ts';
+import { BacklogServer } from './backlog-server.ts';
+import type { BacklogServerDeps } from './backlog-server.ts';
+import { Backlogs } from './backlogs.ts';
+import type { BacklogsDeps } from './backlogs.ts';
+import { GroupAdmin } from './group-admin.ts';
+import type { GroupAdminDeps } from './group-admin.ts';
+import { GroupMembers } from './group-members.ts';
+import type { GroupMembersDeps } from './group-members.ts';
+import { GroupMonitor } from './group-monitor.ts';
+import type { GroupMonitorDeps } from './group-monitor.ts';
+import { GroupService } from './group-service.ts';
+import { GroupStatuses } from './group-status.ts';
+
+/** What the doors use. */
+export interface GroupServices {
+  readonly groupService: GroupService;
+  readonly groupMembers: GroupMembers;
+  readonly groupAdmin: GroupAdmin;
+}
+
+type Deps = BacklogServerDeps & BacklogsDeps & GroupAdminDeps & GroupMembersDeps & GroupMonitorDeps;
+
+export function createGroupServices(
+  config: NodeConfig,
+  deps: Omit<Deps, 'groupService' | 'statuses'>,
+): GroupServices & { readonly component: Component } {
+  const groupService = new GroupService({ ...deps, catalog: new ImageCatalog(deps.image) });
+  const groupMembers = new GroupMembers({ ...deps, groupService });
+  const backlogs = new Backlogs(deps);
+  const backlogServer = new BacklogServer(deps);
+  // Each user has its own, which remember what it looked up last time.
+  const newStatuses = (): GroupStatuses =>
+    new GroupStatuses({ ...deps, backlogs }, config['group.stall.ms']);
+  const groupAdmin = new GroupAdmin({ ...deps, groupService, statuses: newStatuses() });
+  const monitor = new GroupMonitor(
+    { ...deps, statuses: newStatuses() },
+    { groupsMax: config['metrics.groups.max'], intervalMs: config['metrics.groups.interval.ms'] },
+  );
+  const component: Component = {
+    name: 'services for groups',
+    routes: () => backlogServer.routes(),
+    start: () => monitor.start(),
+    stop: () => {
+      monitor.close();
+      groupMembers.close();
+    },
+  };
+  return { groupService, groupMembers, groupAdmin, component };
+}

@@ -1,0 +1,82 @@
+/** The members that have a stream to this broker, because it coordinates their groups. */
+import type { StreamEvents } from '@relevo/base/ports';
+import type { Groups } from '../../coordinators/groups.ts';
+import type { Caller } from '../caller.ts';
+import { MemberStream } from './member-stream.ts';
+import type {
+  MemberCall,
+  MemberLink,
+  MemberRegistry,
+  MemberStreamDeps,
+  StreamMember,
+} from './member-stream.ts';
+
+export interface GroupMembersDeps extends MemberStreamDeps {
+  readonly groups: Groups;
+}
+
+export class GroupMembers implements MemberRegistry {
+  readonly #deps: GroupMembersDeps;
+  /** The latest stream of each member, by group and member id. */
+  readonly #members = new Map<string, MemberStream>();
+  readonly #partitions = new Map<MemberStream, number>();
+  /** Members that have ended their stream, until the coordinator removes them. */
+  readonly #away = new Map<string, { stream: MemberStream; partition: number | undefined }>();
+
+  constructor(deps: GroupMembersDeps) {
+    this.#deps = deps;
+    deps.groups.watch({
+      notify: (notice) => this.#members.get(keyOf(notice))?.notify(),
+      lost: (partition) => {
+        this.#close(partition, 'another broker coordinates the group now');
+        // The members may have had contact with others before this broker coordinates them again.
+        for (const [key, away] of this.#away) {
+          if (away.partition === partition) this.#away.delete(key);
+        }
+      },
+    });
+  }
+
+  /** Serves one member. The link is cancelled with NOT_COORDINATOR when its group moves. */
+  open(caller: Caller, link: MemberLink): Required<StreamEvents<MemberCall>> {
+    return new MemberStream(caller, link, this.#deps, this);
+  }
+
+  close(): void {
+    this.#close(undefined, 'this broker is stopping, and another one will coordinate the group');
+  }
+
+  joined(stream: MemberStream, member: StreamMember): void {
+    this.#members.set(keyOf(member), stream);
+    this.#away.delete(keyOf(member));
+    const partition = this.#deps.groups.partitionOf(member.group);
+    if (partition !== undefined) this.#partitions.set(stream, partition);
+  }
+
+  ended(stream: MemberStream, member: StreamMember, isAway: boolean): void {
+    const partition = this.#partitions.get(stream);
+    this.#partitions.delete(stream);
+    const key = keyOf(member);
+    if (this.#members.get(key) !== stream) return;
+    this.#members.delete(key);
+    if (isAway) this.#away.set(key, { stream, partition });
+  }
+
+  isAway(stream: MemberStream, member: StreamMember): boolean {
+    return this.#away.get(keyOf(member))?.stream === stream;
+  }
+
+  told(stream: MemberStream, member: StreamMember): void {
+    if (this.isAway(stream, member)) this.#away.delete(keyOf(member));
+  }
+
+  /** Undefined: all partitions. */
+  #close(partition: number | undefined, reason: string): void {
+    for (const [stream, ofPartition] of [...this.#partitions]) {
+      if (partition !== undefined && partition !== ofPartition) continue;
+      stream.close(`${reason}: find the coordinator, and send a heartbeat there`);
+    }
+  }
+}
+
+const keyOf = ({ group, memberId }: StreamMember): string => `${group.length} ${group}${memberId}`;

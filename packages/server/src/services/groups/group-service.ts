@@ -1,0 +1,112 @@
+/**
+ * The calls of clients to the coordinators of groups. Each needs a right on its group, and
+ * `group-rules.ts` says what it needs on topics. All reject with an ApiError.
+ */
+import type {
+  Caller as Client,
+  FetchOffsets,
+  GroupCalls,
+  GroupSummary,
+} from '@relevo/coordination/groups/group-calls';
+import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
+import type { LocalCallOptions, LocatedCoordinator } from '../../coordinators/coordinators.ts';
+import type { GroupHost, ListedGroups, PassedOnCall } from '../../coordinators/group-host.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { RULES, TopicRights, fetchAllowed } from './group-rules.ts';
+import type { AllowedOffsets, ClientCall, Send } from './group-rules.ts';
+
+export interface GroupServiceDeps {
+  readonly access: Access;
+  readonly groups: GroupHost;
+  readonly catalog: TopicCatalog;
+}
+
+export class GroupService {
+  /** For protocols that name topics by id. It has all topics: tell a client only what a call has answered. */
+  readonly catalog: TopicCatalog;
+  readonly #deps: GroupServiceDeps;
+
+  constructor(deps: GroupServiceDeps) {
+    this.catalog = deps.catalog;
+    this.#deps = deps;
+  }
+
+  /** Creates the topic with the state of all groups on first use. */
+  async locate(caller: Caller, group: string): Promise<LocatedCoordinator> {
+    this.#deps.access.check(caller, 'findCoordinator', 'group', group);
+    return this.#deps.groups.locate(group);
+  }
+
+  /** On whichever broker coordinates the group. */
+  call<Kind extends ClientCall & PassedOnCall>(
+    caller: Caller,
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+  ): Promise<GroupCalls[Kind][1]> {
+    return this.#call(caller, kind, request, (allowed) => this.#deps.groups.call(kind, allowed));
+  }
+
+  /** Rejects with NOT_COORDINATOR if another broker coordinates the group. */
+  callHere<Kind extends ClientCall>(
+    caller: Caller,
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<GroupCalls[Kind][1]> {
+    const { groups } = this.#deps;
+    return this.#call(caller, kind, request, (allowed) => groups.callHere(kind, allowed, options));
+  }
+
+  /** Like the call `fetchOffsets` here, but a refused topic does not fail the others. */
+  async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
+    const rights = this.#rights(caller, 'fetchOffsets', request.group);
+    const { groups } = this.#deps;
+    return fetchAllowed(request, rights, (allowed) => groups.callHere('fetchOffsets', allowed));
+  }
+
+  /** The groups of all coordinators, sorted by name. `states`: only groups in these; empty: all. */
+  async list(caller: Caller, states: readonly string[] = []): Promise<ListedGroups> {
+    const { groups, missingBrokers } = await this.#deps.groups.list();
+    const wanted = new Set(states.map((state) => state.toLowerCase()));
+    const chosen = this.#visible(caller, groups).filter(
+      ({ state }) => wanted.size === 0 || wanted.has(state.toLowerCase()),
+    );
+    return { groups: chosen.toSorted((a, b) => (a.group < b.group ? -1 : 1)), missingBrokers };
+  }
+
+  /** The groups that this broker coordinates. Rejects while it loads the state of some of them. */
+  async listHere(caller: Caller): Promise<readonly GroupSummary[]> {
+    return this.#visible(caller, await this.#deps.groups.listHere());
+  }
+
+  async #call<Kind extends ClientCall>(
+    caller: Caller,
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    send: Send<Kind>,
+  ): Promise<GroupCalls[Kind][1]> {
+    const rights = this.#rights(caller, kind, request.group);
+    return RULES[kind].run?.(request, rights, send, this.catalog) ?? send(request);
+  }
+
+  /** Throws if the caller may not make this call for the group. */
+  #rights(caller: Caller, kind: ClientCall, group: string): TopicRights {
+    const { access } = this.#deps;
+    const { operation } = RULES[kind];
+    access.check(caller, operation, 'group', group);
+    return new TopicRights(access, caller, operation);
+  }
+
+  #visible<Group extends GroupSummary>(caller: Caller, groups: readonly Group[]): readonly Group[] {
+    const { access } = this.#deps;
+    if (access.allows(caller, 'listGroups', 'cluster')) return groups;
+    return groups.filter(({ group }) => access.allows(caller, 'listGroups', 'group', group));
+  }
+}
+
+/** What the description of a group shows about a member. */
+export const clientOf = ({ clientId, address }: Caller): Client => ({
+  clientId,
+  host: address.replace(/:\d+$/, ''),
+});
