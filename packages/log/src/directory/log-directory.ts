@@ -41,42 +41,30 @@ import { CLEAN_SHUTDOWN_FILE, parsePartitionName } from '../files/file-names.ts'
 import { FailedLogs, notTrusted } from './failed-logs.ts';
 import { FreeSpace } from '../files/free-space.ts';
 import { GroupCommit } from '../files/group-commit.ts';
-import { Leftovers } from './leftovers.ts';
+import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import type { LogCheckpoint, YoungHome } from '../segment/log-types.ts';
 import { LogError } from '../files/log-error.ts';
 import { YoungLogs } from '../journal/young-logs.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import {
-  deletedDirectory,
-  metadataIn,
-  setAsideDirectory,
-  statedTopic,
-} from '../files/partition-directory.ts';
+import { statedTopic } from '../files/partition-directory.ts';
 import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
 import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
-import { Settling } from './settling.ts';
+import { JournalBackedLogs } from './journal-backed-logs.ts';
 import { Slots } from '../files/slots.ts';
 import { runInSlices, runNow } from '../files/steps.ts';
 import type { Pace, Step, Steps } from '../files/steps.ts';
 import type { Decompressor } from '../segment/time-lookup.ts';
+import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
+import type { DirectoryParts } from './directory-parts.ts';
 
-const LOGS_AT_A_TIME = 32;
 /**
  * How many new logs are created or first synced at once. The rest of the disk threads stay free for
  * others.
  */
 const YOUNG_LOGS_AT_A_TIME = 6;
-
-/**
- * How many unopened young logs from before the restart each call of `leftovers` gives a directory.
- */
-const LEFTOVERS_MADE_MAX = 20;
-/** After this many calls of `settleSome`, every log that is still needed should be open. */
-const LEFT_AFTER_CALLS = 300;
 
 const ZERO = 0 as Offset;
 
@@ -128,25 +116,22 @@ export class LogDirectory {
   readonly names: DirectoryNames;
   readonly #deps: LogDirectoryDeps;
   readonly #durableLogs: DurableLogs;
-  /** Running deletions. `close` waits for them. */
-  readonly #deleting: Set<Promise<void>> = new Set();
   readonly #failedLogs: FailedLogs;
   readonly #lock: { release(): void };
   readonly #cache: SegmentCache;
   readonly #writes: WriteCount = new WriteCount();
   readonly #young: Slots = new Slots(YOUNG_LOGS_AT_A_TIME);
-  readonly #youngLogs: YoungLogs;
-  readonly #settling: Settling = new Settling((name) => this.#logs.get(name));
-  readonly #leftovers: Leftovers;
+  readonly #journal: YoungLogs;
+  readonly #journalBacked: JournalBackedLogs;
+  readonly #removal: LogRemoval;
+  readonly #checkpoints: DirectoryCheckpoints;
   readonly #namesSync: GroupCommit;
   readonly #logs: Map<string, PartitionLog> = new Map();
   readonly #offsets: DirectoryOffsets;
   readonly #opening: Map<string, Promise<PartitionLog>> = new Map();
   readonly #found: Map<string, PartitionDirectory>;
   #closing = false;
-  #checkpointing: Promise<void> = Promise.resolve();
-  /** Logs that were not opened or closed properly: the next start must recover them. */
-  readonly #outOfOrder: Set<string> = new Set();
+  readonly #unclean: Set<string> = new Set();
 
   /**
    * Throws a LogError: `locked`, `foreign` if the directory belongs to another cluster or broker,
@@ -187,28 +172,31 @@ export class LogDirectory {
     this.wasCleanShutdown = takeCleanMark(root, disk);
     sweep(root, disk, deps.logger);
     this.names = new DirectoryNames(disk, root);
-    this.#youngLogs = new YoungLogs(root, { ...deps, names: this.names }, options.youngBytesMax);
+    this.#journal = new YoungLogs(root, { ...deps, names: this.names }, options.youngBytesMax);
     this.partitions = [
       ...listPartitions(root, disk),
-      ...youngPartitions(this.#youngLogs, this.names),
+      ...youngPartitions(this.#journal, this.names),
     ];
     this.#durableLogs = new DurableLogs(disk, root);
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
-    for (const { name, topicId, mayLack } of this.#youngLogs.found.values()) {
+    for (const { name, topicId, mayLack } of this.#journal.found.values()) {
       if (mayLack) this.#failedLogs.note(name, topicId, 'cut');
     }
-    this.lost = lostLogs(disk, root, this.#youngLogs.found);
+    this.lost = lostLogs(disk, root, this.#journal.found);
     // Include lost logs: an operator may restore them.
     const found = [...this.partitions, ...this.lost];
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
     const names = new Set(found.map(({ name }) => name));
     this.#offsets = new DirectoryOffsets(disk, root, names, deps.logger);
-    this.#leftovers = new Leftovers({
-      ...{ disk, root, durableLogs: this.#durableLogs, offsets: this.#offsets },
-      isOpen: (name) => this.#logs.has(name),
-      onRemoved: (name) => this.#outOfOrder.delete(name),
-      onGone: (name, directory) => this.#release(name, directory),
-    });
+    const parts: DirectoryParts = {
+      ...{ root, disk, names: this.names, logs: this.#logs, opening: this.#opening },
+      ...{ journal: this.#journal, durableLogs: this.#durableLogs, failedLogs: this.#failedLogs },
+      ...{ offsets: this.#offsets, unclean: this.#unclean },
+      pathOf: (name) => this.pathOf(name),
+    };
+    this.#journalBacked = new JournalBackedLogs(parts);
+    this.#removal = new LogRemoval(parts, this.#journalBacked);
+    this.#checkpoints = new DirectoryCheckpoints(parts);
   }
 
   /**
@@ -270,16 +258,16 @@ export class LogDirectory {
     const { topicId } = options;
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
-    const isYoung = this.#youngLogs.has(name, topicId);
+    const isYoung = this.#journal.has(name, topicId);
     const acceptsLoss = this.#failedLogs.isAccepted(name, topicId);
-    const isThere = this.#youngLogs.found.has(name) || this.#deps.disk.exists(directory);
+    const isThere = this.#journal.found.has(name) || this.#deps.disk.exists(directory);
     if (!isTrusted && isThere) throw notTrusted(this.root, name);
     if (!heldRecords && !isThere) {
       this.#offsets.forget(name);
       this.#failedLogs.removeLater(name);
     }
-    this.#outOfOrder.add(name);
-    yield* this.#makeYoung(name);
+    this.#unclean.add(name);
+    yield* this.#journalBacked.materializeFound(name);
     const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
     const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
     const beforeCut = (): Step => {
@@ -311,18 +299,18 @@ export class LogDirectory {
         writes: this.#writes,
         space: this.space,
         young: this.#young,
-        youngLogs: this.#youngHome(options, name),
+        youngLogs: this.#journalBacked.homeOf({ name, topic, partition, topicId }),
         syncParent: () => this.#namesSync.request(),
         holdsRecords,
         beginsAt,
         // The line `accepted` must stay until the log has been opened.
         ...(!acceptsLoss && { beforeCut }),
         writeFailed,
-        ...(onOffline === undefined ? {} : { onOffline }),
-        ...(goesOnDamaged === undefined ? {} : { goesOnDamaged }),
+        ...(onOffline && { onOffline }),
+        ...(goesOnDamaged && { goesOnDamaged }),
       },
     );
-    this.#outOfOrder.delete(name);
+    this.#unclean.delete(name);
     this.#logs.set(name, log);
     if (log.logEndOffset > log.logStartOffset) {
       // Only needed after an upgrade from an older version. If it fails, the next append retries
@@ -339,47 +327,12 @@ export class LogDirectory {
   }
 
   /**
-   * If the journal may have lost entries, record that durably before the log leaves the journal.
-   */
-  *#makeYoung(name: string): Steps<void> {
-    const mayLack = this.#youngLogs.found.get(name)?.mayLack === true;
-    if (mayLack && this.#failedLogs.isChanged) yield this.#failedLogs.writeStep();
-    yield* this.#youngLogs.makeDirectory(name);
-  }
-
-  #youngHome({ topic, partition, topicId }: OpenLogOptions, name: string): YoungHome {
-    const young = this.#youngLogs;
-    const key = { name, topic, partition, topicId };
-    return {
-      takes: (bytes) => young.takes(bytes),
-      hasRoomFor: (file, bytes) => young.hasRoomFor(file, bytes),
-      begin: (path) => {
-        this.#settling.add(name);
-        return young.begin(key, path);
-      },
-      settled: (file) => young.settled(file),
-      gone: (file) => young.gone(file),
-    };
-  }
-
-  /**
    * Drops everything that is known about a log that is not open. If its directory is missing, the
    * next `openLog` may create an empty log. For logs that other replicas have, or that are not
    * needed any more. Takes effect immediately; durable when this resolves.
    */
-  async forget(name: string): Promise<void> {
-    if (this.#logs.has(name)) throw new RangeError(`the log of ${name} is open`);
-    this.#outOfOrder.delete(name);
-    const removed = Promise.all([
-      this.#durableLogs.remove(name),
-      this.#failedLogs.remove(name),
-      this.#youngLogs.drop(name),
-    ]);
-    try {
-      if (!this.#deps.disk.exists(this.pathOf(name))) this.#offsets.forget(name);
-    } finally {
-      await removed;
-    }
+  forget(name: string): Promise<void> {
+    return this.#removal.forget(name);
   }
 
   /** The directory of a partition. It need not exist. */
@@ -387,23 +340,6 @@ export class LogDirectory {
     const parsed = parsePartitionName(name);
     if (parsed === undefined) throw new RangeError(`"${name}" is not a partition name`);
     return `${this.root}/${this.names.of(parsed)}`;
-  }
-
-  /** False if what is stored under this partition name has another topic id. */
-  #isOf(name: string, topicId: Uuid): boolean {
-    const found =
-      this.#logs.get(name)?.topicId ??
-      this.#youngLogs.found.get(name)?.topicId ??
-      metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
-    return found === undefined || found === topicId;
-  }
-
-  /** Frees the name of a directory that is durably gone, unless a new log uses it. */
-  #release(name: string, directory: string): void {
-    const isUsed = this.#logs.has(name) || this.#opening.has(name);
-    if (!isUsed && !this.#deps.disk.exists(`${this.root}/${directory}`)) {
-      this.names.release(directory);
-    }
   }
 
   /**
@@ -432,7 +368,7 @@ export class LogDirectory {
    * So the log is not trusted any more.
    */
   distrust(name: string, topicId: Uuid): void {
-    const isThere = this.#youngLogs.has(name, topicId) || this.#deps.disk.exists(this.pathOf(name));
+    const isThere = this.#journal.has(name, topicId) || this.#deps.disk.exists(this.pathOf(name));
     if (isThere) this.#failedLogs.note(name, topicId, 'failed');
   }
 
@@ -497,63 +433,8 @@ export class LogDirectory {
    * Deletes an open log, or a directory from `partitions` that is not needed any more. Does nothing
    * if it belongs to another topic id.
    */
-  async delete(name: string, topicId: Uuid): Promise<void> {
-    const deleting = this.#deleteIfOf(name, topicId);
-    this.#deleting.add(deleting);
-    try {
-      await deleting;
-    } finally {
-      this.#deleting.delete(deleting);
-    }
-  }
-
-  async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
-    if (this.#opening.has(name)) await this.#opening.get(name)?.catch(() => undefined);
-    const parsed = parsePartitionName(name);
-    if (parsed === undefined || !this.#isOf(name, topicId)) return;
-    const directory = this.names.of(parsed);
-    await this.#delete(name, topicId);
-    this.#release(name, directory);
-  }
-
-  async #delete(name: string, topicId: Uuid): Promise<void> {
-    const log = this.#logs.get(name);
-    this.#outOfOrder.delete(name);
-    if (log !== undefined) {
-      this.#logs.delete(name);
-      // Remove it from `durable-logs` only when no sync is running that could add it again. While
-      // it is listed, the name of the directory must show that the log was deleted, not lost.
-      try {
-        await log.delete(async () => {
-          await this.#forgetYoung(name, topicId);
-          await this.#durableLogs.remove(name);
-        });
-      } finally {
-        await this.#durableLogs.remove(name);
-        await this.#failedLogs.remove(name);
-      }
-      return;
-    }
-    const { disk } = this.#deps;
-    const directory = this.pathOf(name);
-    if (disk.exists(directory)) {
-      const deleted = deletedDirectory(directory, topicId);
-      disk.removeTree(deleted);
-      disk.rename(directory, deleted);
-      await disk.syncDirectory(this.root);
-      await this.#forgetYoung(name, topicId);
-      await this.#durableLogs.remove(name);
-      disk.removeTree(deleted);
-    }
-    await this.#youngLogs.drop(name);
-    await this.#durableLogs.remove(name);
-    await this.#failedLogs.remove(name);
-  }
-
-  async #forgetYoung(name: string, topicId: Uuid): Promise<void> {
-    const parsed = parsePartitionName(name);
-    if (parsed === undefined) return;
-    await this.#youngLogs.forget({ ...parsed, topicId });
+  delete(name: string, topicId: Uuid): Promise<void> {
+    return this.#removal.delete(name, topicId);
   }
 
   /**
@@ -562,8 +443,7 @@ export class LogDirectory {
    * than writing their records.
    */
   settleSome(): void {
-    const isDone = this.#settling.step();
-    if (isDone && this.#settling.steps > LEFT_AFTER_CALLS) this.#makeLeftovers(1);
+    this.#journalBacked.step();
   }
 
   /** There are unwritten changes that are not offsets. */
@@ -573,19 +453,7 @@ export class LogDirectory {
 
   /** Partition directories whose logs are not open, and directories that were set aside. */
   leftovers(): Leftover[] {
-    this.#makeLeftovers(LEFTOVERS_MADE_MAX);
-    return this.#leftovers.list();
-  }
-
-  /** Gives young logs that nobody has opened a normal directory. */
-  #makeLeftovers(max: number): void {
-    let made = 0;
-    for (const log of this.#youngLogs.found.values()) {
-      const { name, isDamaged } = log;
-      if (isDamaged || this.#opening.has(name) || this.names.isProvisional(log)) continue;
-      if (made++ === max) return;
-      runNow(this.#makeYoung(name));
-    }
+    return this.#removal.leftovers();
   }
 
   /**
@@ -593,16 +461,7 @@ export class LogDirectory {
    * none, or if it belongs to another topic id.
    */
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
-    const { disk } = this.#deps;
-    // If `durable-logs` has the log with this topic id, another id in its directory is damage.
-    if (!this.heldRecords(name, topicId) && !this.#isOf(name, topicId)) return undefined;
-    if (this.#youngLogs.found.get(name)?.isDamaged === false) runNow(this.#makeYoung(name));
-    const from = this.pathOf(name);
-    if (!disk.exists(from)) return undefined;
-    const to = setAsideDirectory(from, topicId, nowMs);
-    disk.rename(from, to);
-    disk.syncDirectoryNow(this.root);
-    return { from, to };
+    return this.#removal.setAside(name, topicId, nowMs);
   }
 
   /**
@@ -610,7 +469,7 @@ export class LogDirectory {
    * resolves.
    */
   removeLeftover(leftover: Leftover): Promise<boolean> {
-    return this.#leftovers.remove(leftover);
+    return this.#removal.removeLeftover(leftover);
   }
 
   /** Closes a log that went offline, so that it can be opened again. */
@@ -618,8 +477,8 @@ export class LogDirectory {
     const log = this.#logs.get(name);
     if (log === undefined) return;
     this.#logs.delete(name);
-    this.#outOfOrder.add(name);
-    if (await log.close()) this.#outOfOrder.delete(name);
+    this.#unclean.add(name);
+    if (await log.close()) this.#unclean.delete(name);
   }
 
   /**
@@ -628,10 +487,7 @@ export class LogDirectory {
    * affect the others. Default of `pace`: no pauses.
    */
   checkpoint(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
-    const run = (): Promise<void> => this.#checkpoint(highWatermarks, pace);
-    const next = this.#checkpointing.then(run, run);
-    this.#checkpointing = next;
-    return next;
+    return this.#checkpoints.write(highWatermarks, pace);
   }
 
   /**
@@ -642,56 +498,33 @@ export class LogDirectory {
   async close(highWatermarks: PartitionOffsets): Promise<void> {
     this.#closing = true;
     await Promise.allSettled(this.#opening.values());
-    await Promise.allSettled(this.#deleting);
-    await this.#checkpointing.catch(() => undefined);
-    this.#settling.clear();
+    await this.#removal.idle();
+    await this.#checkpoints.idle();
+    this.#journalBacked.clear();
     const logs = [...this.#logs];
-    const inOrder: boolean[] = [];
-    await forSome(logs, async ([, log]) => {
-      inOrder.push(await log.close());
+    const closedCleanly: boolean[] = [];
+    await inBatches(logs, async ([, log]) => {
+      closedCleanly.push(await log.close());
     });
     this.#logs.clear();
     const noted = logs.map(([name, log]) =>
       this.#offsets.note(name, log, highWatermarks.get(name)),
     );
-    await this.#writeAll();
+    await this.#checkpoints.writeFiles();
     for (const { written } of noted) written();
     await this.#durableLogs.close();
-    await this.#youngLogs.close();
+    await this.#journal.close();
     // A log that was found but not opened was not recovered either, unless the last shutdown was
     // clean.
     const opened = new Set(logs.map(([name]) => name));
     const isDone = ({ name, directory }: PartitionDirectory): boolean =>
       opened.has(name) || !this.#deps.disk.exists(`${this.root}/${directory}`);
     const allDone = this.wasCleanShutdown || this.partitions.every(isDone);
-    if (allDone && inOrder.every(Boolean) && this.#outOfOrder.size === 0) {
+    if (allDone && closedCleanly.every(Boolean) && this.#unclean.size === 0) {
       const path = `${this.root}/${CLEAN_SHUTDOWN_FILE}`;
       await replaceFileDurably(this.#deps.disk, path, utf8Encode('{"version":0}\n'));
     }
     this.#lock.release();
-  }
-
-  async #checkpoint(highWatermarks: PartitionOffsets, pace: Pace | undefined): Promise<void> {
-    const noted: LogCheckpoint[] = [];
-    const note = async ([name, log]: readonly [string, PartitionLog]): Promise<void> => {
-      const highWatermark = highWatermarks.get(name);
-      if (highWatermark === undefined || log.state !== 'online') return;
-      try {
-        await log.advanceRecoveryPoint(highWatermark);
-      } catch (error) {
-        if (!(error instanceof LogError)) throw error;
-      }
-      if (this.#logs.get(name) === log) noted.push(this.#offsets.note(name, log, highWatermark));
-    };
-    await forSome([...this.#logs], note, pace);
-    await this.#writeAll();
-    for (const { written } of noted) written();
-  }
-
-  /** Writes all files, even if one of them fails. */
-  async #writeAll(): Promise<void> {
-    const written = await Promise.allSettled([this.#failedLogs.write(), this.#offsets.write()]);
-    for (const outcome of written) if (outcome.status === 'rejected') throw outcome.reason;
   }
 }
 
@@ -699,18 +532,6 @@ function openError(name: string, error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const message = `cannot open the log of ${name}: ${error.message}`;
   return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
-}
-
-/** Only a few at a time, because each has open files and pending syncs. */
-async function forSome<Item>(
-  items: readonly Item[],
-  run: (item: Item) => Promise<void>,
-  pace?: Pace,
-): Promise<void> {
-  for (let from = 0; from < items.length; from += LOGS_AT_A_TIME) {
-    await Promise.all(items.slice(from, from + LOGS_AT_A_TIME).map(run));
-    await pace?.breathe();
-  }
 }
 
 const youngPartitions = (young: YoungLogs, names: DirectoryNames): PartitionDirectory[] =>

@@ -4,21 +4,11 @@
  * only after these files are durable.
  */
 import type { Offset } from '@relevo/base/ids';
-import type { Durability } from '../segment/durability.ts';
-import type { EpochFile } from './epoch-file.ts';
-import type { GroupCommit } from '../files/group-commit.ts';
-import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
-import type { LogConfig } from '../files/log-config.ts';
 import { isDiskError } from '../files/log-error.ts';
-import type { LogHealth } from '../segment/log-health.ts';
 import type { LogCheckpoint } from '../segment/log-types.ts';
-import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
-import type { ProducerState } from '../producers/producer-state.ts';
-import type { RecoveryPoint } from '../recovery/recovery-point.ts';
-import type { RecoveryStarts } from '../files/recovery-start.ts';
 import { safeSnapshotOffset } from '../recovery/recovery.ts';
-import type { SegmentList } from '../segment/segment-list.ts';
 import { runNow } from '../files/steps.ts';
+import type { LogParts } from './log-parts.ts';
 
 const ZERO = 0 as Offset;
 /**
@@ -28,45 +18,26 @@ const ZERO = 0 as Offset;
 const START_BYTES = 8 * 2 ** 20;
 const START_SHARE = 1 / 8;
 
-export interface LogCheckpointsHost {
-  readonly segments: SegmentList;
-  readonly epochs: LeaderEpochCache;
-  readonly producers: ProducerState;
-  readonly snapshots: ProducerSnapshots;
-  readonly starts: RecoveryStarts;
-  readonly recoveryPoint: RecoveryPoint;
-  readonly epochFile: EpochFile;
-  readonly durability: Durability;
-  readonly commit: GroupCommit;
-  readonly health: LogHealth;
-  /** False while its records are only in the journal. */
-  readonly hasOwnFiles: () => boolean;
-  readonly config: () => LogConfig;
-  readonly logEnd: () => Offset;
-  /** Changes with every truncation. */
-  readonly generation: () => number;
-}
-
 export class LogCheckpoints {
-  readonly #host: LogCheckpointsHost;
+  readonly #log: LogParts;
   /** The highest one that the owner has reported. */
   #highWatermark: Offset = ZERO;
   /** Position of the last recovery start. It may not be written yet. */
   #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
   #isWritingStart = false;
 
-  constructor(host: LogCheckpointsHost) {
-    this.#host = host;
+  constructor(log: LogParts) {
+    this.#log = log;
   }
 
   /** See `PartitionLog.advanceRecoveryPoint`. */
   async advance(highWatermark: Offset): Promise<void> {
-    const { health, recoveryPoint, durability, commit, segments, epochFile } = this.#host;
+    const { health, recoveryPoint, durability, commit, segments, epochFile } = this.#log;
     health.assertOnline();
     this.noteHighWatermark(highWatermark);
     // Later appends may have epochs that are not in the file yet.
-    const upTo = Math.min(highWatermark, this.#host.logEnd()) as Offset;
-    const generation = this.#host.generation();
+    const upTo = Math.min(highWatermark, this.#log.endOffset) as Offset;
+    const generation = this.#log.generation;
     if (upTo <= recoveryPoint.offset) return;
     if (durability.end < upTo) await commit.request();
     // Not needed with one segment: after a crash its epochs come from the batches or a recovery
@@ -74,7 +45,7 @@ export class LogCheckpoints {
     if (segments.all.length > 1) await epochFile.write();
     // The log was truncated in the meantime: what replaced the removed part is neither synced nor
     // in the file.
-    if (generation !== this.#host.generation()) return;
+    if (generation !== this.#log.generation) return;
     recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
     if (this.#isStartDue()) await this.#writeStart();
   }
@@ -84,13 +55,13 @@ export class LogCheckpoints {
   }
 
   /** Values for the checkpoints of the data directory. */
-  checkpoint(logStartOffset: Offset): LogCheckpoint {
-    const { health } = this.#host;
-    const { offset, lowerings } = this.#host.recoveryPoint;
+  checkpoint(): LogCheckpoint {
+    const { health, startOffset: logStartOffset } = this.#log;
+    const { offset, lowerings } = this.#log.recoveryPoint;
     const written = (): void => {
       if (health.state === 'offline') return;
       try {
-        this.#host.recoveryPoint.written(offset, lowerings);
+        this.#log.recoveryPoint.written(offset, lowerings);
       } catch (error) {
         health.fail('could not remove a checkpoint', error);
       }
@@ -100,14 +71,14 @@ export class LogCheckpoints {
 
   /** Writes the producer state at the end of the log. Throws a DiskError. */
   writeSnapshot(): void {
-    const { snapshots, producers, durability } = this.#host;
-    for (const path of snapshots.write(this.#host.logEnd(), producers)) durability.replaced(path);
+    const { snapshots, producers, durability } = this.#log;
+    for (const path of snapshots.write(this.#log.endOffset, producers)) durability.replaced(path);
     this.prune();
   }
 
   /** Writes everything that the next start trusts after a clean shutdown. Throws a LogError. */
   async writeAll(): Promise<void> {
-    const { segments, health, durability, commit, epochFile } = this.#host;
+    const { segments, health, durability, commit, epochFile } = this.#log;
     const segment = segments.active;
     if (segment.indexesChanged) {
       try {
@@ -128,7 +99,7 @@ export class LogCheckpoints {
    * point.
    */
   prune(): void {
-    const { recoveryPoint, segments, snapshots, starts } = this.#host;
+    const { recoveryPoint, segments, snapshots, starts } = this.#log;
     const point = Math.min(recoveryPoint.durableOffset, this.#highWatermark) as Offset;
     snapshots.prune(safeSnapshotOffset(point, segments.first.baseOffset));
     starts.prune(point);
@@ -137,15 +108,15 @@ export class LogCheckpoints {
 
   /** The log durably has no aborted records below `offset`. Throws a DiskError. */
   dropAbortedBelow(offset: Offset): void {
-    const { aborted } = this.#host.producers.transactions;
+    const { aborted } = this.#log.producers.transactions;
     aborted.dropBelow(offset);
-    this.#host.snapshots.indexFiles.removeUnused(aborted);
+    this.#log.snapshots.indexFiles.removeUnused(aborted);
   }
 
   /** Loads the producer state for the end of a log that was truncated. Blocking. */
   reloadProducers(): void {
-    const { snapshots, producers, segments, logEnd } = this.#host;
-    runNow(snapshots.load(producers, segments.first, segments.all, logEnd()));
+    const { snapshots, producers, segments, endOffset } = this.#log;
+    runNow(snapshots.load(producers, segments.first, segments.all, endOffset));
     this.dropAbortedBelow(segments.first.baseOffset);
   }
 
@@ -153,22 +124,22 @@ export class LogCheckpoints {
   truncatedTo(end: Offset): void {
     this.#highWatermark = Math.min(this.#highWatermark, end) as Offset;
     this.#start = undefined;
-    this.#host.starts.truncateTo(end);
+    this.#log.starts.truncateTo(end);
   }
 
   /** The log was emptied. */
   emptied(): void {
-    this.#host.snapshots.clear();
-    this.#host.producers.clear();
+    this.#log.snapshots.clear();
+    this.#log.producers.clear();
     this.dropAbortedBelow(ZERO);
-    this.#host.starts.clear();
+    this.#log.starts.clear();
     this.#highWatermark = ZERO;
     this.#start = undefined;
   }
 
   #isStartDue(): boolean {
-    const { active } = this.#host.segments;
-    if (this.#isWritingStart || active.sizeBytes === 0 || !this.#host.hasOwnFiles()) return false;
+    const { active } = this.#log.segments;
+    if (this.#isWritingStart || active.sizeBytes === 0 || !this.#log.files.isMade) return false;
     const { baseOffset, position } = this.#start ?? { baseOffset: -1, position: 0 };
     const from = baseOffset === active.baseOffset ? position : 0;
     const share = Math.max(active.sizeBytes * START_SHARE, this.#smallestStep);
@@ -176,7 +147,7 @@ export class LogCheckpoints {
   }
 
   get #smallestStep(): number {
-    return Math.min(START_BYTES, this.#host.config().segmentBytes * START_SHARE);
+    return Math.min(START_BYTES, this.#log.config.segmentBytes * START_SHARE);
   }
 
   /**
@@ -184,9 +155,9 @@ export class LogCheckpoints {
    * reaches that offset.
    */
   async #writeStart(): Promise<void> {
-    const { segments, epochs, starts, health } = this.#host;
+    const { segments, epochs, starts, health } = this.#log;
     const { active } = segments;
-    const generation = this.#host.generation();
+    const generation = this.#log.generation;
     const start = active.recoveryStart();
     this.#start = { baseOffset: active.baseOffset, position: active.sizeBytes };
     this.#isWritingStart = true;
@@ -198,7 +169,7 @@ export class LogCheckpoints {
     }
     try {
       const isCurrent = (): boolean =>
-        health.state === 'online' && generation === this.#host.generation();
+        health.state === 'online' && generation === this.#log.generation;
       const known = epochs.entries.filter(({ startOffset }) => startOffset < start.offset);
       await starts.write({ ...start, epochs: known }, isCurrent);
       this.prune();

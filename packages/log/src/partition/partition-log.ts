@@ -7,36 +7,23 @@
  * Appends go to the page cache immediately and count as *synced* after `sync`. If an operation
  * fails and leaves the state of a file unknown, the log goes offline (L3). It must then be opened
  * again and recovered, or rebuilt from another replica.
+ *
+ * This class is what the owner of a log sees. `log-parts.ts` lists the parts that do the work.
  */
-import { assert, defined } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import type { Allocate } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
-import type { BatchHeader } from '@relevo/record/batch-header';
-import { closeLog } from './close-log.ts';
-import type { LogParts } from './close-log.ts';
-import type { CompactionHost } from '../compaction/compaction-pass.ts';
-import { Durability } from '../segment/durability.ts';
-import { EpochFile } from './epoch-file.ts';
 import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
-import { GapsFile } from '../compaction/gaps-file.ts';
-import { GroupCommit } from '../files/group-commit.ts';
 import { prepareBatch } from './leader-batch.ts';
 import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError, cannotOpen, isDiskError } from '../files/log-error.ts';
-import { LogCompaction } from '../compaction/log-compaction.ts';
-import { LogCheckpoints } from './log-checkpoints.ts';
-import { LogFiles } from '../segment/log-files.ts';
-import { LogHealth } from '../segment/log-health.ts';
+import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogState } from '../segment/log-health.ts';
-import { LogReads } from '../segment/log-reads.ts';
-import type { ReadHost } from '../segment/log-reads.ts';
-import { LogRepair } from '../repair/log-repair.ts';
+import type { LogRepair } from '../repair/log-repair.ts';
 import { LogScrub } from '../segment/log-scrub.ts';
-import type { ScrubHost } from '../segment/log-scrub.ts';
 import { appended } from '../segment/log-types.ts';
 import type {
   AppendResult,
@@ -46,34 +33,20 @@ import type {
   PartitionLogOptions,
   SegmentInfo,
 } from '../segment/log-types.ts';
-import { markerOf } from '../segment/markers.ts';
-import { OldSegments } from './old-segments.ts';
-import { decodeSnapshot, encodeSnapshot, snapshotBelow } from '../producers/producer-snapshot.ts';
-import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
+import { encodeSnapshot, snapshotBelow } from '../producers/producer-snapshot.ts';
 import { duplicateOf } from '../producers/producer-state.ts';
-import type { LogProducers, ProducerState } from '../producers/producer-state.ts';
-import { RecentWrites, WriteCount } from '../files/recent-writes.ts';
-import { RecoveryPoint } from '../recovery/recovery-point.ts';
+import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
-import type { RecoveredLog } from '../recovery/recovery.ts';
-import { isOverAge, segmentsToDrop } from './retention.ts';
 import type { RetentionHold } from './retention.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
-import { SegmentList } from '../segment/segment-list.ts';
-import { SegmentWriter } from './segment-writer.ts';
-import { Segment } from '../segment/segment.ts';
 import type { Urgency } from '../files/slots.ts';
-import { repairSmallFiles } from './small-files.ts';
 import { runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
-import { SyncedSegment } from '../files/synced-segment.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
-import { storedIn } from '../producers/transaction-state.ts';
 import type { TransactionState } from '../producers/transaction-state.ts';
-import { YOUNG_LOG_BYTES } from '../journal/young-logs.ts';
+import { LogParts } from './log-parts.ts';
 
 const ZERO = 0 as Offset;
-const NO_BYTES: Uint8Array = new Uint8Array(0);
 const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
 
 export class PartitionLog {
@@ -83,31 +56,9 @@ export class PartitionLog {
   readonly repair: LogRepair;
   readonly producers: LogProducers;
   readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
-  readonly #deps: PartitionLogDeps;
-  readonly #segments: SegmentList;
-  readonly #epochs: LeaderEpochCache;
-  readonly #producers: ProducerState;
-  readonly #snapshots: ProducerSnapshots;
-  readonly #durability: Durability;
-  readonly #commit: GroupCommit;
-  readonly #checkpoints: LogCheckpoints;
+  /** See `RecoveryOptions.acceptsLoss`. */
+  readonly acceptsLoss: boolean;
   readonly #parts: LogParts;
-  readonly #writer: SegmentWriter;
-  readonly #health: LogHealth;
-  readonly #recent: RecentWrites;
-  readonly #host: ReadHost & ScrubHost;
-  readonly #reads: LogReads;
-  #config: LogConfig;
-  #startOffset: Offset;
-  #endOffset: Offset;
-  readonly #acceptsLoss: boolean;
-  readonly #recoveryPoint: RecoveryPoint;
-  readonly #syncedSegment: SyncedSegment;
-  readonly #oldSegments: OldSegments;
-  /** Counts truncations and compactions, so that running reads notice them. */
-  #generation = 0;
-  readonly #files: LogFiles;
-  readonly #gapsFile: GapsFile;
 
   /**
    * Opens the log in `directory`, or creates it. Blocking, including recovery. A torn tail is
@@ -123,220 +74,99 @@ export class PartitionLog {
     const cache = deps.cache ?? new SegmentCache();
     try {
       const recovered = yield* recoverLog(options, { ...deps, cache });
-      return new PartitionLog(options, deps, cache, recovered);
+      return new PartitionLog(options, new LogParts(options, deps, cache, recovered));
     } catch (error) {
       if (isDiskError(error, 'FULL')) deps.space?.exhausted(0);
       throw error instanceof DiskError ? cannotOpen(options.directory, error) : error;
     }
   }
 
-  private constructor(
-    options: PartitionLogOptions,
-    deps: PartitionLogDeps,
-    cache: SegmentCache,
-    recovered: RecoveredLog,
-  ) {
-    const { disk } = deps;
-    const { directory, config } = options;
-    const { indexIntervalBytes } = config;
-    const { gaps } = recovered;
-    this.directory = directory;
+  private constructor(options: PartitionLogOptions, parts: LogParts) {
+    this.directory = options.directory;
     this.topicId = options.topicId;
-    this.#config = config;
-    this.#acceptsLoss = options.acceptsLoss === true;
-    this.#deps = deps;
-    this.#health = new LogHealth(directory, deps.logger, deps);
-    this.#epochs = recovered.epochs;
-    this.#producers = recovered.producers;
-    this.producers = recovered.producers;
-    this.transactions = recovered.producers.transactions;
-    this.#snapshots = recovered.snapshots;
-    this.#recoveryPoint = new RecoveryPoint(disk, directory, recovered);
-    this.#syncedSegment = new SyncedSegment(disk, directory, recovered.syncedSegment);
-    this.#endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
-    this.#startOffset = Math.min(recovered.startOffset, this.#endOffset) as Offset;
-    this.#epochs.advanceStart(this.#startOffset);
-    this.#durability = new Durability(disk, directory, this.#endOffset, {
-      beforeFirst: deps.holdsRecords,
-      syncParent: deps.syncParent,
-      named: () => this.#files.named(),
-      young: deps.young,
-    });
-    this.#segments = new SegmentList(recovered.segments, {
-      disk,
-      directory,
-      durability: this.#durability,
-      newSegment: (baseOffset) =>
-        new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache, gaps }),
-    });
-    if (!recovered.hasNoFiles && !recovered.isDurable) this.#durability.created();
-    this.#files = new LogFiles({
-      directory,
-      topicId: options.topicId,
-      topic: options.topic,
-      deps,
-      segments: this.#segments,
-      health: this.#health,
-      durability: this.#durability,
-      isMade: !recovered.hasNoFiles,
-    });
-    const [files, health] = [this.#files, this.#health];
-    this.#gapsFile = new GapsFile({ disk, directory, gaps, files, health });
-    this.#commit = new GroupCommit(() => this.#makeDurable());
-    const epochFile = new EpochFile(disk, directory, this.#epochs, health);
-    this.#parts = {
-      ...{ directory, files, health, logger: deps.logger },
-      segments: this.#segments,
-      durability: this.#durability,
-      commit: this.#commit,
-      recoveryPoint: this.#recoveryPoint,
-      config: () => this.#config,
-      logEnd: () => this.#endOffset,
-    };
-    this.#checkpoints = new LogCheckpoints({
-      ...this.#parts,
-      epochs: this.#epochs,
-      producers: this.#producers,
-      snapshots: this.#snapshots,
-      starts: recovered.starts,
-      epochFile,
-      hasOwnFiles: () => this.#files.isMade,
-      generation: () => this.#generation,
-    });
-    this.#writer = new SegmentWriter({
-      ...this.#parts,
-      checkpoints: this.#checkpoints,
-      space: deps.space,
-      hasSecond: () => this.#oldSegments.noteStart(this.#startOffset),
-    });
-    this.#recent = new RecentWrites(deps.writes ?? new WriteCount());
-    this.#oldSegments = new OldSegments({
-      ...{ directory, logger: deps.logger },
-      segments: this.#segments,
-      makeDurable: () => this.#commit.request(),
-      syncedSegment: this.#syncedSegment,
-      health: this.#health,
-      beginsAt: deps.beginsAt,
-      generation: () => this.#generation,
-      removed: () => {
-        this.#checkpoints.prune();
-        this.#makeDurableLater();
-      },
-    });
-    this.#host = {
-      directory,
-      segments: this.#segments,
-      recent: this.#recent,
-      deps,
-      range: () => {
-        this.#health.assertOnline();
-        return { start: this.#startOffset, end: this.#endOffset };
-      },
-      syncedEnd: () => this.#durability.end,
-      hasFiles: () => this.#files.isMade,
-      generation: () => this.#generation,
-      epochAt: (offset) => this.#epochs.epochAt(offset),
-      damaged: (what, cause, segment) => {
-        this.repair.note(segment);
-        return health.damaged(what, cause);
-      },
-      repairFiles: () => repairSmallFiles(options, { ...deps, epochFile }),
-    };
-    this.#reads = new LogReads(this.#host);
-    const rewrites: CompactionHost = {
-      ...this.#host,
-      ...this.#parts,
-      gapsFile: this.#gapsFile,
-      producers: this.#producers,
-      starts: recovered.starts,
-      syncedSegment: this.#syncedSegment,
-      sync: () => this.#commit.request(),
-      roll: () => this.#writer.roll(),
-      replaced: () => this.#generation++,
-      dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
-    };
-    this.compaction = new LogCompaction(rewrites);
-    this.repair = new LogRepair(rewrites, this.compaction, this.#reads);
+    this.acceptsLoss = options.acceptsLoss === true;
+    this.compaction = parts.compaction;
+    this.repair = parts.repair;
+    this.producers = parts.producers;
+    this.transactions = parts.producers.transactions;
+    this.#parts = parts;
   }
 
   // ----------------------------------------------------------------------------------------- state
 
   get logStartOffset(): Offset {
-    return this.#startOffset;
+    return this.#parts.startOffset;
   }
   /** The offset of the next record. */
   get logEndOffset(): Offset {
-    return this.#endOffset;
+    return this.#parts.endOffset;
   }
   /** Everything below is durable. With `flushMode: 'os'` this is the log end. */
   get syncedEndOffset(): Offset {
-    return this.#config.flushMode === 'os' ? this.#endOffset : this.#durability.end;
+    return this.#parts.config.flushMode === 'os'
+      ? this.#parts.endOffset
+      : this.#parts.durability.end;
   }
   /** The log is new: its sync waits for other new logs, so a slow one does not mean a slow disk. */
   get isYoung(): boolean {
-    return !this.#files.isMade || this.#durability.isYoung;
+    return !this.#parts.files.isMade || this.#parts.durability.isYoung;
   }
   /** Its records are only in the journal of young logs. */
   get isInJournal(): boolean {
-    return this.#files.isYoung;
+    return this.#parts.files.isYoung;
   }
   /**
    * For the data directory's checkpoint: after a crash, everything below is used without checks.
    */
   get recoveryPoint(): Offset {
-    return this.#recoveryPoint.offset;
+    return this.#parts.recoveryPoint.offset;
   }
   get latestEpoch(): LeaderEpoch {
-    return this.#epochs.latestEpoch;
+    return this.#parts.epochs.latestEpoch;
   }
   /**
    * The epoch of the last record; -1 if there is none. `latestEpoch` may be higher, if its leader
    * has written nothing.
    */
   get lastRecordEpoch(): LeaderEpoch {
-    if (this.#endOffset === this.#startOffset) return NO_LEADER_EPOCH;
-    return this.#epochs.epochAt(this.#endOffset - 1);
+    if (this.#parts.endOffset === this.#parts.startOffset) return NO_LEADER_EPOCH;
+    return this.#parts.epochs.epochAt(this.#parts.endOffset - 1);
   }
   get epochEntries(): readonly EpochEntry[] {
-    return this.#epochs.entries;
+    return this.#parts.epochs.entries;
   }
   get sizeBytes(): number {
-    return this.#segments.sizeBytes;
+    return this.#parts.segments.sizeBytes;
   }
   get segments(): readonly SegmentInfo[] {
-    return this.#segments.infos();
+    return this.#parts.segments.infos();
   }
   get state(): LogState {
-    return this.#health.state;
+    return this.#parts.health.state;
   }
   get offlineReason(): LogError | undefined {
-    return this.#health.reason;
+    return this.#parts.health.reason;
   }
   /** Damage that was found while the owner wanted the log to stay online. */
   get damage(): LogError | undefined {
-    return this.#health.damage;
+    return this.#parts.health.damage;
   }
   get config(): LogConfig {
-    return this.#config;
+    return this.#parts.config;
   }
   /** Compaction may have removed batches below this offset. From there on, a gap is damage. */
   get gapsBelow(): Offset {
-    return this.#gapsFile.gaps.below;
+    return this.#parts.gapsFile.gaps.below;
   }
 
   /** Takes the log offline if it is damaged. Call it when the owner no longer needs it. */
   giveUp(): void {
-    this.#health.giveUp();
+    this.#parts.health.giveUp();
   }
 
   /** Changes the settings. A new `segmentBytes` applies from the next append. */
   configure(config: LogConfig): void {
-    this.#config = config;
-  }
-
-  /** See `RecoveryOptions.acceptsLoss`. */
-  get acceptsLoss(): boolean {
-    return this.#acceptsLoss;
+    this.#parts.config = config;
   }
 
   /**
@@ -344,7 +174,7 @@ export class PartitionLog {
    * replicas, except for expired producers (I3).
    */
   producerSnapshot(): Uint8Array {
-    return encodeSnapshot(this.#producers.entriesBelow(Infinity), this.#deps.crc32c);
+    return encodeSnapshot(this.#parts.producers.entriesBelow(Infinity), this.#parts.deps.crc32c);
   }
 
   /**
@@ -352,7 +182,7 @@ export class PartitionLog {
    * them from the log.
    */
   producersBelow(offset: Offset): Uint8Array {
-    return snapshotBelow(this.#producers, offset, this.#deps.crc32c);
+    return snapshotBelow(this.#parts.producers, offset, this.#parts.deps.crc32c);
   }
 
   /**
@@ -360,7 +190,7 @@ export class PartitionLog {
    * first.
    */
   takes(bytes: number): boolean {
-    return this.#files.takes(bytes);
+    return this.#parts.files.takes(bytes);
   }
 
   /**
@@ -369,18 +199,12 @@ export class PartitionLog {
    * `urgency`: `ends` if somebody already waits for the result, like a leader for its follower.
    */
   make(urgency: Urgency = 'begins'): Promise<void> {
-    return this.#files.make(urgency);
+    return this.#parts.files.make(urgency);
   }
 
   /** Creates files for a young log, asynchronously. Errors are ignored: it will be tried again. */
-  async settle(): Promise<void> {
-    if (!this.#files.isYoung || this.state !== 'online') return;
-    try {
-      await this.#files.make();
-      if (this.state === 'online' && this.#durability.hasWork) await this.#commit.request();
-    } catch (error) {
-      if (!(error instanceof LogError)) throw error;
-    }
+  settle(): Promise<void> {
+    return this.#parts.materialize();
   }
 
   /**
@@ -388,7 +212,11 @@ export class PartitionLog {
    * Tombstones may be missing there too. Durable when it resolves. Rejects like `make`.
    */
   allowGapsBelow(below: Offset, markersRemovedBelow: Offset = ZERO): Promise<void> {
-    return this.#gapsFile.allow({ below, markersRemovedBelow, tombstonesRemovedBelow: below });
+    return this.#parts.gapsFile.allow({
+      below,
+      markersRemovedBelow,
+      tombstonesRemovedBelow: below,
+    });
   }
 
   // ------------------------------------------------------------------------------------- appending
@@ -406,13 +234,13 @@ export class PartitionLog {
     nowMs: number,
     maxBytes?: number,
   ): AppendResult {
-    this.#health.assertOnline();
+    this.#parts.health.assertOnline();
     const { latestEpoch } = this;
-    const place = { baseOffset: this.#endOffset, leaderEpoch: epoch, latestEpoch, maxBytes };
-    const header = prepareBatch(batch, place, nowMs, this.#config, this.#deps.crc32c);
-    const repeat = this.#producers.check(header);
+    const place = { baseOffset: this.#parts.endOffset, leaderEpoch: epoch, latestEpoch, maxBytes };
+    const header = prepareBatch(batch, place, nowMs, this.#parts.config, this.#parts.deps.crc32c);
+    const repeat = this.#parts.producers.check(header);
     if (repeat !== undefined) return duplicateOf(repeat);
-    this.#append(batch, [header], nowMs);
+    this.#parts.writer.append(batch, [header], nowMs);
     return appended(header.baseOffset, header.nextOffset, batch.length);
   }
 
@@ -427,47 +255,23 @@ export class PartitionLog {
     nowMs: number,
     leaderEpoch: LeaderEpoch = EPOCH_MAX,
   ): Appended {
-    this.#health.assertOnline();
-    const baseOffset = this.#endOffset;
+    this.#parts.health.assertOnline();
+    const baseOffset = this.#parts.endOffset;
     const after = { logEndOffset: baseOffset, latestEpoch: this.latestEpoch, leaderEpoch };
-    const { gaps } = this.#gapsFile;
-    const headers = checkFollowerBatches(batches, { ...after, gaps }, this.#deps.crc32c);
-    const { segmentBytes } = this.#config;
+    const { gaps } = this.#parts.gapsFile;
+    const headers = checkFollowerBatches(batches, { ...after, gaps }, this.#parts.deps.crc32c);
+    const { segmentBytes } = this.#parts.config;
     const fits = (bytes: number, lastOffset: Offset): boolean =>
-      this.#segments.active.hasRoomFor(bytes, lastOffset, segmentBytes);
+      this.#parts.segments.active.hasRoomFor(bytes, lastOffset, segmentBytes);
     for (const run of segmentRuns(batches, headers, fits))
-      this.#append(run.bytes, run.headers, nowMs);
-    return appended(baseOffset, this.#endOffset, batches.length);
+      this.#parts.writer.append(run.bytes, run.headers, nowMs);
+    return appended(baseOffset, this.#parts.endOffset, batches.length);
   }
 
   /** Starts the epoch of a new leader at the end of the log. Epochs never decrease. */
   beginEpoch(epoch: LeaderEpoch): void {
-    this.#health.assertOnline();
-    this.#epochs.begin(epoch, this.#endOffset);
-  }
-
-  /** Writes batches that fit into one segment, and updates epochs and producer state. */
-  #append(bytes: Uint8Array, headers: readonly BatchHeader[], nowMs: number): void {
-    const first = defined(headers[0], 'the first batch');
-    const last = defined(headers.at(-1), 'the last batch');
-    assert(first.baseOffset >= this.#endOffset, 'offsets rise (L1)', {
-      baseOffset: first.baseOffset,
-      logEndOffset: this.#endOffset,
-    });
-    const segment = this.#writer.write(bytes, last.lastOffset, first.maxTimestamp, nowMs);
-    let at = 0;
-    for (const header of headers) {
-      segment.note(header);
-      // If there is a gap before the batch, the removed ones had the same epoch (`gaps.ts`).
-      this.#epochs.begin(header.partitionLeaderEpoch, this.#endOffset);
-      this.#producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
-      at += header.sizeInBytes;
-      if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
-      this.#endOffset = header.nextOffset;
-    }
-    this.#durability.changed(segment);
-    this.#recent.note(first.baseOffset, bytes.length);
-    if (this.#files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void this.settle();
+    this.#parts.health.assertOnline();
+    this.#parts.epochs.begin(epoch, this.#parts.endOffset);
   }
 
   // ------------------------------------------------------------------------------------ durability
@@ -478,30 +282,9 @@ export class PartitionLog {
    * log goes offline.
    */
   sync(): Promise<void> {
-    if (this.state !== 'online') return Promise.reject(this.#health.refusal);
-    if (this.#endOffset <= this.syncedEndOffset) return Promise.resolve();
-    return this.#commit.request();
-  }
-
-  async #makeDurable(): Promise<void> {
-    if (this.state === 'offline') throw this.#health.refusal;
-    const { active, first } = this.#segments;
-    const generation = this.#generation;
-    try {
-      await this.#durability.run(this.#endOffset);
-    } catch (error) {
-      if (error instanceof LogError && error.kind === 'diskFull') throw error;
-      throw this.#health.fail('a sync failed', error, 'sync');
-    }
-    // Not needed for the first segment: it is only missed if its records are.
-    if (active !== first && generation === this.#generation) {
-      this.#syncedSegment.reached(active.baseOffset);
-    }
-  }
-
-  /** Syncs in the background. If that fails, the log goes offline and reports it. */
-  #makeDurableLater(): void {
-    this.#commit.request().catch(() => undefined);
+    if (this.state !== 'online') return Promise.reject(this.#parts.health.refusal);
+    if (this.#parts.endOffset <= this.syncedEndOffset) return Promise.resolve();
+    return this.#parts.commit.request();
   }
 
   /**
@@ -509,12 +292,12 @@ export class PartitionLog {
    * truncated below the high watermark, and so rarely below the recovery point.
    */
   advanceRecoveryPoint(highWatermark: Offset): Promise<void> {
-    return this.#checkpoints.advance(highWatermark);
+    return this.#parts.checkpoints.advance(highWatermark);
   }
 
   /** Values for the checkpoints of the data directory. */
   checkpoint(): LogCheckpoint {
-    return this.#checkpoints.checkpoint(this.#startOffset);
+    return this.#parts.checkpoints.checkpoint();
   }
 
   // --------------------------------------------------------------------------------------- reading
@@ -533,7 +316,7 @@ export class PartitionLog {
     atLeastOne: boolean,
     allocate?: Allocate,
   ): Uint8Array | Promise<Uint8Array> {
-    return this.#reads.read({ from, maxBytes, upTo, atLeastOne, allocate });
+    return this.#parts.reads.read({ from, maxBytes, upTo, atLeastOne, allocate });
   }
 
   /**
@@ -541,7 +324,7 @@ export class PartitionLog {
    * a removed or replaced one. A young log must `settle` first. Rejects like `read`.
    */
   readStored(offset: Offset): Promise<Uint8Array> {
-    return this.#reads.readStored(offset);
+    return this.#parts.reads.readStored(offset);
   }
 
   /**
@@ -549,7 +332,7 @@ export class PartitionLog {
    * the log offline.
    */
   check(offset: Offset, maxBytes: number): Promise<void> {
-    return this.#reads.check(offset, maxBytes);
+    return this.#parts.reads.check(offset, maxBytes);
   }
 
   /**
@@ -557,12 +340,12 @@ export class PartitionLog {
    * below 1, selects the first segment. The caller must close it.
    */
   scrub(startAt: number): LogScrub {
-    return new LogScrub(this.#host, startAt);
+    return new LogScrub(this.#parts.readHost, startAt);
   }
 
   /** The largest epoch up to `epoch`, and the offset after its last record (KIP-101, KIP-279). */
   endOffsetForEpoch(epoch: LeaderEpoch): ReturnType<LeaderEpochCache['endOffset']> {
-    return this.#epochs.endOffset(epoch, this.#endOffset);
+    return this.#parts.epochs.endOffset(epoch, this.#parts.endOffset);
   }
 
   /** The first record below `upTo` with this timestamp or a later one, or with the latest of all. Rejects like `read`. */
@@ -570,12 +353,12 @@ export class PartitionLog {
     timestampMs: number | 'latest',
     upTo: Offset,
   ): Promise<TimestampedOffset | undefined> {
-    return this.#reads.offsetForTimestamp(timestampMs, upTo);
+    return this.#parts.reads.offsetForTimestamp(timestampMs, upTo);
   }
 
   /** The latest timestamp in the log. */
   get latestTimestamp(): number | undefined {
-    return this.#health.reading(() => this.#segments.latestTimestamp());
+    return this.#parts.health.reading(() => this.#parts.segments.latestTimestamp());
   }
 
   // ---------------------------------------------------------------------------- truncating the end
@@ -585,81 +368,15 @@ export class PartitionLog {
    * Returns the new end: where the last batch ends. Offsets above it no longer count as synced.
    */
   truncateTo(offset: Offset): Offset {
-    this.#health.assertOnline();
-    if (offset >= this.#endOffset) {
-      // Also removes an epoch that this replica started as leader without writing a record.
-      this.#epochs.truncateTo(this.#endOffset);
-      return this.#endOffset;
-    }
-    if (offset < this.#startOffset) {
-      this.truncateFullyAndStartAt(offset);
-      return offset;
-    }
-    const from = this.#endOffset;
-    try {
-      this.repair.beforeTruncatingTo(offset);
-      this.compaction.beforeTruncatingTo(offset);
-      const end = this.#segments.endBelow(offset, this.#deps.crc32c);
-      // The file that permits synced records to be missing is in the log's directory, so that must
-      // exist.
-      if (end < this.#recoveryPoint.offset) this.#files.makeNow();
-      this.#recoveryPoint.lower(end, this.#syncedSegment.needs);
-      this.#syncedSegment.truncatedTo(end);
-      this.#cut(end);
-    } catch (error) {
-      if (error instanceof LogError && error.kind === 'diskFull') throw error;
-      throw this.#health.fail('a truncation failed', error);
-    }
-    this.#deps.logger.info('truncated', { directory: this.directory, from, to: this.#endOffset });
-    this.#makeDurableLater();
-    return this.#endOffset;
-  }
-
-  #cut(offset: Offset): void {
-    this.#generation++;
-    this.#checkpoints.truncatedTo(offset);
-    this.#segments.truncateTo(offset);
-    this.#endOffset = offset;
-    this.#epochs.truncateTo(offset);
-    this.#recent.truncateTo(offset);
-    this.#checkpoints.reloadProducers();
-    if (!this.#files.isYoung) this.#durability.namesChanged();
+    return this.#parts.truncation.truncateTo(offset);
   }
 
   /**
    * Empties the log. It then starts and ends at `offset`. Blocking. `producers`: from `producersBelow` on the leader;
    * ignored if it is damaged.
    */
-  truncateFullyAndStartAt(offset: Offset, producers: Uint8Array = NO_BYTES): void {
-    this.#health.assertOnline();
-    const facts = { directory: this.directory, from: this.#endOffset, to: offset };
-    this.#files.makeNow();
-    try {
-      this.compaction.beforeTruncatingTo(ZERO);
-      this.#recoveryPoint.beforeEmptying();
-      this.#syncedSegment.truncatedTo(ZERO);
-      this.#generation++;
-      this.#checkpoints.emptied();
-      this.#segments.restartAt(offset);
-    } catch (error) {
-      if (error instanceof LogError && error.kind === 'diskFull') throw error;
-      throw this.#health.fail('could not empty the log', error);
-    }
-    this.#startOffset = offset;
-    this.#endOffset = offset;
-    this.#epochs.clear();
-    const known = producers.length === 0 ? [] : decodeSnapshot(producers, this.#deps.crc32c);
-    if (known !== undefined && known.length > 0) {
-      this.#producers.restore(known);
-      try {
-        this.#checkpoints.writeSnapshot();
-      } catch (error) {
-        throw this.#health.fail('could not write the producer snapshot', error);
-      }
-    }
-    this.#recent.truncateTo(ZERO);
-    this.#deps.logger.info('emptied a log', facts);
-    this.#makeDurableLater();
+  truncateFullyAndStartAt(offset: Offset, producers?: Uint8Array): void {
+    this.#parts.truncation.restartAt(offset, producers);
   }
 
   // -------------------------------------------------------------------------- truncating the start
@@ -669,21 +386,7 @@ export class PartitionLog {
    * segments.
    */
   deleteRecordsBefore(offset: Offset): void {
-    this.#health.assertOnline();
-    const { directory } = this;
-    const end = this.#endOffset;
-    if (offset > end)
-      throw new LogError(
-        'outOfRange',
-        `${directory} ends at offset ${end}, which is below ${offset}`,
-      );
-    this.#advanceStart(offset);
-  }
-
-  #advanceStart(offset: Offset): void {
-    if (offset <= this.#startOffset) return;
-    this.#startOffset = offset;
-    this.#epochs.advanceStart(offset);
+    this.#parts.retention.deleteRecordsBefore(offset);
   }
 
   /**
@@ -692,31 +395,7 @@ export class PartitionLog {
    * Returns the number of deleted segments.
    */
   applyRetention(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {
-    this.#health.assertOnline();
-    this.#checkpoints.noteHighWatermark(highWatermark);
-    this.#producers.sweep();
-    const count = this.#health.reading(() => {
-      const config = this.#config;
-      const { active } = this.#segments;
-      const isCommitted = active.sizeBytes > 0 && this.#endOffset <= highWatermark;
-      if (isCommitted && isOverAge(active, config, nowMs)) this.#writer.roll();
-      const limits = { config, nowMs, highWatermark, logStartOffset: this.#startOffset, hold };
-      return segmentsToDrop(this.#segments.all, limits);
-    });
-    if (count > 0) this.#dropOldest(count);
-    return count;
-  }
-
-  #dropOldest(count: number): void {
-    try {
-      // A snapshot must preserve the producer state of the deleted batches.
-      const start = defined(this.#segments.all[count], 'a remaining segment').baseOffset;
-      if ((this.#snapshots.latest ?? ZERO) < start) this.#checkpoints.writeSnapshot();
-      this.#advanceStart(start);
-    } catch (error) {
-      throw this.#health.fail('could not delete old segments', error);
-    }
-    this.#oldSegments.removeBelow(this.#startOffset);
+    return this.#parts.retention.apply(nowMs, highWatermark, hold);
   }
 
   // -------------------------------------------------------------------------- closing and deleting
@@ -725,8 +404,33 @@ export class PartitionLog {
    * Syncs everything and closes the files. True if the log was closed cleanly. If that is so for
    * all logs, the next start needs no recovery.
    */
-  close(): Promise<boolean> {
-    return closeLog(this.#parts, this.#checkpoints);
+  async close(): Promise<boolean> {
+    const { segments, health, durability, commit, recoveryPoint, files, checkpoints } = this.#parts;
+    if (health.state !== 'online') {
+      await commit.idle();
+      segments.close();
+      return false;
+    }
+    health.close();
+    files.close();
+    try {
+      await files.settled();
+      if (files.isYoung) {
+        if (durability.hasWork) await commit.request();
+        await commit.idle();
+      } else {
+        if (!files.isMade) return true;
+        await checkpoints.writeAll();
+      }
+      recoveryPoint.raise(this.logEndOffset);
+      return true;
+    } catch (error) {
+      const facts = { directory: this.directory, reason: messageOf(error) };
+      this.#parts.deps.logger.error('could not close a log cleanly', facts);
+      return false;
+    } finally {
+      segments.close();
+    }
   }
 
   /**
@@ -735,12 +439,12 @@ export class PartitionLog {
    * durably renamed for deletion, before the files are deleted.
    */
   delete(renamed: () => Promise<void> = () => Promise.resolve()): Promise<void> {
-    this.#health.close();
-    this.#files.close();
+    this.#parts.health.close();
+    this.#parts.files.close();
     const idle = async (): Promise<void> => {
-      await this.#commit.idle();
-      this.#segments.close();
+      await this.#parts.commit.idle();
+      this.#parts.segments.close();
     };
-    return this.#files.remove({ idle, renamed });
+    return this.#parts.files.remove({ idle, renamed });
   }
 }

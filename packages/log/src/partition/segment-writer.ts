@@ -2,50 +2,58 @@
  * Writes batches to the active segment of a log and starts a new one when it is full or old. If the
  * disk is full, the log stays unchanged. Any other failure takes it offline (L3).
  */
+import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
-import type { Durability } from '../segment/durability.ts';
-import type { FreeSpace } from '../files/free-space.ts';
-import type { LogCheckpoints } from './log-checkpoints.ts';
-import type { LogConfig } from '../files/log-config.ts';
+import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import type { LogFiles } from '../segment/log-files.ts';
-import type { LogHealth } from '../segment/log-health.ts';
-import type { SegmentList } from '../segment/segment-list.ts';
 import type { Segment } from '../segment/segment.ts';
-
-export interface SegmentWriterHost {
-  readonly directory: string;
-  readonly segments: SegmentList;
-  readonly files: LogFiles;
-  readonly health: LogHealth;
-  readonly durability: Durability;
-  readonly checkpoints: LogCheckpoints;
-  readonly space: FreeSpace | undefined;
-  readonly config: () => LogConfig;
-  readonly logEnd: () => Offset;
-  /**
-   * Called when the log gets a second segment. From then on the log start must be known, to notice
-   * if the first one is lost.
-   */
-  readonly hasSecond: () => void;
-}
+import { YOUNG_LOG_BYTES } from '../journal/young-logs.ts';
+import { storedIn } from '../producers/transaction-state.ts';
+import { markerOf } from '../segment/markers.ts';
+import type { LogParts } from './log-parts.ts';
 
 export class SegmentWriter {
-  readonly #host: SegmentWriterHost;
+  readonly #log: LogParts;
 
-  constructor(host: SegmentWriterHost) {
-    this.#host = host;
+  constructor(log: LogParts) {
+    this.#log = log;
   }
 
   /**
-   * Writes complete batches that fit into one segment, and returns that segment. `timestamp`: the
-   * latest one of the first batch. Throws a LogError: `diskFull` if nothing was written, or
-   * `offline`.
+   * Writes complete batches that fit into one segment, and updates epochs and producer state. Throws
+   * a LogError: `diskFull` if nothing was written, or `offline`.
    */
-  write(bytes: Uint8Array, lastOffset: Offset, timestamp: number, nowMs: number): Segment {
-    const { space, files, segments } = this.#host;
+  append(bytes: Uint8Array, headers: readonly BatchHeader[], nowMs: number): void {
+    const log = this.#log;
+    const first = defined(headers[0], 'the first batch');
+    const last = defined(headers.at(-1), 'the last batch');
+    assert(first.baseOffset >= log.endOffset, 'offsets rise (L1)', {
+      baseOffset: first.baseOffset,
+      logEndOffset: log.endOffset,
+    });
+    const segment = this.#write(bytes, last.lastOffset, first.maxTimestamp, nowMs);
+    let at = 0;
+    for (const header of headers) {
+      segment.note(header);
+      // If there is a gap before the batch, the removed ones had the same epoch (`gaps.ts`).
+      log.epochs.begin(header.partitionLeaderEpoch, log.endOffset);
+      log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
+      at += header.sizeInBytes;
+      if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
+      log.endOffset = header.nextOffset;
+    }
+    log.durability.changed(segment);
+    log.recent.note(first.baseOffset, bytes.length);
+    if (log.files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void log.materialize();
+  }
+
+  /** Returns the segment that got the bytes. `timestamp`: the latest one of the first batch. */
+  #write(bytes: Uint8Array, lastOffset: Offset, timestamp: number, nowMs: number): Segment {
+    const { files, segments } = this.#log;
+    const { space } = this.#log.deps;
     if (space?.take(bytes.length) === false) throw this.#full(space.shortage);
     files.prepare(bytes.length);
     this.#rollIfNeeded(bytes.length, lastOffset, timestamp, nowMs);
@@ -58,15 +66,15 @@ export class SegmentWriter {
     return segment;
   }
 
-  /** Starts a new segment. Throws like `write`. */
+  /** Starts a new segment. Throws like `append`. */
   roll(): void {
-    const { segments, files, space, health, checkpoints } = this.#host;
+    const { segments, files, deps, health, checkpoints } = this.#log;
     files.makeNow();
     try {
       segments.add();
     } catch (error) {
       if (isDiskError(error, 'FULL')) {
-        space?.exhausted(0);
+        deps.space?.exhausted(0);
         throw this.#full(messageOf(error));
       }
       throw health.fail('could not create a segment', error);
@@ -77,20 +85,20 @@ export class SegmentWriter {
     } catch (error) {
       throw health.fail('could not write the indexes', error);
     }
-    if (segments.all.length === 2) this.#host.hasSecond();
+    if (segments.all.length === 2) this.#log.retention.noteStart();
   }
 
   #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number, nowMs: number): void {
-    const { segments, files, durability } = this.#host;
+    const { segments, files, durability } = this.#log;
     const segment = segments.active;
     if (segment.sizeBytes === 0 && lastOffset - segment.baseOffset < 2 ** 31) return;
-    const { segmentBytes, segmentMs } = this.#host.config();
+    const { segmentBytes, segmentMs } = this.#log.config;
     const fits = segment.hasRoomFor(bytes, lastOffset, segmentBytes);
     const first = segment.firstTimestamp ?? timestamp;
     const ageMs =
       first > NO_TIMESTAMP
         ? timestamp - first
-        : nowMs - this.#host.health.reading(() => segment.beginsMs(nowMs));
+        : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
     // Not a problem in the journal: its entries are checked in order, so old data cannot be
     // mistaken for new.
     const mayGrow = files.isYoung || !durability.isTruncationPending(segment);
@@ -98,7 +106,7 @@ export class SegmentWriter {
   }
 
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {
-    const { health, durability, space } = this.#host;
+    const { health, durability, deps } = this.#log;
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
     try {
       segment.discardTornWrite();
@@ -107,12 +115,12 @@ export class SegmentWriter {
     } catch (cause) {
       return health.fail('could not remove a partial write', cause);
     }
-    durability.truncated(segment, this.#host.logEnd());
-    space?.exhausted(bytes);
+    durability.truncated(segment, this.#log.endOffset);
+    deps.space?.exhausted(bytes);
     return this.#full(messageOf(error));
   }
 
   #full(why: string): LogError {
-    return new LogError('diskFull', `no room to append to ${this.#host.directory}: ${why}`);
+    return new LogError('diskFull', `no room to append to ${this.#log.directory}: ${why}`);
   }
 }

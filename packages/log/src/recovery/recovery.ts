@@ -14,7 +14,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { ScanEnd } from '../segment/batch-scan.ts';
-import { parentOf } from '../files/checkpoint-file.ts';
+import { parentOf, readHint } from '../files/checkpoint-file.ts';
 import {
   DELETED_SUFFIX,
   EPOCH_FILE,
@@ -41,14 +41,13 @@ import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import { ProducerState, WHOLE_LOG } from '../producers/producer-state.ts';
 import type { ReplayStart } from '../producers/producer-state.ts';
-import { loadEpochs } from './recovered-epochs.ts';
 import type { SegmentCache } from '../segment/segment-cache.ts';
 import { RecoveryStarts } from '../files/recovery-start.ts';
 import { readTruncation } from './recovery-point.ts';
 import type { Truncation } from './recovery-point.ts';
 import { Segment } from '../segment/segment.ts';
 import type { AcceptBatch } from '../segment/segment.ts';
-import { corrupt } from '../segment/segment-walk.ts';
+import { corrupt, walkHeaders } from '../segment/segment-walk.ts';
 import { syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
 import type { Step, Steps } from '../files/steps.ts';
 import { judgeTailSteps } from './torn-tail.ts';
@@ -520,9 +519,28 @@ class Recovery {
 
   // ---------------------------------------------------------------------------- epochs and results
 
+  /** Reads the epochs from the file. If it is missing or damaged, reads them from the batch headers. */
   *#loadEpochs(segments: readonly Segment[]): Steps<void> {
-    const place = { directory: this.#options.directory, hasFile: this.#names.has(EPOCH_FILE) };
-    this.#epochs = yield* loadEpochs(place, segments, this.#deps);
+    const { disk, logger } = this.#deps;
+    const { directory } = this.#options;
+    const hasFile = this.#names.has(EPOCH_FILE);
+    const bytes = hasFile ? readHint(disk, `${directory}/${EPOCH_FILE}`) : undefined;
+    const decoded = bytes === undefined ? undefined : LeaderEpochCache.decode(bytes);
+    this.#epochs = decoded ?? new LeaderEpochCache();
+    if (decoded !== undefined) return;
+    if (hasFile) logger.warn('rebuilding a damaged leader epoch checkpoint', { directory });
+    const epochs = this.#epochs;
+    for (const segment of segments) {
+      let end = segment.baseOffset;
+      yield* walkHeaders(segment, 0, ({ partitionLeaderEpoch: epoch, baseOffset, nextOffset }) => {
+        if (epoch < epochs.latestEpoch) {
+          const what = `the leader epoch decreases at offset ${baseOffset}`;
+          throw corrupt(segment.path(LOG_SUFFIX), what);
+        }
+        epochs.begin(epoch, end);
+        end = nextOffset;
+      });
+    }
   }
 
   /** The log start. If the log was emptied, the checkpoint is outdated. */

@@ -22,7 +22,6 @@ import {
   offsetFileName,
 } from '../files/file-names.ts';
 import type { Gaps } from '../files/gaps.ts';
-import { readIndexFiles } from './index-files.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import type { Marker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
@@ -32,7 +31,7 @@ import type { RecoveryStart } from '../files/recovery-start.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
 import type { BatchFacts, BatchPlace } from './segment-indexes.ts';
-import { PAUSE, runNow, syncStep } from '../files/steps.ts';
+import { PAUSE, readHintSteps, runNow, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { TimeIndex } from './time-index.ts';
 import type { TimeIndexEntry } from './time-index.ts';
@@ -432,8 +431,19 @@ export class Segment {
   }
 
   /** Reads the indexes from their files. Undefined if those are missing or invalid. */
-  storedIndexes(): Steps<SegmentIndexes | undefined> {
-    return readIndexFiles(this.#disk, this, this.#indexIntervalBytes);
+  *storedIndexes(): Steps<SegmentIndexes | undefined> {
+    const offsetBytes = yield* readHintSteps(this.#disk, this.path(OFFSET_INDEX_SUFFIX));
+    if (offsetBytes === undefined) return undefined;
+    const timeBytes = yield* readHintSteps(this.#disk, this.path(TIME_INDEX_SUFFIX));
+    if (timeBytes === undefined) return undefined;
+    const offsets = OffsetIndex.decode(this.baseOffset, offsetBytes, this.sizeBytes);
+    yield PAUSE;
+    const times = TimeIndex.decode(this.baseOffset, timeBytes);
+    if (offsets === undefined || times === undefined) return undefined;
+    // An empty time index is rebuilt, because the file may have lost its content. Segments without
+    // timestamps are rare.
+    if (times.entries === 0 && this.sizeBytes > 0) return undefined;
+    return new SegmentIndexes(this.baseOffset, this.#indexIntervalBytes, { offsets, times });
   }
 
   /** Replaces the indexes of a sealed segment and their files. */

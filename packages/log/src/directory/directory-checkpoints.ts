@@ -1,0 +1,67 @@
+/** Raises the recovery points of all open logs, and writes the files of the data directory that hold them. */
+import type { LogCheckpoint } from '../segment/log-types.ts';
+import { LogError } from '../files/log-error.ts';
+import type { PartitionOffsets } from './offset-checkpoint.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+import type { Pace } from '../files/steps.ts';
+import type { DirectoryParts } from './directory-parts.ts';
+
+const LOGS_AT_A_TIME = 32;
+
+export class DirectoryCheckpoints {
+  readonly #parts: DirectoryParts;
+  #checkpointing: Promise<void> = Promise.resolve();
+
+  constructor(parts: DirectoryParts) {
+    this.#parts = parts;
+  }
+
+  /** See `LogDirectory.checkpoint`. */
+  write(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
+    const run = (): Promise<void> => this.#checkpoint(highWatermarks, pace);
+    const next = this.#checkpointing.then(run, run);
+    this.#checkpointing = next;
+    return next;
+  }
+
+  idle(): Promise<void> {
+    return this.#checkpointing.catch(() => undefined);
+  }
+
+  async #checkpoint(highWatermarks: PartitionOffsets, pace: Pace | undefined): Promise<void> {
+    const { logs, offsets } = this.#parts;
+    const noted: LogCheckpoint[] = [];
+    const note = async ([name, log]: readonly [string, PartitionLog]): Promise<void> => {
+      const highWatermark = highWatermarks.get(name);
+      if (highWatermark === undefined || log.state !== 'online') return;
+      try {
+        await log.advanceRecoveryPoint(highWatermark);
+      } catch (error) {
+        if (!(error instanceof LogError)) throw error;
+      }
+      if (logs.get(name) === log) noted.push(offsets.note(name, log, highWatermark));
+    };
+    await inBatches([...logs], note, pace);
+    await this.writeFiles();
+    for (const { written } of noted) written();
+  }
+
+  /** Writes all files, even if one of them fails. */
+  async writeFiles(): Promise<void> {
+    const { failedLogs, offsets } = this.#parts;
+    const written = await Promise.allSettled([failedLogs.write(), offsets.write()]);
+    for (const outcome of written) if (outcome.status === 'rejected') throw outcome.reason;
+  }
+}
+
+/** Only a few at a time, because each has open files and pending syncs. */
+export async function inBatches<Item>(
+  items: readonly Item[],
+  run: (item: Item) => Promise<void>,
+  pace?: Pace,
+): Promise<void> {
+  for (let from = 0; from < items.length; from += LOGS_AT_A_TIME) {
+    await Promise.all(items.slice(from, from + LOGS_AT_A_TIME).map(run));
+    await pace?.breathe();
+  }
+}

@@ -1,0 +1,23 @@
+import type { Disk } from '@relevo/base/ports';
+import type { DirectoryNames } from '../files/directory-names.ts';
+import type { DirectoryOffsets } from './directory-offsets.ts';
+import type { DurableLogs } from './durable-logs.ts';
+import type { FailedLogs } from './failed-logs.ts';
+import type { YoungLogs } from '../journal/young-logs.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+
+/** The state of an open data directory, which its parts share. Logs are known by partition name. */
+export interface DirectoryParts {
+  readonly root: string;
+  readonly disk: Disk;
+  readonly names: DirectoryNames;
+  readonly journal: YoungLogs;
+  readonly durableLogs: DurableLogs;
+  readonly failedLogs: FailedLogs;
+  readonly offsets: DirectoryOffsets;
+  readonly logs: Map<string, PartitionLog>;
+  readonly opening: ReadonlyMap<string, Promise<PartitionLog>>;
+  /** Logs that were not opened or closed properly: the next start must recover them. */
+  readonly unclean: Set<string>;
+  readonly pathOf: (name: string) => string;
+}

@@ -1,0 +1,207 @@
+/**
+ * Takes logs out of a data directory: deletes them, sets them aside, and finds the directories that
+ * no open log uses. `LogDirectory` documents the calls.
+ */
+import type { Uuid } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import {
+  DELETED_SUFFIX,
+  SET_ASIDE_SUFFIX,
+  isLogFile,
+  parsePartitionName,
+} from '../files/file-names.ts';
+import {
+  deletedDirectory,
+  identifyPartition,
+  metadataIn,
+  setAsideTopicId,
+  setAsideDirectory,
+} from '../files/partition-directory.ts';
+import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
+import type { JournalBackedLogs } from './journal-backed-logs.ts';
+import { runNow } from '../files/steps.ts';
+import { readTopicId } from '../files/partition-metadata.ts';
+import type { DirectoryParts } from './directory-parts.ts';
+
+/** How many journal-backed logs that nobody has opened get a directory in each call of `leftovers`. */
+const MATERIALIZED_PER_LISTING = 20;
+
+export class LogRemoval {
+  readonly #parts: DirectoryParts;
+  readonly #journalBacked: JournalBackedLogs;
+  readonly #deleting: Set<Promise<void>> = new Set();
+
+  constructor(parts: DirectoryParts, journalBacked: JournalBackedLogs) {
+    this.#parts = parts;
+    this.#journalBacked = journalBacked;
+  }
+
+  /** Resolves when the running deletions have ended. */
+  idle(): Promise<unknown> {
+    return Promise.allSettled(this.#deleting);
+  }
+
+  async delete(name: string, topicId: Uuid): Promise<void> {
+    const deleting = this.#deleteIfOf(name, topicId);
+    this.#deleting.add(deleting);
+    try {
+      await deleting;
+    } finally {
+      this.#deleting.delete(deleting);
+    }
+  }
+
+  async forget(name: string): Promise<void> {
+    const { logs, unclean, durableLogs, failedLogs, journal, disk, pathOf, offsets } = this.#parts;
+    if (logs.has(name)) throw new RangeError(`the log of ${name} is open`);
+    unclean.delete(name);
+    const removed = Promise.all([
+      durableLogs.remove(name),
+      failedLogs.remove(name),
+      journal.drop(name),
+    ]);
+    try {
+      if (!disk.exists(pathOf(name))) offsets.forget(name);
+    } finally {
+      await removed;
+    }
+  }
+
+  setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
+    const { disk, durableLogs, journal, pathOf, root } = this.#parts;
+    // If `durable-logs` has the log with this topic id, another id in its directory is damage.
+    if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
+    if (journal.found.get(name)?.isDamaged === false)
+      runNow(this.#journalBacked.materializeFound(name));
+    const from = pathOf(name);
+    if (!disk.exists(from)) return undefined;
+    const to = setAsideDirectory(from, topicId, nowMs);
+    disk.rename(from, to);
+    disk.syncDirectoryNow(root);
+    return { from, to };
+  }
+
+  leftovers(): Leftover[] {
+    const { disk, root, logs } = this.#parts;
+    this.#journalBacked.materializeUnopened(MATERIALIZED_PER_LISTING);
+    const found: Leftover[] = [];
+    for (const { name: directory, directory: isDirectory } of disk.list(root)) {
+      if (!isDirectory) continue;
+      if (directory.endsWith(SET_ASIDE_SUFFIX)) {
+        const topicId = setAsideTopicId(disk, root, directory);
+        found.push({ directory, topicId, name: undefined, isIncomplete: false });
+        continue;
+      }
+      const partition = identifyPartition(disk, root, directory);
+      if (partition === undefined || logs.has(partition.name)) continue;
+      const { topicId, name } = partition;
+      found.push({ directory, topicId, name, isIncomplete: this.#isIncomplete(partition) });
+    }
+    return found;
+  }
+
+  async removeLeftover({ directory, topicId, name }: Leftover): Promise<boolean> {
+    const { disk, root, logs, unclean, durableLogs } = this.#parts;
+    const path = `${root}/${directory}`;
+    if ((name !== undefined && logs.has(name)) || !disk.exists(path)) return false;
+    // A log of another topic may have got the directory since it was listed.
+    if (name !== undefined && readTopicId(disk, path) !== topicId) return false;
+    const deleted =
+      name === undefined
+        ? path.slice(0, -SET_ASIDE_SUFFIX.length) + DELETED_SUFFIX
+        : deletedDirectory(path, topicId);
+    disk.removeTree(deleted);
+    disk.rename(path, deleted);
+    // Before the first await: a new log may get this name in the meantime.
+    if (name !== undefined) unclean.delete(name);
+    const removed = name === undefined ? Promise.resolve() : durableLogs.remove(name);
+    await Promise.all([removed, disk.syncDirectory(root)]);
+    if (name !== undefined) this.#release(name, directory);
+    disk.removeTree(deleted);
+    return true;
+  }
+
+  async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
+    const { opening, names } = this.#parts;
+    if (opening.has(name)) await opening.get(name)?.catch(() => undefined);
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined || !this.#isOf(name, topicId)) return;
+    const directory = names.of(parsed);
+    await this.#delete(name, topicId);
+    this.#release(name, directory);
+  }
+
+  async #delete(name: string, topicId: Uuid): Promise<void> {
+    const { disk, logs, unclean, durableLogs, failedLogs, pathOf, root, journal } = this.#parts;
+    const log = logs.get(name);
+    unclean.delete(name);
+    if (log !== undefined) {
+      logs.delete(name);
+      // Remove it from `durable-logs` only when no sync is running that could add it again. While
+      // it is listed, the name of the directory must show that the log was deleted, not lost.
+      try {
+        await log.delete(async () => {
+          await this.#forgetInJournal(name, topicId);
+          await durableLogs.remove(name);
+        });
+      } finally {
+        await durableLogs.remove(name);
+        await failedLogs.remove(name);
+      }
+      return;
+    }
+    const directory = pathOf(name);
+    if (disk.exists(directory)) {
+      const deleted = deletedDirectory(directory, topicId);
+      disk.removeTree(deleted);
+      disk.rename(directory, deleted);
+      await disk.syncDirectory(root);
+      await this.#forgetInJournal(name, topicId);
+      await durableLogs.remove(name);
+      disk.removeTree(deleted);
+    }
+    await journal.drop(name);
+    await durableLogs.remove(name);
+    await failedLogs.remove(name);
+  }
+
+  async #forgetInJournal(name: string, topicId: Uuid): Promise<void> {
+    const parsed = parsePartitionName(name);
+    if (parsed === undefined) return;
+    await this.#parts.journal.forget({ ...parsed, topicId });
+  }
+
+  /** False if what is stored under this partition name has another topic id. */
+  #isOf(name: string, topicId: Uuid): boolean {
+    const { logs, journal, disk, pathOf } = this.#parts;
+    const found =
+      logs.get(name)?.topicId ??
+      journal.found.get(name)?.topicId ??
+      metadataIn(disk, pathOf(name)).topicId;
+    return found === undefined || found === topicId;
+  }
+
+  /** Frees the name of a directory that is durably gone, unless a new log uses it. */
+  #release(name: string, directory: string): void {
+    const { logs, opening, disk, root, names } = this.#parts;
+    const isUsed = logs.has(name) || opening.has(name);
+    if (!isUsed && !disk.exists(`${root}/${directory}`)) {
+      names.release(directory);
+    }
+  }
+
+  #isIncomplete({ name, directory, topicId }: PartitionDirectory): boolean {
+    const { disk, root, durableLogs, offsets } = this.#parts;
+    const path = `${root}/${directory}`;
+    if (topicId !== undefined || !durableLogs.isWritten) return false;
+    if (durableLogs.isNoted(name) || (offsets.recoveryPoints.get(name) ?? 0) > 0) return false;
+    // Other files were put there by a person: leave them alone.
+    if (!disk.list(path).every((entry) => isLogFile(entry.name))) return false;
+    try {
+      return readTopicId(disk, path) === undefined;
+    } catch (error) {
+      if (error instanceof DiskError) return false;
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,210 @@
+/**
+ * The state of an open log, and the parts that work on it:
+ *
+ *     writer        appends at the end, and starts new segments
+ *     truncation    moves the end back
+ *     retention     moves the start forward
+ *     checkpoints   raises the recovery point
+ *     reads, compaction, repair
+ */
+import { defined } from '@relevo/base/assert';
+import type { Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import type { CompactionHost } from '../compaction/compaction-pass.ts';
+import { Durability } from '../segment/durability.ts';
+import { EpochFile } from './epoch-file.ts';
+import { GapsFile } from '../compaction/gaps-file.ts';
+import { GroupCommit } from '../files/group-commit.ts';
+import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
+import type { LogConfig } from '../files/log-config.ts';
+import { LogError } from '../files/log-error.ts';
+import { LogCompaction } from '../compaction/log-compaction.ts';
+import { LogCheckpoints } from './log-checkpoints.ts';
+import { LogFiles } from '../segment/log-files.ts';
+import { LogHealth } from '../segment/log-health.ts';
+import { LogReads } from '../segment/log-reads.ts';
+import type { ReadHost } from '../segment/log-reads.ts';
+import { LogRepair } from '../repair/log-repair.ts';
+import type { ScrubHost } from '../segment/log-scrub.ts';
+import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';
+import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
+import type { ProducerState } from '../producers/producer-state.ts';
+import { RecentWrites, WriteCount } from '../files/recent-writes.ts';
+import { RecoveryPoint } from '../recovery/recovery-point.ts';
+import type { RecoveredLog } from '../recovery/recovery.ts';
+import type { SegmentCache } from '../segment/segment-cache.ts';
+import { SegmentList } from '../segment/segment-list.ts';
+import { SegmentWriter } from './segment-writer.ts';
+import { Segment } from '../segment/segment.ts';
+import { SyncedSegment } from '../files/synced-segment.ts';
+import { replaceFileNow } from '../files/checkpoint-file.ts';
+import { EPOCH_FILE, METADATA_FILE } from '../files/file-names.ts';
+import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
+import type { RecoveryStarts } from '../files/recovery-start.ts';
+import { LogRetention } from './log-retention.ts';
+import { LogTruncation } from './log-truncation.ts';
+
+export class LogParts {
+  config: LogConfig;
+  startOffset: Offset;
+  endOffset: Offset;
+  /** Counts truncations and compactions, so that running reads notice them. */
+  generation = 0;
+  readonly directory: string;
+  readonly deps: PartitionLogDeps;
+  readonly health: LogHealth;
+  readonly segments: SegmentList;
+  readonly epochs: LeaderEpochCache;
+  readonly producers: ProducerState;
+  readonly snapshots: ProducerSnapshots;
+  readonly starts: RecoveryStarts;
+  readonly recoveryPoint: RecoveryPoint;
+  readonly syncedSegment: SyncedSegment;
+  readonly durability: Durability;
+  readonly files: LogFiles;
+  readonly gapsFile: GapsFile;
+  readonly epochFile: EpochFile;
+  readonly recent: RecentWrites;
+  readonly commit: GroupCommit = new GroupCommit(() => this.#sync());
+  readonly writer: SegmentWriter = new SegmentWriter(this);
+  readonly truncation: LogTruncation = new LogTruncation(this);
+  readonly retention: LogRetention = new LogRetention(this);
+  readonly checkpoints: LogCheckpoints = new LogCheckpoints(this);
+  readonly readHost: ReadHost & ScrubHost;
+  readonly reads: LogReads;
+  readonly compaction: LogCompaction;
+  readonly repair: LogRepair;
+
+  constructor(
+    options: PartitionLogOptions,
+    deps: PartitionLogDeps,
+    cache: SegmentCache,
+    recovered: RecoveredLog,
+  ) {
+    const { disk } = deps;
+    const { directory, config, topic, topicId } = options;
+    const { indexIntervalBytes } = config;
+    const { gaps } = recovered;
+    this.directory = directory;
+    this.config = config;
+    this.deps = deps;
+    this.health = new LogHealth(directory, deps.logger, deps);
+    this.epochs = recovered.epochs;
+    this.producers = recovered.producers;
+    this.snapshots = recovered.snapshots;
+    this.starts = recovered.starts;
+    this.recoveryPoint = new RecoveryPoint(disk, directory, recovered);
+    this.syncedSegment = new SyncedSegment(disk, directory, recovered.syncedSegment);
+    this.endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
+    this.startOffset = Math.min(recovered.startOffset, this.endOffset) as Offset;
+    this.epochs.advanceStart(this.startOffset);
+    this.durability = new Durability(disk, directory, this.endOffset, {
+      beforeFirst: deps.holdsRecords,
+      syncParent: deps.syncParent,
+      named: () => this.files.named(),
+      young: deps.young,
+    });
+    const { health, durability } = this;
+    this.segments = new SegmentList(recovered.segments, {
+      ...{ disk, directory, durability },
+      newSegment: (baseOffset) =>
+        new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache, gaps }),
+    });
+    if (!recovered.hasNoFiles && !recovered.isDurable) durability.created();
+    this.files = new LogFiles({
+      ...{ directory, topicId, topic, deps, health, durability },
+      segments: this.segments,
+      isMade: !recovered.hasNoFiles,
+    });
+    this.gapsFile = new GapsFile({ disk, directory, gaps, files: this.files, health });
+    this.epochFile = new EpochFile(disk, directory, this.epochs, health);
+    this.recent = new RecentWrites(deps.writes ?? new WriteCount());
+    this.readHost = this.#readHost(options);
+    this.reads = new LogReads(this.readHost);
+    const rewrites = this.#rewriteHost();
+    this.compaction = new LogCompaction(rewrites);
+    this.repair = new LogRepair(rewrites, this.compaction, this.reads);
+  }
+
+  /** See `PartitionLog.settle`. */
+  async materialize(): Promise<void> {
+    if (!this.files.isYoung || this.health.state !== 'online') return;
+    try {
+      await this.files.make();
+      if (this.health.state === 'online' && this.durability.hasWork) await this.commit.request();
+    } catch (error) {
+      if (!(error instanceof LogError)) throw error;
+    }
+  }
+
+  async #sync(): Promise<void> {
+    if (this.health.state === 'offline') throw this.health.refusal;
+    const { active, first } = this.segments;
+    const generation = this.generation;
+    try {
+      await this.durability.run(this.endOffset);
+    } catch (error) {
+      if (error instanceof LogError && error.kind === 'diskFull') throw error;
+      throw this.health.fail('a sync failed', error, 'sync');
+    }
+    // Not needed for the first segment: it is only missed if its records are.
+    if (active !== first && generation === this.generation) {
+      this.syncedSegment.reached(active.baseOffset);
+    }
+  }
+
+  /** Syncs in the background. If that fails, the log goes offline and reports it. */
+  syncLater(): void {
+    this.commit.request().catch(() => undefined);
+  }
+
+  #readHost(options: PartitionLogOptions): ReadHost & ScrubHost {
+    const { directory, segments, recent, deps, health } = this;
+    return {
+      ...{ directory, segments, recent, deps },
+      range: () => {
+        health.assertOnline();
+        return { start: this.startOffset, end: this.endOffset };
+      },
+      syncedEnd: () => this.durability.end,
+      hasFiles: () => this.files.isMade,
+      generation: () => this.generation,
+      epochAt: (offset) => this.epochs.epochAt(offset),
+      damaged: (what, cause, segment) => {
+        this.repair.note(segment);
+        return health.damaged(what, cause);
+      },
+      repairFiles: () => this.#repairSmallFiles(options),
+    };
+  }
+
+  #rewriteHost(): CompactionHost {
+    const { health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment } = this;
+    return {
+      ...this.readHost,
+      ...{ health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment },
+      config: () => this.config,
+      sync: () => this.commit.request(),
+      roll: () => this.writer.roll(),
+      replaced: () => this.generation++,
+      dropAbortedBelow: (offset) => this.checkpoints.dropAbortedBelow(offset),
+    };
+  }
+
+  /** Writes damaged files again from memory. Rejects like `EpochFile.write`. */
+  async #repairSmallFiles({ directory, topicId, topic }: PartitionLogOptions): Promise<void> {
+    const { disk, logger } = this.deps;
+    const repaired = (name: string): void =>
+      logger.warn('repaired a damaged file', { path: `${directory}/${name}` });
+    try {
+      if (readTopicId(disk, directory) !== topicId) {
+        replaceFileNow(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));
+        repaired(METADATA_FILE);
+      }
+      if (await this.epochFile.repair()) repaired(EPOCH_FILE);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      logger.warn('could not scrub the small files of a log', { directory, why: error.message });
+    }
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * Moves the start of a log forward, and deletes the segments below it. First the new log start is
+ * recorded durably, because a log that starts later than recorded has lost data. Then the segments
+ * are renamed, and their files deleted after the next sync. A power cut may bring some of them back.
+ * They are below the log start, so they are deleted when the log is opened.
+ */
+import { defined } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
+import type { Offset } from '@relevo/base/ids';
+import { LogError } from '../files/log-error.ts';
+import type { LogParts } from './log-parts.ts';
+import { isOverAge, segmentsToDrop } from './retention.ts';
+import type { RetentionHold } from './retention.ts';
+
+const ZERO = 0 as Offset;
+
+export class LogRetention {
+  readonly #log: LogParts;
+  #isWaiting = false;
+
+  constructor(log: LogParts) {
+    this.#log = log;
+  }
+
+  deleteRecordsBefore(offset: Offset): void {
+    const log = this.#log;
+    log.health.assertOnline();
+    const { directory, endOffset: end } = log;
+    if (offset > end)
+      throw new LogError(
+        'outOfRange',
+        `${directory} ends at offset ${end}, which is below ${offset}`,
+      );
+    this.#advanceStart(offset);
+  }
+
+  apply(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {
+    const log = this.#log;
+    log.health.assertOnline();
+    log.checkpoints.noteHighWatermark(highWatermark);
+    log.producers.sweep();
+    const count = log.health.reading(() => {
+      const config = log.config;
+      const { active } = log.segments;
+      const isCommitted = active.sizeBytes > 0 && log.endOffset <= highWatermark;
+      if (isCommitted && isOverAge(active, config, nowMs)) log.writer.roll();
+      const limits = { config, nowMs, highWatermark, logStartOffset: log.startOffset, hold };
+      return segmentsToDrop(log.segments.all, limits);
+    });
+    if (count > 0) this.#dropOldest(count);
+    return count;
+  }
+
+  /**
+   * The log start must be recorded as soon as there are two segments: then the loss of the first
+   * one could go unnoticed.
+   */
+  noteStart(): void {
+    const { beginsAt, logger } = this.#log.deps;
+    const start = this.#log.startOffset;
+    beginsAt?.(start).catch((error: unknown) => {
+      const facts = { start, why: messageOf(error) };
+      logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
+    });
+  }
+
+  #advanceStart(offset: Offset): void {
+    const log = this.#log;
+    if (offset <= log.startOffset) return;
+    log.startOffset = offset;
+    log.epochs.advanceStart(offset);
+  }
+
+  #dropOldest(count: number): void {
+    const log = this.#log;
+    try {
+      // A snapshot must preserve the producer state of the deleted batches.
+      const start = defined(log.segments.all[count], 'a remaining segment').baseOffset;
+      if ((log.snapshots.latest ?? ZERO) < start) log.checkpoints.writeSnapshot();
+      this.#advanceStart(start);
+    } catch (error) {
+      throw log.health.fail('could not delete old segments', error);
+    }
+    this.#removeBelow(log.startOffset);
+  }
+
+  /**
+   * Deletes the segments below `start`, the new log start. Throws a LogError if the log goes
+   * offline.
+   */
+  #removeBelow(start: Offset): void {
+    const { beginsAt } = this.#log.deps;
+    if (beginsAt === undefined || isMutated('segments-go-before-known')) this.#remove(start);
+    else if (!this.#isWaiting) void this.#removeWhenKnown(start, beginsAt);
+  }
+
+  async #removeWhenKnown(start: Offset, beginsAt: (start: Offset) => Promise<void>): Promise<void> {
+    const { directory, deps, health, generation } = this.#log;
+    // A later segment may not be durable yet. Without the ones before it, a power cut could leave none.
+    const durable = this.#log.segments.active.baseOffset;
+    this.#isWaiting = true;
+    try {
+      if (!isMutated('segments-go-before-successor')) await this.#log.commit.request();
+      await beginsAt(start);
+      if (health.state === 'online' && generation === this.#log.generation) {
+        this.#remove(Math.min(start, durable) as Offset);
+      }
+    } catch (error) {
+      // The next pass tries again. A LogError was already reported.
+      const facts = { directory, why: messageOf(error) };
+      if (!(error instanceof LogError))
+        deps.logger.warn('could not delete old segments yet; will retry', facts);
+    } finally {
+      this.#isWaiting = false;
+    }
+  }
+
+  #remove(start: Offset): void {
+    const { segments, syncedSegment, directory, health, checkpoints } = this.#log;
+    const { logger, beginsAt } = this.#log.deps;
+    const { all, active, first } = segments;
+    const count = all.filter((one) => one !== active && one.nextOffset <= start).length;
+    if (count === 0) return;
+    const facts = { directory, from: first.baseOffset, to: start, segments: count };
+    try {
+      syncedSegment.beforeDeletingBelow(defined(all[count], 'a remaining segment').baseOffset);
+      segments.dropOldest(count, beginsAt === undefined);
+      checkpoints.prune();
+      this.#log.syncLater();
+    } catch (error) {
+      throw health.fail('could not delete old segments', error);
+    }
+    logger.info('deleted old segments', facts);
+  }
+}

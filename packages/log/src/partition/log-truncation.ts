@@ -1,0 +1,95 @@
+/** Moves the end of a log back, or empties it. `PartitionLog` documents both. */
+import type { Offset } from '@relevo/base/ids';
+import { LogError } from '../files/log-error.ts';
+import { decodeSnapshot } from '../producers/producer-snapshot.ts';
+import type { LogParts } from './log-parts.ts';
+
+const ZERO = 0 as Offset;
+
+export class LogTruncation {
+  readonly #log: LogParts;
+
+  constructor(log: LogParts) {
+    this.#log = log;
+  }
+
+  truncateTo(offset: Offset): Offset {
+    const log = this.#log;
+    log.health.assertOnline();
+    if (offset >= log.endOffset) {
+      // Also removes an epoch that this replica started as leader without writing a record.
+      log.epochs.truncateTo(log.endOffset);
+      return log.endOffset;
+    }
+    if (offset < log.startOffset) {
+      this.restartAt(offset);
+      return offset;
+    }
+    const from = log.endOffset;
+    try {
+      log.repair.beforeTruncatingTo(offset);
+      log.compaction.beforeTruncatingTo(offset);
+      const end = log.segments.endBelow(offset, log.deps.crc32c);
+      // The file that permits synced records to be missing is in the log's directory, so that must
+      // exist.
+      if (end < log.recoveryPoint.offset) log.files.makeNow();
+      log.recoveryPoint.lower(end, log.syncedSegment.needs);
+      log.syncedSegment.truncatedTo(end);
+      this.#removeFrom(end);
+    } catch (error) {
+      if (error instanceof LogError && error.kind === 'diskFull') throw error;
+      throw log.health.fail('a truncation failed', error);
+    }
+    log.deps.logger.info('truncated', { directory: log.directory, from, to: log.endOffset });
+    log.syncLater();
+    return log.endOffset;
+  }
+
+  restartAt(offset: Offset, producers?: Uint8Array): void {
+    const log = this.#log;
+    log.health.assertOnline();
+    const facts = { directory: log.directory, from: log.endOffset, to: offset };
+    log.files.makeNow();
+    try {
+      log.compaction.beforeTruncatingTo(ZERO);
+      log.recoveryPoint.beforeEmptying();
+      log.syncedSegment.truncatedTo(ZERO);
+      log.generation++;
+      log.checkpoints.emptied();
+      log.segments.restartAt(offset);
+    } catch (error) {
+      if (error instanceof LogError && error.kind === 'diskFull') throw error;
+      throw log.health.fail('could not empty the log', error);
+    }
+    log.startOffset = offset;
+    log.endOffset = offset;
+    log.epochs.clear();
+    const known =
+      producers === undefined || producers.length === 0
+        ? []
+        : decodeSnapshot(producers, log.deps.crc32c);
+    if (known !== undefined && known.length > 0) {
+      log.producers.restore(known);
+      try {
+        log.checkpoints.writeSnapshot();
+      } catch (error) {
+        throw log.health.fail('could not write the producer snapshot', error);
+      }
+    }
+    log.recent.truncateTo(ZERO);
+    log.deps.logger.info('emptied a log', facts);
+    log.syncLater();
+  }
+
+  #removeFrom(offset: Offset): void {
+    const log = this.#log;
+    log.generation++;
+    log.checkpoints.truncatedTo(offset);
+    log.segments.truncateTo(offset);
+    log.endOffset = offset;
+    log.epochs.truncateTo(offset);
+    log.recent.truncateTo(offset);
+    log.checkpoints.reloadProducers();
+    if (!log.files.isYoung) log.durability.namesChanged();
+  }
+}
