@@ -37,10 +37,14 @@ export default defineConfig({
     pool: 'forks',
     globalSetup: ['test/lib/compile.ts'],
     projects: [
-      project('unit', ['packages/*/test/**/*.test.ts', 'test/*.test.ts'], {
-        ...shared,
-        exclude: [LONG, ...SIMULATIONS],
-      }),
+      project(
+        'unit',
+        ['packages/*/test/**/*.test.ts', 'test/*.test.ts', 'test/{rules,faults/chaos}/*.test.ts'],
+        {
+          ...shared,
+          exclude: [LONG, ...SIMULATIONS],
+        },
+      ),
       project(
         'cluster',
         ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts'],
@@ -48,11 +52,11 @@ export default defineConfig({
       ),
       project('operations', [OPERATIONS]),
       project('simulations', SIMULATIONS, shared),
-      project('interop', ['test/interop/*.test.ts', 'test/differential/*.test.ts'], {
+      project('interop', ['test/interop/**/*.test.ts'], {
         testTimeout: 180_000,
       }),
       // These need an engine and an image.
-      project('containers', ['test/containers/**/*.test.ts'], alone),
+      project('containers', ['test/faults/containers/**/*.test.ts'], alone),
       project('long', [LONG], { ...alone, exclude: ['**/node_modules/**'] }),
     ],
   },

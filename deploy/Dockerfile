@@ -12,8 +12,8 @@ COPY package.json package-lock.json ./
 COPY packages packages
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY . .
-RUN node deploy/bootstrap.mjs build && node deploy/image.mjs /image && mkdir -p /data
-RUN node deploy/examples.mjs /examples
+RUN node scripts/bootstrap.mjs build && node scripts/image.mjs /image && mkdir -p /data
+RUN node scripts/examples.mjs /examples
 
 # The two microservices of packages/examples: `producer.mjs` and `consumer.mjs`.
 FROM ${BASE_IMAGE} AS examples

@@ -6,7 +6,7 @@ import { TRANSITIONS } from '@relevo/simulation/tools/coverage';
 import { SEEDS_MAX, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
 import { describe, expect, test } from 'vitest';
 import { readOptions, seedsOf } from './simulate/options.ts';
-import { readWorkspace } from './tidy-rules.ts';
+import { readWorkspace } from './rules/tidy-rules.ts';
 
 const root = resolve(import.meta.dirname, '..');
 const product = [...readWorkspace(root)]

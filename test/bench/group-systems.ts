@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';
-import { GroupProcess, relevoInstance } from '../chaos/group-process.ts';
+import { GroupProcess, relevoInstance } from '../faults/chaos/group-process.ts';
 import { nowMs, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections } from '../lib/group-members.ts';
 import { LineProcess } from '../lib/line-process.ts';

@@ -1,6 +1,6 @@
-import { clockMs, longestPauseMs, shareMs, takeoverMs } from '../chaos/group-events.ts';
-import type { GroupEvent } from '../chaos/group-events.ts';
-import type { GroupProcess } from '../chaos/group-process.ts';
+import { clockMs, longestPauseMs, shareMs, takeoverMs } from '../faults/chaos/group-events.ts';
+import type { GroupEvent } from '../faults/chaos/group-events.ts';
+import type { GroupProcess } from '../faults/chaos/group-process.ts';
 import { pause, until } from '../lib/wait.ts';
 import type { Figures } from './programs.ts';
 

@@ -162,7 +162,7 @@ async function failover(root: string, share: number): Promise<Figures> {
   const file = join(tmpdir(), 'failover.json');
   const kills = String(Math.ceil(5 * size * share));
   const options = ['--kills', kills, '--losses-only', '--json', file];
-  const chaos = [...source('test/chaos/main.ts'), '--only', 'leader', ...options];
+  const chaos = [...source('test/faults/chaos/main.ts'), '--only', 'leader', ...options];
   await output(process.execPath, chaos, { cwd: root });
   const figures = JSON.parse(readFileSync(file, 'utf8')) as Figures;
   return { failoverMs: at(figures, 'failoverMsP50') };

@@ -4,7 +4,7 @@
  */
 import { createInterface } from 'node:readline';
 import { Relevo } from '@relevo/client';
-import { GroupLoad } from '../chaos/group-load.ts';
+import { GroupLoad } from '../faults/chaos/group-load.ts';
 
 const [, , bootstrap = '', topic = '', rate = ''] = process.argv;
 const relevo = await Relevo.connect({ bootstrap, logLevel: 'error' });

@@ -5,12 +5,12 @@
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import type { Context, Figures } from '../chaos/figures.ts';
-import { freeze } from '../chaos/freeze.ts';
-import { leaderKills } from '../chaos/leader-kills.ts';
-import { rollingRestart } from '../chaos/rolling-restart.ts';
-import { wholeClusterKill } from '../chaos/whole-cluster-kill.ts';
-import { HistoryFile } from '../history/history-file.ts';
+import type { Context, Figures } from '../faults/chaos/figures.ts';
+import { freeze } from '../faults/chaos/freeze.ts';
+import { leaderKills } from '../faults/chaos/leader-kills.ts';
+import { rollingRestart } from '../faults/chaos/rolling-restart.ts';
+import { wholeClusterKill } from '../faults/chaos/whole-cluster-kill.ts';
+import { HistoryFile } from '../faults/history/history-file.ts';
 import { TestCluster } from '../lib/cluster.ts';
 
 let cluster: TestCluster;

@@ -4,10 +4,10 @@ import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
-import { FUZZ_KAFKA_BARS, fuzzKafka } from '../stress/kafka-fuzz.ts';
+import { FUZZ_KAFKA_BARS, fuzzKafka } from '../faults/stress/kafka-fuzz.ts';
 
 const REQUESTS = 100_000;
-const COLLECT = join(import.meta.dirname, '../stress/collect-on-signal.cjs');
+const COLLECT = join(import.meta.dirname, '../faults/stress/collect-on-signal.cjs');
 
 test('a broker survives a hundred thousand strange requests, and others notice nothing', async () => {
   const cluster = await TestCluster.start({

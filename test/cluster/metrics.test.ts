@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
-import { BusyGroups, SOON } from '../observability/busy-groups.ts';
+import { BusyGroups, SOON } from './observability/busy-groups.ts';
 import {
   dashboards,
   documentedMetrics,
@@ -18,8 +18,8 @@ import {
   metricsIn,
   queriesOf,
   read,
-} from '../observability/sources.ts';
-import { stallTransaction } from '../observability/stalled-transaction.ts';
+} from './observability/sources.ts';
+import { stallTransaction } from './observability/stalled-transaction.ts';
 
 let cluster: TestCluster;
 /**

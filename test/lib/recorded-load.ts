@@ -5,7 +5,7 @@
 import { RelevoError, Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { History } from '@relevo/simulation/history';
-import { HistoryFile } from '../history/history-file.ts';
+import { HistoryFile } from '../faults/history/history-file.ts';
 import { pause, until } from './wait.ts';
 
 export interface LoadOptions {

@@ -3,7 +3,7 @@
  * that follows it. Checks that no acknowledged record was lost, duplicated or reordered.
  */
 import type { Relevo, RelevoError } from '@relevo/client';
-import type { HistoryFile } from '../history/history-file.ts';
+import type { HistoryFile } from '../faults/history/history-file.ts';
 import { nowMs, type TestCluster } from './cluster.ts';
 import { pause, until } from './wait.ts';
 

@@ -4,7 +4,7 @@
  * `packages/simulation/MUTATIONS.md`: a seed that fails with the bug and passes
  * without it.
  *
- * The released bundle (deploy/bundle.mjs) leaves this module out: there `isMutated` is always
+ * The released bundle (scripts/bundle.mjs) leaves this module out: there `isMutated` is always
  * false.
  */
 export type Mutation =

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /**
- * Runs the built command line: from the bundle of deploy/bundle.mjs if it is up to date, else module by
+ * Runs the built command line: from the bundle of scripts/bundle.mjs if it is up to date, else module by
  * module. This is CommonJS because V8's code cache cannot be used for ES modules on Node.js 20.
  */
 'use strict';

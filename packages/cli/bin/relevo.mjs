@@ -1,11 +1,11 @@
 #!/usr/bin/env node
 /**
  * `npx relevo`. In a checkout of the workspace it first rebuilds what is out of date. A package that
- * was installed from git has no bootstrap script, but the bundle of deploy/pack.mjs.
+ * was installed from git has no bootstrap script, but the bundle of scripts/pack.mjs.
  */
 import { existsSync } from 'node:fs';
 
-const bootstrap = new URL('../../../deploy/bootstrap.mjs', import.meta.url);
+const bootstrap = new URL('../../../scripts/bootstrap.mjs', import.meta.url);
 const packed = new URL('../../../dist/packages/cli/bin/launch.cjs', import.meta.url);
 if (existsSync(bootstrap)) {
   const { prepare } = await import(bootstrap.href);

@@ -25,7 +25,7 @@ import { describe, expect, test } from 'vitest';
 const TOPIC = 'tttttttttttttttttttttt' as Uuid;
 const ids = (...values: number[]): ReturnType<typeof brokerId>[] => values.map(brokerId);
 
-/** A log that replays. `test/metadata-records.test.ts` in the root checks the encoding of every kind. */
+/** A log that replays. `test/rules/metadata-records.test.ts` in the root checks the encoding of every kind. */
 const EXAMPLES: {
   readonly [Kind in MetadataRecord['kind']]?: readonly (MetadataRecord & {
     kind: Kind;

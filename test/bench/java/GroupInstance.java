@@ -10,7 +10,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * A member of a group of Kafka, with the input and the events of `test/chaos/group-instance.ts`.
+ * A member of a group of Kafka, with the input and the events of `test/faults/chaos/group-instance.ts`.
  * Arguments: the file for events, the brokers, the topic, the group, and settings of the consumer.
  */
 class GroupInstance {

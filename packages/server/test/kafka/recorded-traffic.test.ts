@@ -1,6 +1,6 @@
 /**
  * Real clients of Kafka shared the work of a topic, and everything they said was written down. This door and the
- * coordinator must say the same as Kafka did. `test/recordings/main.ts` makes the recordings.
+ * coordinator must say the same as Kafka did. `test/interop/recordings/main.ts` makes the recordings.
  */
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';

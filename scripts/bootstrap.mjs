@@ -1,0 +1,328 @@
+/**
+ * Prepares a fresh clone and runs a program. Needs only Node.js:
+ *
+ *   node scripts/bootstrap.mjs start [options of `relevo start`]
+ *   node scripts/bootstrap.mjs test  [options of `vitest run`]
+ *   node scripts/bootstrap.mjs run FILE [arguments]
+ *   node scripts/bootstrap.mjs simulate [options of the simulator]
+ *   node scripts/bootstrap.mjs build
+ *   node scripts/bootstrap.mjs package     (npm's script `prepare`)
+ *
+ * Installs the dependencies from the lock file and builds, but only if something is missing or out
+ * of date. Prints a line for each step. If there is nothing to do, it prints nothing and takes
+ * almost no time.
+ */
+import { spawn, spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { constants } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+
+const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
+const STAMPS = join(ROOT, 'node_modules', '.cache', 'relevo');
+const NODE_MIN = [20, 19];
+/** How often to check whether another process has finished its build. */
+const LOCK_POLL_MS = 100;
+const LOCK_EMPTY_MAX_MS = 10_000;
+const START_SCRIPT = 'node scripts/bootstrap.mjs start';
+const PARENT_POLL_MS = 100;
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
+
+/**
+ * Prepares the workspace: checks the Node.js version, installs dependencies and builds packages.
+ */
+export function prepare() {
+  checkNode();
+  install();
+  build();
+}
+
+function checkNode() {
+  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
+  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) return;
+  fail(
+    `Relevo needs Node.js ${NODE_MIN.join('.')} or newer, but this is ${process.versions.node}; ` +
+      'install a newer one (https://nodejs.org) and run the command again',
+  );
+}
+
+// ------------------------------------------------------------------------------------------ install
+
+/** Runs `npm ci` if the installed packages do not match the lock file. */
+function install() {
+  const lock = readFileSync(join(ROOT, 'package-lock.json'));
+  const wanted = createHash('sha256').update(lock).digest('hex');
+  if (readStamp('install') === wanted) return;
+  if (!installedMatches(JSON.parse(lock.toString()))) {
+    step('installing dependencies (npm ci)', () => npm('ci'));
+  }
+  writeStamp('install', wanted);
+}
+
+/**
+ * Whether node_modules has what the lock file lists, according to npm's own record. Optional
+ * packages may be missing, because the lock file also lists those of other platforms.
+ */
+function installedMatches(lock) {
+  const account = join(ROOT, 'node_modules', '.package-lock.json');
+  if (!existsSync(account)) return false;
+  const installed = JSON.parse(readFileSync(account, 'utf8')).packages;
+  return Object.entries(lock.packages).every(([path, wanted]) => {
+    if (!path.startsWith('node_modules/')) return true;
+    const found = installed[path];
+    if (found === undefined) return wanted.optional === true || wanted.peer === true;
+    return found.version === wanted.version && found.integrity === wanted.integrity;
+  });
+}
+
+/** Runs npm in the root folder. The arguments must not need quotes in a shell. */
+export function npm(...args) {
+  const cli = process.env.npm_execpath;
+  if (cli?.endsWith('npm-cli.js')) return run(process.execPath, [cli, ...args]);
+  // On Windows, npm is a batch file, which only a shell can run.
+  return run(['npm', ...args].join(' '), [], { shell: true });
+}
+
+/**
+ * npm runs the script `prepare` when it makes a package of this folder, as for `npm install git+URL`.
+ * It also runs it for `npm ci` and `npx relevo` in a clone, which need no package.
+ */
+function isPackageWanted() {
+  const { npm_command: command, npm_config_local_prefix: project } = process.env;
+  if (command === 'pack' || command === 'publish' || project === undefined) return true;
+  return realpathSync(project) !== ROOT;
+}
+
+// -------------------------------------------------------------------------------------------- build
+
+/**
+ * Runs `tsc -b` if sources or settings changed since the last successful build, or if its output is
+ * missing.
+ */
+function build() {
+  if (isBuilt()) return;
+  withLock(() => {
+    // Another process may have built in the meantime.
+    if (isBuilt()) return;
+    const sources = fingerprint();
+    const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+    step('building (tsc -b)', () => run(process.execPath, [tsc, '-b', 'packages/cli']));
+    const bundler = join(ROOT, 'scripts', 'bundle.mjs');
+    step('bundling (scripts/bundle.mjs)', () => run(process.execPath, [bundler]));
+    writeStamp('build', `${sources} ${outputs()}`);
+  });
+}
+
+const isBuilt = () => readStamp('build') === `${fingerprint()} ${outputs()}`;
+
+/** Concurrent builds would overwrite each other's files, so the second process waits. */
+function withLock(work) {
+  mkdirSync(STAMPS, { recursive: true });
+  const lock = join(STAMPS, 'building');
+  for (;;) {
+    try {
+      writeFileSync(lock, String(process.pid), { flag: 'wx' });
+      break;
+    } catch (error) {
+      if (error.code !== 'EEXIST') throw error;
+      if (isAbandoned(lock)) rmSync(lock, { force: true });
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOCK_POLL_MS);
+    }
+  }
+  // A failed step exits the process.
+  process.once('exit', () => rmSync(lock, { force: true }));
+  work();
+  rmSync(lock, { force: true });
+}
+
+/** Whether the process that holds the lock has exited, or never wrote its id. */
+function isAbandoned(lock) {
+  const found = statSync(lock, { throwIfNoEntry: false });
+  if (found === undefined) return false;
+  const owner = existsSync(lock) ? readFileSync(lock, 'utf8') : '';
+  return owner === '' ? Date.now() - found.mtimeMs > LOCK_EMPTY_MAX_MS : !isAlive(Number(owner));
+}
+
+function isAlive(pid) {
+  if (!Number.isInteger(pid) || pid <= 0) return false;
+  try {
+    process.kill(pid, 0);
+    return true;
+  } catch (error) {
+    return error.code === 'EPERM';
+  }
+}
+
+/** Which packages are built: one letter per package. */
+const outputs = () =>
+  packageFolders()
+    .map((folder) => (existsSync(join(folder, 'dist')) ? 'b' : '-'))
+    .join('');
+
+const packageFolders = () =>
+  readdirSync(join(ROOT, 'packages'))
+    .map((name) => join(ROOT, 'packages', name))
+    .filter((folder) => existsSync(join(folder, 'tsconfig.json')));
+
+/**
+ * A hash of the names, times and sizes of all inputs of the build. Takes a few milliseconds, much
+ * less than hashing contents.
+ */
+function fingerprint() {
+  const hash = createHash('sha256');
+  const add = (path) => {
+    const { mtimeMs, size } = statSync(path);
+    hash.update(`${path}\0${mtimeMs}\0${size}\n`);
+  };
+  add(join(ROOT, 'tsconfig.json'));
+  add(join(ROOT, 'tsconfig.base.json'));
+  add(join(ROOT, 'scripts', 'bundle.mjs'));
+  add(join(ROOT, 'scripts', 'bundle-options.mjs'));
+  for (const folder of packageFolders()) {
+    add(join(folder, 'package.json'));
+    add(join(folder, 'tsconfig.json'));
+    walk(join(folder, 'src'), add);
+  }
+  return hash.digest('hex');
+}
+
+function walk(folder, visit) {
+  if (!existsSync(folder)) return;
+  const entries = readdirSync(folder, { withFileTypes: true });
+  entries.sort((a, b) => (a.name < b.name ? -1 : 1));
+  for (const entry of entries) {
+    const path = join(folder, entry.name);
+    if (entry.isDirectory()) walk(path, visit);
+    else visit(path);
+  }
+}
+
+// -------------------------------------------------------------------------------------------- steps
+
+function step(what, work) {
+  process.stderr.write(`relevo: ${what} …\n`);
+  const started = performance.now();
+  const { status, signal, error } = work();
+  if (status !== 0) {
+    fail(`${what} failed (${error?.message ?? signal ?? `exit code ${status}`}); see above`);
+  }
+  const seconds = ((performance.now() - started) / 1000).toFixed(1);
+  process.stderr.write(`relevo: ${what}: done in ${seconds} s\n`);
+}
+
+/** Runs a program to its end. Its output goes to stderr, to keep stdout clean. */
+const run = (program, args, options = {}) =>
+  spawnSync(program, args, { cwd: ROOT, stdio: ['ignore', 2, 2], ...options });
+
+function readStamp(name) {
+  const path = join(STAMPS, name);
+  return existsSync(path) ? readFileSync(path, 'utf8') : undefined;
+}
+
+function writeStamp(name, value) {
+  mkdirSync(STAMPS, { recursive: true });
+  writeFileSync(join(STAMPS, name), value);
+}
+
+function fail(message) {
+  process.stderr.write(`relevo: ${message}\n`);
+  process.exit(1);
+}
+
+/**
+ * Runs another Node.js program in place of this one: passes on streams, signals and the exit code.
+ */
+function replaceProcess(args) {
+  const child = spawn(process.execPath, args, { cwd: ROOT, stdio: 'inherit' });
+  for (const signal of SIGNALS) {
+    // A terminal sends the signal to both processes, a supervisor only to this one. Windows has only
+    // the former, and `kill` would end the child before it has cleaned up.
+    process.on(signal, () => process.platform === 'win32' || child.kill(signal));
+  }
+  child.on('error', (error) => fail(`cannot run node: ${error.message}`));
+  child.on('exit', (code, signal) => {
+    process.exit(signal === null ? (code ?? 1) : 128 + (constants.signals[signal] ?? 0));
+  });
+}
+
+/**
+ * npm passes SIGTERM on to the shell that runs its script. Debian's shell then ends without passing it
+ * on, and `exec` in the script would fail on Windows. So the end of the shell counts as SIGTERM.
+ */
+function stopWith(shellPid) {
+  const watch = setInterval(() => {
+    if (process.ppid !== shellPid) process.kill(process.pid, 'SIGTERM');
+  }, PARENT_POLL_MS).unref();
+  for (const signal of SIGNALS) {
+    process.prependOnceListener(signal, () => {
+      // A second signal would cut the shutdown short.
+      clearInterval(watch);
+      if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+    });
+  }
+}
+
+// --------------------------------------------------------------------------------------------- main
+
+async function main([command, ...args]) {
+  switch (command) {
+    case 'start': {
+      const parentPid = process.ppid;
+      prepare();
+      if (process.env.npm_lifecycle_script === START_SCRIPT) stopWith(parentPid);
+      // Runs in this process, because a second one would delay the first record by 40 ms.
+      process.argv.splice(2, process.argv.length - 2, 'start', ...args);
+      await import(pathToFileURL(join(ROOT, 'packages', 'cli', 'bin', 'launch.cjs')).href);
+      return;
+    }
+    case 'build':
+      prepare();
+      return;
+    case 'package':
+      if (!isPackageWanted()) return;
+      checkNode();
+      install();
+      replaceProcess([join(ROOT, 'scripts', 'pack.mjs'), '--folders']);
+      return;
+    case 'test':
+      prepare();
+      replaceProcess([join(ROOT, 'node_modules', 'vitest', 'vitest.mjs'), 'run', ...args]);
+      return;
+    case 'simulate': {
+      checkNode();
+      install();
+      const { bundleSimulator } = await import('./bundle-simulator.mjs');
+      replaceProcess([await bundleSimulator(), ...args]);
+      return;
+    }
+    case 'run': {
+      const [file, ...rest] = args;
+      if (file === undefined) fail('usage: node scripts/bootstrap.mjs run FILE [arguments]');
+      if (!existsSync(join(ROOT, file))) fail(`${file} does not exist in ${ROOT}`);
+      prepare();
+      replaceProcess(['--import', 'tsx', '--conditions=@relevo/source', file, ...rest]);
+      return;
+    }
+    default:
+      fail(
+        'usage: node scripts/bootstrap.mjs start|test|build|package|simulate|run FILE [arguments]',
+      );
+  }
+}
+
+if (
+  process.argv[1] !== undefined &&
+  realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)
+) {
+  await main(process.argv.slice(2));
+}

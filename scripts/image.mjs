@@ -1,0 +1,42 @@
+/**
+ * Creates the contents of the container image:
+ *
+ *   node scripts/image.mjs FOLDER
+ *
+ * Copies the bundle of scripts/bundle.mjs with its code cache, the launcher, and the packages
+ * outside the bundle with all their dependencies, in the versions of the lock file.
+ */
+import { chmodSync, cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { LOADED_WHEN_WANTED, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
+import { copyPackages } from './copy-packages.mjs';
+
+const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
+const CLI = join(ROOT, 'packages', 'cli');
+const target = process.argv[2];
+if (target === undefined) {
+  console.error('usage: node scripts/image.mjs FOLDER');
+  process.exit(2);
+}
+rmSync(target, { recursive: true, force: true });
+
+const launcher = join(resolve(target), 'packages', 'cli');
+mkdirSync(join(launcher, 'bin'), { recursive: true });
+mkdirSync(join(launcher, 'dist'), { recursive: true });
+cpSync(join(CLI, 'bin', 'launch.cjs'), join(launcher, 'bin', 'launch.cjs'));
+chmodSync(join(launcher, 'bin', 'launch.cjs'), 0o755);
+const cache = `relevo.${process.version}-${process.arch}.cache`;
+for (const name of ['relevo.cjs', cache]) {
+  cpSync(join(CLI, 'dist', name), join(launcher, 'dist', name));
+}
+// The image has no sources, so the bundle cannot be out of date.
+writeFileSync(join(launcher, 'dist', 'relevo.inputs.json'), '[]');
+cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
+
+copyPackages([...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED], target);
+
+// Load every package, so that a missing one fails the build and not the first call that needs it.
+const load = createRequire(join(launcher, 'dist', 'relevo.cjs'));
+for (const name of [...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED]) load(name);

@@ -1,0 +1,307 @@
+/**
+ * `npm run test:packages -- [--keep]`
+ *
+ * Packs the packages for npm and uses them like a new user: installs the tarballs into an empty
+ * project outside the repository, starts a cluster with `npx relevo start`, writes and reads
+ * records, and checks types. Does the same with `npm install git+URL`. Prints a line for each thing that works. The first failure ends the
+ * run. --keep keeps the projects.
+ */
+import { execFile, spawn, spawnSync } from 'node:child_process';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { parseArgs, promisify } from 'node:util';
+import { transformSync } from 'esbuild';
+import { atExit } from '../../lib/at-exit.ts';
+import { freeStartPort } from '../../lib/ports.ts';
+import { until } from '../../lib/wait.ts';
+
+const ROOT = resolve(import.meta.dirname, '..', '..', '..');
+const PROGRAMS = import.meta.dirname;
+const TARBALLS = join(ROOT, 'dist');
+
+const CLIENT_PACKAGES_MAX = 25;
+const CLIENT_MB_MAX = 15;
+/** From `npm install` on. Most of it is downloading and installing. */
+const FIRST_MESSAGE_MAX_S = 60;
+const COMMAND_TIMEOUT_MS = 300_000;
+
+/** What users have in tsconfig.json. Without moduleResolution, it follows from module. */
+const TYPE_SETTINGS = [
+  { module: 'esnext', moduleResolution: 'bundler', files: ['program.mts', 'cluster.mts'] },
+  { module: 'nodenext', files: ['program.mts', 'program.cts', 'cluster.mts'] },
+  { module: 'node20', files: ['program.mts', 'program.cts', 'cluster.mts'] },
+];
+/** TypeScript: next to the version of this repository. */
+const DEVELOPMENT = 'typescript@5.9 jest@30 vitest@4';
+
+const { values } = parseArgs({ options: { keep: { type: 'boolean', default: false } } });
+const home = mkdtempSync(join(tmpdir(), 'relevo-install-'));
+if (!values.keep) atExit(() => rmSync(home, { recursive: true, force: true }));
+
+async function main(): Promise<void> {
+  report(`Node.js ${process.version}, npm ${run(ROOT, 'npm --version').trim()}`);
+  run(ROOT, 'npm run pack');
+  const tarballs = readdirSync(TARBALLS)
+    .filter((name) => name.endsWith('.tgz'))
+    .map((name) => join(TARBALLS, name));
+
+  const slim = installClientAlone(tarballs.filter((path) => path.includes('relevo-client-')));
+
+  const project = emptyProject('project');
+  const startedMs = performance.now();
+  install(project, ...tarballs);
+  const { broker, stop } = await startCluster(project);
+  runProgram(project, 'program.mjs', broker);
+  const seconds = (performance.now() - startedMs) / 1000;
+  report(`${seconds.toFixed(1)} s from npm install to the first records read`);
+  must(seconds <= FIRST_MESSAGE_MAX_S, `that is more than ${FIRST_MESSAGE_MAX_S} s`);
+  const fromGit = installFromGit();
+  runProgram(project, 'program.cjs', broker);
+  report('the client works as an ES module and as CommonJS');
+
+  readWithoutCodec(slim, broker, 'program.mjs');
+  report('a consumer without the library of a codec says what to install');
+
+  run(project, `npx relevo topic create plain --bootstrap ${broker}`);
+  run(ROOT, [process.execPath, join('.ci', 'smoke-grpc.mjs'), broker, 'plain']);
+  report('health, reflection and plain gRPC calls work');
+
+  run(project, `npm install --save-dev --no-audit --no-fund ${DEVELOPMENT}`);
+  run(project, 'npx jest program', { BROKER: broker });
+  report('the client works in jest');
+  testWithClusters(project);
+  report('@relevo/testing works in jest, vitest and node:test');
+  checkTypes(project, [project, ROOT]);
+  for (const name of ['@relevo/client/dist/index.cjs', 'relevo/dist/relevo.cjs']) {
+    checkSourceMap(join(project, 'node_modules', name));
+  }
+  report('the source maps contain every source');
+  await stop();
+  report('Ctrl-C stops the cluster');
+
+  await useFromGit(await fromGit);
+}
+
+/** In the package from git, the libraries have other names. */
+const renamed = (source: string): string => source.replaceAll("'@relevo/", "'relevo/");
+
+/**
+ * From a repository with the files of this folder, whether they are committed or not. npm installs all tools and builds,
+ * so this runs in the background. Returns the project.
+ */
+async function installFromGit(): Promise<string> {
+  const repository = join(home, 'relevo.git');
+  run(home, ['git', 'init', '--bare', repository]);
+  const git = ['git', '--git-dir', repository, '--work-tree', ROOT];
+  const author = ['-c', 'user.name=test', '-c', 'user.email=test@example.com'];
+  run(ROOT, [...git, 'add', '--all']);
+  run(ROOT, [...git, ...author, 'commit', '--no-gpg-sign', '--message', 'test']);
+
+  const project = emptyProject('from-git', renamed);
+  const args = ['install', '--no-audit', '--no-fund', `git+${pathToFileURL(repository).href}`];
+  const installing = promisify(execFile)('npm', args, {
+    cwd: project,
+    timeout: 2 * COMMAND_TIMEOUT_MS,
+  });
+  const cancel = atExit(() => void installing.child.kill());
+  // Warnings are expected: npm 11 names the script `prepare` of every package from git.
+  const { stdout } = await installing;
+  cancel();
+  report(`npm install git+URL: ${stdout.trim()}`);
+  return project;
+}
+
+async function useFromGit(project: string): Promise<void> {
+  const { broker, stop } = await startCluster(project);
+  for (const name of ['program.mjs', 'program.cjs']) runProgram(project, name, broker);
+  await stop();
+  const test = renamed(readFileSync(join(ROOT, 'packages/testing/examples/node.test.ts'), 'utf8'));
+  writeFileSync(join(project, 'cluster.mts'), test);
+  writeFileSync(join(project, 'cluster.test.mjs'), transformSync(test, { loader: 'ts' }).code);
+  run(project, [process.execPath, '--test', 'cluster.test.mjs']);
+  report('relevo/client and relevo/testing work');
+  checkTypes(project, [ROOT]);
+}
+
+function installClientAlone(tarballs: readonly string[]): string {
+  const project = emptyProject('client');
+  install(project, ...tarballs);
+  const installed = join(project, 'node_modules');
+  const lock = readJson<{ packages: object }>(join(installed, '.package-lock.json'));
+  const packages = Object.keys(lock.packages).length;
+  const megabytes = bytesIn(installed) / 1e6;
+  report(`the client alone: ${packages} packages, ${megabytes.toFixed(1)} MB`);
+  must(packages <= CLIENT_PACKAGES_MAX, `that is more than ${CLIENT_PACKAGES_MAX} packages`);
+  must(megabytes <= CLIENT_MB_MAX, `that is more than ${CLIENT_MB_MAX} MB`);
+  return project;
+}
+
+/** Contains program.mts for both module systems, as TypeScript and as JavaScript. */
+function emptyProject(name: string, edited = (source: string): string => source): string {
+  const project = join(home, name);
+  mkdirSync(project);
+  writeFileSync(join(project, 'package.json'), JSON.stringify({ name, private: true }));
+  const program = edited(readFileSync(join(PROGRAMS, 'program.mts'), 'utf8'));
+  for (const [types, javascript, format] of [
+    ['program.mts', 'program.mjs', 'esm'],
+    ['program.cts', 'program.cjs', 'cjs'],
+  ] as const) {
+    writeFileSync(join(project, types), program);
+    const { code } = transformSync(program, { loader: 'ts', format, platform: 'node' });
+    writeFileSync(join(project, javascript), code);
+  }
+  cpSync(join(PROGRAMS, 'in-jest.cjs'), join(project, 'program.test.cjs'));
+  return project;
+}
+
+function install(project: string, ...what: string[]): void {
+  const output = run(project, `npm install --no-audit --no-fund ${what.join(' ')}`);
+  must(!/\bwarn/i.test(output), `npm install warns:\n${output}`);
+}
+
+async function startCluster(
+  project: string,
+): Promise<{ broker: string; stop: () => Promise<void> }> {
+  const port = await freeStartPort(3);
+  const log = join(project, 'start.log');
+  const output = openSync(log, 'w');
+  const child = spawn('npx', ['relevo', 'start', '--port', String(port)], {
+    cwd: project,
+    stdio: ['ignore', output, output],
+    // A process group of its own, which gets signals like one in a terminal.
+    detached: true,
+  });
+  const signal = (name: NodeJS.Signals): void => {
+    if (child.pid !== undefined) process.kill(-child.pid, name);
+  };
+  // The brokers stop when the process that started them is gone.
+  const cancel = atExit(() => signal('SIGKILL'));
+  const state = (): string => readFileSync(log, 'utf8');
+  await until('relevo start', () => state().includes('3 brokers ready'), { state });
+  report(`npx relevo start: ${/3 brokers ready in [^,\n]+/.exec(state())?.[0]}`);
+  const stop = async (): Promise<void> => {
+    signal('SIGINT');
+    await until('the end of relevo start', () => state().includes('stopped in'), { state });
+    await until('its exit', () => child.exitCode !== null || child.signalCode !== null);
+    cancel();
+  };
+  return { broker: `localhost:${port}`, stop };
+}
+
+/** Each run uses a topic of its own. */
+function runProgram(project: string, name: string, broker: string): void {
+  const use = `
+    const { refusal, roundTrip } = await import('./${name}');
+    console.log(JSON.stringify([await refusal(), ...await roundTrip('${broker}', '${name}')]));`;
+  const output = run(project, [process.execPath, '--input-type=module', '--eval', use]);
+  const wanted = ['INVALID_ARGUMENT', 'none', 'gzip', 'snappy', 'lz4', 'zstd'];
+  must(output.trim() === JSON.stringify(wanted), `${name} printed ${output}`);
+}
+
+/** Not every platform has a binary of each library. The topic has records with all codecs. */
+function readWithoutCodec(project: string, broker: string, topic: string): void {
+  rmSync(join(project, 'node_modules', 'lz4-napi'), { recursive: true });
+  const read = `
+    const { Relevo } = require('@relevo/client');
+    (async () => {
+      const relevo = await Relevo.connect({ brokers: ['${broker}'] });
+      const values = [];
+      try {
+        for await (const { value } of relevo.consumer({ topics: ['${topic}'], from: 'earliest' }))
+          values.push(String(value).split(' ', 1)[0]);
+      } catch (error) {
+        console.log(values.join(), error.code, error.message);
+      }
+      await relevo.close();
+    })();`;
+  const output = run(project, [process.execPath, '--eval', read]);
+  const isExplained =
+    output.startsWith('none,gzip,snappy UNSUPPORTED_COMPRESSION_TYPE') &&
+    output.includes('npm install lz4-napi');
+  must(isExplained, `the consumer printed ${output}`);
+}
+
+/** Runs the examples that come with @relevo/testing. Jest loads CommonJS by default. */
+function testWithClusters(project: string): void {
+  const examples = join(project, 'node_modules', '@relevo', 'testing', 'examples');
+  const write = (name: string, as: string, format: 'cjs' | 'esm'): void => {
+    const source = readFileSync(join(examples, name), 'utf8');
+    writeFileSync(join(project, as), transformSync(source, { loader: 'ts', format }).code);
+  };
+  write('jest.test.js', 'cluster-jest.test.cjs', 'cjs');
+  run(project, 'npx jest cluster-jest');
+  write('vitest.test.ts', 'cluster-vitest.test.mjs', 'esm');
+  run(project, 'npx vitest run cluster-vitest');
+  write('node.test.ts', 'cluster-node.test.mjs', 'esm');
+  run(project, [process.execPath, '--test', 'cluster-node.test.mjs']);
+  cpSync(join(examples, 'node.test.ts'), join(project, 'cluster.mts'));
+}
+
+/** With the compiler that is installed in each of `folders`. */
+function checkTypes(project: string, folders: readonly string[]): void {
+  const compilers = folders.map((folder) => join(folder, 'node_modules/typescript/bin/tsc'));
+  for (const { files, ...settings } of TYPE_SETTINGS) {
+    const file = `tsconfig.${settings.module}.json`;
+    const compilerOptions = { ...settings, target: 'es2023', strict: true, noEmit: true };
+    const config = { compilerOptions: { ...compilerOptions, skipLibCheck: false }, files };
+    writeFileSync(join(project, file), JSON.stringify(config));
+    for (const compiler of compilers) run(project, [process.execPath, compiler, '-p', file]);
+  }
+  const versions = compilers.map((tsc) => run(project, [process.execPath, tsc, '-v']).trim());
+  const modules = TYPE_SETTINGS.map((each) => each.moduleResolution ?? each.module);
+  report(`types: ${versions.join(' and ')}, with ${modules.join(', ')}`);
+}
+
+function checkSourceMap(file: string): void {
+  const [, name = ''] = /\/\/# sourceMappingURL=(\S+)\s*$/.exec(readFileSync(file, 'utf8')) ?? [];
+  const map = readJson<{ sources: string[]; sourcesContent: (string | null)[] }>(
+    join(dirname(file), name),
+  );
+  const lost = map.sources.filter((_, at) => typeof map.sourcesContent[at] !== 'string');
+  must(map.sources.length > 0 && lost.length === 0, `${name} lacks the text of ${lost.join(', ')}`);
+}
+
+/** Runs a command to its end and returns all that it prints. Throws if it fails. */
+function run(cwd: string, command: string | string[], more: NodeJS.ProcessEnv = {}): string {
+  const [program = '', ...args] = typeof command === 'string' ? command.split(' ') : command;
+  const { status, stdout, stderr, error } = spawnSync(program, args, {
+    cwd,
+    encoding: 'utf8',
+    env: { ...process.env, ...more },
+    timeout: COMMAND_TIMEOUT_MS,
+  });
+  const output = `${stdout}${stderr}`;
+  const why = error?.message ?? `exit code ${status}`;
+  must(status === 0, `${program} ${args.join(' ')} failed in ${cwd}: ${why}\n${output}`);
+  return output;
+}
+
+function bytesIn(folder: string): number {
+  return readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .reduce((sum, entry) => sum + statSync(join(entry.parentPath, entry.name)).size, 0);
+}
+
+const readJson = <Value>(path: string): Value => JSON.parse(readFileSync(path, 'utf8')) as Value;
+
+function must(holds: boolean, otherwise: string): asserts holds {
+  if (!holds) throw new Error(otherwise);
+}
+
+function report(line: string): void {
+  console.log(line);
+}
+
+await main();

@@ -1,0 +1,115 @@
+/** The checkers of `npm run chaos -- --transactions` and `--queues` find each anomaly, and allow what faults may cause. */
+import { describe, expect, test } from 'vitest';
+import { checkCopy } from './copy-checker.ts';
+import { deliveriesOf } from './deliveries.ts';
+import { anomalyFigures, judge } from './figures.ts';
+import { checkQueue } from './queue-checker.ts';
+import type { DeadLetter, QueueVerdict } from './queue-checker.ts';
+
+/** The anomalies that make a run fail, without the prefix. */
+const failing = (prefix: string, anomalies: Record<string, string[]>): string[] =>
+  Object.entries(anomalyFigures(prefix, anomalies, () => undefined))
+    .filter(([figure, value]) => judge(figure, value) !== 'met')
+    .map(([figure]) => figure.slice(prefix.length));
+
+describe.each(['transaction', 'liveReader'])('a copy of a1 b2 a3 (%s)', (prefix) => {
+  const records = (text: string): { key: string; value: string }[] =>
+    text.split(' ').map((word) => ({ key: word.charAt(0), value: word.charAt(1) }));
+
+  test.each([
+    ['b2 a1 a3', []],
+    ['a1 b2', ['Lost']],
+    ['a1 b2 a3 a1', ['Duplicated']],
+    ['a3 b2 a1', ['Reordered']],
+    ['a1 b2 a3 a4', ['Foreign']],
+    ['a1 b2 b3', ['Lost', 'Foreign']],
+  ])('%s has the anomalies %j', (output, expected) => {
+    expect(failing(prefix, checkCopy(records('a1 b2 a3'), records(output)))).toEqual(expected);
+  });
+});
+
+describe('a queue with two attempts', () => {
+  /** The events of a worker with one delivery of 5 ms. */
+  const did = (action: string, outcome: string, attempt: number, startMs: number, id = 0): string =>
+    `${action} ${id} ${attempt} ${startMs} ${startMs + 5}\n${outcome === 'unknown' ? '' : `${outcome} 0\n`}`;
+  const verdictOf = (
+    workers: string[],
+    deadLetters: DeadLetter[],
+    keys = ['a'],
+    isOrdered = true,
+  ): QueueVerdict =>
+    checkQueue({
+      keys,
+      attemptsMax: 2,
+      isOrdered,
+      deadLetters,
+      deliveries: workers.flatMap(deliveriesOf),
+    });
+  const accepted = did('accept', 'confirmed', 1, 10);
+  const unanswered = did('accept', 'unknown', 1, 10);
+  const released = did('release', 'confirmed', 1, 10);
+  const exhausted = { id: 0, attempts: 2, reason: 'out-of-attempts' };
+  const rejected = { id: 0, attempts: 1, reason: 'rejected' };
+
+  test.each([
+    ['a confirmed accept', [accepted], [], 'accepted'],
+    ['an accept without an answer', [unanswered], [], 'acceptedUnconfirmed'],
+    ['an answer in a cut line', [`${unanswered}refused 0`], [], 'acceptedUnconfirmed'],
+    ['a second try', [unanswered, did('accept', 'confirmed', 2, 20)], [], 'accepted'],
+    [
+      'a late zombie',
+      [did('accept', 'confirmed', 2, 10), did('accept', 'refused', 1, 20)],
+      [],
+      'accepted',
+    ],
+    ['used attempts', [released, did('release', 'confirmed', 2, 20)], [exhausted], 'deadLettered'],
+    ['a rejection', [did('reject', 'unknown', 1, 10)], [rejected], 'deadLettered'],
+  ])('allows %s', (_, workers, deadLetters, ending) => {
+    const { anomalies, endings } = verdictOf(workers, deadLetters);
+    expect(failing('queue', anomalies)).toEqual([]);
+    expect(endings).toMatchObject({ [ending]: 1 });
+  });
+
+  test.each([
+    ['no delivery', [], [], 'Lost'],
+    ['only a refused accept', [did('accept', 'refused', 1, 10)], [], 'Lost'],
+    [
+      'only an accept that had no effect',
+      [unanswered, did('release', 'unknown', 2, 20)],
+      [],
+      'Lost',
+    ],
+    ['a missing dead letter', [did('reject', 'confirmed', 1, 10)], [], 'Lost'],
+    ['two accepts', [accepted, did('accept', 'confirmed', 2, 20)], [], 'EndedTwice'],
+    ['an accept and a dead letter', [accepted], [exhausted], 'EndedTwice'],
+    ['two dead letters', [released], [exhausted, exhausted], 'EndedTwice'],
+    ['a forgotten accept', [accepted, did('accept', 'unknown', 2, 20)], [], 'DeliveredAfterEnd'],
+    ['two holders', [released, did('accept', 'confirmed', 2, 12)], [], 'HeldTwice'],
+    ['a third attempt', [did('accept', 'confirmed', 3, 10)], [], 'WrongAttempts'],
+    ['a forgotten attempt', [released, did('accept', 'confirmed', 1, 20)], [], 'WrongAttempts'],
+    ['an early dead letter', [released], [{ ...exhausted, attempts: 1 }], 'WrongAttempts'],
+    ['a dead letter that no worker has seen', [], [exhausted], 'WrongAttempts'],
+    ['a rejection by nobody', [released], [rejected], 'WrongAttempts'],
+  ])('finds %s', (_, workers, deadLetters, anomaly) => {
+    expect(failing('queue', verdictOf(workers, deadLetters).anomalies)).toContain(anomaly);
+  });
+
+  test.each([
+    ['after the first', [accepted], 16, []],
+    ['before a zombie does the first', [accepted, did('accept', 'refused', 1, 30)], 16, []],
+    ['before the first', [accepted], 1, ['Reordered']],
+    ['during the first', [accepted], 12, ['Reordered']],
+    ['before an unanswered first', [unanswered], 1, ['Reordered']],
+    [
+      'between attempts of the first',
+      [released, did('accept', 'confirmed', 2, 30)],
+      20,
+      ['Reordered'],
+    ],
+  ])('judges a second job of a key that starts %s', (_, first, startMs, expected) => {
+    const workers = [...first, did('accept', 'confirmed', 1, startMs, 1)];
+    expect(failing('ordered', verdictOf(workers, [], ['a', 'a']).anomalies)).toEqual(expected);
+    expect(failing('ordered', verdictOf(workers, [], ['a', 'b']).anomalies)).toEqual([]);
+    expect(failing('queue', verdictOf(workers, [], ['a', 'a'], false).anomalies)).toEqual([]);
+  });
+});

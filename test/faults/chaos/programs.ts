@@ -1,0 +1,36 @@
+/** The commands that run `programs/`. Other clients are installed in the same way as for `test/interop`. */
+import { join, resolve } from 'node:path';
+import { KafkaCluster } from '../../bench/kafka.ts';
+import { CONFLUENT_KAFKA_PACKAGE } from '../../interop/clients.ts';
+import { QUICK_JAVA, fromMaven, fromPypi, installed } from '../../interop/install.ts';
+import type { Command, Installation } from '../../interop/install.ts';
+
+const pathOf = (program: string): string => join(import.meta.dirname, 'programs', program);
+
+export const withSdk = (program: string): Command => [
+  process.execPath,
+  '--import',
+  'tsx',
+  '--conditions=@relevo/source',
+  pathOf(program),
+];
+
+export const withJava = (program: string): Command =>
+  commandOf(program, fromMaven(pathOf(program)));
+
+export const withLibrdkafka = (program: string): Command =>
+  commandOf(program, fromPypi(pathOf(program), CONFLUENT_KAFKA_PACKAGE));
+
+/** Needs the script `kafka` in RELEVO_PEERS (default: ../shared/peers). */
+export async function kafkaTool(name: string): Promise<Command> {
+  const peers =
+    process.env['RELEVO_PEERS'] ?? resolve(import.meta.dirname, '../../../../shared/peers');
+  const classPath = await new KafkaCluster(join(peers, 'kafka')).classPath();
+  return [...QUICK_JAVA, '-cp', classPath, `org.apache.kafka.tools.${name}`];
+}
+
+function commandOf(program: string, installation: Installation): Command {
+  const found = installed(`chaos-${program}`, installation);
+  if ('missing' in found) throw new Error(`cannot run ${program}: ${found.missing}`);
+  return found.command;
+}

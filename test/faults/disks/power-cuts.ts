@@ -1,0 +1,84 @@
+/** All brokers lose their power at the same instant. */
+import type { Prng } from '@relevo/simulation/prng';
+import { nowMs } from '../../lib/cluster.ts';
+import { pause } from '../../lib/wait.ts';
+import { Churn } from './churn.ts';
+import { BROKER_IDS, type FaultyDisks, type Operation } from './faulty-disks.ts';
+import type { Stage } from './stage.ts';
+
+/** The moments of half of the cuts under load. The others follow a write. */
+const TARGETS: readonly Operation[] = ['fsync', 'fsyncdir', 'rename', 'mknod', 'mkdir', 'unlink'];
+/** The power is cut anyway if the operation does not happen within this time. */
+const TARGET_WAIT_MS = 5000;
+/** Every fourth cut hits the recovery from the cut before. */
+const RECOVERY_CUT_EVERY = 4;
+/** About the number of changes that three brokers make until they serve. */
+const RECOVERY_CHANGES = 200;
+/** Before every tenth cut, the brokers run long enough to write checkpoints and to compact. */
+const LONG_RUN_EVERY = 10;
+/** A power cut is not damage. Healing from another replica would hide a missing sync. */
+const DAMAGE = /offline|has lost|log is unreadable|damaged replica|is damaged|unclean leader/;
+
+/** Nothing that was acknowledged may be lost, not even in a topic with one replica. */
+export async function powerCuts(
+  stage: Stage,
+  disks: FaultyDisks,
+  { cuts, prng }: { readonly cuts: number; readonly prng: Prng },
+): Promise<void> {
+  await stage.start([3, 1]);
+  const churn = new Churn(stage);
+  for (let cut = 1; cut <= cuts && stage.problems.length === 0; cut++) {
+    const inRecovery = cut % RECOVERY_CUT_EVERY === 0;
+    if (!inRecovery) await stage.untilAcknowledged();
+    if (cut % LONG_RUN_EVERY === 1) await pause(prng.integer(4000, 7000));
+    const operation = inRecovery ? 'change' : prng.pick<Operation>(['write', prng.pick(TARGETS)]);
+    const count = prng.integer(1, inRecovery ? RECOVERY_CHANGES : 6);
+    const isOnTarget = await stopAfter(disks, operation, count);
+    for (const { id, running } of stage.cluster.brokers) {
+      if (!running) throw new Error(`broker ${id} has ended by itself: see its log`);
+    }
+    const losesAll = prng.chance(0.3);
+    await disks.cutPower(stage.cluster.brokers, () =>
+      losesAll ? 0 : prng.pick([0, 0.5, 0.5, 0.9]),
+    );
+    stage.count('cuts');
+    if (inRecovery) stage.count('cutsInRecovery');
+    console.log(`  cut ${cut}: ${isOnTarget ? 'at' : 'before'} ${operation} number ${count}`);
+    stage.startBrokers();
+  }
+  await stage.untilAcknowledged();
+  await churn.finish();
+  await stage.verify();
+  Object.assign(stage.figures, disks.losses);
+  stage.count('tornTails', stage.logged(/^removed an incomplete write/).length);
+  stage.problems.push(...stage.logged(DAMAGE));
+}
+
+/** Shows that the test can fail: if fsync does nothing, the checker must find lost records. */
+export async function ignoredSyncs(stage: Stage, disks: FaultyDisks): Promise<void> {
+  await stage.start([3]);
+  await disks.fail(BROKER_IDS, 'ignored-syncs');
+  await stage.untilAcknowledged();
+  await stage.stopSending();
+  await disks.cutPower(stage.cluster.brokers, () => 0);
+  stage.startBrokers();
+  await stage.untilHealthy();
+  const lost = (await stage.anomalies()).filter((text) => /^lost: .* acknowledged/.test(text));
+  stage.count('lostRecords', lost.length);
+  if (lost.length === 0)
+    stage.problems.push('no loss was found: the disks or the checker do not work');
+}
+
+/** Returns whether the disks have stopped. */
+async function stopAfter(
+  disks: FaultyDisks,
+  operation: Operation,
+  count: number,
+): Promise<boolean> {
+  await disks.stopAfter(operation, count);
+  for (const endMs = nowMs() + TARGET_WAIT_MS; nowMs() < endMs;) {
+    await pause(20);
+    if (!(await disks.hasPower())) return true;
+  }
+  return false;
+}

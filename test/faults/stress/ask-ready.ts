@@ -1,0 +1,45 @@
+/**
+ * Polls the brokers' /readyz from a separate process. In the process that causes the stress, its
+ * own delays would be measured too.
+ *
+ *   ask-ready.ts ADDRESS…   runs until its parent sends a message or exits, then reports the
+ * results
+ */
+import { messageOf } from '@relevo/base/errors';
+import { pause } from '../../lib/wait.ts';
+
+/**
+ * How often each broker is polled, and how long this runs at most without a message from the
+ * parent.
+ */
+const ASK_EVERY_MS = 50;
+const RUNS_AT_MOST_MS = 30 * 60_000;
+
+export interface Readiness {
+  readonly answersMs: number[];
+  readonly refusals: string[];
+}
+
+const seen: Readiness = { answersMs: [], refusals: [] };
+const endMs = performance.now() + RUNS_AT_MOST_MS;
+let isRunning = true;
+
+async function ask(address: string): Promise<void> {
+  while (isRunning && performance.now() < endMs) {
+    const askedMs = performance.now();
+    try {
+      const response = await fetch(`http://${address}/readyz`);
+      const text = await response.text();
+      if (response.status !== 200) seen.refusals.push(`${address}: ${text}`);
+    } catch (error) {
+      seen.refusals.push(`${address}: ${messageOf(error)}`);
+    }
+    seen.answersMs.push(performance.now() - askedMs);
+    await pause(ASK_EVERY_MS);
+  }
+}
+
+process.once('message', () => (isRunning = false));
+process.once('disconnect', () => process.exit());
+await Promise.all(process.argv.slice(2).map(ask));
+process.send?.(seen, () => process.disconnect());

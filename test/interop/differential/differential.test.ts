@@ -1,0 +1,73 @@
+/** Relevo answers as Kafka does, except where docs/coming-from-kafka.md says otherwise. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describeTopicSettings } from '@relevo/controller/topic-config';
+import { startCluster } from '@relevo/testing';
+import type { TestCluster } from '@relevo/testing';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { CASES } from './cases/all.ts';
+import { VALUES } from './cases/settings.ts';
+import { DIFFERENCES } from './differences.ts';
+import { shapeOf, valuesOf } from './messages.ts';
+import { readRecorded } from './recorded.ts';
+import { FAILED, answersOf } from './run.ts';
+import { Scene } from './scene.ts';
+
+const PAGE = join(import.meta.dirname, '../../../docs/coming-from-kafka.md');
+const recorded = readRecorded();
+let cluster: TestCluster;
+let address = '';
+
+beforeAll(async () => {
+  cluster = await startCluster({ brokers: 1 });
+  address = cluster.kafkaBootstrap[0] ?? '';
+});
+afterAll(() => cluster.stop());
+
+test('each case has a recorded answer of Kafka', () => {
+  expect([...recorded.keys()].toSorted()).toEqual(CASES.map(({ name }) => name).toSorted());
+});
+
+test('each API that the broker announces has cases', async () => {
+  const scene = new Scene({ address, name: 'apis', topics: new Map() }, 'apis');
+  const announced = valuesOf(await scene.must('ApiVersions', {}, { version: 0 }), 'apiKey');
+  await scene.end();
+  const covered = CASES.map(({ api }) => shapeOf(api, 'Request').schema.apiKey);
+  expect(new Set(covered)).toEqual(new Set(announced));
+});
+
+test('each topic setting has cases', () => {
+  const names = describeTopicSettings(new Map()).map(({ name }) => name);
+  expect(names.filter((name) => !(name in VALUES))).toEqual([]);
+});
+
+test('the documented differences are those that the test allows', () => {
+  const section = /^## Answers that differ$(.*?)^## /ms.exec(readFileSync(PAGE, 'utf8'))?.[1] ?? '';
+  const rows = [...section.matchAll(/^\| (.*?) +\|/gm)].slice(2).map(([, first]) => first);
+  expect(new Set(rows)).toEqual(new Set(DIFFERENCES.map(({ row }) => row)));
+});
+
+test('Relevo answers as Kafka does, or the difference is documented', async () => {
+  const different = [...(await answersOf(address, CASES))]
+    .map(([name, relevo]) => ({ name, kafka: recorded.get(name) ?? '', relevo }))
+    .filter(({ kafka, relevo }) => kafka !== relevo)
+    .map((answers) => ({
+      ...answers,
+      rules: DIFFERENCES.filter(
+        ({ cases, kafka, relevo }) =>
+          cases.test(answers.name) &&
+          !answers.relevo.startsWith(FAILED) &&
+          (kafka?.test(answers.kafka) ?? true) &&
+          (relevo?.test(answers.relevo) ?? true),
+      ),
+    }));
+  const unexplained = different.filter(({ rules }) => rules.length === 0);
+  const documented = different.length - unexplained.length;
+  console.log(
+    `${CASES.length} cases: ${CASES.length - different.length} equal, ${documented} documented, ` +
+      `${unexplained.length} unexplained`,
+  );
+  expect(unexplained).toEqual([]);
+  const used = new Set(different.flatMap(({ rules }) => rules));
+  expect(DIFFERENCES.filter((rule) => !used.has(rule))).toEqual([]);
+}, 300_000);

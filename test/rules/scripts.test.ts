@@ -1,0 +1,128 @@
+/** The programs of scripts/ on systems that are not at hand, with stand-ins for them. */
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { delimiter, dirname, join, resolve } from 'node:path';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { BUNDLE_OPTIONS } from '../../scripts/bundle-options.mjs';
+import { libraryWithProtoFiles } from '../../scripts/bundle-outside.mjs';
+
+const ROOT = resolve(import.meta.dirname, '..', '..');
+const manifest = readFileSync(join(ROOT, 'package.json'), 'utf8');
+const { scripts } = JSON.parse(manifest) as { scripts: Record<string, string> };
+
+/** Stands for `relevo start`: takes a while to stop, and tells each signal that it gets. */
+const CLUSTER = `
+  const running = setTimeout(() => {}, 60_000);
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {
+    console.log(signal);
+    setTimeout(() => clearTimeout(running), 400);
+  });
+  console.log('ready', process.argv.slice(2).join(' '));`;
+
+/** Node.js on Windows: npm is the batch file npm.cmd, which cannot be spawned without a shell (CVE-2024-27980). */
+const WINDOWS = `
+  Object.defineProperty(process, 'platform', { value: 'win32' });
+  const processes = require('node:child_process');
+  const { spawnSync } = processes;
+  processes.spawnSync = (program, args, options) =>
+    program.startsWith('npm') && options.shell !== true
+      ? { status: null, error: new Error(program === 'npm' ? 'ENOENT' : 'EINVAL') }
+      : spawnSync(program, args, { ...options, shell: options.shell && '/bin/sh' });
+  require('node:module').syncBuiltinESMExports();`;
+
+/** A clone with the real package.json and bootstrap.mjs, in which there is nothing to install or build. */
+let clone: string;
+
+function write(path: string, text: string): void {
+  mkdirSync(dirname(join(clone, path)), { recursive: true });
+  writeFileSync(join(clone, path), text, { mode: 0o755 });
+}
+
+beforeEach(() => {
+  clone = mkdtempSync(join(tmpdir(), 'relevo clone '));
+  const empty = ['tsconfig.json', 'tsconfig.base.json', 'node_modules/typescript/bin/tsc'];
+  for (const path of [...empty, 'scripts/bundle.mjs', 'scripts/bundle-options.mjs'])
+    write(path, '');
+  for (const path of ['package-lock.json', 'node_modules/.package-lock.json'])
+    write(path, '{"packages":{}}');
+  write('package.json', manifest);
+  write('scripts/pack.mjs', "console.log('packed')");
+  write('packages/cli/bin/launch.cjs', CLUSTER);
+  cpSync(join(ROOT, 'scripts/bootstrap.mjs'), join(clone, 'scripts/bootstrap.mjs'));
+});
+
+afterEach(() => rmSync(clone, { recursive: true, force: true }));
+
+describe('Windows', () => {
+  test('the scripts need nothing that cmd.exe lacks', () => {
+    const commands = Object.values(scripts).flatMap((script) => script.split(' && '));
+    expect(commands.filter((one) => !/^(node|prettier) [\w ./=@-]+$/.test(one))).toEqual([]);
+  });
+
+  test('a fresh clone is installed, also if npm has not started the script', () => {
+    rmSync(join(clone, 'node_modules/.package-lock.json'));
+    write('windows.cjs', WINDOWS);
+    write('tools/npm', '#!/bin/sh\necho "npm got $*"');
+    const env = { PATH: [join(clone, 'tools'), process.env['PATH']].join(delimiter) };
+    const args = ['--require', './windows.cjs', 'scripts/bootstrap.mjs', 'build'];
+    const { status, stderr } = spawnSync(process.execPath, args, {
+      cwd: clone,
+      env,
+      encoding: 'utf8',
+    });
+    expect([status, stderr]).toEqual([0, expect.stringContaining('npm got ci')]);
+  });
+
+  test('bundles find the mutations and the .proto files in paths with backslashes', () => {
+    const filters: RegExp[] = [];
+    BUNDLE_OPTIONS.plugins[0]?.setup({
+      onLoad: ({ filter }: { filter: RegExp }) => filters.push(filter),
+    });
+    expect(String.raw`C:\relevo\packages\base\src\mutations.ts`).toMatch(filters[0] ?? /$./);
+    expect(
+      libraryWithProtoFiles(String.raw`C:\relevo\node_modules\@grpc\reflection\build\a.js`),
+    ).toEqual({
+      home: 'C:/relevo/node_modules/@grpc/reflection',
+      name: '@grpc/reflection',
+    });
+  });
+});
+
+test.each([
+  ['SIGTERM', 'npm'],
+  ['SIGTERM', 'all processes'],
+  ['SIGINT', 'all processes'],
+] as const)('npm start: %s to %s reaches the cluster once', async (signal, to) => {
+  // Like Debian's sh, it stays between npm and the script, and passes on no signal.
+  write('shell', '#!/bin/sh\neval "$2"\nexit $?');
+  const args = ['start', '--silent', '--script-shell', join(clone, 'shell'), '--', '--fresh'];
+  const npm = spawn('npm', args, {
+    cwd: clone,
+    detached: true,
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  let output = '';
+  npm.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
+  await once(npm.stdout, 'data');
+  process.kill((to === 'npm' ? 1 : -1) * (npm.pid ?? Number.NaN), signal);
+  await once(npm.stdout, 'close');
+  expect(output).toBe(`ready start --fresh\n${signal}\n`);
+});
+
+test.each([
+  ['ci', 'the clone', ''],
+  ['exec', 'the clone', ''],
+  ['pack', 'the clone', 'packed\n'],
+  ['install', 'another project', 'packed\n'],
+])('the script prepare, run by npm %s in %s, prints %j', (command, project, printed) => {
+  const env = {
+    npm_command: command,
+    npm_config_local_prefix: project === 'the clone' ? clone : tmpdir(),
+  };
+  const args = scripts['prepare']?.split(' ').slice(1);
+  expect(spawnSync(process.execPath, args, { cwd: clone, env, encoding: 'utf8' }).stdout).toBe(
+    printed,
+  );
+});
