@@ -198,7 +198,7 @@ services:
     volumes:
       - ./deploy/observability/grafana/datasources:/etc/grafana/provisioning/datasources:ro
       - ./deploy/observability/grafana/dashboards:/etc/grafana/provisioning/dashboards:ro
-      - ./deploy/observability/dashboards:/etc/relevo/dashboards:ro
+      - ./deploy/kubernetes/relevo/files/dashboards:/etc/relevo/dashboards:ro
       - grafana:/var/lib/grafana
     healthcheck:
       test: ['CMD', 'wget', '-q', '-O', '/dev/null', 'http://localhost:3000/api/health']

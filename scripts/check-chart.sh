@@ -34,11 +34,10 @@ refused() {
   checked=$((checked + 1))
 }
 
-# Checks that the rendering contains a file of deploy/observability, line by line, with this
-# indentation.
+# Checks that the rendering contains a file, line by line, with this indentation.
 holds() {
   local name=$1 file=$2 indent=$3
-  python3 - "$out/$name.yaml" "../observability/$file" "$indent" <<'PYTHON' || exit 1
+  python3 - "$out/$name.yaml" "$file" "$indent" <<'PYTHON' || exit 1
 import sys
 rendered, source, indent = open(sys.argv[1]).read(), open(sys.argv[2]).read(), " " * int(sys.argv[3])
 wanted = "".join(indent + line if line.strip() else line for line in source.rstrip("\n").splitlines(True))
@@ -64,9 +63,9 @@ check monitored --set metrics.serviceMonitor.enabled=true --set settings.log\\.r
 has_none monitored 'PrometheusRule|grafana_dashboard'
 check observed --set metrics.serviceMonitor.enabled=true --set metrics.prometheusRule.enabled=true \
   --set metrics.prometheusRule.labels.release=prometheus --set metrics.dashboards.enabled=true
-holds observed alerts.yml 2
-for file in ../observability/dashboards/*.json; do
-  holds observed "dashboards/$(basename "$file")" 4
+holds observed ../observability/alerts.yml 2
+for file in relevo/files/dashboards/*.json; do
+  holds observed "$file" 4
 done
 check bare --set podDisruptionBudget.enabled=false --set serviceAccount.create=false --set antiAffinity=none
 check secret --set clusterSecret.existing=orders-secret

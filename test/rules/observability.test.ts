@@ -117,15 +117,8 @@ describe('dashboards', () => {
   });
 });
 
-describe('the chart has the same files', () => {
-  test.each(['alerts.yml', ...dashboards().map(({ file }) => `dashboards/${file}`)])(
-    '%s',
-    (file) => {
-      expect(readFileSync(join(ROOT, 'deploy/kubernetes/relevo/files', file), 'utf8')).toBe(
-        read(file),
-      );
-    },
-  );
+test('the chart has the same alerts', () => {
+  expect(read('../kubernetes/relevo/files/alerts.yml')).toBe(read('alerts.yml'));
 });
 
 test('brokers, packages and the chart have the same version', () => {

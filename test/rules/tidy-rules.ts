@@ -38,7 +38,7 @@ export function readWorkspace(root: string): Files {
   const walk = (folder: string): void => {
     for (const entry of readdirSync(join(root, folder), { withFileTypes: true })) {
       const path = posix.join(folder, entry.name);
-      if (LEFT_OUT.has(entry.name)) continue;
+      if (LEFT_OUT.has(entry.name) || entry.isSymbolicLink()) continue;
       if (entry.isDirectory()) walk(path);
       else if (/\.(ts|mjs|json|md|proto)$|^[^.]+$|^\.[^.]+(\.json)?$/.test(entry.name)) {
         files.set(path, readFileSync(join(root, path), 'utf8'));

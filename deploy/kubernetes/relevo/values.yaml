@@ -87,7 +87,7 @@ metrics:
     # Prometheus often selects rules by a label, for example
     #   release: kube-prometheus-stack
     labels: {}
-  # The dashboards of deploy/observability as ConfigMaps, for Grafana's sidecar.
+  # The dashboards of files/dashboards as ConfigMaps, for Grafana's sidecar.
   dashboards:
     enabled: false
     labels:

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const FOLDER = fileURLToPath(new URL('../../../deploy/observability', import.meta.url));
+const DASHBOARDS = '../kubernetes/relevo/files/dashboards';
 
 export const read = (name: string): string => readFileSync(join(FOLDER, name), 'utf8');
 
@@ -53,10 +54,10 @@ export interface Dashboard {
 }
 
 export const dashboards = (): Dashboard[] =>
-  readdirSync(join(FOLDER, 'dashboards'))
+  readdirSync(join(FOLDER, DASHBOARDS))
     .toSorted()
     .map((file) => {
-      const parsed = JSON.parse(read(`dashboards/${file}`)) as Omit<Dashboard, 'file'>;
+      const parsed = JSON.parse(read(`${DASHBOARDS}/${file}`)) as Omit<Dashboard, 'file'>;
       return { file, ...parsed };
     });
 
