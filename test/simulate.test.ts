@@ -39,11 +39,8 @@ describe('MUTATIONS.md', () => {
 
   test('lists all known mistakes', () => {
     expect(listed).toEqual(Array.from({ length: MISTAKES }, (_, at) => at + 1));
-    for (const path of [join(root, 'docs/invariants.md'), DESIGN].filter((each) =>
-      existsSync(each),
-    )) {
-      expect(listed).toEqual(expect.arrayContaining(numbersIn(readFileSync(path, 'utf8'))));
-    }
+    if (existsSync(DESIGN))
+      expect(listed).toEqual(expect.arrayContaining(numbersIn(readFileSync(DESIGN, 'utf8'))));
   });
 
   test('has either a mutation or a reason for each of them', () => {

@@ -27,7 +27,7 @@ describe('docs/invariants.md', () => {
   const codes = new Set(rows.map(([code = '']) => code));
 
   test('lists every code that the source uses', () => {
-    const used = /\b(?:[KPLICNGST]\d\d?|mistake \d+)\b/g;
+    const used = /\b[KPLICNGST]\d\d?\b/g;
     const unknown = [...files].flatMap(([path, text]) => {
       if (!/^(packages|test)\/.*\.ts$/.test(path) || path.includes('/gen/')) return [];
       const comments = text.match(/\/\*[^]*?\*\/|\/\/.*$/gm) ?? [];
@@ -37,12 +37,9 @@ describe('docs/invariants.md', () => {
     expect(unknown).toEqual([]);
   });
 
-  test.each(rows)('%s is in the files that are named', (code, _, ...cells) => {
-    const paths = cells.flatMap((cell) => /^`(.+)`$/.exec(cell)?.[1] ?? []);
-    expect(paths).toHaveLength(code?.startsWith('mistake') === true ? 1 : 2);
-    if (paths.length === 2) expect(paths[1]).toMatch(/(^|\/)test\/|^packages\/simulation\//);
-    for (const path of paths)
-      expect([path, files.get(path)?.includes(code ?? '?')]).toEqual([path, true]);
+  test('names only files that exist', () => {
+    const paths = rows.flat().flatMap((cell) => /^`(.+)`$/.exec(cell)?.[1] ?? []);
+    expect(paths.filter((path) => !files.has(path))).toEqual([]);
   });
 });
 

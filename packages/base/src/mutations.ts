@@ -183,8 +183,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'directory-names-collide':
     'topics that differ only in case share a directory on a disk that ignores case',
   'directory-unsynced': 'the directory of a log is not synced after a new segment',
-  'expiry-ignores-markers':
-    'a partition forgets a producer though its last marker is recent (mistake 30)',
+  'expiry-ignores-markers': 'a partition forgets a producer though its last marker is recent',
   'failed-write-forgotten':
     'a log is trusted at the next start though a write or sync of it has failed',
   'failover-ends-sessions':
@@ -210,9 +209,9 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'impossible-messages-are-taken': 'messages to the quorum are not validated',
   'internal-topic-too-small': 'an internal topic is created without waiting for enough brokers',
   'keys-cut-short': 'compaction compares only the beginning of the keys',
-  'late-end-ends-next': 'a late request to end a transaction ends the next one (mistake 28)',
+  'late-end-ends-next': 'a late request to end a transaction ends the next one',
   'late-marker-ends-next':
-    'a marker of an earlier epoch clears the open transaction of its producer (mistake 29)',
+    'a marker of an earlier epoch clears the open transaction of its producer',
   'late-timers-stay-late':
     'after a time without a lease, the timers of classic groups never fall due',
   'leads-before-first-commit':
@@ -223,7 +222,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'loaded-transactions-forgotten':
     'a new coordinator neither times out nor completes the transactions that it has loaded',
   'log-end-behind-marker':
-    'a marker is written but the log end stays, as after a failed update of the index (mistake 30)',
+    'a marker is written but the log end stays, as after a failed update of the index',
   'long-names-as-they-are': 'the directory of a topic with a long name uses the full name',
   'longer-logs-out-of-sync':
     'a leader whose log has lost its end only gives way to in-sync followers, not to eligible leaders',
@@ -233,8 +232,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a late proposal adds a broker to the in-sync set that has registered again since',
   'missing-segment-passes':
     'a log whose first segment is missing is taken for one that starts at a later offset',
-  'needed-markers-compacted':
-    'compaction removes a marker though records of its transaction stay (mistake 30)',
+  'needed-markers-compacted': 'compaction removes a marker though records of its transaction stay',
   'no-check-quorum': 'a leader of the quorum keeps leading without a majority',
   'no-eligible-leaders':
     'only the last member of an in-sync set is remembered as having all acknowledged records',
@@ -343,17 +341,17 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'unreplicated-marker-counts':
     'the last stable offset passes a transaction whose marker is not replicated',
   'verified-only-before-append':
-    'a batch is appended though its transaction has ended since the coordinator confirmed it (mistake 29)',
+    'a batch is appended though its transaction has ended since the coordinator confirmed it',
   'voter-keeps-identity-without-log':
     'a voter that has lost its log keeps the identity it had with the log',
   'voter-trusts-shortened-log':
     'a voter continues with a log that is shorter than what was durable',
   'waiting-init-bumps-epoch':
-    'an attempt to initialize a producer uses up an epoch though it has to wait (mistake 30)',
+    'an attempt to initialize a producer uses up an epoch though it has to wait',
   'watermark-before-truncation':
     'a follower raises its high watermark over records that it must truncate',
   'watermark-read-twice':
-    'a read_committed fetch checks the last stable offset, but then reads up to the high watermark (mistake 29)',
+    'a read_committed fetch checks the last stable offset, but then reads up to the high watermark',
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',
   'watermark-below-min-isr':
     'the high watermark advances with fewer in-sync replicas than min.insync.replicas',

@@ -21,7 +21,7 @@
  *
  * `stopped` is final. Messages that arrive in another phase or have another leader epoch are
  * outdated and ignored. If an answer reports a diverging epoch, everything else in it is ignored
- * too (mistake 5). Each leader epoch needs a new object.
+ * too. Each leader epoch needs a new object.
  */
 import { assert } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';

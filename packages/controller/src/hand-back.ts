@@ -1,7 +1,7 @@
 /**
  * Gives leadership back to preferred replicas. A preferred replica takes over when it has been in
  * sync for some time while another replica leads. It is caught up by then, so throughput does not
- * drop (mistake 32), and the delay keeps leadership from following a broker that restarts again and
+ * drop, and the delay keeps leadership from following a broker that restarts again and
  * again. Each round moves a limited number of partitions, with a gap between rounds, so that not
  * all clients have to reconnect at once.
  *

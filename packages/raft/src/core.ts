@@ -191,7 +191,7 @@ export class Core {
   }
 
   /**
-   * Whether this replica may start elections. It must have no snapshot in progress (mistake 17),
+   * Whether this replica may start elections. It must have no snapshot in progress,
    * and must be a voter, or still be one if the uncommitted change in its log is rolled back. The
    * latter is needed if only this replica has the change that removes it: otherwise it would not
    * start an election, nor vote for a shorter log, and nobody could win (thesis, 4.2.2).

@@ -78,7 +78,7 @@ export function ownVoteIsDurable(core: Core, nowMs: number): void {
 // ------------------------------------------------------------------------------------------ Answering
 
 /**
- * Answers a pre-vote. Must not change any state, whether it grants the vote or not (mistake 13).
+ * Answers a pre-vote. Must not change any state, whether it grants the vote or not.
  */
 export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs: number): void {
   if (isMutated('pre-vote-is-contact') && core.leaderContact)
@@ -92,7 +92,7 @@ export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs
 
 /**
  * Answers a vote request of our own term. The decision depends only on the logs, not on our
- * configuration: the candidate may know of newer members than we do (mistake 16).
+ * configuration: the candidate may know of newer members than we do.
  */
 export function answerVote(core: Core, message: Message, body: Vote, nowMs: number): void {
   if (isMutated('learner-refuses-vote') && !isVoter(core.configuration, core.self)) return;

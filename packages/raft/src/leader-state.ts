@@ -40,7 +40,7 @@ export function appendOwn(
 
 /**
  * True once an entry of our own term is committed. Before that, we may not know all committed
- * entries (mistake 15).
+ * entries.
  */
 export const leadsForSure = (core: Core, role: LeaderRole): boolean =>
   core.commit >= role.startIndex || isMutated('leads-before-first-commit');

@@ -98,7 +98,7 @@ export function onHeartbeatReply(
 
 /**
  * Commits entries that are durable on a majority. Our own log counts only as far as it is durable
- * here (mistake 18). An older entry is never committed by counting, only through an entry of our
+ * here. An older entry is never committed by counting, only through an entry of our
  * own term (Raft paper, figure 8).
  */
 export function advanceCommit(core: Core, role: LeaderRole): void {
@@ -250,7 +250,7 @@ export function leaderDeadlineMs(core: Core, role: LeaderRole): number {
 
 export function tickLeader(core: Core, role: LeaderRole, nowMs: number): void {
   if (nowMs >= stepDownMs(core, role)) {
-    // Another leader may have been elected without our knowledge (mistake 11).
+    // Another leader may have been elected without our knowledge.
     core.becomeFollower(core.term, undefined, nowMs);
     return;
   }

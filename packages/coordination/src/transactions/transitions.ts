@@ -151,7 +151,7 @@ function endInSameEpoch(
   return answered({ ...known, state, former: undefined, version: 1, updatedMs: wallMs });
 }
 
-/** A late copy of the request has an old epoch, so it cannot end the next transaction (T3, mistake 28). */
+/** A late copy of the request has an old epoch, so it cannot end the next transaction (T3). */
 function endWithNewEpoch(
   known: Transaction,
   request: EndTransaction,

@@ -4,7 +4,7 @@
  *
  * A marker is needed while any batch of its transaction is left, even an empty one: without the
  * marker, a replica that reads the batch would take the transaction for open. After that the marker
- * expires like a tombstone (mistake 30).
+ * expires like a tombstone.
  */
 import type { ProducerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';

@@ -1,7 +1,7 @@
 /**
  * Checks that the data directory can be made durable: a small write and an fsync now and then,
  * unless the log has just synced something. Heartbeats report the result, because otherwise a
- * broker with a hanging or failing disk looks healthy (mistake 27).
+ * broker with a hanging or failing disk looks healthy.
  *
  * Only one fsync runs at a time; if it hangs, its duration so far is reported. After a failed fsync
  * the disk is not trusted until the process restarts (invariant L3). A full disk is not a failure.

@@ -1,5 +1,5 @@
 /**
- * Keeps a late batch from opening a transaction that nobody will end (KIP-890, mistake 29):
+ * Keeps a late batch from opening a transaction that nobody will end (KIP-890):
  *
  *     take a guard ──> the coordinator confirms the transaction ──> append, if the guard is valid
  *                          a marker in between voids the guard

@@ -27,7 +27,7 @@ export interface Mark {
   /** 0: nothing is durable. */
   readonly index: LogIndex;
   readonly term: Term;
-  /** A write or sync has failed: the page cache may show data that is not on the disk (mistake 22). */
+  /** A write or sync has failed: the page cache may show data that is not on the disk. */
   readonly failed: boolean;
 }
 

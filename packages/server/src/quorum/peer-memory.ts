@@ -1,7 +1,7 @@
 /**
  * Remembers the newest known start of each peer's data directory, in `peer-starts` in the quorum's
  * directory. If a peer comes back and does not know that start, it runs on an older copy of its
- * directory: it has lost votes and entries that it had promised to keep (mistake 8).
+ * directory: it has lost votes and entries that it had promised to keep.
  *
  * The file is written asynchronously, so a power cut may lose the newest starts. That is
  * acceptable, because the controller checks too (`decideRegistration`). A damaged file is

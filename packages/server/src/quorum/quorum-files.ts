@@ -7,7 +7,7 @@
  * A snapshot file is: magic "RLVQ", version uint8, CRC-32C uint32 of the rest, index int64, term
  * int32, length uint32 and bytes of the configuration, then the data of the state machine.
  *
- * Anything unreadable in them counts as damage, and a voter with damage does not vote (mistake 20).
+ * Anything unreadable in them counts as damage, and a voter with damage does not vote.
  */
 import { ByteReader, ByteWriter, BytesError, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, logIndex, term as toTerm, uuid } from '@relevo/base/ids';

@@ -142,7 +142,7 @@ test('while too few replicas are in sync, changes are refused and reads are answ
     expect(await world.ask(1, { kind: 'set', values: { a: '2' } })).toBe(
       'COORDINATOR_NOT_AVAILABLE',
     );
-    // Its answer could depend on the refused change (swarm, seed 34285).
+    // Its answer could depend on the refused change.
     expect(await world.ask(1, { kind: 'get', key: 'written' })).toBe('COORDINATOR_NOT_AVAILABLE');
     expect(await world.ask(1, { kind: 'get', key: 'a' })).toBe('1');
     await world.coordinate(2, 3);
