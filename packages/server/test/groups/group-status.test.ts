@@ -4,6 +4,8 @@ import type {
   MemberDescription,
   PartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
+import { askBacklogs } from '@relevo/server/peers/backlog-calls';
+import { Connections } from '@relevo/server/peers/connections';
 import { Backlogs } from '@relevo/server/services/groups/backlogs';
 import { GroupStatuses } from '@relevo/server/services/groups/group-status';
 import type { PartitionStatus } from '@relevo/server/services/groups/group-status';
@@ -43,7 +45,8 @@ async function statusOf(
   { ports }: TestClient,
   description: GroupDescription,
 ): Promise<PartitionStatus> {
-  const backlogs = new Backlogs({ ...ports, image: () => world.image });
+  const deps = { ...ports, image: () => world.image };
+  const backlogs = new Backlogs({ ...deps, ask: askBacklogs(new Connections(deps)) });
   const find = async (topic: string, partition: number, fromMs: number): Promise<number> => {
     for (let offset = 0; ; offset++) {
       const found = await backlogs.firstUnread([{ topic, partition, offset }], { withKeys: true });

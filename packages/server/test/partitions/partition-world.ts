@@ -63,6 +63,7 @@ import type { ScrubberOptions } from '@relevo/server/partitions/integrity/scrubb
 import { FetchDoor } from '@relevo/server/doors/grpc/fetch-door';
 import { ProduceDoor } from '@relevo/server/doors/grpc/produce-door';
 import { Fetches } from '@relevo/server/services/fetches';
+import { backlogRoute } from '@relevo/server/peers/backlog-calls';
 import { BacklogServer } from '@relevo/server/services/groups/backlog-server';
 import { ProducerIds } from '@relevo/server/services/producer-ids';
 import { Produces } from '@relevo/server/services/produces';
@@ -370,11 +371,12 @@ export class PartitionWorld {
     const { id, ports, manager, directory } = broker;
     const address = `broker-${id}:9093`;
     const deps = { ...broker, partitions: manager, image: () => broker.image };
+    const backlogs = new BacklogServer({ ...ports, ...deps, codecs: this.#codecs });
     broker.listener = await ports.transport.listen(address, [
       ...manager.routes(),
       ...new ProduceDoor(deps).routes(),
       ...new FetchDoor(deps).routes(),
-      ...new BacklogServer({ ...ports, ...deps, codecs: this.#codecs }).routes(),
+      backlogRoute((positions) => backlogs.find(positions)),
     ]);
     manager.start();
     // First publish the old image, as a broker with a local metadata log would have it.

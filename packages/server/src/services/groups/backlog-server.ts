@@ -1,6 +1,5 @@
-/** Tells other brokers how much of the partitions that this one leads a group has not read yet. */
-import { route } from '@relevo/base/ports';
-import type { Route, Timers } from '@relevo/base/ports';
+/** Tells how much of the partitions that this one leads a group has not read yet. */
+import type { Timers } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -8,14 +7,8 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import {
-  BacklogsService as methods,
-  backlog,
-  getBacklogsResponse,
-  type Backlog,
-  type BacklogPosition,
-} from '@relevo/rpc/gen/cluster/backlog';
 import type { PartitionIo } from '../../partitions/partition-io.ts';
+import type { Backlog, BacklogPosition } from '../../peers/backlog-calls.ts';
 import { checkCount } from '../request-limits.ts';
 
 export const POSITIONS_MAX = 1_000;
@@ -25,7 +18,7 @@ const POSITIONS_PER_TURN = 50;
 /** The sizes of the reads that look for the first record, past markers and aborted batches. */
 const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 
-type Unread = Pick<Partial<Backlog>, 'timestampMs' | 'key' | 'emptyTo'>;
+type Unread = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo'>;
 
 export interface BacklogServerDeps {
   readonly timers: Timers;
@@ -40,16 +33,8 @@ export class BacklogServer {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
-    return [
-      route(methods.getBacklogs, async ({ positions }) => {
-        checkCount('positions', positions.length, POSITIONS_MAX);
-        return getBacklogsResponse({ backlogs: await this.#all(positions) });
-      }),
-    ];
-  }
-
-  async #all(positions: readonly BacklogPosition[]): Promise<Backlog[]> {
+  async find(positions: readonly BacklogPosition[]): Promise<Backlog[]> {
+    checkCount('positions', positions.length, POSITIONS_MAX);
     const found: Backlog[] = [];
     const room = { bytes: READ_BYTES_MAX };
     for (const [at, position] of positions.entries()) {
@@ -60,7 +45,7 @@ export class BacklogServer {
       const from = Math.max(position.offset, logStartOffset);
       const isRead = position.offset < 0 || from >= highWatermark;
       const unread = isRead ? {} : await this.#firstUnread(position, from, room);
-      found.push(backlog({ ...bounds, ...unread }));
+      found.push({ ...bounds, ...unread });
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
         await new Promise<void>((resume) => this.#deps.timers.soon(resume));
       }

@@ -1,17 +1,9 @@
 /** Asks the leaders of many partitions how much of each a group has not read yet. */
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
-import type { Transport } from '@relevo/base/ports';
+import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import {
-  BacklogsService,
-  backlogPosition,
-  getBacklogsRequest,
-} from '@relevo/rpc/gen/cluster/backlog';
-import type { Backlog, BacklogPosition } from '@relevo/rpc/gen/cluster/backlog';
+import type { AskBacklogs, Backlog, BacklogPosition } from '../../peers/backlog-calls.ts';
 import { POSITIONS_MAX } from './backlog-server.ts';
-
-/** A leader that takes longer is missing in the result: the caller waits for the slowest. */
-const ANSWER_MS = 2_000;
 
 export interface PartitionOfTopic {
   readonly topic: string;
@@ -27,7 +19,7 @@ export type LogEnds = Pick<Backlog, 'logStartOffset' | 'highWatermark'>;
 export type UnreadRecord = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo'>;
 
 export interface BacklogsDeps {
-  readonly transport: Transport;
+  readonly ask: AskBacklogs;
   readonly image: () => ClusterImage;
 }
 
@@ -64,23 +56,22 @@ export class Backlogs {
     withKey: boolean,
   ): Promise<(readonly [ReadPosition, Backlog])[]> {
     const image = this.#deps.image();
-    const byLeader = new Map<string, Map<string, BacklogPosition>>();
+    const byLeader = new Map<BrokerId, Map<string, BacklogPosition>>();
     const asked = new Map<string, ReadPosition>();
     for (const position of positions) {
       const { topic: name, partition, offset } = position;
       const topic = image.topicsByName.get(name);
       const leader = topic?.partitions[partition]?.leader ?? NO_BROKER;
-      const address = leader === NO_BROKER ? undefined : image.brokers.get(leader)?.peerAddress;
-      if (topic === undefined || address === undefined) continue;
-      const question = backlogPosition({ topicId: topic.id, partition, offset, withKey });
+      if (topic === undefined || leader === NO_BROKER) continue;
+      const question = { topicId: topic.id, partition, offset, withKey };
       const key = keyOf(question);
       asked.set(key, position);
-      const others = byLeader.get(address);
-      if (others === undefined) byLeader.set(address, new Map([[key, question]]));
+      const others = byLeader.get(leader);
+      if (others === undefined) byLeader.set(leader, new Map([[key, question]]));
       else others.set(key, question);
     }
     const answers = await Promise.all(
-      [...byLeader].map(([address, questions]) => this.#call(address, [...questions.values()])),
+      [...byLeader].map(([leader, questions]) => this.#call(leader, [...questions.values()])),
     );
     return answers.flat().flatMap((backlog) => {
       const position = asked.get(keyOf(backlog));
@@ -88,20 +79,14 @@ export class Backlogs {
     });
   }
 
-  async #call(address: string, positions: readonly BacklogPosition[]): Promise<Backlog[]> {
-    const channel = this.#deps.transport.dial(address);
+  async #call(leader: BrokerId, positions: readonly BacklogPosition[]): Promise<Backlog[]> {
     const backlogs: Backlog[] = [];
     try {
       for (let at = 0; at < positions.length; at += POSITIONS_MAX) {
-        const request = getBacklogsRequest({ positions: positions.slice(at, at + POSITIONS_MAX) });
-        const options = { deadlineMs: ANSWER_MS };
-        const answer = await channel.call(BacklogsService.getBacklogs, request, options);
-        backlogs.push(...answer.backlogs);
+        backlogs.push(...(await this.#deps.ask(leader, positions.slice(at, at + POSITIONS_MAX))));
       }
     } catch {
       // The result shows which partitions had no answer.
-    } finally {
-      channel.close();
     }
     return backlogs;
   }

@@ -1,10 +1,11 @@
 import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import { ImageCatalog } from '../../coordinators/image-catalog.ts';
+import { askBacklogs, backlogRoute } from '../../peers/backlog-calls.ts';
+import type { Connections } from '../../peers/connections.ts';
 import { BacklogServer } from './backlog-server.ts';
 import type { BacklogServerDeps } from './backlog-server.ts';
 import { Backlogs } from './backlogs.ts';
-import type { BacklogsDeps } from './backlogs.ts';
 import { GroupAdmin } from './group-admin.ts';
 import type { GroupAdminDeps } from './group-admin.ts';
 import { GroupMembers } from './group-members.ts';
@@ -21,16 +22,21 @@ export interface GroupServices {
   readonly groupAdmin: GroupAdmin;
 }
 
-type Deps = BacklogServerDeps & BacklogsDeps & GroupAdminDeps & GroupMembersDeps & GroupMonitorDeps;
+type Deps = BacklogServerDeps & GroupAdminDeps & GroupMembersDeps & GroupMonitorDeps;
 
 export function createGroupServices(
   config: NodeConfig,
-  deps: Omit<Deps, 'groupService' | 'statuses'>,
+  deps: Omit<Deps, 'groupService' | 'statuses'> & { readonly brokerCalls: Connections },
 ): GroupServices & { readonly component: Component } {
   const groupService = new GroupService({ ...deps, catalog: new ImageCatalog(deps.image) });
   const groupMembers = new GroupMembers({ ...deps, groupService });
-  const backlogs = new Backlogs(deps);
-  const backlogServer = new BacklogServer(deps);
+  const here = new BacklogServer(deps);
+  const askOther = askBacklogs(deps.brokerCalls);
+  const backlogs = new Backlogs({
+    image: deps.image,
+    ask: (broker, positions) =>
+      broker === config['node.id'] ? here.find(positions) : askOther(broker, positions),
+  });
   // Each user has its own, which remember what it looked up last time.
   const newStatuses = (): GroupStatuses =>
     new GroupStatuses({ ...deps, backlogs }, config['group.stall.ms']);
@@ -41,7 +47,7 @@ export function createGroupServices(
   );
   const component: Component = {
     name: 'services for groups',
-    routes: () => backlogServer.routes(),
+    routes: () => [backlogRoute((positions) => here.find(positions))],
     start: () => monitor.start(),
     stop: () => {
       monitor.close();
