@@ -1,4 +1,5 @@
 /** Members of groups on simulated brokers, through the service `Groups`. */
+import { ERRORS } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports } from '@relevo/base/ports';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
@@ -99,7 +100,11 @@ class Member {
 
 class MemberWorld {
   readonly world = new World({ seed: 1, limitMs: 600_000 });
-  readonly cluster = new SimulatedCluster(this.world);
+  readonly cluster = new SimulatedCluster(this.world, {
+    startOptions: () => ({
+      authorizer: { allows: ({ address }) => !address.startsWith('stranger') },
+    }),
+  });
 
   async start(): Promise<void> {
     this.cluster.bootAll();
@@ -238,8 +243,22 @@ test('a member that returns in time keeps its partitions, and hears of new assig
     await a.join();
     await world.world.sleep(2 * GRACE_MS);
     expect([a.epoch, a.partitions]).toEqual([1, 6]);
+    // A client without the right on the group does not take the place of its stream.
+    const answers: MemberResponse[] = [];
+    const coordinator = await world.find(await world.process('asker'));
+    const events = {
+      onMessage: (answer: MemberResponse) => answers.push(answer),
+      onEnd: () => undefined,
+    };
+    const value = groupHeartbeat({ group: 'billing', memberId: 'a', memberEpoch: 1 });
+    (await world.process('stranger')).transport
+      .dial(coordinator)
+      .open(GroupsService.member, events)
+      .send(memberRequest({ correlationId: 1, request: { case: 'heartbeat', value } }));
+    await world.world.sleep(100);
     const b = await world.member('b');
     await world.untilShared(a, b);
+    expect(answers).toMatchObject([{ error: ERRORS.GROUP_AUTHORIZATION_FAILED.number }]);
     expect(a.notices).toBeGreaterThan(0);
   }));
 

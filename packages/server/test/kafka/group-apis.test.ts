@@ -15,7 +15,7 @@ import { OFFSET_COMMIT } from '@relevo/server/doors/kafka/apis/08-offset-commit'
 import { offsetFetch } from '@relevo/server/doors/kafka/apis/09-offset-fetch';
 import { describeGroups } from '@relevo/server/doors/kafka/apis/15-describe-groups';
 import { listGroups } from '@relevo/server/doors/kafka/apis/16-list-groups';
-import { GROUP_OPERATIONS, NOT_ASKED } from '@relevo/server/doors/kafka/authorized-operations';
+import { NOT_ASKED } from '@relevo/server/doors/kafka/authorized-operations';
 import { deleteGroups } from '@relevo/server/doors/kafka/apis/42-delete-groups';
 import { OFFSET_DELETE } from '@relevo/server/doors/kafka/apis/47-offset-delete';
 import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/server/doors/kafka/apis/68-consumer-group-heartbeat';
@@ -234,7 +234,7 @@ test('tools list, describe and delete groups', async () => {
       ...{ groups: ['billing'], includeAuthorizedOperations: true },
     });
   expect((await describeClassic(5)).groups).toMatchObject([
-    { errorCode: 0, groupState: 'Dead', authorizedOperations: GROUP_OPERATIONS },
+    { errorCode: 0, groupState: 'Dead', authorizedOperations: 0b1101_0100_1000 },
   ]);
   expect((await describeClassic(6)).groups).toMatchObject([
     {
@@ -282,4 +282,81 @@ test('tools list, describe and delete groups', async () => {
   expect(errorOf(await forget('orders'))).toBe(0);
   expect((await remove()).results).toMatchObject([{ groupId: 'billing', errorCode: 0 }, missing]);
   expect((await list(0)).groups).toEqual([]);
+});
+
+describe('a client that lacks a right', () => {
+  const REFUSED = code('TOPIC_AUTHORIZATION_FAILED');
+
+  test.each([9, 10])(
+    'commits and fetches the offsets of its other topics (version %i)',
+    async (version) => {
+      const world = new GroupWorld();
+      world.coordinator.topics.set('secret', 1);
+      world.denied = ['read topic secret'];
+      const partitions = [
+        { partitionIndex: 2, committedOffset: 7, committedLeaderEpoch: -1, committedMetadata: '' },
+      ];
+      const topics = ['secret', 'orders'].map((name) => ({
+        ...topicIn(world, version, name),
+        partitions,
+      }));
+      const request = offsetCommitRequest({ groupId: 'billing', topics });
+      const answer = await ask<OffsetCommitResponse>(world.api(OFFSET_COMMIT), version, request);
+      expect(answer.topics.map((topic) => topic.partitions[0]?.errorCode)).toEqual([REFUSED, 0]);
+      expect(await fetched(world, version, true)).toEqual(['2 7  0']);
+      world.denied = ['describe topic orders'];
+      expect(await fetched(world, version)).toEqual([`2 -1  ${REFUSED}`, `3 -1  ${REFUSED}`]);
+      expect(await fetched(world, version, true)).toEqual([]);
+    },
+  );
+
+  test('deletes no offsets of the topic, and does not learn whether it exists', async () => {
+    const world = new GroupWorld();
+    await commit(world, 9, 5);
+    world.denied = ['read topic orders', 'read topic gone'];
+    const topics = ['orders', 'gone'].map((name) => ({
+      name,
+      partitions: [{ partitionIndex: 2 }],
+    }));
+    const answer = await ask<OffsetDeleteResponse>(world.api(OFFSET_DELETE), 0, {
+      groupId: 'billing',
+      topics,
+    });
+    expect(answer.topics.map(({ partitions }) => partitions[0]?.errorCode)).toEqual([
+      REFUSED,
+      REFUSED,
+    ]);
+    expect(await fetched(world, 9, true)).toEqual(['2 5 half 0']);
+  });
+
+  test('learns of the topic neither by name, nor by pattern, nor from a description', async () => {
+    const world = new GroupWorld();
+    world.coordinator.topics.set('secret', 1);
+    world.denied = ['describe topic secret'];
+    const named = await heartbeat(world, { ...join, subscribedTopicNames: ['orders', 'secret'] });
+    expect(named.errorCode).toBe(REFUSED);
+    const { assignment } = await heartbeat(world, { ...join, subscribedTopicRegex: '.*' });
+    expect(assignment?.topicPartitions).toMatchObject([{ topicId: topicIn(world, 10).topicId }]);
+    const request = { groupIds: ['billing'], includeAuthorizedOperations: false };
+    const answer = await ask<ConsumerGroupDescribeResponse>(
+      consumerGroupDescribe(world.deps),
+      1,
+      request,
+    );
+    expect(answer.groups).toMatchObject([{ errorCode: REFUSED, members: [] }]);
+    expect(JSON.stringify(answer)).not.toContain('secret');
+  });
+
+  test('finds a group in listings if it may describe the group or the cluster', async () => {
+    const world = new GroupWorld();
+    await commit(world, 9, 5);
+    const count = async (...denied: string[]): Promise<number> => {
+      world.denied = denied;
+      const filters = { statesFilter: [], typesFilter: [] };
+      return (await ask<ListGroupsResponse>(listGroups(world.deps), 5, filters)).groups.length;
+    };
+    expect(await count('describe cluster ')).toBe(1);
+    expect(await count('describe group billing')).toBe(1);
+    expect(await count('describe cluster ', 'describe group billing')).toBe(0);
+  });
 });

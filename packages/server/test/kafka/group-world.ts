@@ -22,6 +22,8 @@ export const SILENT: Logger = {
 export class GroupWorld {
   readonly coordinator: Coordinator = new Coordinator();
   readonly deps: GroupApiDeps & { readonly groupAdmin: GroupAdmin };
+  /** Rights that the client lacks, such as `read topic orders`. */
+  denied: readonly string[] = [];
   #members = 0;
 
   constructor() {
@@ -36,9 +38,11 @@ export class GroupWorld {
       },
       listHere: async () => coordinator.call('listGroups', undefined),
     };
-    const deps = { access: new Access(), groups, catalog: coordinator.topics } as never;
+    const access = new Access({ allows: (_, ...right) => !this.denied.includes(right.join(' ')) });
+    const deps = { access, groups, catalog: coordinator.topics } as never;
     this.deps = {
       logger: SILENT,
+      topics: access,
       newMemberId: () => `new-${++this.#members}`,
       groupService: new GroupService(deps),
       groupAdmin: new GroupAdmin(deps),

@@ -44,10 +44,20 @@ import {
   listTransactionsRequest,
 } from '@relevo/kafka/gen/list-transactions-request';
 import { ListTransactionsResponseCodec } from '@relevo/kafka/gen/list-transactions-response';
+import {
+  GroupAdminService,
+  GroupsService,
+  committedOffset,
+  resetOffsetsRequest,
+} from '@relevo/rpc/gen/client/groups';
+import {
+  TransactionAdminService,
+  listTransactionsRequest as listRequest,
+} from '@relevo/rpc/gen/client/transactions';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { hostOf } from '@relevo/simulation/simulated-cluster';
+import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { expect, test } from 'vitest';
-import { ID, TransactionWorld } from './transaction-world.ts';
+import { CALL, ID, TransactionWorld } from './transaction-world.ts';
 
 const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
 const FIND_COORDINATOR = {
@@ -249,3 +259,53 @@ test.each([
     ).toBe(expected);
   }),
 );
+
+test('a transaction, and the tools for its group, touch only topics that the client has rights on', () =>
+  TransactionWorld.run({}, async (it) => {
+    const producer = await it.init();
+    const kafka = await connect(it, it.coordinator, OLD);
+    const channel = it.ports.transport.dial(addressOf(it.coordinator));
+    it.denied = ['write topic orders', 'write topic gone'];
+    expect(await kafka.add(producer, [0])).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
+    expect(await kafka.add(producer, [0], 'gone')).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
+    expect((await it.describe()).state).toBe('Empty');
+
+    it.denied = ['read topic secret', 'describe topic __consumer_offsets'];
+    const group = 'billing';
+    const { brokerId } = await it.ask((any) =>
+      any.call(GroupsService.findCoordinator, { group }, CALL),
+    );
+    const offsets = ['secret', 'orders'].map((topic) => committedOffset({ topic, offset: 0 }));
+    const commit = { group, memberId: '', memberEpoch: -1, offsets };
+    const request = { ...producer, transactionalId, commit, isPermanent: false };
+    const { errors } = await it.ask(
+      (at) => at.call(GroupsService.commitInTransaction, request, CALL),
+      () => brokerId,
+    );
+    expect(errors.map(({ topic, error }) => `${topic} ${errorCodeOf(error)}`)).toEqual([
+      'secret TOPIC_AUTHORIZATION_FAILED',
+    ]);
+    expect(await it.describe()).toMatchObject({ state: 'Ongoing', topics: [] });
+    await it.end(producer, 'commit');
+    await it.world.sleep(1_000);
+
+    const reset = (execute: boolean) => {
+      const to = { case: 'latest', value: true } as const;
+      return channel.call(
+        GroupAdminService.resetOffsets,
+        resetOffsetsRequest({ group, to, execute }),
+        CALL,
+      );
+    };
+    it.denied = ['read topic orders'];
+    expect((await reset(false)).offsets).toMatchObject([{ topic: 'orders', before: 0 }]);
+    await expect(reset(true)).rejects.toMatchObject({ code: 'TOPIC_AUTHORIZATION_FAILED' });
+    it.denied = ['describe topic orders', `describe transactionalId ${ID}`];
+    expect((await reset(false)).offsets).toEqual([]);
+    const listed = await channel.call(
+      TransactionAdminService.listTransactions,
+      listRequest(),
+      CALL,
+    );
+    expect(listed.transactions).toEqual([]);
+  }));

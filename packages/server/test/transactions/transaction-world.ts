@@ -40,6 +40,8 @@ export class TransactionWorld {
   readonly world: World;
   readonly cluster: SimulatedCluster;
   readonly logged: LogLine[] = [];
+  /** Rights that the client lacks, such as `read topic orders`. */
+  denied: readonly string[] = [];
   readonly #brokers = new Map<number, BrokerParts>();
   #ports: Ports | undefined;
 
@@ -51,6 +53,9 @@ export class TransactionWorld {
         'offsets.topic.num.partitions': '1',
         'listener.kafka': `${hostOf(id)}:9092`,
         ...settings,
+      }),
+      startOptions: () => ({
+        authorizer: { allows: (_, ...right) => !this.denied.includes(right.join(' ')) },
       }),
       components: (id, _, parts) => {
         this.#brokers.set(id, parts);

@@ -21,8 +21,6 @@ export const NOT_ASKED = -2_147_483_648;
 const bits = (actions: readonly Action[]): number =>
   actions.reduce((set, action) => set | (1 << NUMBERS[action]), 0);
 
-export const GROUP_OPERATIONS: number = bits(ACTIONS.group);
-
 export const authorizedOperations = (
   topics: Pick<Topics, 'hasRight'>,
   caller: Caller,

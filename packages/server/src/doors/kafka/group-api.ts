@@ -8,6 +8,7 @@ import type { MessageCodec } from '@relevo/kafka/wire';
 import type { ClientCall } from '../../services/groups/group-rules.ts';
 import { clientOf } from '../../services/groups/group-service.ts';
 import type { GroupService } from '../../services/groups/group-service.ts';
+import type { Topics } from '../../services/topics.ts';
 import { api } from './api.ts';
 import type { KafkaApi } from './api.ts';
 import type { WireError } from './error-numbers.ts';
@@ -41,6 +42,7 @@ export interface GroupApi<Kind extends ClientCall, Request, Response> {
 export interface GroupApiDeps {
   readonly logger: Logger;
   readonly groupService: GroupService;
+  readonly topics: Pick<Topics, 'hasRight'>;
   readonly newMemberId: () => string;
 }
 

@@ -1,11 +1,6 @@
 /** Older versions of requests name topics, newer ones have their ids. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { isTopicName } from '@relevo/base/topic-name';
-import type { ClusterImage } from '@relevo/controller/image';
-
-/** Empty if there is no such topic. Whatever is asked about that id is refused with UNKNOWN_TOPIC_ID. */
-export const idOfTopic = ({ topicsByName }: ClusterImage, name: string): string =>
-  topicsByName.get(name)?.id ?? '';
 
 /** A subscription may have names that no topic can have. As in Kafka, the member reads its other topics. */
 export const possibleTopics = (names: readonly string[] | null): readonly string[] | undefined =>

@@ -12,7 +12,7 @@ import type { DescribedGroup } from '@relevo/kafka/gen/describe-groups-response'
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { GROUP_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
+import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
 import { hostText, withCoordinatorCodes } from '../group-api.ts';
@@ -27,8 +27,10 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
     request: DescribeGroupsRequestCodec,
     response: DescribeGroupsResponseCodec,
     handle: async ({ groups: ids, includeAuthorizedOperations }, { caller, version }) => {
-      const authorizedOperations = includeAuthorizedOperations ? GROUP_OPERATIONS : NOT_ASKED;
       const groups = distinct('groups', ids).map(async (group) => {
+        const authorizedOperations = includeAuthorizedOperations
+          ? operationsOf(deps.topics, caller, 'group', group)
+          : NOT_ASKED;
         try {
           const asked = deps.groupService.callHere(caller, 'describeGroup', { group });
           const description = await withCoordinatorCodes(asked);

@@ -22,7 +22,7 @@ import type {
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { GROUP_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
+import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import { hostText, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
@@ -37,8 +37,10 @@ export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
     request: ConsumerGroupDescribeRequestCodec,
     response: ConsumerGroupDescribeResponseCodec,
     handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
-      const authorizedOperations = includeAuthorizedOperations ? GROUP_OPERATIONS : NOT_ASKED;
       const groups = distinct('groups', groupIds).map(async (groupId) => {
+        const authorizedOperations = includeAuthorizedOperations
+          ? operationsOf(deps.topics, caller, 'group', groupId)
+          : NOT_ASKED;
         try {
           const asked = deps.groupService.callHere(caller, 'describeGroup', { group: groupId });
           const found = await withCoordinatorCodes(asked);

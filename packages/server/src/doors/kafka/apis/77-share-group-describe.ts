@@ -11,10 +11,11 @@ import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
 import { distinct } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { GROUP_OPERATIONS, NOT_ASKED } from '../authorized-operations.ts';
+import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
 import { handleEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
 import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import type { GroupApiDeps } from '../group-api.ts';
 
 /** Every member is assigned all partitions of its topics. */
 const ASSIGNOR = 'all';
@@ -23,7 +24,7 @@ export interface QueueApiDeps extends EntriesDeps {
   readonly queues: QueueAdmin;
 }
 
-export const shareGroupDescribe = (deps: QueueApiDeps): KafkaApi =>
+export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>): KafkaApi =>
   api(deps, {
     key: 77,
     request: ShareGroupDescribeRequestCodec,
@@ -41,7 +42,9 @@ export const shareGroupDescribe = (deps: QueueApiDeps): KafkaApi =>
             assignmentEpoch: epoch,
             assignorName: ASSIGNOR,
             members: members.map(memberOf),
-            authorizedOperations: includeAuthorizedOperations ? GROUP_OPERATIONS : NOT_ASKED,
+            authorizedOperations: includeAuthorizedOperations
+              ? authorizedOperations(deps.topics, caller, 'group', group)
+              : NOT_ASKED,
           });
         },
         refuse: (error, groupId) => describedGroup({ groupId, ...error }),
