@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { consumedRecord } from '@relevo/rpc/gen/client/fetch';
 import { GIVE_BACK } from '@relevo/rpc/work/held-job';
 import type { HeldJob } from '@relevo/rpc/work/held-job';
 import { PendingAcknowledgements } from '@relevo/rpc/work/pending-acknowledgements';
 
+const RECORD = { partition: 0, leaderEpoch: 0, timestampMs: 0, key: undefined, value: undefined, headers: [] };
 const JOB: Omit<HeldJob, 'record'> = {
   origin: { acknowledge: () => undefined },
   topic: 'jobs',
@@ -24,7 +24,7 @@ function acknowledged(...offsets: number[]) {
   const pending = new PendingAcknowledgements();
   const outcomes: Record<number, ErrorCode> = {};
   for (const offset of offsets) {
-    const job = { ...JOB, record: consumedRecord({ offset }) };
+    const job = { ...JOB, record: { ...RECORD, offset } };
     pending.add({
       job,
       action: GIVE_BACK,

@@ -2,6 +2,7 @@
 import type { HeldJob } from '@relevo/rpc/work/held-job';
 import { WorkSession } from '@relevo/rpc/work/work-session';
 import type { PartitionLeader, SessionDeps } from '@relevo/rpc/work/work-session';
+import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
@@ -121,11 +122,7 @@ export class JobFeed {
 const sessionDeps = ({ ports, metadata, connections }: LinkDeps): SessionDeps => ({
   ...ports,
   leadersOf: (topic) => leadersOf(metadata, topic),
-  dial: (address) => ({
-    open: (method, events) => connections.channel(address).open(method, events),
-    // The whole client shares the connection.
-    close: () => undefined,
-  }),
+  open: (address, events) => connections.channel(address).open(QueuesService.workAtLeader, events),
 });
 
 const leadersOf = (metadata: Metadata, topic: string): readonly PartitionLeader[] =>

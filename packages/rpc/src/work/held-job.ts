@@ -1,14 +1,11 @@
 /** What the parts of a worker know about a job, and the limits of workers. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { ConsumedRecord } from '../gen/client/fetch.ts';
-import type { JobAcknowledgementAction } from '../gen/client/queues.ts';
+import type { JobAction, JobRecord } from './leader-messages.ts';
 
 /** The most jobs that one worker works on at a time. */
 export const WORKER_JOBS_MAX = 10_000;
 export const WORKER_TOPICS_MAX = 100;
-
-export type JobAction = Exclude<JobAcknowledgementAction, { readonly case: undefined }>;
 
 export const GIVE_BACK: JobAction = { case: 'giveBack', value: {} };
 export const RENEW: JobAction = { case: 'renew', value: { progress: undefined } };
@@ -32,7 +29,7 @@ export interface HeldJob {
   readonly origin: JobOrigin;
   readonly topic: string;
   readonly topicId: string;
-  readonly record: ConsumedRecord;
+  readonly record: JobRecord;
   readonly attempt: number;
   /** The epoch of the leader that has locked it. */
   readonly leaderEpoch: number;

@@ -13,18 +13,11 @@
 import { ERRORS } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
-import { QueuesService, leaderWorkRequest } from '../gen/client/queues.ts';
-import type {
-  LeaderWorkRequest,
-  LeaderWorkResponse,
-  LockedJobs,
-  OpenLeaderWork,
-  TopicCredit,
-} from '../gen/client/queues.ts';
+import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
 import type { Source } from './credit-plan.ts';
 import { GIVE_BACK, RENEW } from './held-job.ts';
-import type { HeldJob, JobAction, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
+import type { HeldJob, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
+import type { JobAction, LeaderWorkRequest, LeaderWorkResponse, LockedJobs, OpenLeaderWork, TopicCredit } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
 
 /** The grace period until the leader has told its own. */
@@ -42,6 +35,7 @@ const SLOW_ANSWER_MS = 500;
 const START_WITHIN_MS = 200;
 /** How long an acknowledgement that can wait does so. */
 const LINGER_MS = 60;
+const HEARTBEAT = { open: undefined, credits: [], acknowledgements: [], stop: false, leave: false };
 
 export interface LinkOptions {
   readonly address: string;
@@ -50,8 +44,8 @@ export interface LinkOptions {
 }
 
 export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
-  /** The link closes the channel when its stream has ended. */
-  readonly dial: (address: string) => Pick<Channel, 'open' | 'close'>;
+  /** Opens a stream to the leader at this address. */
+  readonly open: (address: string, events: StreamEvents<LeaderWorkResponse>) => MessageStream<LeaderWorkRequest>;
 }
 
 export interface LinkEvents {
@@ -190,18 +184,16 @@ export class LeaderLink implements JobOrigin {
 
   #send(request: Partial<LeaderWorkRequest>): void {
     const clockMs = Math.floor(this.#deps.clock.monotonicMs());
-    this.#stream?.send(leaderWorkRequest({ ...request, clockMs }));
+    this.#stream?.send({ ...HEARTBEAT, ...request, clockMs });
   }
 
   #connect(): void {
-    const channel = this.#deps.dial(this.address);
-    const stream: MessageStream<LeaderWorkRequest> = channel.open(QueuesService.workAtLeader, {
+    const stream: MessageStream<LeaderWorkRequest> = this.#deps.open(this.address, {
       onMessage: (response) => {
         if (this.#stream === stream) this.#onResponse(response);
       },
       onEnd: (error) => {
         if (this.#stream === stream) this.#onEnd(error ?? new RpcError('UNAVAILABLE', 'no reason'));
-        channel.close();
       },
     });
     this.#stream = stream;

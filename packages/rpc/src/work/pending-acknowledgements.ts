@@ -1,7 +1,7 @@
 /** The acknowledgements for one leader, until it has answered them. Equal ones for neighbouring offsets become a range. */
 import { errorCodeOf } from '@relevo/base/errors';
-import type { JobOutcome, RangeAcknowledgement } from '../gen/client/queues.ts';
-import type { HeldJob, JobAction, JobFailure, OnOutcome } from './held-job.ts';
+import type { HeldJob, JobFailure, OnOutcome } from './held-job.ts';
+import type { JobAction, JobOutcome, RangeAcknowledgement } from './leader-messages.ts';
 
 /** Ranges in one message. With results of 16 KiB, that is 8 MiB. */
 const RANGES_MAX = 500;
