@@ -1,7 +1,7 @@
 /** Hands the jobs of a worker to its loops, within its concurrency. `run` has several loops; `for await` is one. */
-import type { HeldJob } from '@relevo/rpc/work/held-job';
-import { WorkSession } from '@relevo/rpc/work/work-session';
-import type { PartitionLeader, SessionDeps } from '@relevo/rpc/work/work-session';
+import type { HeldJob } from '@relevo/client-core/work/held-job';
+import { WorkSession } from '@relevo/client-core/work/work-session';
+import type { PartitionLeader, SessionDeps } from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';

@@ -7,9 +7,9 @@ import {
   JOB_ERROR_LENGTH_MAX,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/base/queue-headers';
-import { RENEW, jobName } from '@relevo/rpc/work/held-job';
-import type { HeldJob, JobFailure } from '@relevo/rpc/work/held-job';
-import type { JobAction } from '@relevo/rpc/work/leader-messages';
+import { RENEW, jobName } from '@relevo/client-core/work/held-job';
+import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import { RelevoError } from '../errors.ts';

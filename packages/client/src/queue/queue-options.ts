@@ -1,6 +1,6 @@
 /** Options of a worker, and their checks. */
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
-import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/rpc/work/held-job';
+import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { ReadingOptions } from '../consumer/consumer-options.ts';
 import type { RelevoError } from '../errors.ts';
 import type { Isolation } from '../isolation.ts';

@@ -1,8 +1,8 @@
 /** One worker of a queue. It joins its group when its loop or `run` starts. */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { GIVE_BACK, jobName } from '@relevo/rpc/work/held-job';
-import type { HeldJob, JobFailure } from '@relevo/rpc/work/held-job';
+import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
+import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import { RelevoError, abortedError, callbackError, closedError } from '../errors.ts';

@@ -11,8 +11,8 @@ import type {
   OpenLeaderWork,
   RangeAcknowledgement,
 } from '@relevo/rpc/gen/client/queues';
-import { WORKER_TOPICS_MAX } from '@relevo/rpc/work/held-job';
-import type { JobAction } from '@relevo/rpc/work/held-job';
+import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
+import type { JobAction } from '@relevo/client-core/work/held-job';
 import type { Refusal } from '../../../partitions/partition-io.ts';
 import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '../../../services/request-limits.ts';
 import type { ShareMember } from '../../../shares/share-io.ts';

@@ -12,10 +12,10 @@ import type {
   WorkRequest,
   WorkResponse,
 } from '@relevo/rpc/gen/client/queues';
-import { WORKER_JOBS_MAX } from '@relevo/rpc/work/held-job';
-import type { HeldJob, OnOutcome } from '@relevo/rpc/work/held-job';
-import { WorkSession } from '@relevo/rpc/work/work-session';
-import type { PartitionLeader, SessionDeps, SessionOptions } from '@relevo/rpc/work/work-session';
+import { WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
+import type { HeldJob, OnOutcome } from '@relevo/client-core/work/held-job';
+import { WorkSession } from '@relevo/client-core/work/work-session';
+import type { PartitionLeader, SessionDeps, SessionOptions } from '@relevo/client-core/work/work-session';
 import { checkCount } from '../../../services/request-limits.ts';
 import { sizeOf } from '../../../services/relay/consumed-messages.ts';
 import { QueueMember } from './queue-member.ts';

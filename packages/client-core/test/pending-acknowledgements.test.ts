@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { GIVE_BACK } from '@relevo/rpc/work/held-job';
-import type { HeldJob } from '@relevo/rpc/work/held-job';
-import { PendingAcknowledgements } from '@relevo/rpc/work/pending-acknowledgements';
+import { GIVE_BACK } from '@relevo/client-core/work/held-job';
+import type { HeldJob } from '@relevo/client-core/work/held-job';
+import { PendingAcknowledgements } from '@relevo/client-core/work/pending-acknowledgements';
 
 const RECORD = { partition: 0, leaderEpoch: 0, timestampMs: 0, key: undefined, value: undefined, headers: [] };
 const JOB: Omit<HeldJob, 'record'> = {
