@@ -10,7 +10,7 @@ import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
-import { queuesOverGrpc } from './doors/grpc/queues/queue-door.ts';
+import { queuesOverGrpc } from './services/queues/workers.ts';
 import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';

@@ -84,8 +84,8 @@ import { groupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
-import { SharesOfLeaders } from './proxy/shares-of-leaders.ts';
-import { ShareSessions } from './shares/share-sessions.ts';
+import { SharesOfLeaders } from '../../services/relay/shares-of-leaders.ts';
+import { ShareSessions } from '../../services/queues/share-sessions.ts';
 
 export interface KafkaDoorDeps extends GroupServices, TransactionServices {
   readonly clock: Clock;

@@ -24,8 +24,8 @@ import { acknowledgeAll, giveBack, partitionsIn } from '../shares/acknowledgemen
 import type { Acknowledged } from '../shares/acknowledgements.ts';
 import { byTopic, fetchError, partitionError } from '../shares/share-responses.ts';
 import type { PartitionAnswer, ShareApiDeps } from '../shares/share-responses.ts';
-import { CLOSE_EPOCH, OPEN_EPOCH, partitionKey } from '../shares/share-sessions.ts';
-import type { ShareSession } from '../shares/share-sessions.ts';
+import { CLOSE_EPOCH, OPEN_EPOCH, partitionKey } from '../../../services/queues/share-sessions.ts';
+import type { ShareSession } from '../../../services/queues/share-sessions.ts';
 
 /** Acquire modes. */
 const BATCH_OPTIMIZED = 0;

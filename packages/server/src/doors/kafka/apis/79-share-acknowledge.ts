@@ -9,7 +9,7 @@ import type { KafkaApi } from '../api.ts';
 import { acknowledgeAll, partitionsIn } from '../shares/acknowledgements.ts';
 import { byTopic, partitionError } from '../shares/share-responses.ts';
 import type { ShareApiDeps } from '../shares/share-responses.ts';
-import { CLOSE_EPOCH } from '../shares/share-sessions.ts';
+import { CLOSE_EPOCH } from '../../../services/queues/share-sessions.ts';
 
 export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
   api(deps, {

@@ -8,8 +8,8 @@ import type {
 import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import type { AcquireOutcome, ShareMember } from '../../../shares/share-io.ts';
-import { partitionKey } from './share-sessions.ts';
-import type { ShareSession, ShareSource } from './share-sessions.ts';
+import { partitionKey } from '../../../services/queues/share-sessions.ts';
+import type { ShareSession, ShareSource } from '../../../services/queues/share-sessions.ts';
 
 /** By their numbers. */
 const TYPES = ['gap', 'accept', 'release', 'reject', 'renew'] as const;

@@ -9,7 +9,7 @@ import type { QueueSettings } from '../../../services/queues/queue-settings.ts';
 import type { KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
-import type { ShareSessions } from './share-sessions.ts';
+import type { ShareSessions } from '../../../services/queues/share-sessions.ts';
 
 export interface ShareApiDeps {
   readonly logger: Logger;

@@ -13,13 +13,13 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { JobAcknowledgementAction, JobOutcome } from '@relevo/rpc/gen/client/queues';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/held-job';
-import type { GroupHost } from '../../../coordinators/group-host.ts';
-import type { Standing } from '../../../lifecycle/standing.ts';
-import type { NodeDeps } from '../../../node-types.ts';
-import type { PartitionIo, Refusal } from '../../../partitions/partition-io.ts';
-import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
-import type { QueueSettings } from '../../../services/queues/queue-settings.ts';
-import type { ShareIo } from '../../../shares/share-io.ts';
+import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { NodeDeps } from '../../node-types.ts';
+import type { PartitionIo, Refusal } from '../../partitions/partition-io.ts';
+import type { QueueAdmin } from './queue-admin.ts';
+import type { QueueSettings } from './queue-settings.ts';
+import type { ShareIo } from '../../shares/share-io.ts';
 
 export interface QueueDoorDeps extends Pick<
   NodeDeps,

@@ -7,7 +7,7 @@ import {
   checkNotOwnTopic,
   checkReadable,
   deadLetterTopicIn,
-} from '../../../services/queues/queue-checks.ts';
+} from './queue-checks.ts';
 import { checkQueue } from './queue-stream.ts';
 import type { QueueDoorDeps } from './queue-stream.ts';
 

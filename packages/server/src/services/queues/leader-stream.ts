@@ -13,9 +13,9 @@ import type {
 } from '@relevo/rpc/gen/client/queues';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/held-job';
-import type { Refusal } from '../../../partitions/partition-io.ts';
-import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '../../../services/request-limits.ts';
-import type { ShareMember } from '../../../shares/share-io.ts';
+import type { Refusal } from '../../partitions/partition-io.ts';
+import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '../request-limits.ts';
+import type { ShareMember } from '../../shares/share-io.ts';
 import type { Holders } from './holders.ts';
 import { JOBS_BYTES_AIM, checkQueue, checkedAction, outcomeOf } from './queue-stream.ts';
 import type { QueueCall, QueueDoorDeps, QueueStream } from './queue-stream.ts';

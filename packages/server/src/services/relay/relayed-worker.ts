@@ -16,11 +16,11 @@ import { WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
 import type { HeldJob, OnOutcome } from '@relevo/client-core/work/held-job';
 import { WorkSession } from '@relevo/client-core/work/work-session';
 import type { PartitionLeader, SessionDeps, SessionOptions } from '@relevo/client-core/work/work-session';
-import { checkCount } from '../../../services/request-limits.ts';
-import { sizeOf } from '../../../services/relay/consumed-messages.ts';
-import { QueueMember } from './queue-member.ts';
-import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
-import type { QueueCall, QueueDoorDeps, QueueStream } from './queue-stream.ts';
+import { checkCount } from '../request-limits.ts';
+import { sizeOf } from './consumed-messages.ts';
+import { QueueMember } from '../queues/queue-member.ts';
+import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from '../queues/queue-stream.ts';
+import type { QueueCall, QueueDoorDeps, QueueStream } from '../queues/queue-stream.ts';
 
 export type RelayDeps = QueueDoorDeps & Pick<SessionDeps, 'dial'>;
 

@@ -7,8 +7,8 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { TopicImage } from '@relevo/controller/image';
 import type { LockedJobs } from '@relevo/rpc/gen/client/queues';
-import type { PartitionAddress } from '../../../partitions/partition-io.ts';
-import type { AcquireOutcome, AcquireRefusal, ShareMember } from '../../../shares/share-io.ts';
+import type { PartitionAddress } from '../../partitions/partition-io.ts';
+import type { AcquireOutcome, AcquireRefusal, ShareMember } from '../../shares/share-io.ts';
 import { decodeJobs } from './acquired-jobs.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 import type { QueueDoorDeps } from './queue-stream.ts';

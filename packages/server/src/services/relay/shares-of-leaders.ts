@@ -8,18 +8,18 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random } from '@relevo/base/ports';
-import type { BrokerCall, BrokerCalls } from '../../../peers/broker-calls.ts';
-import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
+import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
+import type { PartitionAddress, Refusal } from '../../partitions/partition-io.ts';
 import type {
   AcknowledgeRequest,
   AcquireOutcome,
   AcquireRequest,
   ShareMember,
-} from '../../../shares/share-io.ts';
-import { giveBack } from '../shares/acknowledgements.ts';
-import type { ShareSource } from '../shares/share-sessions.ts';
-import { leaderOf } from './leaders.ts';
-import type { LeadersDeps } from './leaders.ts';
+} from '../../shares/share-io.ts';
+import { giveBack } from '../../doors/kafka/shares/acknowledgements.ts';
+import type { ShareSource } from '../queues/share-sessions.ts';
+import { leaderOf } from '../../doors/kafka/proxy/leaders.ts';
+import type { LeadersDeps } from '../../doors/kafka/proxy/leaders.ts';
 
 /** How long a leader may take beyond the wait of the request. */
 const ANSWER_MS = 10_000;

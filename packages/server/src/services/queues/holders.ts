@@ -1,8 +1,8 @@
 /** The holders of locks on this leader. A holder outlives its stream for a while, so that its worker can connect again. */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
-import type { ShareMember } from '../../../shares/share-io.ts';
-import { SILENCE_MS } from '../../../services/groups/member-stream.ts';
+import type { ShareMember } from '../../shares/share-io.ts';
+import { SILENCE_MS } from '../groups/member-stream.ts';
 import type { QueueCall, QueueDoorDeps } from './queue-stream.ts';
 
 /** Holders without a stream. The jobs of further ones come again when their locks expire. */

@@ -12,10 +12,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { checkGroupId, checkLength } from '@relevo/coordination/groups/heartbeat-checks';
-import type { PartitionAddress } from '../../../partitions/partition-io.ts';
-import { ENTRIES_MAX } from '../../../services/request-limits.ts';
-import type { ShareIo, ShareMember } from '../../../shares/share-io.ts';
-import type { KafkaClient } from '../api.ts';
+import type { PartitionAddress } from '../../partitions/partition-io.ts';
+import { ENTRIES_MAX } from '../request-limits.ts';
+import type { ShareIo, ShareMember } from '../../shares/share-io.ts';
+import type { KafkaClient } from '../../doors/kafka/api.ts';
 
 export const OPEN_EPOCH = 0;
 export const CLOSE_EPOCH = -1;

@@ -4,9 +4,9 @@ import type { Route } from '@relevo/base/ports';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
-import type { QueueAdmin } from '../../../services/queues/queue-admin.ts';
-import { listed, resetWith } from '../group-admin-door.ts';
-import { grpcCaller } from '../grpc-caller.ts';
+import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import { listed, resetWith } from './group-admin-door.ts';
+import { grpcCaller } from './grpc-caller.ts';
 
 export const queueAdminRoutes = (queues: QueueAdmin): Route[] => [
   route(methods.listQueues, async ({ states }, context) => {

@@ -4,15 +4,15 @@ import { route } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents, Transport } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import type { Component } from '../../../component.ts';
-import type { NodeConfig } from '../../../config/node-config.ts';
-import { SharedChannels } from '../gateway/shared-channels.ts';
+import type { Component } from '../../component.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { SharedChannels } from '../../doors/grpc/gateway/shared-channels.ts';
 import { Holders } from './holders.ts';
 import { JoinStream } from './join-stream.ts';
 import { LeaderStream } from './leader-stream.ts';
-import { queueAdminRoutes } from './queue-admin-door.ts';
+import { queueAdminRoutes } from '../../doors/grpc/queue-door.ts';
 import type { QueueDoorDeps, QueueStream } from './queue-stream.ts';
-import { RelayStream } from './relay-stream.ts';
+import { RelayStream } from '../relay/relayed-worker.ts';
 
 /** `transport` is for connections to other brokers, and to this one. */
 export function queuesOverGrpc(

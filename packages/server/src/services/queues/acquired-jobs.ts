@@ -9,10 +9,10 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
-import type { AcquiredRecords } from '../../../shares/share-io.ts';
-import { sizeOf } from '../../../services/relay/consumed-messages.ts';
-import { plainRecord } from '../../../services/relay/decoded-batches.ts';
-import { receiveAdvice } from '../receive-limits.ts';
+import type { AcquiredRecords } from '../../shares/share-io.ts';
+import { sizeOf } from '../relay/consumed-messages.ts';
+import { plainRecord } from '../relay/decoded-batches.ts';
+import { receiveAdvice } from '../../doors/grpc/receive-limits.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 
 /** Leaves room for the rest of a message. */
