@@ -5,7 +5,14 @@ import { GIVE_BACK } from '@relevo/client-core/work/held-job';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { PendingAcknowledgements } from '@relevo/client-core/work/pending-acknowledgements';
 
-const RECORD = { partition: 0, leaderEpoch: 0, timestampMs: 0, key: undefined, value: undefined, headers: [] };
+const RECORD = {
+  partition: 0,
+  leaderEpoch: 0,
+  timestampMs: 0,
+  key: undefined,
+  value: undefined,
+  headers: [],
+};
 const JOB: Omit<HeldJob, 'record'> = {
   origin: { acknowledge: () => undefined },
   topic: 'jobs',

@@ -10,7 +10,7 @@ import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
-import { queuesOverGrpc } from './services/queues/workers.ts';
+import { queuesOverGrpc } from './doors/grpc/queue-door.ts';
 import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
@@ -27,8 +27,12 @@ import { LogOffsets } from './services/groups/log-offsets.ts';
 import type { LogDirs } from './services/log-dirs.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
+import { ShareSessions } from './services/queues/share-sessions.ts';
+import { Workers } from './services/queues/workers.ts';
 import { createRecordServices } from './services/record-services.ts';
 import { createRelay } from './services/relay/create-relay.ts';
+import { relayWork } from './services/relay/relayed-worker.ts';
+import { SharesOfLeaders } from './services/relay/shares-of-leaders.ts';
 import type { Topics } from './services/topics.ts';
 import { createTransactionServices } from './services/transactions/create-transaction-services.ts';
 import { createShares } from './shares/create-shares.ts';
@@ -56,7 +60,8 @@ export function clientServices(
   nodeDeps: ClientServicesDeps,
   options: StartOptions,
 ): Component[] {
-  const brokerCalls = new BrokerCalls(brokerId(config['node.id']), nodeDeps);
+  const nodeId = brokerId(config['node.id']);
+  const brokerCalls = new BrokerCalls(nodeId, nodeDeps);
   const records = createRecordServices(config, nodeDeps);
   const { relay, leaders } = createRelay({ ...nodeDeps, ...records, brokerCalls });
   const deps = { ...nodeDeps, ...records, relay, leaders, brokerCalls };
@@ -68,8 +73,19 @@ export function clientServices(
   });
   const transactionServices = createTransactionServices(config, { ...deps, ...running, groups });
   const { shares, component: sharePartitions } = createShares(config, deps);
-  const queueSettings = new QueueSettings(config, deps);
-  const queues = new QueueAdmin({ ...deps, groups, shares, offsets, queueSettings });
+  const queueDeps = {
+    ...deps,
+    nodeId,
+    groups,
+    shares,
+    queueSettings: new QueueSettings(config, deps),
+  };
+  const queues = new QueueAdmin({ ...queueDeps, offsets });
+  const workers = new Workers(config['group.consumer.disconnect.grace.ms'], queueDeps);
+  const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {
+    ...queueDeps,
+    sharesOfLeaders: new SharesOfLeaders(queueDeps),
+  });
   const { component: groupComponent, ...groupServices } = createGroupServices(config, {
     ...deps,
     groups,
@@ -87,10 +103,11 @@ export function clientServices(
     sharePartitions,
     transactionCoordinators,
     transactionsOverGrpc(transactionServices),
-    queuesOverGrpc(config, { ...deps, groups, shares, queues, queueSettings }),
+    workers,
+    queuesOverGrpc({ queues, workers, work: relayWork(workers, queueDeps) }),
     groupComponent,
     groupsOverGrpc(forDoors),
     groupToolsOverGrpc({ ...deps, groups, offsets }),
-    overKafka(config, { ...forDoors, logger: limitedLogger(deps), shares, queues, queueSettings }),
+    overKafka(config, { ...forDoors, logger: limitedLogger(deps), queues, shareSessions }),
   ];
 }

@@ -17,7 +17,14 @@ import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/ba
 import type { Source } from './credit-plan.ts';
 import { GIVE_BACK, RENEW } from './held-job.ts';
 import type { HeldJob, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
-import type { JobAction, LeaderWorkRequest, LeaderWorkResponse, LockedJobs, OpenLeaderWork, TopicCredit } from './leader-messages.ts';
+import type {
+  JobAction,
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+  LockedJobs,
+  OpenLeaderWork,
+  TopicCredit,
+} from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
 
 /** The grace period until the leader has told its own. */
@@ -45,7 +52,10 @@ export interface LinkOptions {
 
 export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   /** Opens a stream to the leader at this address. */
-  readonly open: (address: string, events: StreamEvents<LeaderWorkResponse>) => MessageStream<LeaderWorkRequest>;
+  readonly open: (
+    address: string,
+    events: StreamEvents<LeaderWorkResponse>,
+  ) => MessageStream<LeaderWorkRequest>;
 }
 
 export interface LinkEvents {

@@ -2,6 +2,8 @@
 import type { Ports } from '@relevo/base/ports';
 import { Relevo, serializers } from '@relevo/client';
 import type { Job, Queue, QueueOptions, Receipt } from '@relevo/client';
+import type { Authorizer } from '@relevo/server/services/access';
+import type { StartOptions } from '@relevo/server/node-types';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
@@ -29,8 +31,11 @@ export class QueueWorld {
   readonly queues: Relevo['admin']['queues'];
   /** The jobs that `work` has started. */
   readonly started: { readonly by: string; readonly job: TextJob; readonly atMs: number }[] = [];
+  /** The rights that no client has, such as `read topic jobs`. */
+  readonly refused: Set<string>;
 
-  constructor(world: World, cluster: SimulatedCluster, client: Relevo) {
+  constructor(world: World, cluster: SimulatedCluster, client: Relevo, refused: Set<string>) {
+    this.refused = refused;
     this.world = world;
     this.cluster = cluster;
     this.client = client;
@@ -115,6 +120,7 @@ export const queueScenario =
     run: (scene: QueueWorld) => Promise<void>,
     brokers: 1 | 3 = 1,
     more: Readonly<Record<string, string>> = {},
+    optionsOf: (broker: number) => StartOptions = () => ({}),
   ) =>
   async (): Promise<void> => {
     const world = new World({ seed: 7, limitMs: 300_000 });
@@ -128,11 +134,17 @@ export const queueScenario =
         'min.insync.replicas': brokers === 1 ? '1' : '2',
         ...more,
       };
-      const cluster = new SimulatedCluster(world, { brokers, settings: () => settings });
+      const refused = new Set<string>();
+      const authorizer: Authorizer = { allows: (_, ...right) => !refused.has(right.join(' ')) };
+      const cluster = new SimulatedCluster(world, {
+        brokers,
+        settings: () => settings,
+        startOptions: (id) => ({ authorizer, ...optionsOf(id) }),
+      });
       cluster.bootAll();
       const client = await connectClient(world, 'admin', cluster.addresses);
       await client.admin.createTopic({ topic: 'jobs', partitions: 2 });
       await client.admin.createTopic({ topic: 'failed', partitions: 1 });
-      await run(new QueueWorld(world, cluster, client));
+      await run(new QueueWorld(world, cluster, client, refused));
     });
   };

@@ -10,6 +10,7 @@ import {
   workRequest,
 } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction } from '@relevo/rpc/gen/client/queues';
+import type { StartOptions } from '@relevo/server/node-types';
 import { upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -39,30 +40,52 @@ async function call<Request, Response>(
   return { process, stream, say, ends };
 }
 
-test(
-  'one broker delivers the jobs of all leaders within the credit, and confirms each accept',
-  queueScenario(async (scene) => {
-    await scene.write(20);
-    const { say, stream, ends } = await call(scene, QueuesService.work);
-    const jobs = (await say(workRequest({ subscribe, credit: 15 }))).flatMap((each) => each.jobs);
-    expect(jobs).toHaveLength(15);
-    expect((await scene.queues.describe('crew')).workers).toHaveLength(1);
-    const answers = await say(
-      workRequest({ credit: 2, acknowledgements: jobs.map(({ id }) => ({ id, action: ACCEPT })) }),
-    );
-    expect(answers.flatMap(({ outcomes }) => outcomes).map(({ error }) => error)).toEqual(
-      jobs.map(() => 0),
-    );
-    expect(answers.flatMap((each) => each.jobs)).toHaveLength(2);
-    stream.end();
-    await scene.world.sleep(300);
-    expect(ends).toEqual(['ok']);
-    expect(await scene.queues.describe('crew')).toMatchObject({
-      workers: [],
-      partitions: [{ held: 0 }, { held: 0 }],
-    });
-    expect(await scene.lag()).toBe(5);
-  }, 3),
+/** Only the caller's broker lets clients read, so work that reaches a leader as a client's would fail. */
+const onlyThroughFirst = (broker: number): StartOptions => ({
+  authorizer: { allows: (_, action) => broker === 0 || action !== 'read' },
+});
+const beforePeers = (): StartOptions => ({
+  features: new Map([['metadata.version', { min: 0, max: 6 }]]),
+});
+
+test.for([
+  ['with cluster calls', onlyThroughFirst],
+  ['at metadata.version 6', beforePeers],
+] as const)(
+  'one broker delivers the jobs of all leaders within the credit, and confirms each accept (%s)',
+  ([, options]) =>
+    queueScenario(
+      async (scene) => {
+        await scene.write(20);
+        const { say, stream, ends } = await call(scene, QueuesService.work);
+        const jobs = (await say(workRequest({ subscribe, credit: 15 }))).flatMap(
+          (each) => each.jobs,
+        );
+        expect(jobs).toHaveLength(15);
+        expect((await scene.queues.describe('crew')).workers).toHaveLength(1);
+        const answers = await say(
+          workRequest({
+            credit: 2,
+            acknowledgements: jobs.map(({ id }) => ({ id, action: ACCEPT })),
+          }),
+        );
+        expect(answers.flatMap(({ outcomes }) => outcomes).map(({ error }) => error)).toEqual(
+          jobs.map(() => 0),
+        );
+        expect(answers.flatMap((each) => each.jobs)).toHaveLength(2);
+        stream.end();
+        await scene.world.sleep(300);
+        expect(ends).toEqual(['ok']);
+        expect(await scene.queues.describe('crew')).toMatchObject({
+          workers: [],
+          partitions: [{ held: 0 }, { held: 0 }],
+        });
+        expect(await scene.lag()).toBe(5);
+      },
+      3,
+      {},
+      options,
+    )(),
 );
 
 test(
@@ -151,6 +174,10 @@ test(
       expect.stringMatching(/^INVALID/),
       expect.stringMatching(/^UNKNOWN_TOPIC/),
     ]);
+    scene.refused.add('read topic failed');
+    const other = { ...range, topicId: (await scene.client.admin.describeTopic('failed')).topicId };
+    const [answer] = await say(leaderWorkRequest({ acknowledgements: [other] }));
+    expect(errorCodeOf(answer?.outcomes[0]?.error ?? 0)).toBe('TOPIC_AUTHORIZATION_FAILED');
     await job.accept();
   }),
 );

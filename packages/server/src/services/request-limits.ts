@@ -31,3 +31,6 @@ export function distinct<Entry extends string | number>(
   checkCount(what, entries.length);
   return [...new Set(entries)];
 }
+
+export const receiveAdvice = (bytesMax: number): string =>
+  `this client can only receive messages of ${bytesMax} bytes: upgrade the SDK, or raise receive_bytes_max`;

@@ -59,8 +59,25 @@ describe.each([
       expect(jobsIn(await a.fetch())).toEqual(['0:1#4']);
     }));
 
+  test('an open session loses a topic or its group with the right to read it', () =>
+    ShareWorld.run(settings, async (shares, refused) => {
+      await shares.produce(0, 2);
+      const a = await shares.consumer('a', broker);
+      expect(jobsIn(await a.fetch({ ...RECORD_LIMIT, maxRecords: 1 }))).toEqual(['0:0#1']);
+      refused.add('read topic jobs');
+      const denied = await a.fetch();
+      expect(denied.responses[0]?.partitions.map(codeOf)).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
+      expect(await a.acknowledge(range(0, 0, ACK.accept))).toBe('TOPIC_AUTHORIZATION_FAILED');
+      refused.clear();
+      expect(jobsIn(await a.fetch())).toEqual(['0:1#1']);
+      expect(await a.acknowledge(range(0, 1, ACK.accept))).toBe('NONE');
+      refused.add('read group mail');
+      expect(codeOf(await a.fetch())).toBe('GROUP_AUTHORIZATION_FAILED');
+      expect(await a.acknowledge()).toBe('GROUP_AUTHORIZATION_FAILED');
+    }));
+
   test('tools describe a group, and change or delete it only while it is empty', () =>
-    ShareWorld.run(settings, async (shares) => {
+    ShareWorld.run(settings, async (shares, refused) => {
       const link = await shares.coordinator();
       const groupId = GROUP;
       const beat = (memberEpoch: number) =>
@@ -103,6 +120,12 @@ describe.each([
       expect(await offsets()).toMatchObject([{ partitionIndex: 0, startOffset: 2, lag: 1 }]);
 
       await beat(-1);
+      refused.add('read topic jobs').add('describe topic jobs');
+      const denied = [(await reset()).responses[0]?.partitions[0], (await forget()).responses[0]];
+      expect(denied.map(codeOf)).toEqual(Array(2).fill('TOPIC_AUTHORIZATION_FAILED'));
+      expect(await offsets()).toBeUndefined();
+      refused.clear();
+      expect(await offsets()).toMatchObject([{ startOffset: 2 }]);
       expect((await reset()).responses[0]?.partitions.map(codeOf)).toEqual([
         'NONE',
         'UNKNOWN_TOPIC_OR_PARTITION',

@@ -57,10 +57,15 @@ export class ShareWorld {
 
   static run(
     settings: Record<string, string>,
-    scenario: (shares: ShareWorld) => Promise<void>,
+    scenario: (shares: ShareWorld, refused: Set<string>) => Promise<void>,
   ): Promise<void> {
     const world = new World({ seed: 1, limitMs: 600_000 });
+    // The rights that no client has, such as `read topic jobs`.
+    const refused = new Set<string>();
     const cluster = new SimulatedCluster(world, {
+      startOptions: () => ({
+        authorizer: { allows: (_, ...right) => !refused.has(right.join(' ')) },
+      }),
       settings: (id) => ({
         'listener.kafka': `${hostOf(id)}:9092`,
         'offsets.topic.num.partitions': '2',
@@ -83,7 +88,7 @@ export class ShareWorld {
       await world.sleep(1000);
       const shares = new ShareWorld(world, cluster, ports, topicId);
       expect(await shares.set('share.auto.offset.reset', 'earliest')).toBe('NONE');
-      await scenario(shares);
+      await scenario(shares, refused);
     });
   }
 

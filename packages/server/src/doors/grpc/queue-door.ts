@@ -1,14 +1,36 @@
-/** The `QueueAdmin` service. */
+/** The services `Queues` and `QueueAdmin`. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
+import { QueuesService } from '@relevo/rpc/gen/client/queues';
+import type { Component } from '../../component.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { Workers } from '../../services/queues/workers.ts';
+import type { Work } from '../../services/relay/relayed-worker.ts';
 import { listed, resetWith } from './group-admin-door.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
-export const queueAdminRoutes = (queues: QueueAdmin): Route[] => [
+export interface QueueDoorDeps {
+  readonly queues: QueueAdmin;
+  readonly workers: Workers;
+  readonly work: Work;
+}
+
+export const queuesOverGrpc = ({ queues, workers, work }: QueueDoorDeps): Component => ({
+  name: 'queues over gRPC',
+  routes: () => [
+    route(QueuesService.work, (stream, context) => work(grpcCaller(context), stream)),
+    route(QueuesService.join, (stream, context) => workers.join(grpcCaller(context), stream)),
+    route(QueuesService.workAtLeader, (stream, context) =>
+      workers.workAtLeader(grpcCaller(context), stream),
+    ),
+    ...adminRoutes(queues),
+  ],
+});
+
+const adminRoutes = (queues: QueueAdmin): Route[] => [
   route(methods.listQueues, async ({ states }, context) => {
     const { groups, missingBrokers } = await queues.list(grpcCaller(context), states);
     return { groups: groups.map(listed), missingBrokers };

@@ -8,15 +8,13 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import { FetchResponseCodec, Isolation } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { FETCH_BYTES_MAX } from '../../services/fetches.ts';
+import { receiveAdvice } from '../../services/request-limits.ts';
 
 /** The limit of the first SDK, which knew no isolation. */
 const FIRST_SDK_BYTES_MAX = EARLIER_BATCH_BYTES_MAX + 64 * 1024;
 /** The tag and the length of `batches`, and the longer length of their partition. */
 const BATCHES_FIELD_BYTES = 16;
 const NO_BYTES = new Uint8Array(0);
-
-export const receiveAdvice = (bytesMax: number): string =>
-  `this client can only receive messages of ${bytesMax} bytes: upgrade the SDK, or raise receive_bytes_max`;
 
 /** The response, with an error in place of a batch that the caller cannot receive. */
 export function receivable(request: FetchRequest, response: FetchResponse): FetchResponse {

@@ -24,9 +24,8 @@ import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
-import type { QueueSettings } from '../../services/queues/queue-settings.ts';
+import type { ShareSessions } from '../../services/queues/share-sessions.ts';
 import type { Topics } from '../../services/topics.ts';
-import type { ShareIo } from '../../shares/share-io.ts';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
 import type { KafkaApi } from './api.ts';
 import { produce } from './apis/00-produce.ts';
@@ -84,8 +83,6 @@ import { groupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
-import { SharesOfLeaders } from '../../services/relay/shares-of-leaders.ts';
-import { ShareSessions } from '../../services/queues/share-sessions.ts';
 
 export interface KafkaDoorDeps extends GroupServices, TransactionServices {
   readonly clock: Clock;
@@ -107,25 +104,20 @@ export interface KafkaDoorDeps extends GroupServices, TransactionServices {
   readonly admin: Admin;
   readonly logs: LogDirs;
   readonly brokerCalls: BrokerCalls;
-  readonly shares: ShareIo;
   readonly queues: QueueAdmin;
-  readonly queueSettings: QueueSettings;
+  readonly shareSessions: ShareSessions;
 }
 
 export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   const id = brokerId(config['node.id']);
-  const sharesOfLeaders = new SharesOfLeaders({ ...deps, brokerId: id });
-  const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], (client) =>
-    client.onlyBroker === undefined ? deps.shares : sharesOfLeaders,
-  );
-  const apis = apisOf(config, { ...deps, shareSessions });
+  const apis = apisOf(config, deps);
   const forwarding = new Forwarding({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, brokerId: id, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
     apis,
     proxied,
-    onDisconnected: (client) => shareSessions.disconnected(client),
+    onDisconnected: (client) => deps.shareSessions.disconnected(client),
   });
   return {
     name: 'the Kafka protocol',
@@ -140,10 +132,7 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
 }
 
 /** All that clients can ask for. A new API is one line. */
-function apisOf(
-  config: NodeConfig,
-  deps: KafkaDoorDeps & { readonly shareSessions: ShareSessions },
-): ReadonlyMap<number, KafkaApi> {
+function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
   const endpoints = new Endpoints({
     ...deps,

@@ -1,6 +1,7 @@
 /** Turns acquired batches into plain jobs. */
 import { ApiError } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import type { JobRecord } from '@relevo/client-core/work/leader-messages';
 import type { AcknowledgeAction, Acknowledgement } from '@relevo/coordination/shares/share-types';
 import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -8,11 +9,10 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import type { AcquiredRecords } from '../../shares/share-io.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 import { plainRecord } from '../relay/decoded-batches.ts';
-import { receiveAdvice } from '../../doors/grpc/receive-limits.ts';
+import { receiveAdvice } from '../request-limits.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 
 /** Leaves room for the rest of a message. */
@@ -23,7 +23,7 @@ const JOB_BYTES_MAX = jobBytesIn(RPC_MESSAGE_BYTES_MAX);
 export interface DecodedJobs {
   readonly runs: readonly {
     readonly attempt: number;
-    readonly records: readonly ConsumedRecord[];
+    readonly records: readonly JobRecord[];
   }[];
   readonly bytes: number;
   /** What to do with the acquired records that are not in `runs`. */
@@ -38,7 +38,7 @@ export async function decodeJobs(
   { bytesMax, receiveBytesMax }: { readonly bytesMax: number; readonly receiveBytesMax: number },
   codecs: Pick<CompressionCodecs, 'decompress'>,
 ): Promise<DecodedJobs> {
-  const runs: { attempt: number; records: ConsumedRecord[] }[] = [];
+  const runs: { attempt: number; records: JobRecord[] }[] = [];
   let bytes = 0;
   let index = 0;
   /** The next acquired offset, which is in `ranges[index]`. */

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ShareMember } from '../../shares/share-io.ts';
 import { SILENCE_MS } from '../groups/member-stream.ts';
-import type { QueueCall, QueueDoorDeps } from './queue-stream.ts';
+import type { QueueCall, WorkerDeps } from './queue-stream.ts';
 
 /** Holders without a stream. The jobs of further ones come again when their locks expire. */
 const AWAY_MAX = 20_000;
@@ -12,11 +12,11 @@ type Call = Pick<QueueCall<never>, 'fail'>;
 
 export class Holders {
   readonly graceMs: number;
-  readonly #deps: QueueDoorDeps;
+  readonly #deps: WorkerDeps;
   readonly #connected = new Map<string, Call>();
   readonly #away = new Map<string, TimerHandle>();
 
-  constructor(graceMs: number, deps: QueueDoorDeps) {
+  constructor(graceMs: number, deps: WorkerDeps) {
     this.graceMs = graceMs;
     this.#deps = deps;
   }

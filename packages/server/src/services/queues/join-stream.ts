@@ -1,32 +1,39 @@
-/** `Queues.Join`: a worker of an SDK is a member of its group while this stream is open. */
+/** A worker that asks the leaders itself is a member of its group while this stream is open. */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
-import type { JoinQueueRequest, JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
 import { QueueMember } from './queue-member.ts';
-import type { QueueCall, QueueDoorDeps, QueueStream } from './queue-stream.ts';
+import type { Subscription } from './queue-member.ts';
+import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 
 /** The answer is repeated this often, so that the worker notices a frozen broker. */
 const REPEAT_MS = 1_000;
 
-export class JoinStream implements QueueStream<JoinQueueRequest> {
-  readonly #call: QueueCall<JoinQueueResponse>;
-  readonly #deps: QueueDoorDeps;
+export interface JoinRequest {
+  readonly subscription: Subscription | undefined;
+  readonly memberId: string;
+}
+
+export interface Joined {
+  /** The metadata with this index has the settings of the subscription. */
+  readonly metadataIndex: number;
+}
+
+export class JoinStream implements QueueStream<JoinRequest> {
+  readonly #call: QueueCall<Joined>;
+  readonly #deps: WorkerDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
 
-  constructor(call: QueueCall<JoinQueueResponse>, deps: QueueDoorDeps) {
+  constructor(call: QueueCall<Joined>, deps: WorkerDeps) {
     this.#call = call;
     this.#deps = deps;
   }
 
-  onMessage({ subscription, memberId }: JoinQueueRequest): void {
+  onMessage({ subscription, memberId }: JoinRequest): void {
     if (subscription === undefined || this.#member !== undefined) {
       throw new ApiError('INVALID_REQUEST', 'send exactly one message, with a subscription');
     }
-    this.#member = new QueueMember(
-      { subscription, memberId, host: this.#call.address },
-      this.#deps,
-    );
+    this.#member = new QueueMember(this.#call.caller, subscription, memberId, this.#deps);
     this.#member.join().then((version) => this.#answer(version), this.#call.fail);
   }
 

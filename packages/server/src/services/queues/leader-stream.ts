@@ -1,24 +1,24 @@
-/** `Queues.WorkAtLeader`: one worker's jobs from the partitions that this broker leads. */
+/** One worker's jobs from the partitions that this broker leads. */
 import { ApiError } from '@relevo/base/errors';
 import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import type {
+  JobAction,
   JobOutcome,
   LeaderWorkRequest,
   LeaderWorkResponse,
   LockedJobs,
   OpenLeaderWork,
   RangeAcknowledgement,
-} from '@relevo/rpc/gen/client/queues';
+} from '@relevo/client-core/work/leader-messages';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
-import type { JobAction } from '@relevo/client-core/work/held-job';
 import type { Refusal } from '../../partitions/partition-io.ts';
 import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '../request-limits.ts';
 import type { ShareMember } from '../../shares/share-io.ts';
 import type { Holders } from './holders.ts';
-import { JOBS_BYTES_AIM, checkQueue, checkedAction, outcomeOf } from './queue-stream.ts';
-import type { QueueCall, QueueDoorDeps, QueueStream } from './queue-stream.ts';
+import { JOBS_BYTES_AIM, admitWorker, checkedAction, outcomeOf } from './queue-stream.ts';
+import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 import { TopicFeed } from './topic-feed.ts';
 import type { FeedOwner } from './topic-feed.ts';
 
@@ -30,7 +30,7 @@ const CLOCK_MAX_MS = 2 ** 50;
 export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   readonly #call: QueueCall<LeaderWorkResponse>;
   readonly #holders: Holders;
-  readonly #deps: QueueDoorDeps;
+  readonly #deps: WorkerDeps;
   #holder: ShareMember | undefined;
   #feeds: readonly TopicFeed[] = [];
   #state: 'working' | 'stopping' | 'ended' = 'working';
@@ -45,7 +45,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   /** The next message; undefined: none is due. */
   #outbox: Outbox | undefined;
 
-  constructor(call: QueueCall<LeaderWorkResponse>, holders: Holders, deps: QueueDoorDeps) {
+  constructor(call: QueueCall<LeaderWorkResponse>, holders: Holders, deps: WorkerDeps) {
     this.#call = call;
     this.#holders = holders;
     this.#deps = deps;
@@ -118,14 +118,13 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     if (open === undefined || this.#holder !== undefined) {
       throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
     }
-    const image = this.#deps.image();
-    if (image.index < open.metadataIndex) {
+    if (this.#deps.image().index < open.metadataIndex) {
       throw new ApiError(
         'LEADER_NOT_AVAILABLE',
         'this broker does not have the settings of the queue yet: retry shortly',
       );
     }
-    checkQueue(image, open);
+    admitWorker(this.#deps, this.#call.caller, open);
     if (open.holder === '' || open.holder.length > NAME_MAX) {
       throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
     }
@@ -167,7 +166,10 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       this.#unanswered--;
       this.#next().outcomes.push(outcomeOf(id, refusal));
     };
-    const action = checkedAction(range.action);
+    // The holder's name is the client's choice, so it may hold jobs of topics that this stream does not name.
+    const action =
+      this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
+      checkedAction(range.action);
     if ('code' in action) done(action);
     else {
       const acknowledgements = [{ ...shareAction(action), firstOffset, lastOffset }];

@@ -1,51 +1,57 @@
 /** This broker keeps a worker in its share group. Locks do not depend on membership, so a failed heartbeat is only repeated. */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
-import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import type { QueueSubscription } from '@relevo/rpc/gen/client/queues';
+import { retrying } from '../../shares/retries.ts';
+import type { Caller } from '../caller.ts';
 import {
+  authorizeDeadLetters,
   checkNotOwnTopic,
   checkReadable,
   deadLetterTopicIn,
 } from './queue-checks.ts';
-import { checkQueue } from './queue-stream.ts';
-import type { QueueDoorDeps } from './queue-stream.ts';
+import { admitWorker } from './queue-stream.ts';
+import type { WorkerDeps } from './queue-stream.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
 /** How long to wait for a coordinator or controller when joining. */
-const PATIENCE_MS = 10_000;
+const JOIN_TIMEOUT_MS = 10_000;
 const ISOLATION = 'share.isolation.level';
 
-export interface Worker {
-  readonly subscription: QueueSubscription;
-  readonly memberId: string;
-  readonly host: string;
+export interface Subscription {
+  readonly group: string;
+  readonly topics: readonly string[];
+  /** A topic is served only while the topics before it have no jobs. */
+  readonly prioritized: boolean;
+  /** To store for the whole group. */
+  readonly settings: ReadonlyMap<string, string>;
+  readonly clientId: string;
 }
 
 export class QueueMember {
-  readonly #worker: Worker;
-  readonly #deps: QueueDoorDeps;
+  readonly #caller: Caller;
+  readonly #subscription: Subscription;
+  readonly #memberId: string;
+  readonly #deps: WorkerDeps;
   #epoch = JOIN_EPOCH;
   #timer: TimerHandle | undefined;
   /** The latest heartbeat; undefined: none was sent. */
   #heartbeat: Promise<unknown> | undefined;
   #leaving: Promise<void> | undefined;
 
-  constructor(worker: Worker, deps: QueueDoorDeps) {
-    this.#worker = worker;
+  constructor(caller: Caller, subscription: Subscription, memberId: string, deps: WorkerDeps) {
+    this.#caller = caller;
+    this.#subscription = subscription;
+    this.#memberId = memberId;
     this.#deps = deps;
   }
 
   /** Joins and stores the settings. Returns the version of the metadata that has them; undefined: the worker has left meanwhile. */
   async join(): Promise<number | undefined> {
     const { standing, image, queueSettings } = this.#deps;
-    const { subscription } = this.#worker;
-    await this.#patiently(() => standing.untilCurrent());
-    checkQueue(image(), subscription);
-    for (const topic of subscription.topics) checkReadable(image(), topic);
-    this.#checkDeadLetterTopic();
-    const { group, settings: set } = subscription;
+    const { group, settings: set } = this.#subscription;
+    await this.#retrying(() => standing.untilCurrent());
+    this.#admit();
     const steps = [
       () => queueSettings.change({ group, set, validateOnly: true }),
       // The heartbeat comes before the settings, because it refuses the name of a consumer group.
@@ -54,7 +60,7 @@ export class QueueMember {
       () => this.#storeDefaults(),
     ];
     for (const step of steps) {
-      await this.#patiently(async () => (this.#leaving === undefined ? step() : undefined));
+      await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
     }
     if (this.#leaving !== undefined) return undefined;
     this.#beatLater();
@@ -74,18 +80,22 @@ export class QueueMember {
     await this.#send(LEAVE_EPOCH).catch((error: unknown) => this.#log(error));
   }
 
-  #checkDeadLetterTopic(): void {
-    const { topics, settings } = this.#worker.subscription;
-    const topic = deadLetterTopicIn(settings);
-    if (topic === '') return;
-    checkReadable(this.#deps.image(), topic);
+  #admit(): void {
+    const { access, image } = this.#deps;
+    const { group, topics, settings } = this.#subscription;
+    admitWorker(this.#deps, this.#caller, this.#subscription);
+    if (settings.size > 0) access.check(this.#caller, 'alterSettings', 'group', group);
+    authorizeDeadLetters(access, this.#caller, settings);
+    for (const topic of topics) checkReadable(image(), topic);
+    if (deadLetterTopicIn(settings) === '') return;
+    checkReadable(image(), deadLetterTopicIn(settings));
     checkNotOwnTopic(settings, topics);
   }
 
   /** Kafka's defaults would skip the jobs that are already waiting, and deliver those of aborted transactions. */
   async #storeDefaults(): Promise<void> {
     const { queueSettings, shares, image } = this.#deps;
-    const { group } = this.#worker.subscription;
+    const { group } = this.#subscription;
     const set = new Map([['share.auto.offset.reset', 'earliest']]);
     const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
     // A group that Kafka clients already use keeps its isolation level.
@@ -105,7 +115,7 @@ export class QueueMember {
   #beatLater(): void {
     if (this.#leaving !== undefined) return;
     const { heartbeatIntervalMs, sessionTimeoutMs } = this.#deps.queueSettings.of(
-      this.#worker.subscription.group,
+      this.#subscription.group,
     );
     this.#timer = this.#deps.timers.after(
       Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3),
@@ -118,42 +128,32 @@ export class QueueMember {
   }
 
   async #send(memberEpoch: number): Promise<number> {
-    const { subscription, memberId, host } = this.#worker;
-    const { group, clientId } = subscription;
-    const topics = memberEpoch === JOIN_EPOCH ? subscription.topics : undefined;
-    const request = {
+    const { group, topics, clientId } = this.#subscription;
+    const answer = await this.#deps.groups.call('shareHeartbeat', {
       group,
-      memberId,
+      memberId: this.#memberId,
       memberEpoch,
-      topics,
+      topics: memberEpoch === JOIN_EPOCH ? topics : undefined,
       rack: undefined,
-      caller: { clientId, host },
-    };
-    return (await this.#deps.groups.call('shareHeartbeat', request)).memberEpoch;
+      caller: { clientId, host: this.#caller.address },
+    });
+    return answer.memberEpoch;
   }
 
-  async #patiently(step: () => Promise<void>): Promise<void> {
-    const { clock, timers, random } = this.#deps;
-    const endMs = clock.monotonicMs() + PATIENCE_MS;
-    for (let attempt = 0; ; attempt++) {
-      try {
-        return await step();
-      } catch (error) {
-        const canRetry =
-          error instanceof ApiError && error.retriable && this.#leaving === undefined;
-        if (!canRetry || clock.monotonicMs() >= endMs) throw error;
-      }
-      await new Promise<void>(
-        (resume) => void timers.after(backoffMs(FAILOVER_RETRY, attempt, random), resume),
-      );
-    }
+  #retrying(step: () => Promise<void>): Promise<void> {
+    const { clock } = this.#deps;
+    const endMs = clock.monotonicMs() + JOIN_TIMEOUT_MS;
+    return retrying(
+      this.#deps,
+      () => this.#leaving === undefined && clock.monotonicMs() < endMs,
+      step,
+    );
   }
 
   #log(error: unknown): void {
-    const { subscription, memberId } = this.#worker;
     this.#deps.logger.debug('a heartbeat for a worker failed', {
-      group: subscription.group,
-      memberId,
+      group: this.#subscription.group,
+      memberId: this.#memberId,
       error: messageOf(error),
     });
   }

@@ -1,4 +1,4 @@
-/** What the three streams of the `Queues` service have in common. */
+/** What the streams of workers have in common. */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { MessageStream } from '@relevo/base/ports';
 import {
@@ -10,18 +10,19 @@ import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import type { JobAcknowledgementAction, JobOutcome } from '@relevo/rpc/gen/client/queues';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
-import type { JobAction } from '@relevo/client-core/work/held-job';
+import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/work/leader-messages';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { NodeDeps } from '../../node-types.ts';
 import type { PartitionIo, Refusal } from '../../partitions/partition-io.ts';
-import type { QueueAdmin } from './queue-admin.ts';
-import type { QueueSettings } from './queue-settings.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import type { Topics } from '../topics.ts';
+import type { QueueSettings } from './queue-settings.ts';
 
-export interface QueueDoorDeps extends Pick<
+export interface WorkerDeps extends Pick<
   NodeDeps,
   'clock' | 'timers' | 'random' | 'logger' | 'codecs'
 > {
@@ -31,14 +32,14 @@ export interface QueueDoorDeps extends Pick<
   readonly partitions: Pick<PartitionIo, 'hasLease'>;
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
-  readonly queues: QueueAdmin;
+  readonly access: Access;
+  readonly topics: Topics;
   readonly queueSettings: QueueSettings;
 }
 
 export interface QueueCall<Response> {
   readonly stream: MessageStream<Response>;
-  /** The caller's address. */
-  readonly address: string;
+  readonly caller: Caller;
   /** Ends the call with this error. */
   readonly fail: (error: unknown) => void;
 }
@@ -57,12 +58,14 @@ export interface QueueStream<Request> {
 /** The target size of a message with jobs, in bytes. A larger job is sent alone. */
 export const JOBS_BYTES_AIM: number = 1024 * 1024;
 
-/** Throws an ApiError. It does not check that the topics exist. */
-export function checkQueue(
-  image: ClusterImage,
+/** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
+export function admitWorker(
+  { access, image }: WorkerDeps,
+  caller: Caller,
   { group, topics }: { readonly group: string; readonly topics: readonly string[] },
 ): void {
-  checkShareGroupsLevel(image);
+  access.check(caller, 'takeJobs', 'group', group);
+  checkShareGroupsLevel(image());
   checkGroupId(group);
   if (
     topics.length === 0 ||
@@ -74,11 +77,14 @@ export function checkQueue(
       `a worker must name 1 to ${WORKER_TOPICS_MAX} topics, each once`,
     );
   }
-  for (const topic of topics) checkNameLength(topic);
+  for (const topic of topics) {
+    checkNameLength(topic);
+    access.check(caller, 'takeJobs', 'topic', topic);
+  }
 }
 
 /** The action with its text cut to size, or why it is invalid. */
-export function checkedAction(action: JobAcknowledgementAction): JobAction | Refusal {
+export function checkedAction(action: GivenAction): JobAction | Refusal {
   switch (action.case) {
     case 'accept':
       return tooLarge('result', action.value.result) ?? action;

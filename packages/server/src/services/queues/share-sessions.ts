@@ -4,95 +4,251 @@
  *
  *   request                 │ without a session        │ with one
  *   ────────────────────────┼──────────────────────────┼──────────────────────────────
- *   ShareFetch, epoch 0     │ opens one                │ ends it, and opens another
+ *   a fetch with epoch 0    │ opens one                │ ends it, and opens another
  *   the next epoch          │ SHARE_SESSION_NOT_FOUND  │ continues it
  *   epoch -1                │ SHARE_SESSION_NOT_FOUND  │ acknowledges, then ends it
  *   another epoch           │ SHARE_SESSION_NOT_FOUND  │ INVALID_SHARE_SESSION_EPOCH
  *   (the connection ends)   │                          │ ends it
  */
 import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
 import { checkGroupId, checkLength } from '@relevo/coordination/groups/heartbeat-checks';
-import type { PartitionAddress } from '../../partitions/partition-io.ts';
-import { ENTRIES_MAX } from '../request-limits.ts';
-import type { ShareIo, ShareMember } from '../../shares/share-io.ts';
-import type { KafkaClient } from '../../doors/kafka/api.ts';
+import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
+import { checkShareLevel } from '../../coordinators/share-level.ts';
+import type { ShareLevelDeps } from '../../coordinators/share-level.ts';
+import type { PartitionAddress, Refusal } from '../../partitions/partition-io.ts';
+import type {
+  AcquireOutcome,
+  AcquireRefusal,
+  AcquireRequest,
+  ShareMember,
+} from '../../shares/share-io.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '../fetches.ts';
+import { ENTRIES_MAX, checkCount } from '../request-limits.ts';
+import type { Topics } from '../topics.ts';
+import type { QueueSettings } from './queue-settings.ts';
+import { giveBack } from './share-source.ts';
+import type { OfCaller, ShareSource } from './share-source.ts';
 
 export const OPEN_EPOCH = 0;
-export const CLOSE_EPOCH = -1;
+const CLOSE_EPOCH = -1;
 /** The epoch after this one is 1. */
 const EPOCH_MAX = 2 ** 31 - 1;
 /** Partitions in all sessions together. */
 const PARTITIONS_MAX = 500_000;
+/** Kafka's consumer with a strict limit asks one broker at a time. A long wait here would hold up the jobs of the others. */
+const TURN_WAIT_MS = 50;
 
-/** Where a session gets its records. */
-export interface ShareSource extends Pick<ShareIo, 'acquire' | 'acknowledge'> {
-  releaseAll(member: ShareMember): void;
+export interface SharePartition {
+  readonly at: PartitionAddress;
+  /** In order of offset, without overlaps. */
+  readonly acknowledgements: readonly Acknowledgement[];
+  /** Why the door could not decode them. */
+  readonly invalid?: string | undefined;
 }
 
-export interface ShareSession {
+export interface ShareRequest extends ShareMember {
+  readonly epoch: number;
+  /** A fetch adds them to the session. */
+  readonly partitions: readonly SharePartition[];
+}
+
+export interface ShareFetch extends ShareRequest, Omit<AcquireRequest, 'partitions'> {
+  /** The member keeps their records: it may still acknowledge them. */
+  readonly forgotten: readonly PartitionAddress[];
+  /** Why the door could not decode the request. It still uses its epoch up. */
+  readonly invalid: string | undefined;
+  /** Any object that stands for the client's connection: see `disconnected`. */
+  readonly connection: object;
+  /** The client knows only this broker, and gets the records of all leaders through it. */
+  readonly isRelayed: boolean;
+}
+
+export interface ShareOutcome extends AcquireOutcome {
+  readonly acknowledged: readonly { at: PartitionAddress; refusal: Refusal | undefined }[];
+}
+
+export interface ShareSessionsDeps extends ShareLevelDeps {
+  readonly access: Access;
+  readonly topics: Topics;
+  readonly queueSettings: QueueSettings;
+  readonly shares: ShareSource;
+  readonly sharesOfLeaders: ShareSource;
+}
+
+interface Session {
   readonly key: string;
-  readonly holder: ShareMember;
-  readonly client: KafkaClient;
+  readonly holder: OfCaller<ShareMember>;
+  readonly connection: object;
   readonly source: ShareSource;
   /** By `partitionKey`. */
   readonly partitions: Map<string, PartitionAddress>;
   nextEpoch: number;
 }
 
-interface SessionRequest {
-  readonly groupId: string | null;
-  readonly memberId: string | null;
-  readonly shareSessionEpoch: number;
-}
+type Parts = AcquireOutcome['partitions'];
 
 export const partitionKey = ({ topicId, partition }: PartitionAddress): string =>
   `${topicId}:${partition}`;
 
-/** The methods throw ApiErrors. */
+/** Each request is authorized anew. The calls reject with an ApiError. */
 export class ShareSessions {
   readonly #sessionsMax: number;
-  readonly #sourceOf: (client: KafkaClient) => ShareSource;
-  readonly #sessions = new Map<string, ShareSession>();
-  readonly #byClient = new WeakMap<KafkaClient, Set<ShareSession>>();
+  readonly #deps: ShareSessionsDeps;
+  readonly #sessions = new Map<string, Session>();
+  readonly #byConnection = new WeakMap<object, Set<Session>>();
   #partitions = 0;
   #opened = 0;
 
-  constructor(sessionsMax: number, sourceOf: (client: KafkaClient) => ShareSource) {
+  constructor(sessionsMax: number, deps: ShareSessionsDeps) {
     this.#sessionsMax = sessionsMax;
-    this.#sourceOf = sourceOf;
+    this.#deps = deps;
   }
 
-  open(request: SessionRequest, client: KafkaClient): ShareSession {
-    const { group, member } = holderOf(request);
-    const key = keyOf({ group, member });
+  /**
+   * Acknowledges records and acquires more, at the same time. `onGone` takes a function to call if the client is gone before
+   * the response: the records are then given back without counting an attempt.
+   */
+  async fetch(
+    caller: Caller,
+    request: ShareFetch,
+    onGone: (stop: () => void) => void,
+  ): Promise<ShareOutcome> {
+    const { group, epoch, partitions, forgotten } = request;
+    this.#deps.access.check(caller, 'takeJobs', 'group', group);
+    checkShareLevel(this.#deps, 'SHARE_SESSION_NOT_FOUND');
+    const resumed = epoch === OPEN_EPOCH ? undefined : this.#resume(request);
+    checkPartitions(partitions);
+    const acknowledging = partitions.filter(
+      ({ acknowledgements, invalid }) => acknowledgements.length > 0 || invalid !== undefined,
+    );
+    const invalid =
+      acknowledging.length > 0 && resumed === undefined
+        ? 'a new share session holds no records: send no acknowledgements with epoch 0'
+        : request.invalid;
+    if (invalid !== undefined) throw new ApiError('INVALID_REQUEST', invalid);
+    const session = resumed ?? this.#open(caller, request);
+    this.#update(session, partitions, forgotten);
+    const acknowledged = this.#acknowledge(caller, session, {
+      ...request,
+      partitions: acknowledging,
+    });
+    const fetches = epoch !== CLOSE_EPOCH && request.maxRecords > 0;
+    const [outcome, parts] = await Promise.all([
+      acknowledged,
+      fetches ? this.#acquire(caller, session, request, onGone) : [],
+    ]);
+    // A session that has ended meanwhile has released the records.
+    return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };
+  }
+
+  async acknowledge(caller: Caller, request: ShareRequest): Promise<ShareOutcome> {
+    this.#deps.access.check(caller, 'takeJobs', 'group', request.group);
+    const session = this.#resume(request);
+    checkPartitions(request.partitions);
+    return this.#acknowledge(caller, session, request);
+  }
+
+  disconnected(connection: object): void {
+    for (const session of this.#byConnection.get(connection) ?? []) this.#close(session);
+  }
+
+  /** The acknowledgements take effect within this call. Resolves when they are replicated or refused. */
+  async #acknowledge(
+    caller: Caller,
+    session: Session,
+    { group, epoch, partitions }: ShareRequest,
+  ): Promise<ShareOutcome> {
+    const { topics, queueSettings } = this.#deps;
+    const all = partitions.map(
+      ({ at, acknowledgements, invalid }) =>
+        new Promise<ShareOutcome['acknowledged'][number]>((resolve) => {
+          const done = (refusal: Refusal | undefined): void => resolve({ at, refusal });
+          const refusal = topics.refusal(caller, 'takeJobs', at);
+          if (refusal !== undefined) done(refusal);
+          else if (invalid !== undefined) done({ code: 'INVALID_REQUEST', message: invalid });
+          else if (acknowledgements.length === 0) done(undefined);
+          else session.source.acknowledge({ ...session.holder, at, acknowledgements }, done);
+        }),
+    );
+    if (epoch === CLOSE_EPOCH) this.#close(session);
+    const lockDurationMs = queueSettings.of(group).recordLockDurationMs;
+    return { acknowledged: await Promise.all(all), partitions: [], lockDurationMs };
+  }
+
+  async #acquire(
+    caller: Caller,
+    session: Session,
+    request: ShareFetch,
+    onGone: (stop: () => void) => void,
+  ): Promise<Parts> {
+    const { source, holder } = session;
+    const { maxRecords, isStrict } = request;
+    const allowed: PartitionAddress[] = [];
+    const refused: AcquireRefusal[] = [];
+    for (const at of session.partitions.values()) {
+      const refusal = this.#deps.topics.refusal(caller, 'takeJobs', at);
+      if (refusal === undefined) allowed.push(at);
+      else refused.push({ ...refusal, at });
+    }
+    if (allowed.length === 0) return refused;
+    const longestMs = isStrict && this.#readsElsewhere(session) ? TURN_WAIT_MS : FETCH_WAIT_MAX_MS;
+    const maxWaitMs = refused.length > 0 ? 0 : Math.min(Math.max(request.maxWaitMs, 0), longestMs);
+    const maxBytes = Math.min(Math.max(request.maxBytes, 1), FETCH_BYTES_MAX);
+    const wanted = { ...holder, partitions: [allowed], maxRecords, maxBytes, isStrict, maxWaitMs };
+    return new Promise((resolve) => {
+      let unsent: Parts = [];
+      let isGone = false;
+      const cancel = source.acquire(wanted, ({ partitions }) => {
+        if (isGone || !this.#isOpen(session)) giveBack(source, holder, partitions);
+        else unsent = partitions;
+        resolve([...unsent, ...refused]);
+      });
+      onGone(() => {
+        isGone = true;
+        if (this.#isOpen(session)) giveBack(source, holder, unsent);
+        cancel();
+      });
+    });
+  }
+
+  /** The topics of the session have partitions that are not in it. */
+  #readsElsewhere({ partitions }: Session): boolean {
+    const { topicsById } = this.#deps.image();
+    const topicIds = new Set([...partitions.values()].map(({ topicId }) => topicId as Uuid));
+    let all = 0;
+    for (const topicId of topicIds) all += topicsById.get(topicId)?.partitions.length ?? 0;
+    return all > partitions.size;
+  }
+
+  #open(caller: Caller, request: ShareFetch): Session {
+    const { group, member, connection, isRelayed } = request;
+    const key = keyOf(request);
     const old = this.#sessions.get(key);
-    if (old !== undefined) this.close(old);
+    if (old !== undefined) this.#close(old);
     if (this.#sessions.size >= this.#sessionsMax) {
       const message = `this broker already has ${this.#sessions.size} share sessions: close a consumer, or raise group.share.max.share.sessions`;
       throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
     }
-    // With `kafka.proxy`, the end of an old session can reach a leader late. It must not release this one's records.
-    const suffix = client.onlyBroker === undefined ? '' : `@${client.peer}/${++this.#opened}`;
-    const holder = { group, member: member + suffix };
-    const source = this.#sourceOf(client);
-    const session: ShareSession = {
-      key,
-      holder,
-      client,
-      source,
-      partitions: new Map(),
-      nextEpoch: 1,
-    };
+    // The end of an old relayed session can reach a leader late. It must not release this one's records.
+    const suffix = isRelayed ? `@${caller.address}/${++this.#opened}` : '';
+    const holder = { caller, group, member: member + suffix };
+    const source = isRelayed ? this.#deps.sharesOfLeaders : this.#deps.shares;
+    const session = { key, holder, connection, source, partitions: new Map(), nextEpoch: 1 };
     this.#sessions.set(key, session);
-    this.#byClient.set(client, (this.#byClient.get(client) ?? new Set()).add(session));
+    this.#byConnection.set(
+      connection,
+      (this.#byConnection.get(connection) ?? new Set()).add(session),
+    );
     return session;
   }
 
   /** Uses the request's epoch up. Clients count it even if the request fails for another reason. */
-  resume(request: SessionRequest): ShareSession {
-    const holder = holderOf(request);
-    const session = this.#sessions.get(keyOf(holder));
-    const epoch = request.shareSessionEpoch;
+  #resume(request: ShareRequest): Session {
+    const { group, member, epoch } = request;
+    const session = this.#sessions.get(keyOf(request));
     const hint = 'open a session with a ShareFetch of epoch 0';
     if (epoch === OPEN_EPOCH) {
       throw new ApiError(
@@ -101,59 +257,57 @@ export class ShareSessions {
       );
     }
     if (session === undefined) {
-      const message = `member ${holder.member} of group "${holder.group}" has no share session on this broker: ${hint}`;
+      const message = `member ${member} of group "${group}" has no share session on this broker: ${hint}`;
       throw new ApiError('SHARE_SESSION_NOT_FOUND', message);
     }
     if (epoch === CLOSE_EPOCH) return session;
     if (epoch !== session.nextEpoch) {
-      const message = `the share session of member ${holder.member} expects epoch ${session.nextEpoch}, not ${epoch}: ${hint}`;
+      const message = `the share session of member ${member} expects epoch ${session.nextEpoch}, not ${epoch}: ${hint}`;
       throw new ApiError('INVALID_SHARE_SESSION_EPOCH', message);
     }
     session.nextEpoch = epoch === EPOCH_MAX ? 1 : epoch + 1;
     return session;
   }
 
-  /** The member keeps the records of forgotten partitions: it may still acknowledge them. */
-  update(
-    session: ShareSession,
-    added: readonly PartitionAddress[],
+  #update(
+    session: Session,
+    added: readonly SharePartition[],
     forgotten: readonly PartitionAddress[],
   ): void {
     const { partitions } = session;
     const before = partitions.size;
-    for (const at of added) partitions.set(partitionKey(at), at);
+    for (const { at } of added) partitions.set(partitionKey(at), at);
     for (const at of forgotten) partitions.delete(partitionKey(at));
     this.#partitions += partitions.size - before;
     if (partitions.size <= ENTRIES_MAX && this.#partitions <= PARTITIONS_MAX) return;
-    this.close(session);
+    this.#close(session);
     const message = `a share session may have ${ENTRIES_MAX} partitions, and all sessions of a broker ${PARTITIONS_MAX}: subscribe to fewer topics`;
     throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
   }
 
-  isOpen(session: ShareSession): boolean {
+  #isOpen(session: Session): boolean {
     return this.#sessions.get(session.key) === session;
   }
 
-  close(session: ShareSession): void {
-    if (!this.isOpen(session)) return;
+  #close(session: Session): void {
+    if (!this.#isOpen(session)) return;
     this.#sessions.delete(session.key);
-    this.#byClient.get(session.client)?.delete(session);
+    this.#byConnection.get(session.connection)?.delete(session);
     this.#partitions -= session.partitions.size;
     session.source.releaseAll(session.holder);
   }
-
-  disconnected(client: KafkaClient): void {
-    for (const session of this.#byClient.get(client) ?? []) this.close(session);
-  }
 }
 
-function holderOf({ groupId, memberId }: SessionRequest): ShareMember {
-  const group = groupId ?? '';
+/** Throws an ApiError if a name is invalid. */
+function keyOf({ group, member }: ShareMember): string {
   checkGroupId(group);
-  if (memberId === null || memberId === '')
-    throw new ApiError('INVALID_REQUEST', 'the member id is empty');
-  checkLength(memberId, 'member id');
-  return { group, member: memberId };
+  if (member === '') throw new ApiError('INVALID_REQUEST', 'the member id is empty');
+  checkLength(member, 'member id');
+  return `${group.length}:${group}${member}`;
 }
 
-const keyOf = ({ group, member }: ShareMember): string => `${group.length}:${group}${member}`;
+function checkPartitions(all: readonly SharePartition[]): void {
+  checkCount('partitions', all.length);
+  if (new Set(all.map(({ at }) => partitionKey(at))).size === all.length) return;
+  throw new ApiError('INVALID_REQUEST', 'the request has a partition more than once: send it once');
+}

@@ -5,13 +5,13 @@
  * and then waits for jobs.
  */
 import type { TimerHandle } from '@relevo/base/ports';
+import type { LockedJobs } from '@relevo/client-core/work/leader-messages';
 import type { TopicImage } from '@relevo/controller/image';
-import type { LockedJobs } from '@relevo/rpc/gen/client/queues';
 import type { PartitionAddress } from '../../partitions/partition-io.ts';
 import type { AcquireOutcome, AcquireRefusal, ShareMember } from '../../shares/share-io.ts';
 import { decodeJobs } from './acquired-jobs.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
-import type { QueueDoorDeps } from './queue-stream.ts';
+import type { WorkerDeps } from './queue-stream.ts';
 
 const JOBS_AT_ONCE = 1_000;
 const WAIT_MS = 10_000;
@@ -40,7 +40,7 @@ export class TopicFeed {
   readonly #index: number;
   readonly #name: string;
   readonly #owner: FeedOwner;
-  readonly #deps: QueueDoorDeps;
+  readonly #deps: WorkerDeps;
   readonly #refused = new Set<number>();
   #topic: TopicImage | undefined;
   #led: readonly PartitionAddress[] = [];
@@ -56,7 +56,7 @@ export class TopicFeed {
   #pauses = 0;
 
   /** `index`: the position of the topic in the worker's list. */
-  constructor(name: string, index: number, owner: FeedOwner, deps: QueueDoorDeps) {
+  constructor(name: string, index: number, owner: FeedOwner, deps: WorkerDeps) {
     this.#name = name;
     this.#index = index;
     this.#owner = owner;

@@ -1,37 +1,53 @@
-/** The services `Queues` and `QueueAdmin`, as a component of a broker. */
+/** The open streams of workers on this broker. They end when it stops. */
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { MessageStream, StreamEvents, Transport } from '@relevo/base/ports';
+import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import { QueuesService } from '@relevo/rpc/gen/client/queues';
+import type {
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+} from '@relevo/client-core/work/leader-messages';
 import type { Component } from '../../component.ts';
-import type { NodeConfig } from '../../config/node-config.ts';
-import { SharedChannels } from '../../doors/grpc/gateway/shared-channels.ts';
+import type { Caller } from '../caller.ts';
 import { Holders } from './holders.ts';
 import { JoinStream } from './join-stream.ts';
+import type { JoinRequest, Joined } from './join-stream.ts';
 import { LeaderStream } from './leader-stream.ts';
-import { queueAdminRoutes } from '../../doors/grpc/queue-door.ts';
-import type { QueueDoorDeps, QueueStream } from './queue-stream.ts';
-import { RelayStream } from '../relay/relayed-worker.ts';
+import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
 
-/** `transport` is for connections to other brokers, and to this one. */
-export function queuesOverGrpc(
-  config: NodeConfig,
-  nodeDeps: Omit<QueueDoorDeps, 'nodeId'> & { readonly transport: Transport },
-): Component {
-  const deps = { ...nodeDeps, nodeId: config['node.id'] };
-  const holders = new Holders(config['group.consumer.disconnect.grace.ms'], deps);
-  const channels = new SharedChannels(deps.transport);
-  const relayDeps = { ...deps, dial: (address: string) => channels.dial(address) };
-  const open = new Map<QueueStream<never>, (error: unknown) => void>();
+export class Workers implements Component {
+  readonly name = 'the workers of queues';
+  readonly #deps: WorkerDeps;
+  readonly #holders: Holders;
+  /** Each with the function that ends it. */
+  readonly #open = new Map<QueueStream<never>, (error: unknown) => void>();
+
+  /** `graceMs`: how long a worker keeps its jobs after its stream has broken. */
+  constructor(graceMs: number, deps: WorkerDeps) {
+    this.#deps = deps;
+    this.#holders = new Holders(graceMs, deps);
+  }
+
+  /** The worker is a member of its group until the stream ends. Any broker serves it. */
+  join(caller: Caller, stream: MessageStream<Joined>): StreamEvents<JoinRequest> {
+    return this.serve(caller, stream, (call) => new JoinStream(call, this.#deps));
+  }
+
+  /** The jobs of the partitions that this broker leads. */
+  workAtLeader(
+    caller: Caller,
+    stream: MessageStream<LeaderWorkResponse>,
+  ): StreamEvents<LeaderWorkRequest> {
+    return this.serve(caller, stream, (call) => new LeaderStream(call, this.#holders, this.#deps));
+  }
 
   /** An error of a handler ends its call. A handler gets no events after `stop`. */
-  function serve<Request>(
-    stream: MessageStream<never>,
-    create: (fail: (error: unknown) => void) => QueueStream<Request>,
+  serve<Request, Response>(
+    caller: Caller,
+    stream: MessageStream<Response>,
+    create: (call: QueueCall<Response>) => QueueStream<Request>,
   ): StreamEvents<Request> {
     const stop = (): void => {
-      if (open.delete(handler)) handler.stop();
+      if (this.#open.delete(handler)) handler.stop();
     };
     const fail = (error: unknown): void => {
       stream.cancel(rpcErrorOf(error));
@@ -39,13 +55,13 @@ export function queuesOverGrpc(
     };
     const guarded = (event: () => void): void => {
       try {
-        if (open.has(handler)) event();
+        if (this.#open.has(handler)) event();
       } catch (error) {
         fail(error);
       }
     };
-    const handler = create(fail);
-    open.set(handler, fail);
+    const handler = create({ caller, stream, fail });
+    this.#open.set(handler, fail);
     return {
       onMessage: (request) => guarded(() => handler.onMessage(request)),
       onDrain: () => guarded(() => handler.onDrain?.()),
@@ -54,27 +70,13 @@ export function queuesOverGrpc(
     };
   }
 
-  return {
-    name: 'queues over gRPC',
-    routes: () => [
-      route(QueuesService.work, (stream, { address }) =>
-        serve(stream, (fail) => new RelayStream({ stream, fail, address }, relayDeps)),
-      ),
-      route(QueuesService.join, (stream, { address }) =>
-        serve(stream, (fail) => new JoinStream({ stream, fail, address }, deps)),
-      ),
-      route(QueuesService.workAtLeader, (stream, { address }) =>
-        serve(stream, (fail) => new LeaderStream({ stream, fail, address }, holders, deps)),
-      ),
-      ...queueAdminRoutes(deps.queues),
-    ],
-    imageChanged: () => {
-      for (const handler of open.keys()) handler.imageChanged?.();
-    },
-    stop: () => {
-      const error = new ApiError('SHUTTING_DOWN', 'this broker is shutting down: call another one');
-      for (const fail of open.values()) fail(error);
-      holders.close();
-    },
-  };
+  imageChanged(): void {
+    for (const handler of this.#open.keys()) handler.imageChanged?.();
+  }
+
+  stop(): void {
+    const error = new ApiError('SHUTTING_DOWN', 'this broker is shutting down: call another one');
+    for (const fail of this.#open.values()) fail(error);
+    this.#holders.close();
+  }
 }

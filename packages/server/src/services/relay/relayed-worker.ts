@@ -1,37 +1,101 @@
 /**
- * `Queues.Work`: this broker is a worker on behalf of the caller. It runs the same `WorkSession` as the SDK, and calls all
- * leaders over gRPC, including itself. It fetches only as many jobs as the caller has credit.
+ * Work through any broker: this broker is a worker on behalf of the caller. It runs the same `WorkSession` as the SDK, with
+ * a stream to each leader. It fetches only as many jobs as the caller has credit.
  */
 import { ApiError } from '@relevo/base/errors';
-import { uuidFromBytes } from '@relevo/base/ids';
-import type {
-  JobAcknowledgement,
-  JobOutcome,
-  QueueJob,
-  QueueSubscription,
-  WorkRequest,
-  WorkResponse,
-} from '@relevo/rpc/gen/client/queues';
+import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
 import type { HeldJob, OnOutcome } from '@relevo/client-core/work/held-job';
+import type {
+  GivenAction,
+  JobOutcome,
+  JobRecord,
+  LeaderWorkRequest,
+  LeaderWorkResponse,
+} from '@relevo/client-core/work/leader-messages';
 import { WorkSession } from '@relevo/client-core/work/work-session';
-import type { PartitionLeader, SessionDeps, SessionOptions } from '@relevo/client-core/work/work-session';
+import type {
+  PartitionLeader,
+  SessionDeps,
+  SessionOptions,
+} from '@relevo/client-core/work/work-session';
+import type { BrokerCalls, BrokerStream } from '../../peers/broker-calls.ts';
+import { olderWork } from '../../peers/older-work.ts';
+import { CLUSTER } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { QueueMember } from '../queues/queue-member.ts';
+import type { Subscription } from '../queues/queue-member.ts';
+import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from '../queues/queue-stream.ts';
+import type { QueueCall, QueueStream, WorkerDeps } from '../queues/queue-stream.ts';
+import type { Workers } from '../queues/workers.ts';
 import { checkCount } from '../request-limits.ts';
 import { sizeOf } from './consumed-messages.ts';
-import { QueueMember } from '../queues/queue-member.ts';
-import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from '../queues/queue-stream.ts';
-import type { QueueCall, QueueDoorDeps, QueueStream } from '../queues/queue-stream.ts';
-
-export type RelayDeps = QueueDoorDeps & Pick<SessionDeps, 'dial'>;
 
 /** The part of the client id that goes into the member id. */
 const CLIENT_ID_LENGTH = 100;
 
-export class RelayStream implements QueueStream<WorkRequest> {
+export interface WorkRequest {
+  /** Only in the first message. */
+  readonly subscribe: Subscription | undefined;
+  /** The broker may send this many more jobs. */
+  readonly credit: number;
+  readonly acknowledgements: readonly JobAcknowledgement[];
+}
+
+interface JobAcknowledgement {
+  readonly id: number;
+  readonly action: GivenAction;
+}
+
+export interface WorkResponse {
+  readonly jobs: readonly QueueJob[];
+  /** One for each acknowledgement, in any order. */
+  readonly outcomes: readonly JobOutcome[];
+  /** Jobs whose locks were lost. */
+  readonly lost: readonly JobOutcome[];
+}
+
+interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
+  /** Names this delivery on this stream. */
+  readonly id: number;
+  readonly topic: string;
+  readonly attempt: number;
+  readonly lockMs: number;
+}
+
+/** Serves one worker. At the end of its side of the stream, its other jobs are released. */
+export type Work = (
+  caller: Caller,
+  stream: MessageStream<WorkResponse>,
+) => StreamEvents<WorkRequest>;
+
+interface RelayDeps extends WorkerDeps {
+  readonly openAt: BrokerStream<Caller, LeaderWorkRequest, LeaderWorkResponse>;
+}
+
+export function relayWork(
+  workers: Workers,
+  deps: WorkerDeps & { readonly brokerCalls: BrokerCalls },
+): Work {
+  const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
+    'queues.work',
+    // The caller's broker has authorized the work.
+    (_: Caller, stream) => workers.workAtLeader(CLUSTER, stream),
+    olderWork(deps.brokerCalls),
+  );
+  return (caller, stream) =>
+    workers.serve(caller, stream, (call) => new RelayedWorker(call, { ...deps, openAt }));
+}
+
+class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #call: QueueCall<WorkResponse>;
   readonly #deps: RelayDeps;
   /** The jobs that the caller holds, by their ids. */
   readonly #jobs = new Map<number, HeldJob>();
+  /** The leaders, by the addresses under which the session knows them. */
+  readonly #leaders = new Map<string, BrokerId>();
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
   #member: QueueMember | undefined;
@@ -85,21 +149,24 @@ export class RelayStream implements QueueStream<WorkRequest> {
     void this.#member?.leave();
   }
 
-  async #join(subscription: QueueSubscription): Promise<void> {
+  async #join(subscription: Subscription): Promise<void> {
     const { group, topics, clientId, prioritized: isPrioritized } = subscription;
     const name = clientId.replaceAll(/[^\w.-]/g, '').slice(0, CLIENT_ID_LENGTH) || 'worker';
     const memberId = `${name}-${uuidFromBytes(this.#deps.random.bytes(16))}`;
-    this.#member = new QueueMember(
-      { subscription, memberId, host: this.#call.address },
-      this.#deps,
-    );
+    this.#member = new QueueMember(this.#call.caller, subscription, memberId, this.#deps);
     const metadataIndex = await this.#member.join();
     if (metadataIndex === undefined || this.#isEnding) return;
     this.#start({ group, memberId, topics, isPrioritized, metadataIndex });
   }
 
   #start(options: SessionOptions): void {
-    const deps = { ...this.#deps, leadersOf: (topic: string) => this.#leadersOf(topic) };
+    const { caller } = this.#call;
+    const deps: SessionDeps = {
+      ...this.#deps,
+      leadersOf: (topic) => this.#leadersOf(topic),
+      open: (address, events) =>
+        this.#deps.openAt(this.#leaders.get(address) ?? NO_BROKER, caller, events),
+    };
     this.#session = new WorkSession(options, deps, {
       demand: () => ({ free: this.#free, prefetch: 0 }),
       onHeard: () => this.#flush(),
@@ -110,10 +177,11 @@ export class RelayStream implements QueueStream<WorkRequest> {
 
   #leadersOf(topic: string): readonly PartitionLeader[] {
     const { topicsByName, brokers } = this.#deps.image();
-    return (topicsByName.get(topic)?.partitions ?? []).map(({ leader, leaderEpoch }) => ({
-      address: brokers.get(leader)?.peerAddress,
-      leaderEpoch,
-    }));
+    return (topicsByName.get(topic)?.partitions ?? []).map(({ leader, leaderEpoch }) => {
+      const address = brokers.get(leader)?.peerAddress;
+      if (address !== undefined) this.#leaders.set(address, leader);
+      return { address, leaderEpoch };
+    });
   }
 
   get #free(): number {

@@ -1,13 +1,16 @@
 /**
- * Share consumers of `kafka.proxy`. Their sessions stay on this broker, which acquires and acknowledges records at the
+ * Share consumers that know only this broker. Their sessions stay here, and it acquires and acknowledges records at the
  * leaders. A response has records of one leader only, so it keeps the limits of its request:
  *
  *     ask the leaders in turn, without waiting ──> records: respond
  *         └─> none: wait at all leaders ──> respond with the first records; the other leaders get theirs back
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { partitionImage } from '../../metadata/partition-image.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type { PartitionAddress, Refusal } from '../../partitions/partition-io.ts';
 import type {
@@ -16,16 +19,16 @@ import type {
   AcquireRequest,
   ShareMember,
 } from '../../shares/share-io.ts';
-import { giveBack } from '../../doors/kafka/shares/acknowledgements.ts';
-import type { ShareSource } from '../queues/share-sessions.ts';
-import { leaderOf } from '../../doors/kafka/proxy/leaders.ts';
-import type { LeadersDeps } from '../../doors/kafka/proxy/leaders.ts';
+import { giveBack } from '../queues/share-source.ts';
+import type { OfCaller, ShareSource } from '../queues/share-source.ts';
 
 /** How long a leader may take beyond the wait of the request. */
 const ANSWER_MS = 10_000;
 const NOTHING: AcquireOutcome = { partitions: [], lockDurationMs: 0 };
 
-export interface SharesOfLeadersDeps extends LeadersDeps {
+export interface SharesOfLeadersDeps {
+  readonly nodeId: BrokerId;
+  readonly image: () => ClusterImage;
   readonly logger: Logger;
   readonly random: Random;
   readonly brokerCalls: Pick<BrokerCalls, 'define'>;
@@ -35,7 +38,7 @@ export interface SharesOfLeadersDeps extends LeadersDeps {
 interface Search {
   /** Unique among the brokers. */
   readonly id: string;
-  readonly request: AcquireRequest;
+  readonly request: OfCaller<AcquireRequest>;
   /** The leaders that have not answered. */
   readonly asked: Set<BrokerId>;
   isOver: boolean;
@@ -47,8 +50,8 @@ export class SharesOfLeaders implements ShareSource {
   readonly #deps: SharesOfLeadersDeps;
   readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, AcquireOutcome>;
   readonly #cancel: BrokerCall<string, void>;
-  readonly #acknowledge: BrokerCall<AcknowledgeRequest, Refusal | undefined>;
-  readonly #release: BrokerCall<ShareMember, void>;
+  readonly #acknowledge: BrokerCall<OfCaller<AcknowledgeRequest>, Refusal | undefined>;
+  readonly #release: BrokerCall<OfCaller<ShareMember>, void>;
   #searches = 0;
 
   constructor(deps: SharesOfLeadersDeps) {
@@ -69,8 +72,8 @@ export class SharesOfLeaders implements ShareSource {
     this.#release = calls.define('proxy.releaseAll', async (member) => shares.releaseAll(member));
   }
 
-  acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
-    const id = `${this.#deps.brokerId}:${++this.#searches}`;
+  acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void {
+    const id = `${this.#deps.nodeId}:${++this.#searches}`;
     const search: Search = { id, request, asked: new Set(), isOver: false };
     const end = (outcome: AcquireOutcome): void => {
       if (search.isOver) {
@@ -85,14 +88,17 @@ export class SharesOfLeaders implements ShareSource {
     return () => end(NOTHING);
   }
 
-  acknowledge(request: AcknowledgeRequest, answer: (refusal: Refusal | undefined) => void): void {
+  acknowledge(
+    request: OfCaller<AcknowledgeRequest>,
+    answer: (refusal: Refusal | undefined) => void,
+  ): void {
     this.#acknowledge(this.#leaderOf(request.at), request).then(answer, (error: unknown) => {
       const message = `it is unknown whether the leader received the acknowledgement: ${messageOf(error)}`;
       answer({ code: 'REQUEST_TIMED_OUT', message });
     });
   }
 
-  releaseAll(member: ShareMember): void {
+  releaseAll(member: OfCaller<ShareMember>): void {
     for (const { id, fenced } of this.#deps.image().brokers.values()) {
       if (!fenced) this.#tell(this.#release(id, member));
     }
@@ -149,8 +155,10 @@ export class SharesOfLeaders implements ShareSource {
     return [...all.slice(first), ...all.slice(0, first)];
   }
 
+  /** Without a leader it is this broker, which then answers why. */
   #leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
-    return leaderOf(this.#deps, { name: '', topicId }, partition);
+    const leader = partitionImage(this.#deps.image(), topicId, partition)?.leader ?? NO_BROKER;
+    return leader === NO_BROKER ? this.#deps.nodeId : leader;
   }
 
   /** If the call is lost, the wait or the locks end by their timeouts. */

@@ -4,19 +4,17 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { LeaderIdAndEpoch, NodeEndpoint } from '@relevo/kafka/gen/share-fetch-response';
-import type { PartitionAddress, Refusal } from '../../../partitions/partition-io.ts';
-import type { QueueSettings } from '../../../services/queues/queue-settings.ts';
+import type { ShareSessions } from '../../../services/queues/share-sessions.ts';
+import type { PartitionAddress, Refusal } from '../../../services/topics.ts';
 import type { KafkaCall } from '../api.ts';
 import type { Endpoints } from '../endpoints.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
-import type { ShareSessions } from '../../../services/queues/share-sessions.ts';
 
 export interface ShareApiDeps {
   readonly logger: Logger;
   readonly brokerId: BrokerId;
   readonly endpoints: Endpoints;
   readonly shareSessions: ShareSessions;
-  readonly queueSettings: QueueSettings;
 }
 
 interface PartitionError {

@@ -1,0 +1,54 @@
+/** What a caller of queues may do when it has some rights, but not all. */
+import { expect, test } from 'vitest';
+import { outcomeOf } from '../group/group-world.ts';
+import { queueScenario } from './queue-world.ts';
+
+const DEAD_LETTERS = { 'errors.deadletterqueue.topic.name': 'failed' };
+
+test(
+  'a worker needs to read its group and topics, and more rights for settings',
+  queueScenario(async (scene) => {
+    await scene.write(1);
+    const outcomeWithout = async (right: string, options = {}): Promise<string> => {
+      scene.refused.clear();
+      scene.refused.add(right);
+      return outcomeOf((await scene.worker(right.replaceAll(' ', '-'), options)).next());
+    };
+    const settings = { deadLetterTopic: 'failed' };
+    expect(await outcomeWithout('read group crew')).toBe('GROUP_AUTHORIZATION_FAILED');
+    expect(await outcomeWithout('read topic jobs')).toBe('TOPIC_AUTHORIZATION_FAILED');
+    expect(await outcomeWithout('write topic failed', settings)).toBe('TOPIC_AUTHORIZATION_FAILED');
+    expect(await outcomeWithout('alterConfigs group crew', settings)).toBe(
+      'GROUP_AUTHORIZATION_FAILED',
+    );
+    expect(await outcomeOf(scene.queues.describe('crew'))).toBe('GROUP_ID_NOT_FOUND');
+    expect((await (await scene.worker('plain')).next()).attempt).toBe(1);
+  }),
+);
+
+test(
+  'an operator is refused for the resource that it lacks, and listings leave that out',
+  queueScenario(async (scene) => {
+    const { queues, refused } = scene;
+    const [receipt] = await scene.write(1);
+    const { queue, next } = await scene.worker('a');
+    await (await next()).accept('secret');
+    refused.add('write topic failed').add('read topic jobs').add('describeConfigs group crew');
+    const { partitions, settings } = await queues.describe('crew');
+    expect([partitions.length, Object.keys(settings).length]).toEqual([2, 0]);
+    const calls = [
+      () => queues.alter({ group: 'crew', set: DEAD_LETTERS }),
+      () => queues.job('crew', receipt!),
+      () => queues.reset({ group: 'crew', to: 'earliest' }),
+    ];
+    for (const call of calls) expect(await outcomeOf(call())).toBe('TOPIC_AUTHORIZATION_FAILED');
+    refused.clear();
+    refused.add('describe topic jobs');
+    await expect(queues.describe('crew')).rejects.toThrow('a topic that you may not describe');
+    await queue.close();
+    expect((await queues.describe('crew')).partitions).toEqual([]);
+    expect((await queues.list()).groups).toHaveLength(1);
+    refused.add('describe group crew');
+    expect((await queues.list()).groups).toEqual([]);
+  }),
+);

@@ -1,0 +1,37 @@
+/** Where a share session gets its records: from this broker's partitions, or through the relay from all leaders. */
+import type { Refusal } from '../../partitions/partition-io.ts';
+import type {
+  AcknowledgeRequest,
+  AcquireOutcome,
+  AcquireRequest,
+  ShareMember,
+} from '../../shares/share-io.ts';
+import type { Caller } from '../caller.ts';
+
+/** A request that this broker has authorized. */
+export type OfCaller<Request> = Request & { readonly caller: Caller };
+
+/** See `ShareIo` for the methods. */
+export interface ShareSource {
+  acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void;
+  acknowledge(
+    request: OfCaller<AcknowledgeRequest>,
+    done: (refusal: Refusal | undefined) => void,
+  ): void;
+  releaseAll(member: OfCaller<ShareMember>): void;
+}
+
+/** For records that the member will never get. If this fails, their locks expire. */
+export function giveBack(
+  source: ShareSource,
+  { caller, group, member }: OfCaller<ShareMember>,
+  parts: AcquireOutcome['partitions'],
+): void {
+  for (const part of parts) {
+    if (part.kind !== 'acquired') continue;
+    const acknowledgements = part.ranges.map(
+      ({ firstOffset, lastOffset }) => ({ type: 'giveBack', firstOffset, lastOffset }) as const,
+    );
+    source.acknowledge({ caller, group, member, at: part.at, acknowledgements }, () => undefined);
+  }
+}
