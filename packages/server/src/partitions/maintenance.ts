@@ -147,7 +147,11 @@ export class Maintenance {
       if (role === undefined) continue;
       const { replica } = role;
       counts.leaders += 1;
-      const news = partition.peerWait?.takeNews();
+      const news = partition.agreed(
+        'news',
+        partition.peerWait?.takeNews(),
+        partition.state.takeNews(clock.monotonicMs()),
+      );
       if (news !== undefined) waits[news].push(partition.name);
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;

@@ -214,6 +214,7 @@ export class PartitionManager implements PartitionIo {
       ...shared,
       trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
       events: this.#events(),
+      settingsOf: (topic) => this.#reconciler.settingsOf(topic),
       synced: deps.synced,
       leaderOptions: { localId, replicaLagMs: options.replicaLagMs },
     };
@@ -480,7 +481,9 @@ export class PartitionManager implements PartitionIo {
 
   #needOf(partition: Partition): Need {
     const { brokerId, topicDefaults } = this.#options;
-    return needOf(this.#deps.image(), partition, brokerId, topicDefaults);
+    const situation = partition.situation();
+    const need = needOf(this.#deps.image(), partition, brokerId, topicDefaults);
+    return partition.agreed('need', need, situation ? partition.state.needOf(situation) : 'none');
   }
 
   #reviewIsr(partition: Partition): void {

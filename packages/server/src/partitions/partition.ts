@@ -29,7 +29,13 @@ import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { AppendOutcome, HeldPartition } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import { endOfRecords, isAhead } from './integrity/log-ends.ts';
+import { isAhead } from '@relevo/broker/divergence';
+import { ReplicaState } from '@relevo/broker/replica-state';
+import type { Situation } from '@relevo/broker/replica-state';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { minInSync } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import { endOfRecords } from './integrity/log-ends.ts';
 import type { LoopTurn } from './loop-turn.ts';
 import { PeerWait } from './integrity/peer-wait.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
@@ -96,6 +102,8 @@ export interface PartitionDeps {
   readonly metrics: PartitionMetrics;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
+  readonly image: () => ClusterImage;
+  readonly settingsOf: (topic: TopicImage) => TopicSettings;
   readonly leaderOptions: LeaderReplicaOptions;
   /** A log was synced in this many ms. */
   readonly synced: (tookMs: number) => void;
@@ -153,6 +161,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** `orders-3`. */
   readonly name: string;
   readonly traffic: TopicTraffic;
+  /** Runs beside the fields below, and must give the same answers. */
+  readonly state: ReplicaState;
   readonly #deps: PartitionDeps;
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
@@ -180,6 +190,60 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.name = partitionName(identity.topic, identity.number);
     this.#deps = deps;
     this.traffic = deps.trafficOf(identity.topicId, identity.topic);
+    this.state = new ReplicaState(deps.leaderOptions.localId);
+  }
+
+  /** Undefined: the image does not have the partition any more. */
+  situation(): Situation | undefined {
+    const image = this.#deps.image();
+    const topic = image.topicsById.get(this.topicId);
+    const placement = topic?.partitions[this.number];
+    if (topic === undefined || placement === undefined) return undefined;
+    const settings = this.#deps.settingsOf(topic);
+    const follower = this.#follower;
+    const followsLeader =
+      follower?.leaderId === placement.leader &&
+      follower.replica.leaderEpoch === placement.leaderEpoch;
+    return {
+      placement,
+      minIsr: minInSync(settings, placement.replicas.length),
+      uncleanAllowed: settings.uncleanLeaderElectionEnable,
+      isLive: (id) => {
+        const broker = image.brokers.get(id);
+        return broker?.fenced === false && !broker.shuttingDown;
+      },
+      progress: followsLeader ? follower.replica.progress : 'unanswered',
+      nowMs: this.#deps.clock.monotonicMs(),
+    };
+  }
+
+  /** Returns `old`. */
+  agreed<Value>(what: string, old: Value, now: unknown): Value {
+    if (old === now) return old;
+    const [was, is] = [JSON.stringify(old), JSON.stringify(now)];
+    assert(was === is, 'the state machine agrees', { partition: this.name, what, was, is });
+    return old;
+  }
+
+  #compare(): void {
+    const { state } = this;
+    const { completeness, failure } = state;
+    const nowMs = this.#deps.clock.monotonicMs();
+    const waits = this.peerWait?.isOn === true;
+    this.agreed('failure', this.#failure, failure?.reason);
+    this.agreed('isDamaged', this.#isDamaged, failure?.cause === 'damage');
+    this.agreed('needsCopy', this.#needsCopy, failure !== undefined && failure.cause !== 'other');
+    this.agreed('mayLead', !this.#isCut && this.#failure === undefined, state.mayLead);
+    if (failure !== undefined) return;
+    this.agreed('isKeptInUse', this.#isKeptInUse, state.condition === 'needed');
+    this.agreed('longer', this.#longer !== undefined, completeness === 'behind');
+    this.agreed('isConfirmed', this.#isConfirmed, state.isVerified || completeness === 'restored');
+    if (this.#leader !== undefined) this.agreed('isVerified', this.#isConfirmed, state.isVerified);
+    this.agreed('peerWait', this.peerWait !== undefined, completeness === 'verifying');
+    const mayAppend = !waits || isMutated('unconfirmed-leader-appends');
+    this.agreed('mayAppend', mayAppend, state.mayAppend(nowMs));
+    const admits = waits && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
+    this.agreed('admits', admits, state.admits(nowMs));
   }
 
   get leader(): LeaderRole | undefined {
@@ -201,6 +265,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * fixes that.
    */
   get needsCopy(): boolean {
+    this.#compare();
     return this.#needsCopy;
   }
   /** Part of the log is damaged, but the replica stays in use: it is being repaired, or needed. */
@@ -209,6 +274,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
   /** A recovery has truncated the log, and other replicas may have more: see `cut-replica.ts`. */
   get isCut(): boolean {
+    this.#compare();
     return this.#isCut;
   }
   /** The follower that had more records than this leader, and has time to take over. */
@@ -227,6 +293,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * peers, or it has caught up with such a leader.
    */
   get isConfirmed(): boolean {
+    this.#compare();
     return this.#isConfirmed;
   }
   get isOpen(): boolean {
@@ -275,7 +342,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   opened(log: PartitionLog, highWatermark: Offset, isCut: boolean): void {
     assert(this.#log === undefined, 'a log is opened once', { partition: this.name });
     this.#log = log;
-    this.#isCut = isCut;
+    this.#isCut = isCut && !isMutated('cut-log-leads');
+    this.state.opened(isCut);
     const within = Math.min(Math.max(highWatermark, log.logStartOffset), log.syncedEndOffset);
     this.#highWatermark = within as Offset;
   }
@@ -290,6 +358,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** The leader stops leading, because it has fewer records than this replica. */
   outlasts(leader: BrokerId): void {
     this.#shorter = leader;
+    this.state.leaderIsBehind(leader);
   }
 
   /**
@@ -309,6 +378,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     // Nobody had records before the first epoch.
     this.#isConfirmed ||= log.acceptsLoss || state.leaderEpoch === 0;
     const unconfirmed = this.#isConfirmed ? undefined : endOfRecords(log);
+    const end = endOfRecords(log);
     log.beginEpoch(state.leaderEpoch);
     const replica = new LeaderReplica(
       this.#deps.leaderOptions,
@@ -325,6 +395,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       replica,
       unconfirmed && new PeerWait(this.#deps.clock, replica, unconfirmed),
     );
+    this.state.beganToLead(replica, end, log.acceptsLoss, this.#deps.clock.monotonicMs());
+    this.#compare();
     if (log.logEndOffset > this.#highWatermark) {
       this.#leader.uncommitted.add(log.logEndOffset, Infinity, UNKNOWN_BYTES);
     }
@@ -384,6 +456,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     isDamaged: boolean = this.#log?.offlineReason?.kind === 'corrupt',
     advice?: string,
   ): void {
+    const isUnusable = this.#log === undefined || this.#log.offlineReason !== undefined;
+    const cause = isDamaged ? 'damage' : isUnusable ? 'disk' : 'other';
+    this.agreed('failed', this.#failure === undefined, this.state.failed({ reason, cause }));
     if (this.#failure !== undefined) return;
     this.#failure = reason;
     this.#isDamaged = isDamaged;
@@ -399,6 +474,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     if (this.#log === undefined) return false;
     if (this.#deps.events.repairs(this, damage)) return true;
     if (!this.#deps.events.isNeeded(this)) return false;
+    this.agreed('keptInUse', !this.#isKeptInUse, this.state.keptInUse());
     if (!this.#isKeptInUse) {
       this.#isKeptInUse = true;
       this.#deps.events.keptInUse(this, damage);
@@ -436,6 +512,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    * unconfirmed leader does not know that before each of its peers has subscribed.
    */
   get knowsLatest(): boolean {
+    this.#compare();
     const role = this.#leader;
     if (role?.replica.knowsLatest !== true || role.resignedMs !== undefined) return false;
     return this.#isConfirmed;
@@ -447,13 +524,15 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   get awaitsPeers(): boolean {
+    this.#compare();
     return this.peerWait?.isOn === true;
   }
 
   /** A follower has subscribed, or the peers have changed. */
   reviewPeers(): void {
     const role = this.#leader;
-    if (this.#isConfirmed || role?.replica.hasHeardAll !== true) return;
+    const confirms = !this.#isConfirmed && role?.replica.hasHeardAll === true;
+    if (!this.agreed('peersChanged', confirms, this.state.peersChanged()) || !role) return;
     this.#isConfirmed = true;
     for (const subscriber of role.subscribers) subscriber.boundsMoved();
   }
@@ -543,10 +622,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#highWatermark = role.replica.highWatermark;
     this.log.transactions.noteHighWatermark(this.#highWatermark);
     if (!role.replica.hasAnswer) return;
+    this.state.followed(role.replica.isConfirmed);
     this.#isConfirmed ||= role.replica.isConfirmed || isMutated('unconfirmed-leader-confirms');
     this.#longer = undefined;
     this.#shorter = undefined;
-    if (this.#isCut && role.replica.progress === 'caughtUp') this.#deps.events.caughtUp(this);
+    if (this.isCut && role.replica.progress === 'caughtUp') this.#deps.events.caughtUp(this);
   }
 
   // --------------------------------------------------------------------------------- both roles
@@ -627,6 +707,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#highWatermark = highWatermark;
     this.log.transactions.noteHighWatermark(highWatermark);
     this.#isConfirmed ||= highWatermark > role.replica.epochStartOffset;
+    if (highWatermark > role.replica.epochStartOffset) this.state.committed();
+    this.#compare();
     role.waitingForAll.reach(highWatermark, this.#acknowledge);
     let bytes = 0;
     role.uncommitted.reach(highWatermark, (size) => (bytes += size));
@@ -658,6 +740,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const follower = this.#follower;
     this.#leader = undefined;
     this.#follower = undefined;
+    this.state.stoppedLeading();
+    this.#compare();
     follower?.replica.stop();
     if (leader === undefined) return;
     const answer = (waiting: WaitingAppend, endOffset: Offset): void => {

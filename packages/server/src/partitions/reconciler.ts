@@ -24,7 +24,6 @@
  */
 import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -346,7 +345,7 @@ export class Reconciler {
   #opened(partition: Partition, log: PartitionLog): void {
     const { directory } = this.#deps;
     const { name, topicId } = partition;
-    const isCut = directory.isCut(name, topicId) && !isMutated('cut-log-leads');
+    const isCut = directory.isCut(name, topicId);
     partition.opened(log, directory.highWatermark(name), isCut);
     this.#waitingForSpace.delete(partition.name);
   }
@@ -422,7 +421,11 @@ export class Reconciler {
   #assign(partition: Partition, wanted: PartitionImage, settings: TopicSettings): void {
     const { localId, directory } = this.#deps;
     const { leader, leaderEpoch, replicas } = wanted;
-    if (partition.isCut && this.stepOfCut(partition) === 'continues') {
+    const continues = partition.isCut && this.stepOfCut(partition) === 'continues';
+    const situation = partition.situation();
+    if (
+      partition.agreed('reconciled', continues, situation && partition.state.reconciled(situation))
+    ) {
       partition.mended();
       directory.mended(partition.name);
       if (!wanted.offline.includes(localId)) directory.settled(partition.name);

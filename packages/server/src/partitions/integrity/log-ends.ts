@@ -16,10 +16,3 @@ export function endOfRecords({
     endOffset: logEndOffset,
   };
 }
-
-/** Whether a log that ends at `one` has records that a log that ends at `other` lacks. */
-export const isAhead = (one: StatedPosition, other: StatedPosition): boolean =>
-  one.endOffset > other.endOffset
-    ? // Retention may have emptied either log.
-      one.lastEpoch >= other.lastEpoch || one.lastEpoch === NO_LEADER_EPOCH
-    : one.lastEpoch > other.lastEpoch && other.lastEpoch !== NO_LEADER_EPOCH;

@@ -6,7 +6,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { StatedPosition } from '@relevo/broker/divergence';
 import type { LeaderReplica } from '@relevo/broker/leader-replica';
-import { isAhead } from './log-ends.ts';
+import { isAhead } from '@relevo/broker/divergence';
 
 /** Eligible leaders may never come back, so the wait for them is limited. */
 const WAIT_MS = 10_000;

@@ -76,15 +76,19 @@ export class ReplicaReports {
     const offline = failure !== undefined;
     if (!offline && !isOpen) return undefined;
     const step = partition.isCut && !offline ? this.#deps.stepOfCut(partition) : 'continues';
-    if (step === 'waits') return undefined;
+    const situation = partition.situation();
+    const report = situation && partition.state.report(situation);
+    if (step === 'waits') return partition.agreed('report', undefined, report);
     if (step !== 'continues') {
       const { leaderEpoch } = known;
       const isOffline = step === 'holdsBack';
+      partition.agreed('report', { offline: isOffline, mayLack: true }, report);
       return { topicId, partition: number, offline: isOffline, mayLack: true, leaderEpoch };
     }
     if (known.offline.includes(localId) === offline || isMutated('damage-unreported')) {
-      return undefined;
+      return partition.agreed('report', undefined, report);
     }
+    partition.agreed('report', { offline, mayLack: false }, report);
     return { topicId, partition: number, offline, mayLack: false, leaderEpoch: undefined };
   }
 

@@ -329,7 +329,15 @@ export class ReplicationServer {
     const end = position.syncedEndOffset as Offset;
     const stated = { lastEpoch: position.lastEpoch as LeaderEpoch, endOffset: end };
     const endsAt = partition.logEndOffset;
+    const truncateTo = partition.peerWait?.end.endOffset;
+    const effect = partition.state.followerSubscribes(
+      session.brokerId,
+      stated,
+      this.#deps.isUncleanAllowed(partition),
+      this.#deps.clock.monotonicMs(),
+    );
     if (partition.giveWayTo(session.brokerId, stated)) {
+      partition.agreed('subscribes', { kind: 'resign', truncateTo }, effect);
       // It is reported as offline now. Without this note, a restart would take its log for failed.
       this.#deps.directory.noteOffline(partition.name, partition.topicId);
       this.#deps.logger.warn('another in-sync replica has more records and takes over', {
@@ -346,9 +354,11 @@ export class ReplicationServer {
       !isPeer &&
       partition.peerWait?.spares(stated, this.#deps.isUncleanAllowed(partition)) === true
     ) {
+      partition.agreed('subscribes', 'refuse', effect.kind);
       session.refuse(handle, leaderEpoch, 'LEADER_NOT_AVAILABLE');
       return;
     }
+    partition.agreed('subscribes', 'compare', effect.kind);
     const verdict = judgeFollower(partition, stated, isPeer);
     switch (verdict.kind) {
       case 'outOfRange':

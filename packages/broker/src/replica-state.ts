@@ -1,0 +1,410 @@
+/**
+ * Whether a replica may lack acknowledged records, and what it may do meanwhile. No I/O: events go
+ * in, effects are returned, and time is an argument. The state has two independent parts.
+ *
+ *     completeness  event                                      next        effect
+ *     unverified    opened: recovery has truncated the log     truncated
+ *                   leads the first epoch, or accepts a loss   verified
+ *                   leads                                      verifying
+ *                   has caught up with a verified leader       verified
+ *     verifying     all peers have subscribed, or have left    verified    tell the followers
+ *                   a record of its own epoch is committed     verified
+ *                   a peer subscribes with more records        behind      resign, truncate
+ *                   another follower subscribes with more      verifying   refuse it, wait longer
+ *                   stops leading                              unverified
+ *     behind        a leader answers                           truncated
+ *     truncated     has caught up with a verified leader       restored
+ *     behind,       reconciled: see `#step`                    unverified  clear the mark
+ *      truncated
+ *     restored      reconciled: see `#step`                    verified    clear the mark
+ *
+ *     condition     event                                      next        effect
+ *     usable        damage beyond repair: see `needOf`         needed      tell the operator
+ *     usable,       the log has failed, or is given up         offline     leave the role, report
+ *      needed
+ *
+ * Other events change nothing, except that to lead while truncated, behind or restored is a bug.
+ * `verified` and `offline` are final: a log that is opened again gets a new object.
+ * The controller's side is in its `partition-commands.ts`.
+ */
+import { assert } from '@relevo/base/assert';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { isAhead } from './divergence.ts';
+import type { StatedPosition } from './divergence.ts';
+import type { FollowerProgress } from './follower-replica.ts';
+import type { LeaderReplica, PartitionState } from './leader-replica.ts';
+
+/** "Peers" are the other members of the in-sync set and the eligible leaders (`elr`). */
+type Completeness =
+  /**
+   * Every log begins here, because a disk can lose whole batches at the end of a log, or be
+   * replaced by an older copy, without a trace. It may follow, and it may be elected.
+   */
+  | { readonly kind: 'unverified' }
+  /**
+   * It leads, and compares its log with that of each peer that subscribes. It tells nobody where
+   * its log ends. While it waits for peers it also does nothing that could make a short log win:
+   * it does not append, admits only peers to the in-sync set, and truncates no follower that has
+   * more. It waits for in-sync peers until they leave the set, for the others until `untilMs`.
+   */
+  | Verifying
+  /** It has lost no acknowledged records before it was opened. It may do everything. */
+  | { readonly kind: 'verified' }
+  /**
+   * Recovery has removed a torn tail. A disk that loses sectors looks the same as a power cut, so
+   * the log may lack synced records. It may follow, but is ineligible to lead while a peer may
+   * have more. A mark on disk keeps this state across restarts.
+   */
+  | ({ readonly kind: 'truncated' } & Ineligible)
+  /**
+   * It has resigned because `longer` has more records. Like `truncated`, but until `untilMs` it
+   * does not lead even if all peers are offline, so that `longer` can take over.
+   */
+  | ({ readonly kind: 'behind'; readonly longer: BrokerId; readonly untilMs: number } & Ineligible)
+  /**
+   * It was truncated, and has caught up with a verified leader since. It is ineligible like
+   * `truncated` until the mark is cleared, but need not be verified again after that.
+   */
+  | ({ readonly kind: 'restored' } & Ineligible);
+
+interface Verifying {
+  readonly kind: 'verifying';
+  readonly leader: Leadership;
+  /** Where the records ended when the leadership began. */
+  readonly end: StatedPosition;
+  readonly sinceMs: number;
+  untilMs: number;
+  told: WaitNews | undefined;
+}
+
+interface Ineligible {
+  /** The last leader, if it has resigned because this replica has more records. */
+  shorter: BrokerId | undefined;
+}
+
+type Condition =
+  /** The log is intact, or is being repaired. Only the log knows which: both allow the same. */
+  | { readonly kind: 'usable' }
+  /**
+   * The log is damaged beyond repair, but no other replica can replace it, so it stays in use.
+   * That loses nothing: damaged records are never served, and the other copies are the same with
+   * or without it. It goes offline as soon as it is not needed any more.
+   */
+  | { readonly kind: 'needed' }
+  /** Nothing is served or appended (L3, L4), and the controller is told. */
+  | ({ readonly kind: 'offline' } & Failure);
+
+export interface Failure {
+  readonly reason: string;
+  /**
+   * `damage`: durable bytes are damaged or missing. `disk`: the log could not be opened, read or
+   * written. Both are cured by a new copy. `other`: the log is intact, and may be the last
+   * complete one, so it is never replaced.
+   */
+  readonly cause: 'damage' | 'disk' | 'other';
+}
+
+export type Leadership = Pick<
+  LeaderReplica,
+  'leaderEpoch' | 'isr' | 'peers' | 'hasHeardAll' | 'hasHeardInSync'
+>;
+
+/** What the current cluster image says about the partition, and how far this replica has got. */
+export interface Situation {
+  readonly placement: Pick<PartitionState, 'replicas' | 'isr' | 'elr' | 'offline'> & {
+    readonly leader: BrokerId;
+  };
+  readonly minIsr: number;
+  /** `unclean.leader.election.enable`. */
+  readonly uncleanAllowed: boolean;
+  /** Whether the broker is neither fenced nor shutting down. */
+  readonly isLive: (broker: BrokerId) => boolean;
+  /** As a follower of the leader in `placement`. */
+  readonly progress: FollowerProgress;
+  readonly nowMs: number;
+}
+
+export type SubscriptionEffect =
+  /** Go on: compare the epochs, and let the follower truncate if they diverge. */
+  | { readonly kind: 'compare' }
+  /** The follower cannot be elected, but may have what this log has lost. It must keep that. */
+  | { readonly kind: 'refuse' }
+  /**
+   * Stop leading, truncate, and report. What was appended after `truncateTo` is not committed, and
+   * would make this log look like the longer one.
+   */
+  | { readonly kind: 'resign'; readonly truncateTo: Offset };
+
+/**
+ * For the controller. With `mayLack`, an offline replica keeps its place in the sets. One that is
+ * not offline leaves them, unless all others are offline.
+ */
+export interface Report {
+  readonly offline: boolean;
+  readonly mayLack: boolean;
+}
+
+/** `extended`: a follower has more, so the wait goes on. `over`: it has ended without all peers. */
+export type WaitNews = 'extended' | 'over';
+/** What a damaged replica is needed for. */
+export type Need = 'leads' | 'follows' | 'none';
+
+type Step = 'continues' | 'holdsBack' | 'leaves' | 'waits';
+
+/** Eligible leaders may never come back, so the wait for them is limited. */
+const PEER_WAIT_MS = 10_000;
+/** How long a replica that is behind waits for the longer one to lead. */
+const TAKE_OVER_MS = 10_000;
+
+const UNVERIFIED: Completeness = { kind: 'unverified' };
+const VERIFIED: Completeness = { kind: 'verified' };
+const USABLE: Condition = { kind: 'usable' };
+const COMPARE: SubscriptionEffect = { kind: 'compare' };
+
+const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
+  // The leader's log may turn out to be damaged.
+  unanswered: 'waits',
+  lacking: 'leaves',
+  // It has all committed records, and the leader may still lose its disk.
+  copying: 'waits',
+  caughtUp: 'continues',
+};
+
+export class ReplicaState {
+  readonly #localId: BrokerId;
+  #completeness: Completeness = UNVERIFIED;
+  #condition: Condition = USABLE;
+
+  constructor(localId: BrokerId) {
+    this.#localId = localId;
+  }
+
+  // ------------------------------------------------------------------------------------ answers
+
+  get completeness(): Completeness['kind'] {
+    return this.#completeness.kind;
+  }
+  get condition(): Condition['kind'] {
+    return this.#condition.kind;
+  }
+  /** Undefined unless it is offline. */
+  get failure(): Failure | undefined {
+    return this.#condition.kind === 'offline' ? this.#condition : undefined;
+  }
+  get mayLead(): boolean {
+    return this.#condition.kind !== 'offline' && !isIneligible(this.#completeness);
+  }
+  /** Whether, as leader, it may tell where its log ends, and so verify its followers. */
+  get isVerified(): boolean {
+    return this.#completeness.kind === 'verified';
+  }
+
+  /** As leader. Appends would make this log, and copies of it, look like the newest. */
+  mayAppend(nowMs: number): boolean {
+    return !this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-appends');
+  }
+
+  /** As leader: who may join the in-sync set. Outdated followers would displace the peers. */
+  admits(nowMs: number): 'any' | 'peers' {
+    return this.#waitsForPeers(nowMs) && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
+  }
+
+  /** What the controller must be told. Undefined: nothing, or not yet. */
+  report(situation: Situation): Report | undefined {
+    const offline = this.#condition.kind === 'offline';
+    const step = offline ? 'continues' : this.#step(situation);
+    if (step === 'waits') return undefined;
+    if (step !== 'continues') return { offline: step === 'holdsBack', mayLack: true };
+    const isKnown = situation.placement.offline.includes(this.#localId) === offline;
+    return isKnown || isMutated('damage-unreported') ? undefined : { offline, mayLack: false };
+  }
+
+  /**
+   * Whether the replica must stay in use although its log cannot be repaired.
+   *
+   *     not in the in-sync set                    none
+   *     leads, a live peer has all records        none
+   *     leads, no peer has                        leads: reads of damaged records fail
+   *     follows, enough others are in sync        none
+   *     follows, the others can never be enough   none: it would wait for ever
+   *     follows, too few others are in sync       follows: new records are intact here
+   */
+  needOf({ placement, minIsr, isLive }: Situation): Need {
+    const localId = this.#localId;
+    const { isr, elr, offline, leader, replicas } = placement;
+    if (isMutated('damaged-replica-leaves')) return 'none';
+    if (!isr.includes(localId) || offline.includes(localId)) return 'none';
+    if (isMutated('damaged-replica-stays')) return leader === localId ? 'leads' : 'follows';
+    const isFit = (id: BrokerId): boolean => id !== localId && isLive(id) && !offline.includes(id);
+    const others = isr.filter(isFit).length;
+    if (leader === localId) return others === 0 && !elr.some(isFit) ? 'leads' : 'none';
+    return others < minIsr && replicas.length > minIsr ? 'follows' : 'none';
+  }
+
+  // ------------------------------------------------------------------------- events in any role
+
+  /** `isTruncated`: the log has the mark, from this recovery or an earlier one. */
+  opened(isTruncated: boolean): void {
+    assert(this.#completeness === UNVERIFIED, 'a log is opened before it is used');
+    if (!isTruncated || isMutated('cut-log-leads')) return;
+    this.#completeness = { kind: 'truncated', shorter: undefined };
+  }
+
+  /** The replica is compared with the image. True: it is eligible again; clear the mark on disk. */
+  reconciled(situation: Situation): boolean {
+    const state = this.#completeness;
+    if (!isIneligible(state) || this.#step(situation) !== 'continues') return false;
+    this.#completeness = state.kind === 'restored' ? VERIFIED : UNVERIFIED;
+    return true;
+  }
+
+  /** The damaged replica stays in use. True the first time. */
+  keptInUse(): boolean {
+    if (this.#condition.kind !== 'usable') return false;
+    this.#condition = { kind: 'needed' };
+    return true;
+  }
+
+  /** True the first time: later failures are consequences. */
+  failed(failure: Failure): boolean {
+    if (this.#condition.kind === 'offline') return false;
+    this.#condition = { kind: 'offline', ...failure };
+    return true;
+  }
+
+  // --------------------------------------------------------------------------- events as leader
+
+  /** `end`: of its records. `acceptsLoss`: an operator has declared this log complete. */
+  beganToLead(leader: Leadership, end: StatedPosition, acceptsLoss: boolean, nowMs: number): void {
+    const { kind } = this.#completeness;
+    if (kind === 'verified') return;
+    assert(kind === 'unverified', 'only an eligible replica begins to lead', { kind });
+    const untilMs = nowMs + PEER_WAIT_MS;
+    // Nobody had records before the first epoch.
+    this.#completeness =
+      acceptsLoss || leader.leaderEpoch === 0
+        ? VERIFIED
+        : { kind: 'verifying', leader, end, sinceMs: nowMs, untilMs, told: undefined };
+  }
+
+  stoppedLeading(): void {
+    if (this.#completeness.kind === 'verifying') this.#completeness = UNVERIFIED;
+  }
+
+  /** A follower asks to copy from `position` on. */
+  followerSubscribes(
+    follower: BrokerId,
+    position: StatedPosition,
+    uncleanAllowed: boolean,
+    nowMs: number,
+  ): SubscriptionEffect {
+    const state = this.#completeness;
+    if (state.kind !== 'verifying' || !isAhead(position, state.end)) return COMPARE;
+    const { leader, end } = state;
+    if (!leader.peers.includes(follower)) {
+      if (!this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-truncates')) return COMPARE;
+      // The wait lasts as long as this follower keeps asking.
+      if (!uncleanAllowed) state.untilMs = nowMs + PEER_WAIT_MS;
+      return { kind: 'refuse' };
+    }
+    // The cluster never had such an epoch there: the follower's log is damaged.
+    if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
+    if (isMutated('longer-logs-out-of-sync') && !leader.isr.includes(follower)) return COMPARE;
+    if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return COMPARE;
+    const untilMs = nowMs + TAKE_OVER_MS;
+    this.#completeness = { kind: 'behind', longer: follower, untilMs, shorter: undefined };
+    return { kind: 'resign', truncateTo: end.endOffset };
+  }
+
+  /** A follower was accepted, or the sets have changed. True: it is verified from now on. */
+  peersChanged(): boolean {
+    const state = this.#completeness;
+    if (state.kind !== 'verifying' || !state.leader.hasHeardAll) return false;
+    this.#completeness = VERIFIED;
+    return true;
+  }
+
+  /** A record of its own epoch is committed, so all peers have followed it. */
+  committed(): void {
+    const { kind } = this.#completeness;
+    if (kind === 'verifying' || kind === 'unverified') this.#completeness = VERIFIED;
+  }
+
+  /** Returns each piece of news about a long wait once. */
+  takeNews(nowMs: number): WaitNews | undefined {
+    const state = this.#completeness;
+    if (state.kind !== 'verifying' || !state.leader.hasHeardInSync) return undefined;
+    const news = nowMs < state.untilMs ? 'extended' : 'over';
+    if (nowMs < state.sinceMs + PEER_WAIT_MS || news === state.told) return undefined;
+    state.told = news;
+    return news;
+  }
+
+  // ------------------------------------------------------------------------- events as follower
+
+  /**
+   * The leader has accepted the subscription, or more was copied since. `isVerified`: this log has
+   * caught up, and the leader is verified. Any other leader proves nothing: both may lack records.
+   */
+  followed(isVerified: boolean): void {
+    const { kind } = this.#completeness;
+    if (kind === 'verified') return;
+    assert(kind !== 'verifying', 'a leader does not follow');
+    const isProven = isVerified || kind === 'restored' || isMutated('unconfirmed-leader-confirms');
+    if (kind === 'unverified') this.#completeness = isProven ? VERIFIED : UNVERIFIED;
+    else this.#completeness = { kind: isProven ? 'restored' : 'truncated', shorter: undefined };
+  }
+
+  /** The leader has resigned because this replica has more records. */
+  leaderIsBehind(leader: BrokerId): void {
+    if (isIneligible(this.#completeness)) this.#completeness.shorter = leader;
+  }
+
+  // ---------------------------------------------------------------------------------- decisions
+
+  #waitsForPeers(nowMs: number): boolean {
+    const state = this.#completeness;
+    return state.kind === 'verifying' && (!state.leader.hasHeardInSync || nowMs < state.untilMs);
+  }
+
+  /**
+   * What an ineligible replica does next. Peers may have the records that it lacks, and must not
+   * truncate to it. If all brokers lose power, every log may be truncated: the last one back leads.
+   *
+   *     it is in neither set, or has no peers   continues: it catches up, or nobody has more
+   *     another replica leads                   see STEPS_OF_FOLLOWER
+   *     a peer is known to have more            as in the last two rows
+   *     a peer is known to have less            continues: only one of two disks has lost records
+   *     all peers are offline                   reports itself available; continues once it leads
+   *     unclean elections are allowed           leaves the sets, and may be elected uncleanly
+   *     otherwise                               holds back: reports itself offline, stays in the sets
+   */
+  #step({ placement, progress, uncleanAllowed, nowMs }: Situation): Step {
+    const state = this.#completeness;
+    if (!isIneligible(state)) return 'continues';
+    const localId = this.#localId;
+    const { isr, elr, offline, leader } = placement;
+    const members = [...isr, ...elr];
+    const peers = members.filter((id) => id !== localId);
+    if (peers.length === members.length || peers.length === 0) return 'continues';
+    if (leader !== localId && leader !== NO_BROKER) {
+      if (isMutated('cut-follower-leaves') && progress !== 'unanswered') return 'leaves';
+      return STEPS_OF_FOLLOWER[progress];
+    }
+    const isReported = offline.includes(localId);
+    const isBehind =
+      state.kind === 'behind' && nowMs < state.untilMs && peers.includes(state.longer);
+    if (!isBehind && peers.some((id) => id === state.shorter)) return 'continues';
+    if (!isBehind && peers.every((id) => offline.includes(id))) {
+      if (isReported) return 'leaves';
+      return leader === localId ? 'continues' : 'waits';
+    }
+    if (uncleanAllowed) return 'leaves';
+    return isReported ? 'waits' : 'holdsBack';
+  }
+}
+
+const isIneligible = (state: Completeness): state is Extract<Completeness, Ineligible> =>
+  state.kind === 'truncated' || state.kind === 'behind' || state.kind === 'restored';
