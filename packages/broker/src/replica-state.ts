@@ -151,7 +151,7 @@ export type WaitNews = 'extended' | 'over';
 /** What a damaged replica is needed for. */
 export type Need = 'leads' | 'follows' | 'none';
 
-type Step = 'continues' | 'holdsBack' | 'leaves' | 'waits';
+type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
 /** Eligible leaders may never come back, so the wait for them is limited. */
 const PEER_WAIT_MS = 10_000;
@@ -169,7 +169,7 @@ const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
   lacking: 'leaves',
   // It has all committed records, and the leader may still lose its disk.
   copying: 'waits',
-  caughtUp: 'continues',
+  caughtUp: 'eligible',
 };
 
 export class ReplicaState {
@@ -214,9 +214,9 @@ export class ReplicaState {
   /** What the controller must be told. Undefined: nothing, or not yet. */
   report(situation: Situation): Report | undefined {
     const offline = this.#condition.kind === 'offline';
-    const step = offline ? 'continues' : this.#step(situation);
+    const step = offline ? 'eligible' : this.#step(situation);
     if (step === 'waits') return undefined;
-    if (step !== 'continues') return { offline: step === 'holdsBack', mayLack: true };
+    if (step !== 'eligible') return { offline: step === 'ineligible', mayLack: true };
     const isKnown = situation.placement.offline.includes(this.#localId) === offline;
     return isKnown || isMutated('damage-unreported') ? undefined : { offline, mayLack: false };
   }
@@ -255,7 +255,7 @@ export class ReplicaState {
   /** The replica is compared with the image. True: it is eligible again; clear the mark on disk. */
   reconciled(situation: Situation): boolean {
     const state = this.#completeness;
-    if (!isIneligible(state) || this.#step(situation) !== 'continues') return false;
+    if (!isIneligible(state) || this.#step(situation) !== 'eligible') return false;
     this.#completeness = state.kind === 'restored' ? VERIFIED : UNVERIFIED;
     return true;
   }
@@ -370,25 +370,25 @@ export class ReplicaState {
   }
 
   /**
-   * What an ineligible replica does next. Peers may have the records that it lacks, and must not
+   * What a truncated replica does next. Peers may have the records that it lacks, and must not
    * truncate to it. If all brokers lose power, every log may be truncated: the last one back leads.
    *
-   *     it is in neither set, or has no peers   continues: it catches up, or nobody has more
+   *     it is in neither set, or has no peers   eligible: it catches up, or nobody has more
    *     another replica leads                   see STEPS_OF_FOLLOWER
    *     a peer is known to have more            as in the last two rows
-   *     a peer is known to have less            continues: only one of two disks has lost records
-   *     all peers are offline                   reports itself available; continues once it leads
+   *     a peer is known to have less            eligible: only one of two disks has lost records
+   *     all peers are offline                   reports itself available; eligible once elected
    *     unclean elections are allowed           leaves the sets, and may be elected uncleanly
-   *     otherwise                               holds back: reports itself offline, stays in the sets
+   *     otherwise                               ineligible: reported offline, but stays in the sets
    */
   #step({ placement, progress, uncleanAllowed, nowMs }: Situation): Step {
     const state = this.#completeness;
-    if (!isIneligible(state)) return 'continues';
+    if (!isIneligible(state)) return 'eligible';
     const localId = this.#localId;
     const { isr, elr, offline, leader } = placement;
     const members = [...isr, ...elr];
     const peers = members.filter((id) => id !== localId);
-    if (peers.length === members.length || peers.length === 0) return 'continues';
+    if (peers.length === members.length || peers.length === 0) return 'eligible';
     if (leader !== localId && leader !== NO_BROKER) {
       if (isMutated('cut-follower-leaves') && progress !== 'unanswered') return 'leaves';
       return STEPS_OF_FOLLOWER[progress];
@@ -396,13 +396,13 @@ export class ReplicaState {
     const isReported = offline.includes(localId);
     const isBehind =
       state.kind === 'behind' && nowMs < state.untilMs && peers.includes(state.longer);
-    if (!isBehind && peers.some((id) => id === state.shorter)) return 'continues';
+    if (!isBehind && peers.some((id) => id === state.shorter)) return 'eligible';
     if (!isBehind && peers.every((id) => offline.includes(id))) {
       if (isReported) return 'leaves';
-      return leader === localId ? 'continues' : 'waits';
+      return leader === localId ? 'eligible' : 'waits';
     }
     if (uncleanAllowed) return 'leaves';
-    return isReported ? 'waits' : 'holdsBack';
+    return isReported ? 'waits' : 'ineligible';
   }
 }
 

@@ -380,8 +380,7 @@ export class Appends {
     const { name, log } = partition;
     const { replica } = roleOf(partition);
     const isTooFew = acks === -1 && !replica.hasEnoughInSync;
-    const mustWait = partition.awaitsPeers && !isMutated('unconfirmed-leader-appends');
-    if (!(isTooFew || mustWait) || !log.producers.isNew(header)) return;
+    if ((!isTooFew && partition.mayAppend) || !log.producers.isNew(header)) return;
     if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#returning.refused(name, replica.leaderEpoch, header, nowMs);

@@ -6,6 +6,7 @@ import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { WaitNews } from '@relevo/broker/replica-state';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { partitionImage } from '../metadata/partition-image.ts';
@@ -17,8 +18,7 @@ import type { PartitionTable } from './partition-table.ts';
 import type { RecordDeletions } from './cleanup/record-deletions.ts';
 import type { Reconciler } from './reconciler.ts';
 import type { Repairs } from './integrity/repairs.ts';
-import { warnOfWait } from './integrity/peer-wait.ts';
-import type { WaitNews } from './integrity/peer-wait.ts';
+import { warnOfWait } from './integrity/advice.ts';
 import type { ReplicaReports } from './integrity/replica-reports.ts';
 import type { Retention } from './cleanup/retention.ts';
 import { TurnPace } from './turn-pace.ts';
@@ -147,11 +147,7 @@ export class Maintenance {
       if (role === undefined) continue;
       const { replica } = role;
       counts.leaders += 1;
-      const news = partition.agreed(
-        'news',
-        partition.peerWait?.takeNews(),
-        partition.state.takeNews(clock.monotonicMs()),
-      );
+      const news = partition.state.takeNews(nowMs);
       if (news !== undefined) waits[news].push(partition.name);
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;
@@ -208,7 +204,7 @@ export class Maintenance {
     const { image, localId, reports } = this.#deps;
     reports.review(partition);
     const known = partitionImage(image(), partition.topicId, partition.number);
-    if (known === undefined || !partition.needsCopy) return;
+    if (known === undefined || partition.state.failure?.cause === 'other') return;
     const { leader, isr, elr, offline } = known;
     const isOut = offline.includes(localId) && !isr.includes(localId) && !elr.includes(localId);
     const before = this.#rebuilds.get(partition.name);

@@ -7,12 +7,11 @@
  *       replication server <───────┘    └─────── replication client
  *     (pushes to followers)                     (copies from leaders)
  */
-import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
 import type { BrokerView } from '@relevo/broker/leader-replica';
 import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -28,9 +27,6 @@ import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
 import { DamageChecks } from './integrity/damage-checks.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
-import { adviceOfNeed, needOf } from './integrity/needed-replica.ts';
-import type { Need } from './integrity/needed-replica.ts';
-import { adviceFor } from './integrity/offline-advice.ts';
 import { FloorReports } from './cleanup/floor-reports.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
 import type {
@@ -186,35 +182,22 @@ export class PartitionManager implements PartitionIo {
       ...{ ...deps, turn, metrics, table, localId, clusterId, image, reviewIsr, checks },
       deletions: this.#deletions,
       starts: new LogStarts(deps),
+      settingsOf: (topic: TopicImage) => this.#reconciler.settingsOf(topic),
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
     this.#appends = new Appends({
       ...shared,
-      settingsOf: (topic) => this.#reconciler.settingsOf(topic),
       prioritize: (topicId, number) => this.#reconciler.prioritize(topicId, number),
     });
     this.#reads = new Reads(shared);
-    this.#server = new ReplicationServer({
-      ...shared,
-      brokerEpoch,
-      isUncleanAllowed: ({ topicId }) => {
-        const topic = deps.image().topicsById.get(topicId);
-        return (
-          topic !== undefined && this.#reconciler.settingsOf(topic).uncleanLeaderElectionEnable
-        );
-      },
-    });
+    this.#server = new ReplicationServer({ ...shared, brokerEpoch });
     this.#client = new ReplicationClient({ ...shared, brokerEpoch });
     this.#proposals = new IsrProposals(shared);
-    this.#reports = new ReplicaReports({
-      ...shared,
-      stepOfCut: (of) => this.#reconciler.stepOfCut(of),
-    });
+    this.#reports = new ReplicaReports(shared);
     const partition: PartitionDeps = {
       ...shared,
       trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
       events: this.#events(),
-      settingsOf: (topic) => this.#reconciler.settingsOf(topic),
       synced: deps.synced,
       leaderOptions: { localId, replicaLagMs: options.replicaLagMs },
     };
@@ -443,55 +426,21 @@ export class PartitionManager implements PartitionIo {
         if (partition.leader !== undefined) this.#reviewIsr(partition);
         this.#reports.review(partition);
       },
-      heldBack: (partition) => this.#reports.review(partition),
+      ineligible: (partition) => this.#reports.review(partition),
       caughtUp: (partition) => this.#reconciler.review(partition),
       repairs: (partition, damage) => this.#repairs.take(partition, damage),
-      isNeeded: (partition) => this.#needOf(partition) !== 'none',
-      keptInUse: (partition, damage) => {
-        const need = this.#needOf(partition);
-        this.#deps.logger.error('a damaged replica stays in use: no other replica can replace it', {
-          partition: partition.name,
-          reason: damage.message,
-          do: adviceOfNeed(need === 'follows' ? need : 'leads'),
-        });
-      },
-      cannotBeCopied: ({ name }, follower, from) => {
-        this.#deps.logger.error('a follower needs records that are damaged here', {
-          partition: name,
-          follower,
-          from,
-          do:
-            'no other in-sync replica has them: start a broker that has them, or restore the files here; ' +
-            'otherwise the follower can only catch up after retention has deleted them',
-        });
-      },
-      failed: (partition, reason, advice) => {
-        const { topicId, number, name } = partition;
-        const known = partitionImage(this.#deps.image(), topicId, number);
-        this.#deps.logger.error('a replica is offline', {
-          partition: name,
-          reason,
-          do: advice ?? adviceFor(name, known, this.#options.brokerId, partition),
-        });
+      failed: (partition) => {
         this.#deps.directory.noteOffline(partition.name, partition.topicId);
         this.#reports.review(partition);
       },
     };
   }
 
-  #needOf(partition: Partition): Need {
-    const { brokerId, topicDefaults } = this.#options;
-    const situation = partition.situation();
-    const need = needOf(this.#deps.image(), partition, brokerId, topicDefaults);
-    return partition.agreed('need', need, situation ? partition.state.needOf(situation) : 'none');
-  }
-
   #reviewIsr(partition: Partition): void {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#closed) return;
-    const admits =
-      partition.awaitsPeers && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
-    const proposal = replica.proposeIsr(this.#brokerView, this.#deps.clock.monotonicMs(), admits);
+    const nowMs = this.#deps.clock.monotonicMs();
+    const proposal = replica.proposeIsr(this.#brokerView, nowMs, partition.state.admits(nowMs));
     if (proposal !== undefined) this.#proposals.propose(partition, replica, proposal);
   }
 

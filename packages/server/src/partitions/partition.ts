@@ -2,7 +2,9 @@
  * One replica on this broker: its log and its current role.
  *
  *     idle ──> leader <──> follower      as the image says, each change under a new leader epoch
- *     any ───> offline                   the log cannot be used, and nothing is served any more
+ *
+ * Whether it may lead, append or serve at all is decided by its `ReplicaState`, which gets every
+ * event from here and whose effects are carried out here.
  *
  * The log is synced whenever something was appended and no sync is running; later appends wait for
  * the next sync (group commit). The result is reported to the role that the replica has when the
@@ -10,7 +12,6 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -24,20 +25,18 @@ import type {
   PartitionState,
 } from '@relevo/broker/leader-replica';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
+import { ReplicaState } from '@relevo/broker/replica-state';
+import type { Report, Situation, SubscriptionEffect } from '@relevo/broker/replica-state';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { minInSync } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { AppendOutcome, HeldPartition } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import { isAhead } from '@relevo/broker/divergence';
-import { ReplicaState } from '@relevo/broker/replica-state';
-import type { Situation } from '@relevo/broker/replica-state';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import { minInSync } from '@relevo/controller/topic-config';
-import type { TopicSettings } from '@relevo/controller/topic-config';
-import { endOfRecords } from './integrity/log-ends.ts';
+import { adviceFor, logCannotCopy, logKeptInUse } from './integrity/advice.ts';
 import type { LoopTurn } from './loop-turn.ts';
-import { PeerWait } from './integrity/peer-wait.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
@@ -79,20 +78,14 @@ export interface PartitionEvents {
   followerSynced(partition: Partition): void;
   /** The role has changed: fetches and waiting subscriptions must check again. */
   roleChanged(partition: Partition): void;
-  /** The log was truncated by a recovery, and the controller may have to be told. */
-  heldBack(partition: Partition): void;
+  /** The replica may not lead, and the controller may have to be told. */
+  ineligible(partition: Partition): void;
   /** The log was truncated by a recovery, and has caught up with its leader. */
   caughtUp(partition: Partition): void;
   /** Begins or continues a repair, see `repairs.ts`. False: the log cannot be repaired. */
   repairs(partition: Partition, damage: LogError): boolean;
-  /** Whether the damaged replica must stay in use, see `needed-replica.ts`. */
-  isNeeded(partition: Partition): boolean;
-  /** The damaged replica stays in use. Called once. */
-  keptInUse(partition: Partition, damage: LogError): void;
-  /** As leader: a follower needs records that are damaged here. Called once for each follower. */
-  cannotBeCopied(partition: Partition, follower: BrokerId, from: Offset): void;
-  /** `advice`: what the operator should do, if it does not follow from the reason. */
-  failed(partition: Partition, reason: string, advice: string | undefined): void;
+  /** The replica is offline: note that on disk, and tell the controller. */
+  failed(partition: Partition): void;
 }
 
 export interface PartitionDeps {
@@ -111,8 +104,6 @@ export interface PartitionDeps {
 
 export class LeaderRole {
   readonly replica: LeaderReplica;
-  /** Undefined: the log was confirmed when the leadership began. */
-  readonly peerWait: PeerWait | undefined;
   /** acks=all: waiting for the high watermark. */
   readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
   /** acks=1 and 0: waiting for the local sync. */
@@ -128,9 +119,8 @@ export class LeaderRole {
   /** When it last asked to resign, if that may still take effect. */
   resignedMs?: number | undefined;
 
-  constructor(replica: LeaderReplica, peerWait: PeerWait | undefined) {
+  constructor(replica: LeaderReplica) {
     this.replica = replica;
-    this.peerWait = peerWait;
   }
 }
 
@@ -146,8 +136,6 @@ export interface PartitionIdentity {
 }
 
 const ZERO = 0 as Offset;
-/** How long a replica with a shorter log waits for the longer one to lead. */
-const TAKE_OVER_MS = 10_000;
 /**
  * Stands for the unknown size of the records between high watermark and log end when a leader
  * starts.
@@ -161,20 +149,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** `orders-3`. */
   readonly name: string;
   readonly traffic: TopicTraffic;
-  /** Runs beside the fields below, and must give the same answers. */
   readonly state: ReplicaState;
   readonly #deps: PartitionDeps;
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
-  #failure: string | undefined;
-  #isDamaged = false;
-  #needsCopy = false;
-  #isCut = false;
-  #longer: { readonly broker: BrokerId; readonly untilMs: number } | undefined;
-  #shorter: BrokerId | undefined;
-  #isConfirmed = false;
-  #isKeptInUse = false;
   /** Followers that need damaged records, and for which this was logged. */
   readonly #notCopied = new Set<BrokerId>();
   #highWatermark: Offset = ZERO;
@@ -193,59 +172,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.state = new ReplicaState(deps.leaderOptions.localId);
   }
 
-  /** Undefined: the image does not have the partition any more. */
-  situation(): Situation | undefined {
-    const image = this.#deps.image();
-    const topic = image.topicsById.get(this.topicId);
-    const placement = topic?.partitions[this.number];
-    if (topic === undefined || placement === undefined) return undefined;
-    const settings = this.#deps.settingsOf(topic);
-    const follower = this.#follower;
-    const followsLeader =
-      follower?.leaderId === placement.leader &&
-      follower.replica.leaderEpoch === placement.leaderEpoch;
-    return {
-      placement,
-      minIsr: minInSync(settings, placement.replicas.length),
-      uncleanAllowed: settings.uncleanLeaderElectionEnable,
-      isLive: (id) => {
-        const broker = image.brokers.get(id);
-        return broker?.fenced === false && !broker.shuttingDown;
-      },
-      progress: followsLeader ? follower.replica.progress : 'unanswered',
-      nowMs: this.#deps.clock.monotonicMs(),
-    };
-  }
-
-  /** Returns `old`. */
-  agreed<Value>(what: string, old: Value, now: unknown): Value {
-    if (old === now) return old;
-    const [was, is] = [JSON.stringify(old), JSON.stringify(now)];
-    assert(was === is, 'the state machine agrees', { partition: this.name, what, was, is });
-    return old;
-  }
-
-  #compare(): void {
-    const { state } = this;
-    const { completeness, failure } = state;
-    const nowMs = this.#deps.clock.monotonicMs();
-    const waits = this.peerWait?.isOn === true;
-    this.agreed('failure', this.#failure, failure?.reason);
-    this.agreed('isDamaged', this.#isDamaged, failure?.cause === 'damage');
-    this.agreed('needsCopy', this.#needsCopy, failure !== undefined && failure.cause !== 'other');
-    this.agreed('mayLead', !this.#isCut && this.#failure === undefined, state.mayLead);
-    if (failure !== undefined) return;
-    this.agreed('isKeptInUse', this.#isKeptInUse, state.condition === 'needed');
-    this.agreed('longer', this.#longer !== undefined, completeness === 'behind');
-    this.agreed('isConfirmed', this.#isConfirmed, state.isVerified || completeness === 'restored');
-    if (this.#leader !== undefined) this.agreed('isVerified', this.#isConfirmed, state.isVerified);
-    this.agreed('peerWait', this.peerWait !== undefined, completeness === 'verifying');
-    const mayAppend = !waits || isMutated('unconfirmed-leader-appends');
-    this.agreed('mayAppend', mayAppend, state.mayAppend(nowMs));
-    const admits = waits && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
-    this.agreed('admits', admits, state.admits(nowMs));
-  }
-
   get leader(): LeaderRole | undefined {
     return this.#leader;
   }
@@ -254,47 +180,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
   /** Why the log cannot be used; undefined: it can, or it is not open yet. */
   get failure(): string | undefined {
-    return this.#failure;
-  }
-  /** The log failed because durable bytes are damaged. Other replicas may have them intact. */
-  get isDamaged(): boolean {
-    return this.#isDamaged;
-  }
-  /**
-   * The log failed because records in it are damaged or may be missing: a copy from another replica
-   * fixes that.
-   */
-  get needsCopy(): boolean {
-    this.#compare();
-    return this.#needsCopy;
+    return this.state.failure?.reason;
   }
   /** Part of the log is damaged, but the replica stays in use: it is being repaired, or needed. */
   get isDamagedInPart(): boolean {
-    return this.#failure === undefined && this.#log?.damage !== undefined;
-  }
-  /** A recovery has truncated the log, and other replicas may have more: see `cut-replica.ts`. */
-  get isCut(): boolean {
-    this.#compare();
-    return this.#isCut;
-  }
-  /** The follower that had more records than this leader, and has time to take over. */
-  get longer(): BrokerId | undefined {
-    const longer = this.#longer;
-    return longer !== undefined && this.#deps.clock.monotonicMs() < longer.untilMs
-      ? longer.broker
-      : undefined;
-  }
-  /** The last leader, if it has stopped leading because it had fewer records than this replica. */
-  get shorter(): BrokerId | undefined {
-    return this.#shorter;
-  }
-  /**
-   * The log is known not to have lost acknowledged records before it was opened: as a leader it was compared with all
-   * peers, or it has caught up with such a leader.
-   */
-  get isConfirmed(): boolean {
-    this.#compare();
-    return this.#isConfirmed;
+    return this.failure === undefined && this.#log?.damage !== undefined;
   }
   get isOpen(): boolean {
     return this.#log !== undefined;
@@ -338,36 +228,34 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   // -------------------------------------------------------------------------------- lifecycle
 
-  /** `highWatermark`: from the checkpoint of the last run. */
-  opened(log: PartitionLog, highWatermark: Offset, isCut: boolean): void {
+  /** `highWatermark`: from the checkpoint of the last run. `isTruncated`: by a recovery. */
+  opened(log: PartitionLog, highWatermark: Offset, isTruncated: boolean): void {
     assert(this.#log === undefined, 'a log is opened once', { partition: this.name });
     this.#log = log;
-    this.#isCut = isCut && !isMutated('cut-log-leads');
-    this.state.opened(isCut);
+    this.state.opened(isTruncated);
     const within = Math.min(Math.max(highWatermark, log.logStartOffset), log.syncedEndOffset);
     this.#highWatermark = within as Offset;
   }
 
-  /** The truncation by the recovery is resolved. */
-  mended(): void {
-    this.#isCut = false;
-    this.#longer = undefined;
-    this.#shorter = undefined;
+  /** The replica is compared with the image. True: its truncation no longer matters. */
+  reconciled(): boolean {
+    const situation = this.state.mayLead ? undefined : this.#situation();
+    return situation !== undefined && this.state.reconciled(situation);
   }
 
-  /** The leader stops leading, because it has fewer records than this replica. */
-  outlasts(leader: BrokerId): void {
-    this.#shorter = leader;
-    this.state.leaderIsBehind(leader);
+  /** What the controller must be told about this replica. */
+  report(): Report | undefined {
+    const situation = this.#situation();
+    return situation && this.state.report(situation);
   }
 
   /**
    * The image says that this broker leads the partition, or nobody does, but it may not lead: the
    * controller must be told.
    */
-  holdBack(): void {
+  becomeIneligible(): void {
     this.becomeIdle();
-    this.#deps.events.heldBack(this);
+    this.#deps.events.ineligible(this);
   }
 
   becomeLeader(state: PartitionState, minIsr: number): void {
@@ -375,11 +263,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const { log } = this;
     const later = log.epochEntries.find(({ epoch }) => epoch > state.leaderEpoch);
     if (later !== undefined && !this.#removeDamagedEpoch(later, state.leaderEpoch)) return;
-    // Nobody had records before the first epoch.
-    this.#isConfirmed ||= log.acceptsLoss || state.leaderEpoch === 0;
-    const unconfirmed = this.#isConfirmed ? undefined : endOfRecords(log);
     const end = endOfRecords(log);
     log.beginEpoch(state.leaderEpoch);
+    const nowMs = this.#deps.clock.monotonicMs();
     const replica = new LeaderReplica(
       this.#deps.leaderOptions,
       {
@@ -389,14 +275,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
         syncedEndOffset: log.syncedEndOffset,
         highWatermark: this.#highWatermark,
       },
-      this.#deps.clock.monotonicMs(),
+      nowMs,
     );
-    this.#leader = new LeaderRole(
-      replica,
-      unconfirmed && new PeerWait(this.#deps.clock, replica, unconfirmed),
-    );
-    this.state.beganToLead(replica, end, log.acceptsLoss, this.#deps.clock.monotonicMs());
-    this.#compare();
+    this.state.beganToLead(replica, end, log.acceptsLoss, nowMs);
+    this.#leader = new LeaderRole(replica);
     if (log.logEndOffset > this.#highWatermark) {
       this.#leader.uncommitted.add(log.logEndOffset, Infinity, UNKNOWN_BYTES);
     }
@@ -450,22 +332,27 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.roleChanged(this);
   }
 
-  /** The log has failed, or could not be opened (L3, L4). `advice`: see `PartitionEvents.failed`. */
+  /**
+   * The log has failed, or could not be opened (L3, L4). `advice`: what the operator should do, if it
+   * does not follow from the reason.
+   */
   fail(
     reason: string,
     isDamaged: boolean = this.#log?.offlineReason?.kind === 'corrupt',
     advice?: string,
   ): void {
-    const isUnusable = this.#log === undefined || this.#log.offlineReason !== undefined;
-    const cause = isDamaged ? 'damage' : isUnusable ? 'disk' : 'other';
-    this.agreed('failed', this.#failure === undefined, this.state.failed({ reason, cause }));
-    if (this.#failure !== undefined) return;
-    this.#failure = reason;
-    this.#isDamaged = isDamaged;
-    // Without a log it could not even be opened.
-    this.#needsCopy = isDamaged || this.#log === undefined || this.#log.offlineReason !== undefined;
+    const isIntact = this.#log !== undefined && this.#log.offlineReason === undefined;
+    const cause = isDamaged ? 'damage' : isIntact ? 'other' : 'disk';
+    if (!this.state.failed({ reason, cause })) return;
     this.#leaveRole('STORAGE_ERROR');
-    this.#deps.events.failed(this, reason, advice);
+    const { logger, leaderOptions } = this.#deps;
+    logger.error('a replica is offline', {
+      partition: this.name,
+      reason,
+      do:
+        advice ?? adviceFor(this.name, this.#situation()?.placement, leaderOptions.localId, cause),
+    });
+    this.#deps.events.failed(this);
     this.#deps.events.roleChanged(this);
   }
 
@@ -473,12 +360,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   damageFound(damage: LogError): boolean {
     if (this.#log === undefined) return false;
     if (this.#deps.events.repairs(this, damage)) return true;
-    if (!this.#deps.events.isNeeded(this)) return false;
-    this.agreed('keptInUse', !this.#isKeptInUse, this.state.keptInUse());
-    if (!this.#isKeptInUse) {
-      this.#isKeptInUse = true;
-      this.#deps.events.keptInUse(this, damage);
-    }
+    const situation = this.#situation();
+    const need = situation === undefined ? 'none' : this.state.needOf(situation);
+    if (need === 'none') return false;
+    if (this.state.keptInUse()) logKeptInUse(this.#deps.logger, this.name, damage.message, need);
     return true;
   }
 
@@ -492,9 +377,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   cannotCopy(follower: BrokerId, from: Offset): void {
     if (!this.isDamagedInPart || this.#notCopied.has(follower)) return;
     // A repair is running, and may succeed.
-    if (!this.#isKeptInUse && this.log.repair.missing.length === 0) return;
+    if (this.state.condition !== 'needed' && this.log.repair.missing.length === 0) return;
     this.#notCopied.add(follower);
-    this.#deps.events.cannotBeCopied(this, follower, from);
+    logCannotCopy(this.#deps.logger, this.name, follower, from);
   }
 
   /** The partition is gone from this broker, or the broker stops. */
@@ -509,63 +394,40 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   /**
    * Whether this replica leads and its high watermark is the end of the acknowledged records. An
-   * unconfirmed leader does not know that before each of its peers has subscribed.
+   * unverified leader does not know that before each of its peers has subscribed.
    */
   get knowsLatest(): boolean {
-    this.#compare();
     const role = this.#leader;
     if (role?.replica.knowsLatest !== true || role.resignedMs !== undefined) return false;
-    return this.#isConfirmed;
+    return this.state.isVerified;
   }
 
-  /** Undefined unless this replica leads and is unconfirmed. */
-  get peerWait(): PeerWait | undefined {
-    return this.#isConfirmed ? undefined : this.#leader?.peerWait;
+  /** Does not read the clock in the usual case: this is asked for every batch. */
+  get mayAppend(): boolean {
+    return this.state.isVerified || this.state.mayAppend(this.#deps.clock.monotonicMs());
   }
 
-  get awaitsPeers(): boolean {
-    this.#compare();
-    return this.peerWait?.isOn === true;
-  }
-
-  /** A follower has subscribed, or the peers have changed. */
+  /** A follower was accepted, or the peers have changed. */
   reviewPeers(): void {
-    const role = this.#leader;
-    const confirms = !this.#isConfirmed && role?.replica.hasHeardAll === true;
-    if (!this.agreed('peersChanged', confirms, this.state.peersChanged()) || !role) return;
-    this.#isConfirmed = true;
-    for (const subscriber of role.subscribers) subscriber.boundsMoved();
+    if (!this.state.peersChanged()) return;
+    for (const subscriber of this.#leader?.subscribers ?? []) subscriber.boundsMoved();
   }
 
-  /**
-   * A follower subscribes. If it is one of the peers and has more records than this replica had when
-   * it began to lead, this replica stops leading (`cut-replica.ts`), and this returns true: after a
-   * restart of all brokers these records may be acknowledged, because a disk can lose the end of a log
-   * without a trace. Once records are committed under this leadership, all peers have followed it.
-   */
-  giveWayTo(follower: BrokerId, position: StatedPosition): boolean {
-    const role = defined(this.#leader, `leadership of ${this.name}`);
-    const { replica } = role;
-    const unconfirmed = this.peerWait?.end;
-    const peers = isMutated('longer-logs-out-of-sync') ? replica.isr : replica.peers;
-    if (unconfirmed === undefined || !peers.includes(follower)) return false;
-    if (!isAhead(position, unconfirmed)) return false;
-    // The cluster never had such an epoch there: the follower's log is damaged.
-    if (position.lastEpoch >= replica.leaderEpoch) return false;
-    if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return false;
-    this.#isCut = true;
-    this.#shorter = undefined;
-    this.#longer = { broker: follower, untilMs: this.#deps.clock.monotonicMs() + TAKE_OVER_MS };
+  /** A follower asks to copy from `position` on. If the result is `resign`, that has happened. */
+  followerSubscribes(follower: BrokerId, position: StatedPosition): SubscriptionEffect['kind'] {
+    const uncleanAllowed = this.#situation()?.uncleanAllowed === true;
+    const nowMs = this.#deps.clock.monotonicMs();
+    const effect = this.state.followerSubscribes(follower, position, uncleanAllowed, nowMs);
+    if (effect.kind !== 'resign') return effect.kind;
     this.becomeIdle();
     try {
-      // What was appended since is not committed, and would make this log look like the longer one.
-      this.log.truncateTo(unconfirmed.endOffset);
-      this.holdBack();
+      this.log.truncateTo(effect.truncateTo);
+      this.becomeIneligible();
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
       this.fail(error.message);
     }
-    return true;
+    return effect.kind;
   }
 
   /** The leader has appended `batch`; it is not synced or answered yet. */
@@ -623,10 +485,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.log.transactions.noteHighWatermark(this.#highWatermark);
     if (!role.replica.hasAnswer) return;
     this.state.followed(role.replica.isConfirmed);
-    this.#isConfirmed ||= role.replica.isConfirmed || isMutated('unconfirmed-leader-confirms');
-    this.#longer = undefined;
-    this.#shorter = undefined;
-    if (this.isCut && role.replica.progress === 'caughtUp') this.#deps.events.caughtUp(this);
+    if (!this.state.mayLead && role.replica.progress === 'caughtUp')
+      this.#deps.events.caughtUp(this);
   }
 
   // --------------------------------------------------------------------------------- both roles
@@ -706,9 +566,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     if (highWatermark === this.#highWatermark) return;
     this.#highWatermark = highWatermark;
     this.log.transactions.noteHighWatermark(highWatermark);
-    this.#isConfirmed ||= highWatermark > role.replica.epochStartOffset;
     if (highWatermark > role.replica.epochStartOffset) this.state.committed();
-    this.#compare();
     role.waitingForAll.reach(highWatermark, this.#acknowledge);
     let bytes = 0;
     role.uncommitted.reach(highWatermark, (size) => (bytes += size));
@@ -741,7 +599,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#leader = undefined;
     this.#follower = undefined;
     this.state.stoppedLeading();
-    this.#compare();
     follower?.replica.stop();
     if (leader === undefined) return;
     const answer = (waiting: WaitingAppend, endOffset: Offset): void => {
@@ -751,4 +608,42 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     leader.waitingForOwn.drain(answer);
     for (const subscriber of leader.subscribers) subscriber.ended(error);
   }
+
+  /** Undefined: the image does not have the partition any more. */
+  #situation(): Situation | undefined {
+    const image = this.#deps.image();
+    const topic = image.topicsById.get(this.topicId);
+    const placement = topic?.partitions[this.number];
+    if (topic === undefined || placement === undefined) return undefined;
+    const settings = this.#deps.settingsOf(topic);
+    const follower = this.#follower;
+    const followsLeader =
+      follower?.leaderId === placement.leader &&
+      follower.replica.leaderEpoch === placement.leaderEpoch;
+    return {
+      placement,
+      minIsr: minInSync(settings, placement.replicas.length),
+      uncleanAllowed: settings.uncleanLeaderElectionEnable,
+      isLive: (id) => {
+        const broker = image.brokers.get(id);
+        return broker?.fenced === false && !broker.shuttingDown;
+      },
+      progress: followsLeader ? follower.replica.progress : 'unanswered',
+      nowMs: this.#deps.clock.monotonicMs(),
+    };
+  }
+}
+
+/** Earlier epochs of this replica's own leadership may have no records. */
+function endOfRecords({
+  epochEntries,
+  logStartOffset,
+  logEndOffset,
+}: PartitionLog): StatedPosition {
+  const last = epochEntries.findLast(({ startOffset }) => startOffset < logEndOffset);
+  const isEmpty = logEndOffset === logStartOffset;
+  return {
+    lastEpoch: last === undefined || isEmpty ? NO_LEADER_EPOCH : last.epoch,
+    endOffset: logEndOffset,
+  };
 }

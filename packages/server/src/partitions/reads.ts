@@ -108,7 +108,7 @@ export class Reads {
       if (from !== undefined) {
         this.#assertCertain(partition);
         // It may be this log that has lost the records.
-        if (!partition.isConfirmed && !isMutated('unconfirmed-leader-diverges'))
+        if (!partition.state.isVerified && !isMutated('unconfirmed-leader-diverges'))
           assertKnowsLatest(partition);
         return {
           kind: 'diverging',

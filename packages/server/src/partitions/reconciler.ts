@@ -11,7 +11,7 @@
  *     no leader                           keeps the log, idle
  *     never led                           nothing: there is no log yet
  *     led here or no leader, but the log  keeps the log, idle, until another replica leads or none
- *       was truncated (`cut-replica.ts`)    has more records
+ *       was truncated                       has more records
  *     no replica here, or no such topic   deletes the log of exactly that topic id
  *
  * A log that held records and whose directory is missing is not created again as an empty one. The
@@ -43,8 +43,6 @@ import type { LogConfig } from '@relevo/log/files/log-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { stepOfCut } from './integrity/cut-replica.ts';
-import type { CutStep } from './integrity/cut-replica.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
@@ -102,8 +100,8 @@ export class Reconciler {
   readonly #byName = new Map<string, Partition>();
   /** Logs without room on the disk, already logged. */
   readonly #waitingForSpace = new Set<string>();
-  /** Replicas that hold back, not logged yet. */
-  readonly #heldBack = new Set<string>();
+  /** Replicas that are ineligible to lead, not logged yet. */
+  readonly #ineligible = new Set<string>();
   readonly #deleting = new Map<string, Promise<void>>();
   readonly #recoveries: Recoveries;
   #stray: readonly string[] = [];
@@ -185,24 +183,6 @@ export class Reconciler {
     this.#closed = true;
     this.#queue.clear();
     this.#recoveries.close();
-  }
-
-  /** What an open replica whose log was truncated by a recovery does now, by the image. */
-  stepOfCut({ topicId, number, follower, longer, shorter }: Partition): CutStep {
-    const { image, localId } = this.#deps;
-    const topic = image().topicsById.get(topicId);
-    const known = topic?.partitions[number];
-    if (topic === undefined || known === undefined) return 'waits';
-    const followsLeader =
-      follower?.leaderId === known.leader && follower.replica.leaderEpoch === known.leaderEpoch;
-    const { uncleanLeaderElectionEnable } = this.settingsOf(topic);
-    return stepOfCut(known, {
-      localId,
-      progress: followsLeader ? follower.replica.progress : 'unanswered',
-      uncleanAllowed: uncleanLeaderElectionEnable,
-      longer,
-      shorter,
-    });
   }
 
   /** The effective settings of the topic. */
@@ -295,7 +275,7 @@ export class Reconciler {
     if (replica.isOpen) configure(replica, logConfigOf(settings, this.#deps));
     else this.#open(replica, wanted, settings);
     if (!replica.isOpen || replica.failure !== undefined) return;
-    const isHealthy = !wanted.offline.includes(localId) && !replica.isCut;
+    const isHealthy = !wanted.offline.includes(localId) && replica.state.mayLead;
     if (isHealthy) this.#deps.directory.settled(replica.name);
     this.#assign(replica, wanted, settings);
   }
@@ -345,8 +325,7 @@ export class Reconciler {
   #opened(partition: Partition, log: PartitionLog): void {
     const { directory } = this.#deps;
     const { name, topicId } = partition;
-    const isCut = directory.isCut(name, topicId);
-    partition.opened(log, directory.highWatermark(name), isCut);
+    partition.opened(log, directory.highWatermark(name), directory.isCut(name, topicId));
     this.#waitingForSpace.delete(partition.name);
   }
 
@@ -421,18 +400,13 @@ export class Reconciler {
   #assign(partition: Partition, wanted: PartitionImage, settings: TopicSettings): void {
     const { localId, directory } = this.#deps;
     const { leader, leaderEpoch, replicas } = wanted;
-    const continues = partition.isCut && this.stepOfCut(partition) === 'continues';
-    const situation = partition.situation();
-    if (
-      partition.agreed('reconciled', continues, situation && partition.state.reconciled(situation))
-    ) {
-      partition.mended();
+    if (partition.reconciled()) {
       directory.mended(partition.name);
       if (!wanted.offline.includes(localId)) directory.settled(partition.name);
     }
-    if (partition.isCut && (leader === localId || leader === NO_BROKER)) {
-      partition.holdBack();
-      if (!wanted.offline.includes(localId)) this.#heldBack.add(partition.name);
+    if (!partition.state.mayLead && (leader === localId || leader === NO_BROKER)) {
+      partition.becomeIneligible();
+      if (!wanted.offline.includes(localId)) this.#ineligible.add(partition.name);
     } else if (leader === localId) {
       const minIsr = minInSync(settings, replicas.length);
       if (partition.leader?.replica.leaderEpoch === leaderEpoch) {
@@ -512,23 +486,23 @@ export class Reconciler {
   }
 
   /** Logs one line when all logs are open. */
-  #reportHeldBack(): void {
-    if (this.#heldBack.size === 0 || this.recovering !== undefined) return;
+  #reportIneligible(): void {
+    if (this.#ineligible.size === 0 || this.recovering !== undefined) return;
     this.#deps.logger.warn(
       'replicas will not become leaders yet: recovery has truncated their logs',
       {
-        count: this.#heldBack.size,
-        names: [...this.#heldBack].slice(0, NAMES_MAX),
+        count: this.#ineligible.size,
+        names: [...this.#ineligible].slice(0, NAMES_MAX),
         do:
           'start the other brokers: their replicas may have more records. The replicas listed here wait until another ' +
           'one leads, or until all others are back and none has more records. If there was no power cut, check the disk',
       },
     );
-    this.#heldBack.clear();
+    this.#ineligible.clear();
   }
 
   #report(): void {
-    this.#reportHeldBack();
+    this.#reportIneligible();
     const { leading, following, idle, deleted, names } = this.#tally;
     const total = leading + following + idle + deleted;
     if (total === 0) return;

@@ -135,10 +135,13 @@ export class ReceiptReader {
 
 /** Undefined: the offset is in the durable part of a usable log. */
 function withoutReading(partition: Partition, claim: ReceiptClaim): Finding | undefined {
-  const { failure, isDamaged, isOpen } = partition;
+  const { failure } = partition.state;
   if (failure !== undefined)
-    return { state: isDamaged ? 'DAMAGED' : 'UNAVAILABLE', message: failure };
-  if (!isOpen) return { state: 'UNAVAILABLE', message: 'the log is not open: try again' };
+    return {
+      state: failure.cause === 'damage' ? 'DAMAGED' : 'UNAVAILABLE',
+      message: failure.reason,
+    };
+  if (!partition.isOpen) return { state: 'UNAVAILABLE', message: 'the log is not open: try again' };
   const { logStartOffset, syncedEndOffset, logEndOffset } = partition.log;
   if (claim.offset < logStartOffset) {
     return { state: 'DELETED', message: `the log starts at offset ${logStartOffset}` };

@@ -4,7 +4,7 @@
  *
  *     damage ──> attempt ──> repaired
  *                  ↑   ├───> no replica returns some records: report their offsets ──┐
- *                  │   └───> impossible: `needed-replica.ts` decides when the whole  │
+ *                  │   └───> impossible: `ReplicaState` decides when the whole       │
  *                  │         log is copied again                                     │
  *                  └──────────────────────── after a pause ──────────────────────────┘
  */

@@ -1,6 +1,6 @@
 /**
  * Reports to the controller which replicas of this broker cannot be used, which can be used again,
- * and which logs a recovery has truncated (`cut-replica.ts`). A replica is reported as long as the
+ * and which logs a recovery has truncated (`ReplicaState.report`). A replica is reported as long as the
  * image differs from its real state. So a lost report is repeated, and an outdated one is dropped.
  * Reports are batched, one request at a time.
  *
@@ -8,7 +8,6 @@
  *                                                             ↑─────────┘ unknown outcome: after a delay
  */
 import { messageOf } from '@relevo/base/errors';
-import { isMutated } from '@relevo/base/mutations';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -19,7 +18,6 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import { partitionImage } from '../../metadata/partition-image.ts';
-import type { CutStep } from './cut-replica.ts';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
@@ -35,7 +33,6 @@ export interface ReplicaReportsDeps {
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
   readonly directory: Pick<LogDirectory, 'mustWrite' | 'writeNotes'>;
-  readonly stepOfCut: (partition: Partition) => CutStep;
   /** Undefined until this broker is registered. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly reportReplicas: (request: ReportReplicasRequest) => Promise<ReportReplicasResponse>;
@@ -73,23 +70,10 @@ export class ReplicaReports {
     if (epoch === undefined || image().brokers.get(localId)?.epoch !== epoch) return undefined;
     const known = partitionImage(image(), topicId, number);
     if (known?.replicas.includes(localId) !== true) return undefined;
-    const offline = failure !== undefined;
-    if (!offline && !isOpen) return undefined;
-    const step = partition.isCut && !offline ? this.#deps.stepOfCut(partition) : 'continues';
-    const situation = partition.situation();
-    const report = situation && partition.state.report(situation);
-    if (step === 'waits') return partition.agreed('report', undefined, report);
-    if (step !== 'continues') {
-      const { leaderEpoch } = known;
-      const isOffline = step === 'holdsBack';
-      partition.agreed('report', { offline: isOffline, mayLack: true }, report);
-      return { topicId, partition: number, offline: isOffline, mayLack: true, leaderEpoch };
-    }
-    if (known.offline.includes(localId) === offline || isMutated('damage-unreported')) {
-      return partition.agreed('report', undefined, report);
-    }
-    partition.agreed('report', { offline, mayLack: false }, report);
-    return { topicId, partition: number, offline, mayLack: false, leaderEpoch: undefined };
+    const report = isOpen || failure !== undefined ? partition.report() : undefined;
+    if (report === undefined) return undefined;
+    const leaderEpoch = report.mayLack ? known.leaderEpoch : undefined;
+    return { topicId, partition: number, ...report, leaderEpoch };
   }
 
   readonly #send = (): void => {
@@ -130,7 +114,7 @@ export class ReplicaReports {
   };
 
   /**
-   * A replica that holds back is reported only when its note is on disk: after a restart, an offline replica without a
+   * An ineligible replica is reported only when its note is on disk: after a restart, an offline replica without a
    * note counts as failed. A failed replica does not wait for its disk.
    */
   #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {

@@ -405,7 +405,7 @@ export class LeaderLink {
       this.#deps.clock.monotonicMs(),
     );
     partition.followerMoved(role);
-    if (part.hasLess) partition.outlasts(this.leaderId);
+    if (part.hasLess) partition.state.leaderIsBehind(this.leaderId);
     if (role.replica.phase === 'following') {
       followed.leaderStart = part.logStartOffset as Offset;
       this.#followStart(followed);

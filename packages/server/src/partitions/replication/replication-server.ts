@@ -56,8 +56,6 @@ export interface ReplicationServerDeps {
   readonly image: () => ClusterImage;
   readonly brokerEpoch: () => BrokerEpoch;
   readonly reviewIsr: (partition: Partition) => void;
-  /** unclean.leader.election.enable. */
-  readonly isUncleanAllowed: (partition: Partition) => boolean;
   readonly checks: DamageChecks;
   readonly deletions: RecordDeletions;
 }
@@ -329,15 +327,8 @@ export class ReplicationServer {
     const end = position.syncedEndOffset as Offset;
     const stated = { lastEpoch: position.lastEpoch as LeaderEpoch, endOffset: end };
     const endsAt = partition.logEndOffset;
-    const truncateTo = partition.peerWait?.end.endOffset;
-    const effect = partition.state.followerSubscribes(
-      session.brokerId,
-      stated,
-      this.#deps.isUncleanAllowed(partition),
-      this.#deps.clock.monotonicMs(),
-    );
-    if (partition.giveWayTo(session.brokerId, stated)) {
-      partition.agreed('subscribes', { kind: 'resign', truncateTo }, effect);
+    const effect = partition.followerSubscribes(session.brokerId, stated);
+    if (effect === 'resign') {
       // It is reported as offline now. Without this note, a restart would take its log for failed.
       this.#deps.directory.noteOffline(partition.name, partition.topicId);
       this.#deps.logger.warn('another in-sync replica has more records and takes over', {
@@ -346,19 +337,14 @@ export class ReplicationServer {
         broker: session.brokerId,
         itEndsAt: end,
       });
-      session.giveWay(handle, leaderEpoch);
+      session.leaderIsBehind(handle, leaderEpoch);
       return;
     }
-    const isPeer = role.replica.peers.includes(session.brokerId);
-    if (
-      !isPeer &&
-      partition.peerWait?.spares(stated, this.#deps.isUncleanAllowed(partition)) === true
-    ) {
-      partition.agreed('subscribes', 'refuse', effect.kind);
+    if (effect === 'refuse') {
       session.refuse(handle, leaderEpoch, 'LEADER_NOT_AVAILABLE');
       return;
     }
-    partition.agreed('subscribes', 'compare', effect.kind);
+    const isPeer = role.replica.peers.includes(session.brokerId);
     const verdict = judgeFollower(partition, stated, isPeer);
     switch (verdict.kind) {
       case 'outOfRange':

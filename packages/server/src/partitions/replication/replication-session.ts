@@ -66,7 +66,7 @@ export class Subscription implements Subscriber {
   isBehind = false;
   watermarkSent = -1;
   startSent = -1;
-  confirmedSent = false;
+  verifiedSent = false;
   hasEnded = false;
 
   constructor(
@@ -174,7 +174,7 @@ export class ReplicationSession {
   }
 
   /** The follower has more records than this broker, which has stopped leading. */
-  giveWay(handle: number, leaderEpoch: number): void {
+  leaderIsBehind(handle: number, leaderEpoch: number): void {
     const error = ERRORS.NOT_LEADER_OR_FOLLOWER.number;
     this.#put(leaderPart({ handle, leaderEpoch, error, hasLess: true }), 0);
   }
@@ -235,11 +235,12 @@ export class ReplicationSession {
   /** `gapsBelow`: see `LeaderPart`. */
   #queue(subscription: Subscription, batches: Uint8Array, gapsBelow = NO_GAPS): void {
     const { partition, handle, leaderEpoch } = subscription;
-    const { highWatermark, logStartOffset, isConfirmed } = partition;
+    const { highWatermark, logStartOffset } = partition;
+    const { isVerified } = partition.state;
     const isFirst = subscription.watermarkSent < 0;
     subscription.watermarkSent = highWatermark;
     subscription.startSent = logStartOffset;
-    subscription.confirmedSent = isConfirmed;
+    subscription.verifiedSent = isVerified;
     this.#watermarks.delete(subscription);
     this.#put(
       {
@@ -253,7 +254,7 @@ export class ReplicationSession {
         gapsBelow,
         markersRemovedBelow: Math.min(gapsBelow, partition.log.compaction.markersRemovedBelow),
         hasLess: false,
-        isUnconfirmed: !isConfirmed,
+        isUnconfirmed: !isVerified,
         logEndOffset: isFirst ? partition.logEndOffset : undefined,
         batches,
       },
@@ -368,10 +369,11 @@ export class ReplicationSession {
   readonly #sendWatermarks = (): void => {
     this.#watermarkTimer = undefined;
     for (const subscription of this.#watermarks) {
-      const { watermarkSent, startSent, confirmedSent, partition } = subscription;
+      const { watermarkSent, startSent, verifiedSent, partition } = subscription;
       const hasMoved =
         watermarkSent < partition.highWatermark || startSent < partition.logStartOffset;
-      if (hasMoved || confirmedSent !== partition.isConfirmed) this.#queue(subscription, NOTHING);
+      if (hasMoved || verifiedSent !== partition.state.isVerified)
+        this.#queue(subscription, NOTHING);
     }
     this.#watermarks.clear();
   };

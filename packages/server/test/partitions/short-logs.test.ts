@@ -1,82 +1,8 @@
 import { ERRORS } from '@relevo/base/errors';
-import { brokerId } from '@relevo/base/ids';
-import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
-import type { FollowerProgress } from '@relevo/broker/follower-replica';
 import { batchesOf } from '@relevo/record/validate';
-import { stepOfCut } from '@relevo/server/partitions/integrity/cut-replica';
-import type { CutStep } from '@relevo/server/partitions/integrity/cut-replica';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from './partition-world.ts';
 import { ALL, events, inSync, leading, replicated, values } from './replicated-world.ts';
-
-const ids = (members: readonly number[]): BrokerId[] => members.map(brokerId);
-
-interface Case {
-  readonly isr: readonly number[];
-  readonly elr?: readonly number[];
-  readonly offline?: readonly number[];
-  /** -1: none. */
-  readonly leader: number;
-  readonly progress?: FollowerProgress;
-  readonly uncleanAllowed?: boolean;
-  readonly longer?: number;
-  readonly shorter?: number;
-  readonly step: CutStep;
-}
-
-/** Cases for broker 1. */
-const CASES: readonly Case[] = [
-  // In neither set, or alone in them.
-  { isr: [2, 3], leader: 2, step: 'continues' },
-  { isr: [1], leader: 1, step: 'continues' },
-  { isr: [1], offline: [1], leader: -1, step: 'continues' },
-  { isr: [], elr: [1], leader: -1, step: 'continues' },
-  // Another leads.
-  { isr: [1, 2], leader: 2, step: 'waits' },
-  { isr: [1, 2], offline: [1], leader: 2, progress: 'lacking', step: 'leaves' },
-  { isr: [2], elr: [1], leader: 2, progress: 'lacking', step: 'leaves' },
-  { isr: [2], elr: [1], leader: 2, progress: 'copying', step: 'waits' },
-  { isr: [2], elr: [1], offline: [1], leader: 2, progress: 'caughtUp', step: 'continues' },
-  // No other replica leads, but one may later.
-  { isr: [1, 2, 3], leader: 1, step: 'holdsBack' },
-  { isr: [1, 2, 3], leader: -1, step: 'holdsBack' },
-  { isr: [1, 2, 3], offline: [1, 2], leader: -1, step: 'waits' },
-  { isr: [1], elr: [2], leader: 1, step: 'holdsBack' },
-  { isr: [1, 2, 3], leader: 1, uncleanAllowed: true, step: 'leaves' },
-  // None of the others has more.
-  { isr: [1, 2, 3], offline: [2, 3], leader: 1, step: 'continues' },
-  { isr: [1, 2, 3], offline: [2, 3], leader: -1, step: 'waits' },
-  { isr: [1, 2, 3], offline: [1, 2, 3], leader: -1, step: 'leaves' },
-  // Another one has more, but holds back too.
-  { isr: [1, 2], offline: [2], leader: 1, longer: 2, step: 'holdsBack' },
-  { isr: [1, 2], offline: [1, 2], leader: -1, longer: 2, step: 'waits' },
-  { isr: [1, 3], offline: [1, 3], leader: -1, longer: 2, step: 'leaves' },
-  // Another one has less.
-  { isr: [1], elr: [2, 3], offline: [2], leader: 1, shorter: 2, step: 'continues' },
-  { isr: [1], elr: [2, 3], offline: [2], leader: 1, shorter: 2, longer: 3, step: 'holdsBack' },
-  { isr: [3], elr: [1, 2], leader: 3, shorter: 2, step: 'waits' },
-];
-
-test.each(CASES)(
-  'in sync $isr, eligible $elr, offline $offline, leader $leader: $step',
-  ({ isr, elr = [], offline = [], leader, step, ...more }) => {
-    const partition = {
-      replicas: ids([1, 2, 3]),
-      isr: ids(isr),
-      elr: ids(elr),
-      offline: ids(offline),
-      leader: brokerId(leader),
-      leaderEpoch: 3 as LeaderEpoch,
-      partitionEpoch: 3 as PartitionEpoch,
-      uncleanEpoch: -1 as LeaderEpoch,
-    };
-    const { progress = 'unanswered', uncleanAllowed = false } = more;
-    const longer = more.longer === undefined ? undefined : brokerId(more.longer);
-    const shorter = more.shorter === undefined ? undefined : brokerId(more.shorter);
-    const replica = { localId: brokerId(1), progress, uncleanAllowed, longer, shorter };
-    expect(stepOfCut(partition, replica)).toBe(step);
-  },
-);
 
 describe('after a restart of all brokers, some of which have lost the end of their log', () => {
   const LOG = '/data/orders-0/00000000000000000000.log';
@@ -268,10 +194,13 @@ describe('after a restart of all brokers, some of which have lost the end of the
       await stop(world);
       await world.boot(1, 2);
       await world.world.sleep(300);
-      expect([1, 2].map((id) => world.partition(id, 'orders').isConfirmed)).toEqual([false, false]);
+      expect([1, 2].map((id) => world.partition(id, 'orders').state.isVerified)).toEqual([
+        false,
+        false,
+      ]);
       await world.boot(3);
       await world.world.sleep(300);
-      expect(ALL.every((id) => world.partition(id, 'orders').isConfirmed)).toBe(true);
+      expect(ALL.every((id) => world.partition(id, 'orders').state.isVerified)).toBe(true);
     });
   });
 
