@@ -13,10 +13,9 @@
  * see decompression-lanes.ts. The state of the partition is checked again right before the append.
  */
 import { defined } from '@relevo/base/assert';
-import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
-import type { Offset } from '@relevo/base/ids';
 import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
@@ -44,7 +43,8 @@ import type {
   TransactionMarker,
   Verification,
 } from './partition-io.ts';
-import type { AnswerAppend, LeaderRole, Partition, WaitingAppend } from './partition.ts';
+import type { LeaderRole, WaitingAppend } from './leader-role.ts';
+import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { ReturningProducers } from './returning-producers.ts';
@@ -226,15 +226,7 @@ export class Appends {
       const message = `${partition.name}: the batch was not appended before its timeout, nothing was written`;
       done(notWritten('REQUEST_TIMED_OUT', message));
     });
-    for (const partition of this.#deps.table.values()) {
-      const role = partition.leader;
-      if (role === undefined) continue;
-      const timedOut = (waiting: WaitingAppend, endOffset: Offset): void => {
-        waiting.answer(partition, waiting, 'REQUEST_TIMED_OUT', endOffset);
-      };
-      role.waitingForAll.expire(nowMs, timedOut);
-      role.waitingForOwn.expire(nowMs, timedOut);
-    }
+    for (const partition of this.#deps.table.values()) partition.leader?.expire(nowMs);
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
@@ -339,17 +331,16 @@ export class Appends {
       logAppendTimeMs,
       repeatedTimestampMs: isRepeat ? result.timestamp : undefined,
       done,
-      answer,
     };
     // A duplicate waits like any other batch: the original may not be committed yet.
     if (acks === -1) role.waitingForAll.add(nextOffset, deadlineMs, waiting);
     else role.waitingForOwn.add(nextOffset, deadlineMs, waiting);
     if (isRepeat) {
-      partition.answerReached(role);
+      role.answerReached();
     } else {
       this.#deps.metrics.producedBytes.add(batch.length);
       partition.traffic.produced(batch.length, nextOffset - baseOffset);
-      partition.appendedAsLeader(role, batch, baseOffset, nextOffset);
+      role.appended(batch, baseOffset, nextOffset, this.#deps.clock.monotonicMs());
     }
   }
 
@@ -431,38 +422,6 @@ const notWritten = (code: ErrorCode, message: string): AppendRefusal => ({
   message,
   written: 'no',
 });
-
-const answer: AnswerAppend = (partition, waiting, error, endOffset) => {
-  const { baseOffset, leaderEpoch, logAppendTimeMs, repeatedTimestampMs, done } = waiting;
-  if (error !== 'NONE') {
-    const message = `${partition.name}: ${AFTER_APPEND[error] ?? ERRORS[error].meaning}`;
-    done({ kind: 'refused', code: error, message, written: 'unknown' });
-    return;
-  }
-  done({
-    kind: 'appended',
-    baseOffset,
-    leaderEpoch,
-    logAppendTimeMs,
-    repeatedTimestampMs,
-    logStartOffset: partition.logStartOffset,
-    syncedOn: partition.leader?.replica.syncedOn(endOffset) ?? [],
-  });
-};
-
-/** The batch is in this log, but may be lost later. */
-const AFTER_APPEND: Partial<Record<ErrorCode, string>> = {
-  NOT_LEADER_OR_FOLLOWER:
-    'leadership moved while the batch was being replicated: the outcome is unknown; send it ' +
-    'again with the same sequence',
-  REQUEST_TIMED_OUT:
-    'the in-sync replicas did not confirm the batch in time: the outcome is unknown; send it ' +
-    'again with the same sequence',
-  SHUTTING_DOWN:
-    'the broker stopped while the batch was being replicated: the outcome is unknown; send it ' +
-    'again with the same sequence',
-  STORAGE_ERROR: 'the log failed while the batch was being written: the outcome is unknown',
-};
 
 const roleOf = (partition: Partition): LeaderRole =>
   defined(partition.leader, 'a partition that is not refused is led here');

@@ -141,7 +141,7 @@ export class Maintenance {
         this.#handleFailed(partition, nowMs);
         continue;
       }
-      partition.syncAgain();
+      partition.groupCommit.retry();
       this.#deps.reports.review(partition);
       const role = partition.leader;
       if (role === undefined) continue;
@@ -156,7 +156,7 @@ export class Maintenance {
       // Without traffic the replica would stay in sync, get the leadership back, and resign again,
       // forever.
       const isFull = role.hasFullDisk && directory.space.isExhausted;
-      const hangs = partition.syncAgeMs(nowMs) > SYNC_HANGS_MS;
+      const hangs = partition.groupCommit.ageMs(nowMs) > SYNC_HANGS_MS;
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
       } else if (this.#deps.repairs.isSlow(partition, nowMs) && replica.isDispensable) {

@@ -5,13 +5,8 @@
  *
  * Whether it may lead, append or serve at all is decided by its `ReplicaState`, which gets every
  * event from here and whose effects are carried out here.
- *
- * The log is synced whenever something was appended and no sync is running; later appends wait for
- * the next sync (group commit). The result is reported to the role that the replica has when the
- * sync *ends*: durable is durable, also for a new role.
  */
 import { assert, defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -24,7 +19,6 @@ import type {
   LeaderReplicaOptions,
   PartitionState,
 } from '@relevo/broker/leader-replica';
-import { ProducePurgatory } from '@relevo/broker/purgatory';
 import { ReplicaState } from '@relevo/broker/replica-state';
 import type { Report, Situation, SubscriptionEffect } from '@relevo/broker/replica-state';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
@@ -33,40 +27,13 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { AppendOutcome, HeldPartition } from './partition-io.ts';
+import { GroupCommit } from './group-commit.ts';
+import { LeaderRole } from './leader-role.ts';
+import type { HeldPartition } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import { adviceFor, logCannotCopy, logKeptInUse } from './integrity/advice.ts';
 import type { LoopTurn } from './loop-turn.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
-import { VerificationGuards } from './verification-guards.ts';
-
-/** An appended batch that is not answered yet. */
-export interface WaitingAppend {
-  readonly baseOffset: Offset;
-  /** The leader epoch under which the batch was written; for a duplicate, that of the original. */
-  readonly leaderEpoch: LeaderEpoch;
-  readonly logAppendTimeMs: number;
-  /** If the batch is a duplicate, the timestamp of the original; else undefined. */
-  readonly repeatedTimestampMs: number | undefined;
-  readonly done: (outcome: AppendOutcome) => void;
-  readonly answer: AnswerAppend;
-}
-
-/** Answers an append; `error` NONE means acknowledged. */
-export type AnswerAppend = (
-  partition: Partition,
-  waiting: WaitingAppend,
-  error: ErrorCode,
-  endOffset: Offset,
-) => void;
-
-/** A follower's stream, to which a leader pushes its appends. */
-export interface Subscriber {
-  appended(batch: Uint8Array, baseOffset: Offset, nextOffset: Offset): void;
-  boundsMoved(): void;
-  /** This broker no longer leads the partition, or its log is gone. */
-  ended(error: ErrorCode): void;
-}
 
 /** Callbacks of a partition. */
 export interface PartitionEvents {
@@ -102,28 +69,6 @@ export interface PartitionDeps {
   readonly synced: (tookMs: number) => void;
 }
 
-export class LeaderRole {
-  readonly replica: LeaderReplica;
-  /** acks=all: waiting for the high watermark. */
-  readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
-  /** acks=1 and 0: waiting for the local sync. */
-  readonly waitingForOwn: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
-  /** Sizes of appended batches that are not committed yet. */
-  readonly uncommitted: ProducePurgatory<number> = new ProducePurgatory();
-  readonly subscribers: Set<Subscriber> = new Set();
-  /** Where the logs of followers durably start, as far as they have said. */
-  readonly followerStarts: Map<BrokerId, Offset> = new Map();
-  readonly guards: VerificationGuards = new VerificationGuards();
-  /** An append was refused because the disk is full. */
-  hasFullDisk = false;
-  /** When it last asked to resign, if that may still take effect. */
-  resignedMs?: number | undefined;
-
-  constructor(replica: LeaderReplica) {
-    this.replica = replica;
-  }
-}
-
 export interface FollowerRole {
   readonly leaderId: BrokerId;
   readonly replica: FollowerReplica;
@@ -136,11 +81,6 @@ export interface PartitionIdentity {
 }
 
 const ZERO = 0 as Offset;
-/**
- * Stands for the unknown size of the records between high watermark and log end when a leader
- * starts.
- */
-const UNKNOWN_BYTES = 2 ** 40;
 
 export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly topicId: Uuid;
@@ -150,6 +90,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly name: string;
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
+  readonly groupCommit: GroupCommit;
   readonly #deps: PartitionDeps;
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
@@ -157,10 +98,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** Followers that need damaged records, and for which this was logged. */
   readonly #notCopied = new Set<BrokerId>();
   #highWatermark: Offset = ZERO;
-  #syncing = false;
-  #syncStartedMs = 0;
-  /** The records are synced, but the disk had no room for the note that the log holds records. */
-  #syncLacksRoom = false;
 
   constructor(identity: PartitionIdentity, deps: PartitionDeps) {
     this.topicId = identity.topicId;
@@ -170,6 +107,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps = deps;
     this.traffic = deps.trafficOf(identity.topicId, identity.topic);
     this.state = new ReplicaState(deps.leaderOptions.localId);
+    this.groupCommit = new GroupCommit(this, deps);
   }
 
   get leader(): LeaderRole | undefined {
@@ -278,13 +216,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       nowMs,
     );
     this.state.beganToLead(replica, end, log.acceptsLoss, nowMs);
-    this.#leader = new LeaderRole(replica);
-    if (log.logEndOffset > this.#highWatermark) {
-      this.#leader.uncommitted.add(log.logEndOffset, Infinity, UNKNOWN_BYTES);
-    }
+    this.#leader = new LeaderRole(this, replica);
     this.reviewPeers();
     this.#watermarkMoved(this.#leader);
-    if (log.syncedEndOffset < log.logEndOffset) this.sync();
+    if (log.syncedEndOffset < log.logEndOffset) this.groupCommit.request();
     this.#deps.events.roleChanged(this);
   }
 
@@ -409,8 +344,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   /** A follower was accepted, or the peers have changed. */
   reviewPeers(): void {
-    if (!this.state.peersChanged()) return;
-    for (const subscriber of this.#leader?.subscribers ?? []) subscriber.boundsMoved();
+    if (this.state.peersChanged()) this.#leader?.boundsMoved();
   }
 
   /** A follower asks to copy from `position` on. If the result is `resign`, that has happened. */
@@ -428,20 +362,6 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       this.fail(error.message);
     }
     return effect.kind;
-  }
-
-  /** The leader has appended `batch`; it is not synced or answered yet. */
-  appendedAsLeader(role: LeaderRole, batch: Uint8Array, base: Offset, next: Offset): void {
-    role.replica.appended(next, this.#deps.clock.monotonicMs());
-    role.uncommitted.add(next, Infinity, batch.length);
-    for (const subscriber of role.subscribers) subscriber.appended(batch, base, next);
-    this.sync();
-  }
-
-  /** Acknowledges appends whose condition is already met: duplicates of earlier batches. */
-  answerReached(role: LeaderRole): void {
-    role.waitingForAll.reach(role.replica.highWatermark, this.#acknowledge);
-    role.waitingForOwn.reach(role.replica.syncedEndOffset, this.#acknowledge);
   }
 
   /** A follower's report, a controller response or a new image has advanced the high watermark. */
@@ -491,69 +411,16 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   // --------------------------------------------------------------------------------- both roles
 
-  /** Syncs the log at the end of the turn, together with everything appended until then. */
-  sync(): void {
-    if (!this.#syncing) this.#deps.turn.atEnd(this.#startSync);
-  }
-
-  /** For how long the current sync has been running, ms. */
-  syncAgeMs(nowMs: number): number {
-    return this.#syncing ? nowMs - this.#syncStartedMs : 0;
-  }
-
-  /** Repeats a sync that failed because the disk was full. */
-  syncAgain(): void {
-    if (this.#syncLacksRoom) this.sync();
-  }
-
-  readonly #startSync = (): void => {
-    const log = this.#log;
-    this.#syncLacksRoom = false;
-    if (this.#syncing || log === undefined || log.state !== 'online') return;
-    if (log.syncedEndOffset >= log.logEndOffset) {
-      this.#synced(log);
-      return;
-    }
-    this.#syncing = true;
-    const { isYoung } = log;
-    const startedMs = this.#deps.clock.monotonicMs();
-    this.#syncStartedMs = startedMs;
-    log.sync().then(
-      () => {
-        this.#syncing = false;
-        if (!isYoung) {
-          const tookMs = this.#deps.clock.monotonicMs() - startedMs;
-          this.#deps.metrics.syncSeconds.observe(tookMs / 1000);
-          this.#deps.synced(tookMs);
-        }
-        if (this.#log === log) this.#synced(log);
-      },
-      (error: unknown) => {
-        this.#syncing = false;
-        if (this.#log !== log || log.state === 'closed') return;
-        if (!(error instanceof LogError) || error.kind !== 'diskFull') {
-          this.fail(messageOf(error));
-          return;
-        }
-        this.#syncLacksRoom = true;
-        if (this.#leader !== undefined) this.#leader.hasFullDisk = true;
-      },
-    );
-  };
-
-  #synced(log: PartitionLog): void {
-    const end = log.syncedEndOffset;
+  /** The log is durable up to `end`. That counts for the current role, even if the sync began in another. */
+  synced(end: Offset): void {
     const role = this.#leader;
     if (role !== undefined) {
-      const moved = role.replica.synced(end);
-      role.waitingForOwn.reach(end, this.#acknowledge);
-      if (moved) this.#watermarkMoved(role);
+      if (role.synced(end)) this.#watermarkMoved(role);
     } else if (this.#follower !== undefined) {
       this.#follower.replica.synced(end);
       this.followerMoved(this.#follower);
       this.#deps.events.followerSynced(this);
     }
-    if (log.syncedEndOffset < log.logEndOffset) this.#startSync();
   }
 
   #watermarkMoved(role: LeaderRole): void {
@@ -567,16 +434,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#highWatermark = highWatermark;
     this.log.transactions.noteHighWatermark(highWatermark);
     if (highWatermark > role.replica.epochStartOffset) this.state.committed();
-    role.waitingForAll.reach(highWatermark, this.#acknowledge);
-    let bytes = 0;
-    role.uncommitted.reach(highWatermark, (size) => (bytes += size));
-    for (const subscriber of role.subscribers) subscriber.boundsMoved();
-    this.#deps.events.committed(this, Math.max(bytes, 1));
+    this.#deps.events.committed(this, Math.max(role.committed(highWatermark), 1));
   }
-
-  readonly #acknowledge = (waiting: WaitingAppend, endOffset: Offset): void => {
-    waiting.answer(this, waiting, 'NONE', endOffset);
-  };
 
   #noteIsr(before: readonly BrokerId[], after: readonly BrokerId[]): void {
     if (before === after) return;
@@ -600,13 +459,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#follower = undefined;
     this.state.stoppedLeading();
     follower?.replica.stop();
-    if (leader === undefined) return;
-    const answer = (waiting: WaitingAppend, endOffset: Offset): void => {
-      waiting.answer(this, waiting, error, endOffset);
-    };
-    leader.waitingForAll.drain(answer);
-    leader.waitingForOwn.drain(answer);
-    for (const subscriber of leader.subscribers) subscriber.ended(error);
+    leader?.end(error);
   }
 
   /** Undefined: the image does not have the partition any more. */

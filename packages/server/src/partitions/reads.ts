@@ -39,7 +39,8 @@ import type {
   ReadRefusal,
   Refusal,
 } from './partition-io.ts';
-import type { LeaderRole, Partition } from './partition.ts';
+import type { LeaderRole } from './leader-role.ts';
+import type { Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { refusalOf } from './refusals.ts';
 

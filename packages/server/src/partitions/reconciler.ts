@@ -527,7 +527,7 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
   if (sameConfig(config, log.config)) return;
   log.configure(config);
   // If flush.mode is sync from now on, earlier appends are not durable yet.
-  partition.sync();
+  partition.groupCommit.request();
 }
 
 /** Names every field, so that the compiler reports a new setting that is missing here. */

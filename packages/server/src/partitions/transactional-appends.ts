@@ -10,7 +10,8 @@ import { NO_SEQUENCE } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 import type { AppendOptions, TransactionMarker, VerificationGuard } from './partition-io.ts';
-import type { LeaderRole, Partition } from './partition.ts';
+import type { LeaderRole } from './leader-role.ts';
+import type { Partition } from './partition.ts';
 
 const INT16_MAX = 2 ** 15 - 1;
 const INT32_MAX = 2 ** 31 - 1;

@@ -18,7 +18,7 @@ import {
   type ReportFloorsRequest,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import { checkSpeaksFor } from '../../security/caller.ts';
-import type { LeaderRole } from '../partition.ts';
+import type { LeaderRole } from '../leader-role.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
 /** Partitions in one report. */

@@ -16,7 +16,8 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { outOfTouch } from '../lease.ts';
 import type { Lease } from '../lease.ts';
 import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from '../partition-io.ts';
-import type { LeaderRole, Partition } from '../partition.ts';
+import type { LeaderRole } from '../leader-role.ts';
+import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import { refusalOf } from '../refusals.ts';
 
@@ -64,7 +65,7 @@ export class RecordDeletions {
       const offset = this.#offsetOf(partition, wanted);
       if (offset > partition.logStartOffset) {
         partition.log.deleteRecordsBefore(offset);
-        for (const subscriber of role.subscribers) subscriber.boundsMoved();
+        role.boundsMoved();
       }
       const deadlineMs = clock.monotonicMs() + timeoutMs;
       const deletion = { partition, role, offset, deadlineMs, done, isSaved: false };

@@ -24,7 +24,8 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { FloorReports } from './floor-reports.ts';
 import type { Lease } from '../lease.ts';
-import type { LeaderRole, Partition } from '../partition.ts';
+import type { LeaderRole } from '../leader-role.ts';
+import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
@@ -125,7 +126,7 @@ export class Retention {
     this.#noteKept(role, keptBytes);
     const start = partition.logStartOffset;
     if (start === before) return keptBytes;
-    for (const subscriber of role.subscribers) subscriber.boundsMoved();
+    role.boundsMoved();
     if (hold === undefined || hold.from >= start) this.#gaveUp.delete(role);
     // Share partitions report the loss of delayed jobs themselves.
     else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);

@@ -420,7 +420,7 @@ export class LeaderLink {
     try {
       const { leaderEpoch } = role.replica;
       appendFromLeader(partition.log, part.batches, this.#deps.clock.wallMs(), leaderEpoch);
-      partition.sync();
+      partition.groupCommit.request();
       followed.isDiskFull = false;
       followed.gotDamage = false;
     } catch (error) {
@@ -468,7 +468,7 @@ export class LeaderLink {
       case 'sync':
         this.#toAcknowledge.delete(followed);
         // Calls `synced` once the whole log is durable, possibly at once.
-        partition.sync();
+        partition.groupCommit.request();
         return;
       case 'subscribe':
         this.#subscribe(followed, effect.position);

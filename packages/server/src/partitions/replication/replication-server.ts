@@ -33,7 +33,8 @@ import type {
 import { checkSpeaksFor } from '../../security/caller.ts';
 import { partitionImage } from '../../metadata/partition-image.ts';
 import type { DamageChecks } from '../integrity/damage-checks.ts';
-import type { LeaderRole, Partition } from '../partition.ts';
+import type { LeaderRole } from '../leader-role.ts';
+import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';

@@ -24,7 +24,8 @@ import type {
   LeaderPart,
 } from '@relevo/rpc/gen/cluster/replication';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
-import type { LeaderRole, Partition, Subscriber } from '../partition.ts';
+import type { LeaderRole, Subscriber } from '../leader-role.ts';
+import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 

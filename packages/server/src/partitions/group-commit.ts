@@ -1,0 +1,78 @@
+/**
+ * Syncs a log whenever something was appended and no sync is running. Later appends wait for the
+ * next sync.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { LogError } from '@relevo/log/files/log-error';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { Partition, PartitionDeps } from './partition.ts';
+
+export class GroupCommit {
+  readonly #partition: Partition;
+  readonly #deps: PartitionDeps;
+  /** When the running sync began. */
+  #startedMs: number | undefined;
+  /** The records are synced, but the disk had no room for the note that the log holds records. */
+  #lacksRoom = false;
+
+  constructor(partition: Partition, deps: PartitionDeps) {
+    this.#partition = partition;
+    this.#deps = deps;
+  }
+
+  /** Syncs at the end of the turn, together with everything appended until then. */
+  request(): void {
+    if (this.#startedMs === undefined) this.#deps.turn.atEnd(this.#start);
+  }
+
+  /** Repeats a sync that failed because the disk was full. */
+  retry(): void {
+    if (this.#lacksRoom) this.request();
+  }
+
+  /** For how long the current sync has been running. */
+  ageMs(nowMs: number): number {
+    return nowMs - (this.#startedMs ?? nowMs);
+  }
+
+  readonly #start = (): void => {
+    const partition = this.#partition;
+    this.#lacksRoom = false;
+    if (this.#startedMs !== undefined || !partition.isOpen) return;
+    const { log } = partition;
+    if (log.state !== 'online') return;
+    if (log.syncedEndOffset >= log.logEndOffset) {
+      this.#synced(log);
+      return;
+    }
+    const { isYoung } = log;
+    const startedMs = this.#deps.clock.monotonicMs();
+    this.#startedMs = startedMs;
+    log.sync().then(
+      () => {
+        this.#startedMs = undefined;
+        if (!isYoung) {
+          const tookMs = this.#deps.clock.monotonicMs() - startedMs;
+          this.#deps.metrics.syncSeconds.observe(tookMs / 1000);
+          this.#deps.synced(tookMs);
+        }
+        if (partition.isOpen) this.#synced(log);
+      },
+      (error: unknown) => {
+        this.#startedMs = undefined;
+        if (!partition.isOpen || log.state === 'closed') return;
+        if (!(error instanceof LogError) || error.kind !== 'diskFull') {
+          partition.fail(messageOf(error));
+          return;
+        }
+        this.#lacksRoom = true;
+        if (partition.leader !== undefined) partition.leader.hasFullDisk = true;
+      },
+    );
+  };
+
+  #synced(log: PartitionLog): void {
+    this.#partition.synced(log.syncedEndOffset);
+    if (log.syncedEndOffset < log.logEndOffset) this.#start();
+  }
+}

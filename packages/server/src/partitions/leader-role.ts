@@ -1,0 +1,139 @@
+/** One leadership of a partition: the appends that wait for an answer, and the followers' streams. */
+import { ERRORS } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { LeaderReplica } from '@relevo/broker/leader-replica';
+import { ProducePurgatory } from '@relevo/broker/purgatory';
+import type { AppendOutcome } from './partition-io.ts';
+import type { Partition } from './partition.ts';
+import { VerificationGuards } from './verification-guards.ts';
+
+/** An appended batch that is not answered yet. */
+export interface WaitingAppend {
+  readonly baseOffset: Offset;
+  /** The leader epoch under which the batch was written; for a duplicate, that of the original. */
+  readonly leaderEpoch: LeaderEpoch;
+  readonly logAppendTimeMs: number;
+  /** If the batch is a duplicate, the timestamp of the original; else undefined. */
+  readonly repeatedTimestampMs: number | undefined;
+  readonly done: (outcome: AppendOutcome) => void;
+}
+
+/** A follower's stream, to which a leader pushes its appends. */
+export interface Subscriber {
+  appended(batch: Uint8Array, baseOffset: Offset, nextOffset: Offset): void;
+  boundsMoved(): void;
+  /** This broker no longer leads the partition, or its log is gone. */
+  ended(error: ErrorCode): void;
+}
+
+/** Stands for the size of the records between high watermark and log end when a leader starts. */
+const UNKNOWN_BYTES = 2 ** 40;
+
+export class LeaderRole {
+  readonly replica: LeaderReplica;
+  /** acks=all: waiting for the high watermark. */
+  readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
+  /** acks=1 and 0: waiting for the local sync. */
+  readonly waitingForOwn: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
+  readonly subscribers: Set<Subscriber> = new Set();
+  /** Where the logs of followers durably start, as far as they have said. */
+  readonly followerStarts: Map<BrokerId, Offset> = new Map();
+  readonly guards: VerificationGuards = new VerificationGuards();
+  /** An append was refused because the disk is full. */
+  hasFullDisk = false;
+  /** When it last asked to resign, if that may still take effect. */
+  resignedMs?: number | undefined;
+  readonly #partition: Partition;
+  /** Sizes of appended batches that are not committed yet. */
+  readonly #uncommitted: ProducePurgatory<number> = new ProducePurgatory();
+
+  constructor(partition: Partition, replica: LeaderReplica) {
+    this.#partition = partition;
+    this.replica = replica;
+    const { logEndOffset, highWatermark } = partition;
+    if (logEndOffset > highWatermark) this.#uncommitted.add(logEndOffset, Infinity, UNKNOWN_BYTES);
+  }
+
+  /** The leader has appended `batch`; it is not synced or answered yet. */
+  appended(batch: Uint8Array, base: Offset, next: Offset, nowMs: number): void {
+    this.replica.appended(next, nowMs);
+    this.#uncommitted.add(next, Infinity, batch.length);
+    for (const subscriber of this.subscribers) subscriber.appended(batch, base, next);
+    this.#partition.groupCommit.request();
+  }
+
+  /** Acknowledges appends whose condition is already met: duplicates of earlier batches. */
+  answerReached(): void {
+    this.waitingForAll.reach(this.replica.highWatermark, this.#acknowledge);
+    this.waitingForOwn.reach(this.replica.syncedEndOffset, this.#acknowledge);
+  }
+
+  /** The log is durable up to `end`. Returns true if the high watermark advanced. */
+  synced(end: Offset): boolean {
+    const moved = this.replica.synced(end);
+    this.waitingForOwn.reach(end, this.#acknowledge);
+    return moved;
+  }
+
+  /** The high watermark has advanced. Returns the size of the batches that it has passed. */
+  committed(highWatermark: Offset): number {
+    this.waitingForAll.reach(highWatermark, this.#acknowledge);
+    let bytes = 0;
+    this.#uncommitted.reach(highWatermark, (size) => (bytes += size));
+    this.boundsMoved();
+    return bytes;
+  }
+
+  /** Followers must learn of a new log start or high watermark, or that this log is verified. */
+  boundsMoved(): void {
+    for (const subscriber of this.subscribers) subscriber.boundsMoved();
+  }
+
+  /** Answers the appends whose timeout has passed. */
+  expire(nowMs: number): void {
+    const timedOut = (waiting: WaitingAppend): void => this.#refuse(waiting, 'REQUEST_TIMED_OUT');
+    this.waitingForAll.expire(nowMs, timedOut);
+    this.waitingForOwn.expire(nowMs, timedOut);
+  }
+
+  /** The leadership is over. */
+  end(error: ErrorCode): void {
+    const refuse = (waiting: WaitingAppend): void => this.#refuse(waiting, error);
+    this.waitingForAll.drain(refuse);
+    this.waitingForOwn.drain(refuse);
+    for (const subscriber of this.subscribers) subscriber.ended(error);
+  }
+
+  readonly #acknowledge = (waiting: WaitingAppend, endOffset: Offset): void => {
+    const { baseOffset, leaderEpoch, logAppendTimeMs, repeatedTimestampMs, done } = waiting;
+    done({
+      kind: 'appended',
+      baseOffset,
+      leaderEpoch,
+      logAppendTimeMs,
+      repeatedTimestampMs,
+      logStartOffset: this.#partition.logStartOffset,
+      syncedOn: this.#partition.leader?.replica.syncedOn(endOffset) ?? [],
+    });
+  };
+
+  #refuse({ done }: WaitingAppend, code: ErrorCode): void {
+    const message = `${this.#partition.name}: ${AFTER_APPEND[code] ?? ERRORS[code].meaning}`;
+    done({ kind: 'refused', code, message, written: 'unknown' });
+  }
+}
+
+/** The batch is in this log, but may be lost later. */
+const AFTER_APPEND: Partial<Record<ErrorCode, string>> = {
+  NOT_LEADER_OR_FOLLOWER:
+    'leadership moved while the batch was being replicated: the outcome is unknown; send it ' +
+    'again with the same sequence',
+  REQUEST_TIMED_OUT:
+    'the in-sync replicas did not confirm the batch in time: the outcome is unknown; send it ' +
+    'again with the same sequence',
+  SHUTTING_DOWN:
+    'the broker stopped while the batch was being replicated: the outcome is unknown; send it ' +
+    'again with the same sequence',
+  STORAGE_ERROR: 'the log failed while the batch was being written: the outcome is unknown',
+};
