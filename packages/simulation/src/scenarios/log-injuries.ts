@@ -6,7 +6,7 @@
  * reported as damaged (L4).
  *
  * Records appended since the last checkpoint may be lost to damage without notice, because that
- * looks like a power cut (packages/log/README.md).
+ * looks like a power cut (server/src/partitions/integrity/README.md).
  */
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
