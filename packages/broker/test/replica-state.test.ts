@@ -105,6 +105,8 @@ test.each<[string, string, unknown?]>([
   ['leads, 2 has more, stops, commits, has peers', 'behind', false],
   ['leads, 2 has more, is alone', 'unverified', true],
   ['leads, 2 has more, follows', 'truncated'],
+  ['torn, hears all', 'truncated', false],
+  ['leads, hears 2, commits, 10 s, news', 'verified', undefined],
   ['torn, has peers', 'truncated', false],
   ['torn, follows, is alone', 'unverified', true],
   ['torn, catches up, follows, has peers', 'restored', false],
@@ -131,6 +133,7 @@ test.each([
   const { state, effect } = play(script);
   expect([state.condition, effect]).toEqual([condition, isNews]);
   expect(state.mayLead).toBe(condition !== 'offline');
+  expect(state.failure?.cause).toBe(condition === 'offline' ? 'disk' : undefined);
 });
 
 test.each([
@@ -159,7 +162,7 @@ const STEPS = {
 const BEHIND_2 = 'leads, 2 has more';
 
 test.each<[string, Cluster & Partial<Situation>, keyof typeof STEPS]>([
-  ['opens', { isr: [1, 2], leader: 2 }, 'quiet'],
+  ['opens', { isr: [1, 2], leader: 1 }, 'quiet'],
   ['torn, fails', { isr: [1, 2], leader: 2 }, 'offline'],
   ['fails', { isr: [2], offline: [1], leader: 2 }, 'quiet'],
   // In neither set, or alone in them.
