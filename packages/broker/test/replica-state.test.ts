@@ -1,3 +1,4 @@
+import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { StatedPosition } from '@relevo/broker/divergence';
@@ -53,7 +54,7 @@ function play(script: string) {
     needed: () => state.keptInUse(),
     fails: () => state.failed({ reason: 'a test', cause: 'disk' }),
   };
-  const effects = script.split(', ').map((name) => events[name]!());
+  const effects = script.split(', ').map((name) => defined(events[name], name)());
   return { state, nowMs, effect: effects.at(-1) };
 }
 

@@ -3,19 +3,39 @@
  * next sync.
  */
 import { messageOf } from '@relevo/base/errors';
+import type { Offset } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { Partition, PartitionDeps } from './partition.ts';
+import type { LoopTurn } from './loop-turn.ts';
+import type { PartitionMetrics } from './partition-metrics.ts';
+
+export interface GroupCommitDeps {
+  readonly clock: Clock;
+  readonly turn: LoopTurn;
+  readonly metrics: PartitionMetrics;
+  /** A log was synced in this many ms. */
+  readonly synced: (tookMs: number) => void;
+}
+
+/** See `Partition`. */
+interface Owner {
+  readonly isOpen: boolean;
+  readonly log: PartitionLog;
+  readonly leader: { hasFullDisk: boolean } | undefined;
+  synced(end: Offset): void;
+  fail(reason: string): void;
+}
 
 export class GroupCommit {
-  readonly #partition: Partition;
-  readonly #deps: PartitionDeps;
+  readonly #partition: Owner;
+  readonly #deps: GroupCommitDeps;
   /** When the running sync began. */
   #startedMs: number | undefined;
   /** The records are synced, but the disk had no room for the note that the log holds records. */
   #lacksRoom = false;
 
-  constructor(partition: Partition, deps: PartitionDeps) {
+  constructor(partition: Owner, deps: GroupCommitDeps) {
     this.#partition = partition;
     this.#deps = deps;
   }

@@ -4,8 +4,8 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { LeaderReplica } from '@relevo/broker/leader-replica';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
+import type { GroupCommit } from './group-commit.ts';
 import type { AppendOutcome } from './partition-io.ts';
-import type { Partition } from './partition.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
 /** An appended batch that is not answered yet. */
@@ -27,6 +27,15 @@ export interface Subscriber {
   ended(error: ErrorCode): void;
 }
 
+/** See `Partition`. */
+interface Owner {
+  readonly name: string;
+  readonly logStartOffset: Offset;
+  readonly highWatermark: Offset;
+  readonly leader: LeaderRole | undefined;
+  readonly groupCommit: GroupCommit;
+}
+
 /** Stands for the size of the records between high watermark and log end when a leader starts. */
 const UNKNOWN_BYTES = 2 ** 40;
 
@@ -44,15 +53,15 @@ export class LeaderRole {
   hasFullDisk = false;
   /** When it last asked to resign, if that may still take effect. */
   resignedMs?: number | undefined;
-  readonly #partition: Partition;
+  readonly #partition: Owner;
   /** Sizes of appended batches that are not committed yet. */
   readonly #uncommitted: ProducePurgatory<number> = new ProducePurgatory();
 
-  constructor(partition: Partition, replica: LeaderReplica) {
+  constructor(partition: Owner, replica: LeaderReplica) {
     this.#partition = partition;
     this.replica = replica;
-    const { logEndOffset, highWatermark } = partition;
-    if (logEndOffset > highWatermark) this.#uncommitted.add(logEndOffset, Infinity, UNKNOWN_BYTES);
+    const end = replica.logEndOffset;
+    if (end > partition.highWatermark) this.#uncommitted.add(end, Infinity, UNKNOWN_BYTES);
   }
 
   /** The leader has appended `batch`; it is not synced or answered yet. */

@@ -10,7 +10,7 @@ import { assert, defined } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
-import type { Clock, Logger } from '@relevo/base/ports';
+import type { Logger } from '@relevo/base/ports';
 import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/broker/divergence';
 import { FollowerReplica } from '@relevo/broker/follower-replica';
 import { LeaderReplica } from '@relevo/broker/leader-replica';
@@ -28,11 +28,10 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { GroupCommit } from './group-commit.ts';
+import type { GroupCommitDeps } from './group-commit.ts';
 import { LeaderRole } from './leader-role.ts';
 import type { HeldPartition } from './partition-io.ts';
-import type { PartitionMetrics } from './partition-metrics.ts';
 import { adviceFor, logCannotCopy, logKeptInUse } from './integrity/advice.ts';
-import type { LoopTurn } from './loop-turn.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 
 /** Callbacks of a partition. */
@@ -55,18 +54,13 @@ export interface PartitionEvents {
   failed(partition: Partition): void;
 }
 
-export interface PartitionDeps {
-  readonly clock: Clock;
-  readonly turn: LoopTurn;
+export interface PartitionDeps extends GroupCommitDeps {
   readonly logger: Logger;
-  readonly metrics: PartitionMetrics;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
   readonly image: () => ClusterImage;
   readonly settingsOf: (topic: TopicImage) => TopicSettings;
   readonly leaderOptions: LeaderReplicaOptions;
-  /** A log was synced in this many ms. */
-  readonly synced: (tookMs: number) => void;
 }
 
 export interface FollowerRole {
