@@ -2,19 +2,16 @@
 import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeDeps } from '../../node-types.ts';
-import type { Fetches } from '../../services/fetches.ts';
-import type { Offsets } from '../../services/offsets.ts';
-import type { ProducerIds } from '../../services/producer-ids.ts';
-import type { Produces } from '../../services/produces.ts';
 import type { Relay } from '../../services/relay/relay.ts';
-import type { Topics } from '../../services/topics.ts';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
 import { FetchDoor } from './fetch-door.ts';
+import type { FetchDoorDeps } from './fetch-door.ts';
 import { metadataRoutes } from './metadata-door.ts';
 import type { MetadataDoorDeps } from './metadata-door.ts';
 import { plainRoutes } from './plain-door.ts';
 import { ProduceDoor } from './produce-door.ts';
+import type { ProduceDoorDeps } from './produce-door.ts';
 import { UnadvertisedNames } from './unadvertised-names.ts';
 
 /** Metadata and admin services, on every node. */
@@ -29,17 +26,10 @@ export function metadataOverGrpc(
   };
 }
 
-export interface RecordsComponentDeps {
-  readonly produces: Produces;
-  readonly fetches: Fetches;
-  readonly offsets: Offsets;
-  readonly topics: Topics;
-  readonly producerIds: ProducerIds;
-  readonly relay: Relay;
-}
-
 /** Produce and fetch services, with batches or plain records, on brokers. */
-export function recordsOverGrpc(deps: RecordsComponentDeps): Component {
+export function recordsOverGrpc(
+  deps: ProduceDoorDeps & FetchDoorDeps & { readonly relay: Relay },
+): Component {
   const produce = new ProduceDoor(deps);
   const fetch = new FetchDoor(deps);
   return {

@@ -38,7 +38,7 @@ export const metadataRoutes = ({ topics, watches, admin, names }: MetadataDoorDe
           ...change,
           topics: [
             ...change.topics.map(entryOf),
-            ...[...changed].map(([topic, numbers]) => viewTopic(topic, everLed(topic, numbers))),
+            ...[...changed].map(([topic, numbers]) => viewChanged(topic, numbers)),
           ],
         }),
       end: (error) => {
@@ -49,6 +49,15 @@ export const metadataRoutes = ({ topics, watches, admin, names }: MetadataDoorDe
   }),
   route(methods.getNode, (_, context) => Promise.resolve(admin.describeNode(grpcCaller(context)))),
 ];
+
+/** All watchers get the same list for a change, so it is converted once. */
+const changes = new WeakMap<readonly number[], TopicMetadata>();
+
+function viewChanged(topic: Topic, numbers: readonly number[]): TopicMetadata {
+  const view = changes.get(numbers) ?? viewTopic(topic, everLed(topic, numbers));
+  changes.set(numbers, view);
+  return view;
+}
 
 function entryOf(found: Topic | MissingTopic): TopicMetadata {
   if (!('error' in found)) return viewTopic(found, everLed(found));
