@@ -70,7 +70,6 @@ export async function ask<Response>(
   const call: KafkaCall = {
     caller: kafkaCaller(client, 'tool'),
     client,
-    clientId: 'tool',
     version,
     onGone: () => undefined,
   };

@@ -131,7 +131,6 @@ class Cluster {
     const responses: Response[] = [];
     const call: KafkaCall = {
       client: this.client,
-      clientId: '',
       version: 12,
       onGone: () => undefined,
     };

@@ -54,8 +54,6 @@ export const kafkaCaller = ({ listener, peer }: KafkaClient, clientId: string): 
 export interface KafkaCall {
   readonly caller: Caller;
   readonly client: KafkaClient;
-  /** What the client calls itself; empty: nothing. */
-  readonly clientId: string;
   readonly version: number;
   /** `stop` is called if the connection ends before the response is there. */
   onGone(stop: () => void): void;

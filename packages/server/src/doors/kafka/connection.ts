@@ -335,7 +335,6 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     const call: KafkaCall = {
       caller: kafkaCaller(this.client, clientId ?? ''),
       client: this.client,
-      clientId: clientId ?? '',
       version,
       onGone: (stop) => {
         pending.stop = stop;

@@ -1,32 +1,15 @@
 /** The interface for clients of the Kafka protocol, as a component of a broker. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import type {
-  Clock,
-  Logger,
-  Memory,
-  Metrics,
-  Random,
-  Sockets,
-  Timers,
-  Transport,
-} from '@relevo/base/ports';
+import type { Memory, Metrics, Sockets, Transport } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
-import type { Admin } from '../../services/admin.ts';
-import type { Fetches } from '../../services/fetches.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
-import type { LogDirs } from '../../services/log-dirs.ts';
-import type { Offsets } from '../../services/offsets.ts';
-import type { ProducerIds } from '../../services/producer-ids.ts';
-import type { Produces } from '../../services/produces.ts';
-import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { ShareSessions } from '../../services/queues/share-sessions.ts';
-import type { Topics } from '../../services/topics.ts';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
+import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
 import { produce } from './apis/00-produce.ts';
 import { fetch } from './apis/01-fetch.ts';
@@ -84,27 +67,15 @@ import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 
-export interface KafkaDoorDeps extends GroupServices, TransactionServices {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
+export interface KafkaDoorDeps
+  extends Omit<ApiDeps, 'config' | 'brokerId' | 'endpoints'>, GroupServices, TransactionServices {
   readonly memory: Memory;
-  readonly logger: Logger;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
   /** Authenticates as a member of the cluster. */
   readonly transport: Transport;
   readonly image: () => ClusterImage;
-  readonly topics: Topics;
-  readonly standing: Standing;
-  readonly offsets: Offsets;
-  readonly produces: Produces;
-  readonly fetches: Fetches;
-  readonly producerIds: ProducerIds;
-  readonly admin: Admin;
-  readonly logs: LogDirs;
   readonly brokerCalls: BrokerCalls;
-  readonly queues: QueueAdmin;
   readonly shareSessions: ShareSessions;
 }
 

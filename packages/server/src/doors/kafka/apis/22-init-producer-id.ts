@@ -4,14 +4,13 @@
  * A producer may send its old id to get the next epoch (KIP-360). Without a transactional id it gets a new id instead, as
  * from Kafka: clients begin again at sequence 0 with whatever they get.
  */
-import type { Logger } from '@relevo/base/ports';
 import { InitProducerIdRequestCodec } from '@relevo/kafka/gen/init-producer-id-request';
 import {
   InitProducerIdResponseCodec,
   initProducerIdResponse,
 } from '@relevo/kafka/gen/init-producer-id-response';
-import type { ProducerIds } from '../../../services/producer-ids.ts';
 import type { Transactions } from '../../../services/transactions/transactions.ts';
+import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -21,13 +20,9 @@ import { coordinatorError, reachOf } from '../transaction-api.ts';
 const VERSION_MAX = 5;
 const KNOWN_FROM = { fenced: 4, abortable: 5 };
 
-export interface InitProducerIdDeps {
-  readonly logger: Logger;
-  readonly producerIds: Pick<ProducerIds, 'init'>;
-  readonly transactions: Pick<Transactions, 'initProducer'>;
-}
+type Deps = ApiDeps & { readonly transactions: Transactions };
 
-export const initProducerId = (deps: InitProducerIdDeps): KafkaApi =>
+export const initProducerId = (deps: Deps): KafkaApi =>
   api(deps, {
     key: 22,
     request: InitProducerIdRequestCodec,

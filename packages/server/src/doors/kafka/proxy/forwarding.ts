@@ -89,8 +89,9 @@ export class Forwarding {
     const id = this.#nextId(link);
     const release = this.#deps.produces.passOn(message.length);
     link.waiting.set(id, { release, api, call, done });
-    const { version, clientId, client } = call;
-    const facts = { id, apiKey: api.key, version, clientId, clientAddress: client.peer };
+    const { version, caller } = call;
+    const { clientId, address: clientAddress } = caller;
+    const facts = { id, apiKey: api.key, version, clientId, clientAddress };
     link.stream.send(forwardedRequest({ ...facts, message }));
     return () => {
       release();
@@ -213,7 +214,7 @@ export class Forwarding {
       };
       const onGone = (stop: () => void): void => void stops.set(id, stop);
       const caller = kafkaCaller(client, clientId);
-      api.serve(request, { caller, client, clientId, version, onGone }, (response, onSent) => {
+      api.serve(request, { caller, client, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =
           response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;
