@@ -104,7 +104,7 @@ export function clientServices(
     transactionCoordinators,
     transactionsOverGrpc(transactionServices),
     workers,
-    queuesOverGrpc({ queues, workers, work: relayWork(workers, queueDeps) }),
+    queuesOverGrpc({ ...groupServices, queues, workers, work: relayWork(workers, queueDeps) }),
     groupComponent,
     groupsOverGrpc(forDoors),
     groupToolsOverGrpc({ ...deps, groups, offsets }),

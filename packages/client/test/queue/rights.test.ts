@@ -48,7 +48,7 @@ test(
     await queue.close();
     expect((await queues.describe('crew')).partitions).toEqual([]);
     expect((await queues.list()).groups).toHaveLength(1);
-    refused.add('describe group crew');
+    refused.add('describe group crew').add('describe cluster ');
     expect((await queues.list()).groups).toEqual([]);
   }),
 );

@@ -10,7 +10,6 @@ import {
   workRequest,
 } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction } from '@relevo/rpc/gen/client/queues';
-import type { StartOptions } from '@relevo/server/node-types';
 import { upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -40,21 +39,15 @@ async function call<Request, Response>(
   return { process, stream, say, ends };
 }
 
-/** Only the caller's broker lets clients read, so work that reaches a leader as a client's would fail. */
-const onlyThroughFirst = (broker: number): StartOptions => ({
-  authorizer: { allows: (_, action) => broker === 0 || action !== 'read' },
-});
-const beforePeers = (): StartOptions => ({
-  features: new Map([['metadata.version', { min: 0, max: 6 }]]),
-});
-
+// From level 7 on only the caller's broker authorizes. Below it, other leaders get the work as a client's.
 test.for([
-  ['with cluster calls', onlyThroughFirst],
-  ['at metadata.version 6', beforePeers],
-] as const)(
-  'one broker delivers the jobs of all leaders within the credit, and confirms each accept (%s)',
-  ([, options]) =>
-    queueScenario(
+  { level: 7, isAnonymous: false },
+  { level: 6, isAnonymous: true },
+])(
+  'one broker delivers the jobs of all leaders within the credit, and confirms each accept (metadata.version $level)',
+  async ({ level, isAnonymous }) => {
+    const asked = new Set<number>();
+    await queueScenario(
       async (scene) => {
         await scene.write(20);
         const { say, stream, ends } = await call(scene, QueuesService.work);
@@ -84,8 +77,18 @@ test.for([
       },
       3,
       {},
-      options,
-    )(),
+      (broker) => ({
+        features: new Map([['metadata.version', { min: 0, max: level }]]),
+        authorizer: {
+          allows: (_, action) => {
+            if (action === 'read' && broker !== 0) asked.add(broker);
+            return true;
+          },
+        },
+      }),
+    )();
+    expect(asked.size > 0).toBe(isAnonymous);
+  },
 );
 
 test(

@@ -6,6 +6,7 @@ import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type { Component } from '../../component.ts';
+import type { GroupService } from '../../services/groups/group-service.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { Workers } from '../../services/queues/workers.ts';
 import type { Work } from '../../services/relay/relayed-worker.ts';
@@ -13,12 +14,13 @@ import { listed, resetWith } from './group-admin-door.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface QueueDoorDeps {
+  readonly groupService: GroupService;
   readonly queues: QueueAdmin;
   readonly workers: Workers;
   readonly work: Work;
 }
 
-export const queuesOverGrpc = ({ queues, workers, work }: QueueDoorDeps): Component => ({
+export const queuesOverGrpc = ({ workers, work, ...deps }: QueueDoorDeps): Component => ({
   name: 'queues over gRPC',
   routes: () => [
     route(QueuesService.work, (stream, context) => work(grpcCaller(context), stream)),
@@ -26,14 +28,17 @@ export const queuesOverGrpc = ({ queues, workers, work }: QueueDoorDeps): Compon
     route(QueuesService.workAtLeader, (stream, context) =>
       workers.workAtLeader(grpcCaller(context), stream),
     ),
-    ...adminRoutes(queues),
+    ...adminRoutes(deps),
   ],
 });
 
-const adminRoutes = (queues: QueueAdmin): Route[] => [
+const adminRoutes = ({
+  groupService,
+  queues,
+}: Omit<QueueDoorDeps, 'workers' | 'work'>): Route[] => [
   route(methods.listQueues, async ({ states }, context) => {
-    const { groups, missingBrokers } = await queues.list(grpcCaller(context), states);
-    return { groups: groups.map(listed), missingBrokers };
+    const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
+    return { groups: groups.filter(({ type }) => type === 'share').map(listed), missingBrokers };
   }),
   route(methods.describeQueue, async ({ group }, context) => {
     const { members, partitions, ...queue } = await queues.describe(grpcCaller(context), group);

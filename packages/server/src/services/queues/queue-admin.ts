@@ -9,7 +9,7 @@ import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
-import type { GroupHost, ListedGroups } from '../../coordinators/group-host.ts';
+import type { GroupHost } from '../../coordinators/group-host.ts';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { PartitionAddress, Refusal } from '../../partitions/partition-io.ts';
@@ -50,7 +50,7 @@ const UNKNOWN_TOPIC: Refusal = {
 export interface QueueAdminDeps extends ResetPlannerDeps {
   readonly access: Access;
   readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
-  readonly groups: Pick<GroupHost, 'call' | 'list'>;
+  readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
   readonly queueSettings: QueueSettings;
 }
@@ -101,19 +101,6 @@ export class QueueAdmin {
     this.#access = deps.access;
     this.#settings = deps.queueSettings;
     this.#planner = new ResetPlanner(deps);
-  }
-
-  /** The queues that are in one of the `states` (empty: in any), sorted by name. */
-  async list(caller: Caller, states: readonly string[]): Promise<ListedGroups> {
-    const wanted = new Set(states.map((state) => state.toLowerCase()));
-    const { groups, missingBrokers } = await this.#deps.groups.list();
-    const queues = groups.filter(
-      ({ type, state, group }) =>
-        type === 'share' &&
-        (wanted.size === 0 || wanted.has(state.toLowerCase())) &&
-        this.#access.allows(caller, 'describeGroup', 'group', group),
-    );
-    return { groups: queues.toSorted((a, b) => (a.group < b.group ? -1 : 1)), missingBrokers };
   }
 
   /** Rejects with GROUP_ID_NOT_FOUND. As in Kafka, the caller must be allowed to see the topics of all members. */
