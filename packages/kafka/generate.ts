@@ -1,7 +1,7 @@
 /**
  * Generates `src/gen/` from `schema/`. Each message becomes a module with an interface, a factory
- * function and a codec. One more module lists the kinds of records that coordinators write. The
- * output only depends on the input.
+ * function and a codec. Two more modules list the APIs, and the kinds of records that coordinators
+ * write. The output only depends on the input.
  *
  *     npm run generate
  */
@@ -22,6 +22,7 @@ export async function generate(): Promise<ReadonlyMap<string, string>> {
   for (const message of messages) {
     output.set(`${kebabCase(message.name)}.ts`, await pretty(new Module(message).source()));
   }
+  output.set('apis.ts', await pretty(apisSource(messages)));
   output.set('record-kinds.ts', await pretty(recordKindsSource(messages)));
   return output;
 }
@@ -505,6 +506,26 @@ class Field {
 
 // --------------------------------------------------------------------------------------- record
 // kinds
+
+function apisSource(messages: readonly SchemaMessage[]): string {
+  const imports = [importOf('../wire.ts', ['type MessageCodec'])];
+  const apis = [
+    `export interface ApiMessages<Request, Response> {
+      readonly key: number;
+      readonly request: MessageCodec<Request>;
+      readonly response: MessageCodec<Response>;
+    }`,
+  ];
+  for (const { name: request, apiKey } of messages.filter(({ type }) => type === 'request')) {
+    const response = request.replace(/Request$/, 'Response');
+    for (const name of [request, response]) {
+      imports.push(importOf(`./${kebabCase(name)}.ts`, [`type ${name}`, `${name}Codec`]));
+    }
+    apis.push(`export const ${request.replace(/Request$/, 'Api')}: ApiMessages<${request}, ${response}> = {
+      key: ${apiKey}, request: ${request}Codec, response: ${response}Codec };`);
+  }
+  return `${HEAD}${imports.join('\n')}\n\n${apis.join('\n\n')}\n`;
+}
 
 function recordKindsSource(messages: readonly SchemaMessage[]): string {
   const imports: string[] = [importOf('../coordinator-record.ts', ['type RecordKind'])];

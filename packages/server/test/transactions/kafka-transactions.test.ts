@@ -1,49 +1,27 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ProducerIdentity } from '@relevo/coordination/transactions/transaction';
-import { ProduceRequestCodec, produceRequest } from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
 import {
-  FindCoordinatorRequestCodec,
-  findCoordinatorRequest,
-} from '@relevo/kafka/gen/find-coordinator-request';
-import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
-import {
-  ApiVersionsRequestCodec,
-  apiVersionsRequest,
-} from '@relevo/kafka/gen/api-versions-request';
-import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
-import {
-  InitProducerIdRequestCodec,
-  initProducerIdRequest,
-} from '@relevo/kafka/gen/init-producer-id-request';
-import { InitProducerIdResponseCodec } from '@relevo/kafka/gen/init-producer-id-response';
-import {
-  AddPartitionsToTxnRequestCodec,
-  addPartitionsToTxnRequest,
-} from '@relevo/kafka/gen/add-partitions-to-txn-request';
-import { AddPartitionsToTxnResponseCodec } from '@relevo/kafka/gen/add-partitions-to-txn-response';
-import {
-  AddOffsetsToTxnRequestCodec,
-  addOffsetsToTxnRequest,
-} from '@relevo/kafka/gen/add-offsets-to-txn-request';
-import { AddOffsetsToTxnResponseCodec } from '@relevo/kafka/gen/add-offsets-to-txn-response';
-import { EndTxnRequestCodec, endTxnRequest } from '@relevo/kafka/gen/end-txn-request';
-import { EndTxnResponseCodec } from '@relevo/kafka/gen/end-txn-response';
-import {
-  WriteTxnMarkersRequestCodec,
-  writeTxnMarkersRequest,
-} from '@relevo/kafka/gen/write-txn-markers-request';
-import { WriteTxnMarkersResponseCodec } from '@relevo/kafka/gen/write-txn-markers-response';
-import {
-  DescribeTransactionsRequestCodec,
-  describeTransactionsRequest,
-} from '@relevo/kafka/gen/describe-transactions-request';
-import { DescribeTransactionsResponseCodec } from '@relevo/kafka/gen/describe-transactions-response';
-import {
-  ListTransactionsRequestCodec,
-  listTransactionsRequest,
-} from '@relevo/kafka/gen/list-transactions-request';
-import { ListTransactionsResponseCodec } from '@relevo/kafka/gen/list-transactions-response';
+  AddOffsetsToTxnApi,
+  AddPartitionsToTxnApi,
+  ApiVersionsApi,
+  DescribeTransactionsApi,
+  EndTxnApi,
+  FindCoordinatorApi,
+  InitProducerIdApi,
+  ListTransactionsApi,
+  ProduceApi,
+  WriteTxnMarkersApi,
+} from '@relevo/kafka/gen/apis';
+import { produceRequest } from '@relevo/kafka/gen/produce-request';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { addPartitionsToTxnRequest } from '@relevo/kafka/gen/add-partitions-to-txn-request';
+import { addOffsetsToTxnRequest } from '@relevo/kafka/gen/add-offsets-to-txn-request';
+import { endTxnRequest } from '@relevo/kafka/gen/end-txn-request';
+import { writeTxnMarkersRequest } from '@relevo/kafka/gen/write-txn-markers-request';
+import { describeTransactionsRequest } from '@relevo/kafka/gen/describe-transactions-request';
+import { listTransactionsRequest } from '@relevo/kafka/gen/list-transactions-request';
 import {
   GroupAdminService,
   GroupsService,
@@ -58,49 +36,6 @@ import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { expect, test } from 'vitest';
 import { CALL, ID, TransactionWorld } from './transaction-world.ts';
-
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
-const FIND_COORDINATOR = {
-  key: 10,
-  request: FindCoordinatorRequestCodec,
-  response: FindCoordinatorResponseCodec,
-};
-const API_VERSIONS = {
-  key: 18,
-  request: ApiVersionsRequestCodec,
-  response: ApiVersionsResponseCodec,
-};
-const INIT_PRODUCER_ID = {
-  key: 22,
-  request: InitProducerIdRequestCodec,
-  response: InitProducerIdResponseCodec,
-};
-const ADD_PARTITIONS_TO_TXN = {
-  key: 24,
-  request: AddPartitionsToTxnRequestCodec,
-  response: AddPartitionsToTxnResponseCodec,
-};
-const ADD_OFFSETS_TO_TXN = {
-  key: 25,
-  request: AddOffsetsToTxnRequestCodec,
-  response: AddOffsetsToTxnResponseCodec,
-};
-const END_TXN = { key: 26, request: EndTxnRequestCodec, response: EndTxnResponseCodec };
-const WRITE_TXN_MARKERS = {
-  key: 27,
-  request: WriteTxnMarkersRequestCodec,
-  response: WriteTxnMarkersResponseCodec,
-};
-const DESCRIBE_TRANSACTIONS = {
-  key: 65,
-  request: DescribeTransactionsRequestCodec,
-  response: DescribeTransactionsResponseCodec,
-};
-const LIST_TRANSACTIONS = {
-  key: 66,
-  request: ListTransactionsRequestCodec,
-  response: ListTransactionsResponseCodec,
-};
 
 /** Versions by API, of a client from before KIP-588 and KIP-890. */
 const OLD = { 0: 7, 22: 1, 24: 0, 25: 0, 26: 1 };
@@ -124,11 +59,11 @@ async function connect(
     link,
     init: () =>
       link.call(
-        INIT_PRODUCER_ID,
+        InitProducerIdApi,
         initProducerIdRequest({ transactionalId, transactionTimeoutMs: 60_000 }),
       ),
     end: (producer: ProducerIdentity, committed: boolean) =>
-      link.call(END_TXN, endTxnRequest({ ...producer, transactionalId, committed })),
+      link.call(EndTxnApi, endTxnRequest({ ...producer, transactionalId, committed })),
     add: async (producer: ProducerIdentity, partitions: number[], name = 'orders') => {
       const request = addPartitionsToTxnRequest({
         v3AndBelowTransactionalId: ID,
@@ -136,7 +71,7 @@ async function connect(
         v3AndBelowProducerEpoch: producer.producerEpoch,
         v3AndBelowTopics: [{ name, partitions }],
       });
-      const [topic] = (await link.call(ADD_PARTITIONS_TO_TXN, request)).resultsByTopicV3AndBelow;
+      const [topic] = (await link.call(AddPartitionsToTxnApi, request)).resultsByTopicV3AndBelow;
       return topic?.resultsByPartition.map(({ partitionErrorCode }) =>
         errorCodeOf(partitionErrorCode),
       );
@@ -145,7 +80,7 @@ async function connect(
       const partitionData = [{ index, records: it.batch(producer, value, sequence) }];
       const topicData = [{ name: 'orders', topicId: it.at(index).topicId, partitionData }];
       const { responses } = await link.call(
-        PRODUCE,
+        ProduceApi,
         produceRequest({ transactionalId, acks: -1, timeoutMs: 5_000, topicData }),
       );
       return codeOf(responses[0]?.partitionResponses[0]);
@@ -163,7 +98,7 @@ test('an old client adds its partitions itself, and gets only errors that it kno
     const other = await connect(it, (coordinator + 1) % 3, OLD);
     expect(codeOf(await other.init())).toBe('NOT_COORDINATOR');
     const found = await other.link.call(
-      FIND_COORDINATOR,
+      FindCoordinatorApi,
       findCoordinatorRequest({ keyType: 1, coordinatorKeys: [ID] }),
     );
     expect(found.coordinators).toMatchObject([{ nodeId: coordinator }]);
@@ -186,7 +121,7 @@ test('an old client adds its partitions itself, and gets only errors that it kno
       expect(await kafka.produce(producer, partition, 'a', sequence)).toBe('NONE');
       const offsets = addOffsetsToTxnRequest({ ...producer, transactionalId, groupId: 'billing' });
       while (
-        codeOf(await kafka.link.call(ADD_OFFSETS_TO_TXN, offsets)) === 'COORDINATOR_NOT_AVAILABLE'
+        codeOf(await kafka.link.call(AddOffsetsToTxnApi, offsets)) === 'COORDINATOR_NOT_AVAILABLE'
       )
         await it.world.sleep(50);
       expect((await it.describe()).topics.map(({ topic }) => topic)).toEqual([
@@ -212,12 +147,12 @@ test('a new client and its tools work through kafka.proxy on another broker', ()
     expect(codeOf(await kafka.end(stale, false))).toBe('PRODUCER_FENCED');
 
     const filter = { stateFilters: ['Ongoing', 'Empty', 'Odd'], transactionalIdPattern: 'pay.*' };
-    expect(await link.call(LIST_TRANSACTIONS, listTransactionsRequest(filter))).toMatchObject({
+    expect(await link.call(ListTransactionsApi, listTransactionsRequest(filter))).toMatchObject({
       unknownStateFilters: ['Odd'],
       transactionStates: [{ transactionalId, transactionState: 'Ongoing' }],
     });
     const { transactionStates } = await link.call(
-      DESCRIBE_TRANSACTIONS,
+      DescribeTransactionsApi,
       describeTransactionsRequest({ transactionalIds: [ID, 'nobody'] }),
     );
     expect(transactionStates.map(codeOf)).toEqual(['NONE', 'TRANSACTIONAL_ID_NOT_FOUND']);
@@ -228,7 +163,7 @@ test('a new client and its tools work through kafka.proxy on another broker', ()
       const markers = [
         { ...producer, transactionResult, topics, coordinatorEpoch: 0, transactionVersion: 0 },
       ];
-      const response = await link.call(WRITE_TXN_MARKERS, writeTxnMarkersRequest({ markers }));
+      const response = await link.call(WriteTxnMarkersApi, writeTxnMarkersRequest({ markers }));
       return response.markers[0]?.topics[0]?.partitions.map(codeOf);
     };
     expect(await mark(true)).toEqual([
@@ -251,7 +186,7 @@ test.each([
   TransactionWorld.run({ settings: { 'metadata.version.max': level } }, async (it) => {
     const { link } = await connect(it, 0);
     const { finalizedFeatures } = await link.call(
-      API_VERSIONS,
+      ApiVersionsApi,
       apiVersionsRequest({ clientSoftwareName: 'test', clientSoftwareVersion: '1' }),
     );
     expect(

@@ -4,7 +4,7 @@ import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { HostPort } from '@relevo/base/host-port';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
-import type { MessageCodec } from '@relevo/kafka/wire';
+import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import type { Caller } from '../../services/caller.ts';
 import { wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
@@ -65,11 +65,7 @@ export interface KafkaCall {
  */
 export type Respond<Response> = (response: Response | undefined, onSent?: () => void) => void;
 
-export interface Messages<Request, Response> {
-  /** The number of the API. */
-  readonly key: number;
-  readonly request: MessageCodec<Request>;
-  readonly response: MessageCodec<Response>;
+export interface Messages<Request, Response> extends ApiMessages<Request, Response> {
   /** The versions that clients are told. Default: all that the codecs know. */
   readonly announced?: readonly [min: number, max: number];
   /** For batches of producers: may run while earlier ones on the connection are not answered yet. Default: false. */

@@ -4,7 +4,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { Caller, GroupCalls, MemberClaim } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
-import type { MessageCodec } from '@relevo/kafka/wire';
+import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import type { ClientCall } from '../../services/groups/group-rules.ts';
 import { clientOf } from '../../services/groups/group-service.ts';
 import type { GroupService } from '../../services/groups/group-service.ts';
@@ -23,11 +23,10 @@ export interface GroupRequestContext {
 }
 
 /** An API that is one call of a coordinator. The functions are pure. */
-export interface GroupApi<Kind extends ClientCall, Request, Response> {
-  /** The number of the API. */
-  readonly key: number;
-  readonly request: MessageCodec<Request>;
-  readonly response: MessageCodec<Response>;
+export interface GroupApi<Kind extends ClientCall, Request, Response> extends ApiMessages<
+  Request,
+  Response
+> {
   readonly kind: Kind;
   /** May throw an ApiError. */
   readonly callOf: (request: Request, context: GroupRequestContext) => GroupCalls[Kind][0];

@@ -1,10 +1,14 @@
 /** What the APIs of transactions share. Errors depend on the version, because clients give up after a code that they do not know. */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
 import type { Reach } from '../../services/transactions/transactions.ts';
 import type { KafkaCall } from './api.ts';
+import type { EntriesDeps } from './entries.ts';
 import { errorNumber } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
+
+export type TransactionApiDeps = EntriesDeps & TransactionServices;
 
 /** A client of `kafka.proxy` takes this broker for every coordinator. Other clients look for the right one. */
 export const reachOf = ({ client }: KafkaCall): Reach =>

@@ -1,10 +1,10 @@
 /** Produce: record batches from producers, one for each partition. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
+import { ProduceApi } from '@relevo/kafka/gen/apis';
 import { ProduceRequestCodec } from '@relevo/kafka/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
 import {
-  ProduceResponseCodec,
   nodeEndpoint,
   partitionProduceResponse,
   produceResponse,
@@ -45,9 +45,7 @@ const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
 export const produce = (deps: ApiDeps): KafkaApi =>
   apiWithCallback({
-    key: 0,
-    request: ProduceRequestCodec,
-    response: ProduceResponseCodec,
+    ...ProduceApi,
     // librdkafka takes brokers without version 0 for very old ones. Earlier versions than 3 are refused.
     announced: [0, ProduceRequestCodec.versions[1]],
     isPipelined: true,

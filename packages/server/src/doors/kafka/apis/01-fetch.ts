@@ -1,9 +1,8 @@
 /** Fetch: record batches for consumers, as they are on disk, but for empty ones. See `fetch-sessions.ts` for sessions. */
 import type { ErrorCode } from '@relevo/base/errors';
-import { FetchRequestCodec } from '@relevo/kafka/gen/fetch-request';
+import { FetchApi } from '@relevo/kafka/gen/apis';
 import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';
 import {
-  FetchResponseCodec,
   fetchResponse,
   fetchableTopicResponse,
   nodeEndpoint,
@@ -28,9 +27,7 @@ const READS_EMPTY_FROM = 11;
 export function fetch(deps: ApiDeps): KafkaApi {
   const sessions = new FetchSessions(deps);
   return apiWithCallback({
-    key: 1,
-    request: FetchRequestCodec,
-    response: FetchResponseCodec,
+    ...FetchApi,
     serve: (request, call, respond) => {
       const asked = sessions.read(request, call.version);
       if (typeof asked === 'string') {

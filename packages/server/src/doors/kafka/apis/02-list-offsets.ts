@@ -1,8 +1,7 @@
 /** ListOffsets: the first and last offset of partitions, and offsets for times. */
-import { ListOffsetsRequestCodec } from '@relevo/kafka/gen/list-offsets-request';
+import { ListOffsetsApi } from '@relevo/kafka/gen/apis';
 import type { ListOffsetsPartition } from '@relevo/kafka/gen/list-offsets-request';
 import {
-  ListOffsetsResponseCodec,
   listOffsetsPartitionResponse,
   listOffsetsResponse,
 } from '@relevo/kafka/gen/list-offsets-response';
@@ -37,9 +36,7 @@ const NOT_AVAILABLE_FROM = 5;
 
 export const listOffsets = (deps: ApiDeps): KafkaApi =>
   partitionsApi(deps, {
-    key: 2,
-    request: ListOffsetsRequestCodec,
-    response: ListOffsetsResponseCodec,
+    ...ListOffsetsApi,
     ask: ({ topics, isolationLevel }, { caller, version }) => {
       const queries = topics.flatMap(({ name, partitions }) =>
         partitions.map((one): OffsetQuery & TopicRef => {

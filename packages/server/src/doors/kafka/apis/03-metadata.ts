@@ -1,9 +1,8 @@
 /** Metadata: the brokers, and the partitions of topics with their leaders. */
 import { ZERO_UUID } from '@relevo/base/ids';
-import { MetadataRequestCodec } from '@relevo/kafka/gen/metadata-request';
+import { MetadataApi } from '@relevo/kafka/gen/apis';
 import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import {
-  MetadataResponseCodec,
   metadataResponse,
   metadataResponseBroker,
   metadataResponseTopic,
@@ -22,9 +21,7 @@ const ASKS_TO_CREATE_FROM = 4;
 
 export const metadata = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 3,
-    request: MetadataRequestCodec,
-    response: MetadataResponseCodec,
+    ...MetadataApi,
     handle: async (request, { caller, client, version }) => {
       const asked = request.topics && wantedIn(request.topics);
       // In version 0 an empty list asks for all topics.

@@ -1,12 +1,11 @@
 /** OffsetCommit: how far a group has read. */
 import { partitionName } from '@relevo/base/ids';
-import { OffsetCommitRequestCodec } from '@relevo/kafka/gen/offset-commit-request';
+import { OffsetCommitApi } from '@relevo/kafka/gen/apis';
 import type {
   OffsetCommitRequest,
   OffsetCommitRequestTopic,
 } from '@relevo/kafka/gen/offset-commit-request';
 import {
-  OffsetCommitResponseCodec,
   offsetCommitResponse,
   offsetCommitResponsePartition,
   offsetCommitResponseTopic,
@@ -23,9 +22,7 @@ const OF_CONSUMER_GROUPS = 9;
 const WITH_TOPIC_IDS = 10;
 
 export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, OffsetCommitResponse> = {
-  key: 8,
-  request: OffsetCommitRequestCodec,
-  response: OffsetCommitResponseCodec,
+  ...OffsetCommitApi,
   kind: 'commitOffsets',
   callOf: (request, context) => {
     const { topics, generationIdOrMemberEpoch, retentionTimeMs } = request;

@@ -1,8 +1,8 @@
 /** OffsetFetch: the offsets that groups have committed. */
 import type { FetchedOffset } from '@relevo/coordination/groups/group-calls';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
+import { OffsetFetchApi } from '@relevo/kafka/gen/apis';
 import {
-  OffsetFetchRequestCodec,
   offsetFetchRequestGroup,
   offsetFetchRequestTopics,
 } from '@relevo/kafka/gen/offset-fetch-request';
@@ -12,7 +12,6 @@ import type {
   OffsetFetchRequestTopics,
 } from '@relevo/kafka/gen/offset-fetch-request';
 import {
-  OffsetFetchResponseCodec,
   offsetFetchResponse,
   offsetFetchResponseGroup,
   offsetFetchResponsePartitions,
@@ -40,9 +39,7 @@ const WITH_TOPIC_IDS = 10;
 
 export const offsetFetch = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
-    key: 9,
-    request: OffsetFetchRequestCodec,
-    response: OffsetFetchResponseCodec,
+    ...OffsetFetchApi,
     handle: async (request, call) => {
       const groups = groupsOf(request, call.version);
       checkCount('partitions', groups.reduce(countEntries, 0));

@@ -1,13 +1,9 @@
 /** FindCoordinator: the broker that members of a group, or a transactional producer, must talk to. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { FindCoordinatorRequestCodec } from '@relevo/kafka/gen/find-coordinator-request';
+import { FindCoordinatorApi } from '@relevo/kafka/gen/apis';
 import type { FindCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
-import {
-  FindCoordinatorResponseCodec,
-  coordinator,
-  findCoordinatorResponse,
-} from '@relevo/kafka/gen/find-coordinator-response';
+import { coordinator, findCoordinatorResponse } from '@relevo/kafka/gen/find-coordinator-response';
 import type {
   Coordinator,
   FindCoordinatorResponse,
@@ -36,9 +32,7 @@ export interface FindCoordinatorDeps {
 
 export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
   api(deps, {
-    key: 10,
-    request: FindCoordinatorRequestCodec,
-    response: FindCoordinatorResponseCodec,
+    ...FindCoordinatorApi,
     handle: async (request, call) => {
       const { keyType } = request;
       const { version } = call;

@@ -1,11 +1,7 @@
 /** JoinGroup: a member of a classic group says what it can, and waits until the others have joined too. */
-import { JoinGroupRequestCodec } from '@relevo/kafka/gen/join-group-request';
+import { JoinGroupApi } from '@relevo/kafka/gen/apis';
 import type { JoinGroupRequest } from '@relevo/kafka/gen/join-group-request';
-import {
-  JoinGroupResponseCodec,
-  joinGroupResponse,
-  joinGroupResponseMember,
-} from '@relevo/kafka/gen/join-group-response';
+import { joinGroupResponse, joinGroupResponseMember } from '@relevo/kafka/gen/join-group-response';
 import type { JoinGroupResponse } from '@relevo/kafka/gen/join-group-response';
 import { errorNumber } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
@@ -14,9 +10,7 @@ import type { GroupApi } from '../group-api.ts';
 const noProtocol = (version: number): string | null => (version >= 7 ? null : '');
 
 export const JOIN_GROUP: GroupApi<'joinGroup', JoinGroupRequest, JoinGroupResponse> = {
-  key: 11,
-  request: JoinGroupRequestCodec,
-  response: JoinGroupResponseCodec,
+  ...JoinGroupApi,
   kind: 'joinGroup',
   callOf: (request, { version, caller }) => ({
     group: request.groupId,

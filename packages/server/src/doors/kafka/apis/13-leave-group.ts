@@ -1,11 +1,8 @@
 /** LeaveGroup: members of a classic group go, or are removed by an administrator. */
-import { LeaveGroupRequestCodec, memberIdentity } from '@relevo/kafka/gen/leave-group-request';
+import { LeaveGroupApi } from '@relevo/kafka/gen/apis';
+import { memberIdentity } from '@relevo/kafka/gen/leave-group-request';
 import type { LeaveGroupRequest } from '@relevo/kafka/gen/leave-group-request';
-import {
-  LeaveGroupResponseCodec,
-  leaveGroupResponse,
-  memberResponse,
-} from '@relevo/kafka/gen/leave-group-response';
+import { leaveGroupResponse, memberResponse } from '@relevo/kafka/gen/leave-group-response';
 import type { LeaveGroupResponse } from '@relevo/kafka/gen/leave-group-response';
 import { checkCount } from '../../../services/request-limits.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -15,9 +12,7 @@ import type { GroupApi } from '../group-api.ts';
 const WITH_MEMBERS = 3;
 
 export const LEAVE_GROUP: GroupApi<'leaveGroup', LeaveGroupRequest, LeaveGroupResponse> = {
-  key: 13,
-  request: LeaveGroupRequestCodec,
-  response: LeaveGroupResponseCodec,
+  ...LeaveGroupApi,
   kind: 'leaveGroup',
   callOf: ({ groupId: group, memberId, members }, { version }) => {
     checkCount('members', members.length);

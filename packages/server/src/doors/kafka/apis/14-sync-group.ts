@@ -1,17 +1,15 @@
 /** SyncGroup: members of a classic group wait for their assignment. The leader sends those of all. */
 import { ApiError } from '@relevo/base/errors';
-import { SyncGroupRequestCodec } from '@relevo/kafka/gen/sync-group-request';
+import { SyncGroupApi } from '@relevo/kafka/gen/apis';
 import type { SyncGroupRequest } from '@relevo/kafka/gen/sync-group-request';
-import { SyncGroupResponseCodec, syncGroupResponse } from '@relevo/kafka/gen/sync-group-response';
+import { syncGroupResponse } from '@relevo/kafka/gen/sync-group-response';
 import type { SyncGroupResponse } from '@relevo/kafka/gen/sync-group-response';
 import { errorNumber } from '../error-numbers.ts';
 import { claimOf } from '../group-api.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupResponse> = {
-  key: 14,
-  request: SyncGroupRequestCodec,
-  response: SyncGroupResponseCodec,
+  ...SyncGroupApi,
   kind: 'syncGroup',
   callOf: (request, { version }) => {
     const { generationId, protocolType, protocolName, assignments } = request;

@@ -1,9 +1,8 @@
 /** DescribeGroups: the members of classic groups. ConsumerGroupDescribe is for the others. */
 import { ApiError } from '@relevo/base/errors';
 import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
-import { DescribeGroupsRequestCodec } from '@relevo/kafka/gen/describe-groups-request';
+import { DescribeGroupsApi } from '@relevo/kafka/gen/apis';
 import {
-  DescribeGroupsResponseCodec,
   describeGroupsResponse,
   describedGroup,
   describedGroupMember,
@@ -23,9 +22,7 @@ const WITH_MISSING_GROUPS = 6;
 
 export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
-    key: 15,
-    request: DescribeGroupsRequestCodec,
-    response: DescribeGroupsResponseCodec,
+    ...DescribeGroupsApi,
     handle: async ({ groups: ids, includeAuthorizedOperations }, { caller, version }) => {
       const groups = distinct('groups', ids).map(async (group) => {
         const authorizedOperations = includeAuthorizedOperations

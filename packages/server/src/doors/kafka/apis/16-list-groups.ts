@@ -1,12 +1,8 @@
 /** ListGroups: the groups that this broker coordinates. Clients ask all brokers. */
 import type { Logger } from '@relevo/base/ports';
 import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
-import { ListGroupsRequestCodec } from '@relevo/kafka/gen/list-groups-request';
-import {
-  ListGroupsResponseCodec,
-  listGroupsResponse,
-  listedGroup,
-} from '@relevo/kafka/gen/list-groups-response';
+import { ListGroupsApi } from '@relevo/kafka/gen/apis';
+import { listGroupsResponse, listedGroup } from '@relevo/kafka/gen/list-groups-response';
 import type { GroupService } from '../../../services/groups/group-service.ts';
 import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
@@ -20,9 +16,7 @@ export interface ListGroupsDeps {
 
 export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
   api(deps, {
-    key: 16,
-    request: ListGroupsRequestCodec,
-    response: ListGroupsResponseCodec,
+    ...ListGroupsApi,
     handle: async ({ statesFilter, typesFilter }, { caller }) => {
       checkCount('filters', statesFilter.length + typesFilter.length);
       const isWanted = filterOf(statesFilter);

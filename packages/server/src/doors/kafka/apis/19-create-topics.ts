@@ -1,12 +1,11 @@
 /** CreateTopics. */
 import { ApiError } from '@relevo/base/errors';
+import { CreateTopicsApi } from '@relevo/kafka/gen/apis';
 import {
-  CreateTopicsRequestCodec,
   type CreatableReplicaAssignment,
   type CreatableTopic,
 } from '@relevo/kafka/gen/create-topics-request';
 import {
-  CreateTopicsResponseCodec,
   creatableTopicConfigs,
   creatableTopicResult,
   createTopicsResponse,
@@ -25,9 +24,7 @@ const BY_DEFAULT = -1;
 
 export const createTopics = (deps: ApiDeps): KafkaApi =>
   entriesApi(deps, {
-    key: 19,
-    request: CreateTopicsRequestCodec,
-    response: CreateTopicsResponseCodec,
+    ...CreateTopicsApi,
     entriesOf: ({ topics }) => topics,
     keyOf: ({ name }) => name,
     timeoutOf: ({ timeoutMs }) => timeoutMs,

@@ -1,13 +1,10 @@
 /** DeleteTopics, by name or, from version 6, by id. */
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID, uuid } from '@relevo/base/ids';
-import {
-  DeleteTopicsRequestCodec,
-  deleteTopicState,
-} from '@relevo/kafka/gen/delete-topics-request';
+import { DeleteTopicsApi } from '@relevo/kafka/gen/apis';
+import { deleteTopicState } from '@relevo/kafka/gen/delete-topics-request';
 import type { DeleteTopicState } from '@relevo/kafka/gen/delete-topics-request';
 import {
-  DeleteTopicsResponseCodec,
   deletableTopicResult,
   deleteTopicsResponse,
 } from '@relevo/kafka/gen/delete-topics-response';
@@ -19,9 +16,7 @@ import { entriesApi } from '../entries.ts';
 
 export const deleteTopics = (deps: ApiDeps): KafkaApi =>
   entriesApi(deps, {
-    key: 20,
-    request: DeleteTopicsRequestCodec,
-    response: DeleteTopicsResponseCodec,
+    ...DeleteTopicsApi,
     entriesOf: ({ topics, topicNames }) => [
       ...topics,
       ...topicNames.map((name) => deleteTopicState({ name })),

@@ -1,18 +1,13 @@
 /** DeleteRecords: deletes the oldest records of partitions (KIP-107). */
-import { DeleteRecordsRequestCodec } from '@relevo/kafka/gen/delete-records-request';
-import {
-  DeleteRecordsResponseCodec,
-  deleteRecordsResponse,
-} from '@relevo/kafka/gen/delete-records-response';
+import { DeleteRecordsApi } from '@relevo/kafka/gen/apis';
+import { deleteRecordsResponse } from '@relevo/kafka/gen/delete-records-response';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { partitionsApi } from '../entries.ts';
 
 export const deleteRecords = (deps: ApiDeps): KafkaApi =>
   partitionsApi(deps, {
-    key: 21,
-    request: DeleteRecordsRequestCodec,
-    response: DeleteRecordsResponseCodec,
+    ...DeleteRecordsApi,
     ask: ({ topics, timeoutMs }, { caller }) => {
       const deletions = topics.flatMap(({ name, partitions }) =>
         partitions.map(({ partitionIndex: partition, offset: before }) => ({

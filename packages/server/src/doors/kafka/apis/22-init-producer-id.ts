@@ -4,11 +4,8 @@
  * A producer may send its old id to get the next epoch (KIP-360). Without a transactional id it gets a new id instead, as
  * from Kafka: clients begin again at sequence 0 with whatever they get.
  */
-import { InitProducerIdRequestCodec } from '@relevo/kafka/gen/init-producer-id-request';
-import {
-  InitProducerIdResponseCodec,
-  initProducerIdResponse,
-} from '@relevo/kafka/gen/init-producer-id-response';
+import { InitProducerIdApi } from '@relevo/kafka/gen/apis';
+import { initProducerIdResponse } from '@relevo/kafka/gen/init-producer-id-response';
 import type { Transactions } from '../../../services/transactions/transactions.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
@@ -24,9 +21,7 @@ type Deps = ApiDeps & { readonly transactions: Transactions };
 
 export const initProducerId = (deps: Deps): KafkaApi =>
   api(deps, {
-    key: 22,
-    request: InitProducerIdRequestCodec,
-    response: InitProducerIdResponseCodec,
+    ...InitProducerIdApi,
     announced: [0, VERSION_MAX],
     handle: async (request, call) => {
       const {

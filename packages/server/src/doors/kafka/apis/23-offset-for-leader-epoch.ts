@@ -1,7 +1,6 @@
 /** OffsetForLeaderEpoch: where leader epochs end, so that consumers notice lost records (KIP-320). */
-import { OffsetForLeaderEpochRequestCodec } from '@relevo/kafka/gen/offset-for-leader-epoch-request';
+import { OffsetForLeaderEpochApi } from '@relevo/kafka/gen/apis';
 import {
-  OffsetForLeaderEpochResponseCodec,
   epochEndOffset,
   offsetForLeaderEpochResponse,
 } from '@relevo/kafka/gen/offset-for-leader-epoch-response';
@@ -11,9 +10,7 @@ import { partitionsApi } from '../entries.ts';
 
 export const offsetForLeaderEpoch = (deps: ApiDeps): KafkaApi =>
   partitionsApi(deps, {
-    key: 23,
-    request: OffsetForLeaderEpochRequestCodec,
-    response: OffsetForLeaderEpochResponseCodec,
+    ...OffsetForLeaderEpochApi,
     ask: ({ topics }, { caller }) => {
       const queries = topics.flatMap(({ topic, partitions }) =>
         partitions.map(({ partition, currentLeaderEpoch, leaderEpoch }) => ({

@@ -1,32 +1,21 @@
 /** AddPartitionsToTxn: a producer with transaction.version 1 names partitions before it writes to them. */
-import type { Logger } from '@relevo/base/ports';
-import { AddPartitionsToTxnRequestCodec } from '@relevo/kafka/gen/add-partitions-to-txn-request';
+import { AddPartitionsToTxnApi } from '@relevo/kafka/gen/apis';
 import type { AddPartitionsToTxnRequest } from '@relevo/kafka/gen/add-partitions-to-txn-request';
-import {
-  AddPartitionsToTxnResponseCodec,
-  addPartitionsToTxnResponse,
-} from '@relevo/kafka/gen/add-partitions-to-txn-response';
+import { addPartitionsToTxnResponse } from '@relevo/kafka/gen/add-partitions-to-txn-response';
 import type { AddPartitionsToTxnResponse } from '@relevo/kafka/gen/add-partitions-to-txn-response';
-import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** Later versions are for calls between Kafka's brokers. */
 const VERSION_MAX = 3;
 const KNOWN_FROM = { fenced: 2, abortable: 5 };
 
-export interface AddPartitionsToTxnDeps {
-  readonly logger: Logger;
-  readonly transactions: Pick<Transactions, 'addPartitions'>;
-}
-
-export const addPartitionsToTxn = (deps: AddPartitionsToTxnDeps): KafkaApi =>
+export const addPartitionsToTxn = (deps: TransactionApiDeps): KafkaApi =>
   api(deps, {
-    key: 24,
-    request: AddPartitionsToTxnRequestCodec,
-    response: AddPartitionsToTxnResponseCodec,
+    ...AddPartitionsToTxnApi,
     announced: [0, VERSION_MAX],
     handle: async (request, call) => {
       const claim = {

@@ -3,34 +3,25 @@
  * refuses commits. It also refuses to abort a transaction that a coordinator still runs.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
-import { WriteTxnMarkersRequestCodec } from '@relevo/kafka/gen/write-txn-markers-request';
+import { WriteTxnMarkersApi } from '@relevo/kafka/gen/apis';
 import type {
   WritableTxnMarker,
   WriteTxnMarkersRequest,
 } from '@relevo/kafka/gen/write-txn-markers-request';
-import { WriteTxnMarkersResponseCodec } from '@relevo/kafka/gen/write-txn-markers-response';
 import type { WriteTxnMarkersResponse } from '@relevo/kafka/gen/write-txn-markers-response';
 import type { Caller } from '../../../services/caller.ts';
 import { checkCount } from '../../../services/request-limits.ts';
-import type { PartitionProducers } from '../../../services/transactions/partition-producers.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** Each costs a call to all coordinators. Kafka's tools send one. */
 const PARTITIONS_MAX = 100;
 
-export interface WriteTxnMarkersDeps {
-  readonly logger: Logger;
-  readonly partitionProducers: Pick<PartitionProducers, 'abortHanging'>;
-}
-
-export const writeTxnMarkers = (deps: WriteTxnMarkersDeps): KafkaApi =>
+export const writeTxnMarkers = (deps: TransactionApiDeps): KafkaApi =>
   api(deps, {
-    key: 27,
-    request: WriteTxnMarkersRequestCodec,
-    response: WriteTxnMarkersResponseCodec,
+    ...WriteTxnMarkersApi,
     handle: async (request, { caller }) => {
       const topics = request.markers.flatMap((marker) => marker.topics);
       const count = topics.reduce((sum, { partitionIndexes }) => sum + partitionIndexes.length, 0);
@@ -49,7 +40,7 @@ export const writeTxnMarkers = (deps: WriteTxnMarkersDeps): KafkaApi =>
 
 /** Returns the error number. */
 async function abort(
-  { partitionProducers, logger }: WriteTxnMarkersDeps,
+  { partitionProducers, logger }: TransactionApiDeps,
   caller: Caller,
   { producerId, producerEpoch, transactionResult: commits }: WritableTxnMarker,
   topic: string,

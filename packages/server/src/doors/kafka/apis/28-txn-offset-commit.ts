@@ -2,21 +2,17 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { errorCodeOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { Logger } from '@relevo/base/ports';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
-import { TxnOffsetCommitRequestCodec } from '@relevo/kafka/gen/txn-offset-commit-request';
+import { TxnOffsetCommitApi } from '@relevo/kafka/gen/apis';
 import type { TxnOffsetCommitRequest } from '@relevo/kafka/gen/txn-offset-commit-request';
-import {
-  TxnOffsetCommitResponseCodec,
-  txnOffsetCommitResponse,
-} from '@relevo/kafka/gen/txn-offset-commit-response';
+import { txnOffsetCommitResponse } from '@relevo/kafka/gen/txn-offset-commit-response';
 import type { TxnOffsetCommitResponse } from '@relevo/kafka/gen/txn-offset-commit-response';
 import { checkCount } from '../../../services/request-limits.ts';
-import type { Transactions } from '../../../services/transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { claimOf } from '../group-api.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** From this version on, clients know TRANSACTION_ABORTABLE. */
 const WITH_ABORTABLE = 4;
@@ -32,16 +28,9 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   STALE_MEMBER_EPOCH: 'ILLEGAL_GENERATION',
 };
 
-export interface TxnOffsetCommitDeps {
-  readonly logger: Logger;
-  readonly transactions: Pick<Transactions, 'commitOffsets'>;
-}
-
-export const txnOffsetCommit = (deps: TxnOffsetCommitDeps): KafkaApi =>
+export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
   api(deps, {
-    key: 28,
-    request: TxnOffsetCommitRequestCodec,
-    response: TxnOffsetCommitResponseCodec,
+    ...TxnOffsetCommitApi,
     handle: async (request, { caller, version }) => {
       const transaction = { transactionalId: request.transactionalId, adds: version >= ADDING };
       const refusals = await deps.transactions.commitOffsets(

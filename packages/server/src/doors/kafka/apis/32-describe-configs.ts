@@ -1,10 +1,9 @@
 /** DescribeConfigs: the settings of topics, of this broker, and of groups. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { DescribeConfigsRequestCodec } from '@relevo/kafka/gen/describe-configs-request';
+import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
 import type { DescribeConfigsResource } from '@relevo/kafka/gen/describe-configs-request';
 import {
-  DescribeConfigsResponseCodec,
   describeConfigsResponse,
   describeConfigsResult,
 } from '@relevo/kafka/gen/describe-configs-response';
@@ -20,9 +19,7 @@ import { entriesApi } from '../entries.ts';
 
 export const describeConfigs = (deps: ApiDeps): KafkaApi =>
   entriesApi(deps, {
-    key: 32,
-    request: DescribeConfigsRequestCodec,
-    response: DescribeConfigsResponseCodec,
+    ...DescribeConfigsApi,
     entriesOf: ({ resources }) => resources,
     handle: async (caller, resource, { includeSynonyms, includeDocumentation }) => {
       const { resourceType, resourceName, configurationKeys: names } = resource;

@@ -1,17 +1,14 @@
 /** AlterConfigs: a topic or group gets the given settings and loses all others. IncrementalAlterConfigs has replaced it. */
 import { ApiError } from '@relevo/base/errors';
-import { AlterConfigsRequestCodec } from '@relevo/kafka/gen/alter-configs-request';
+import { AlterConfigsApi } from '@relevo/kafka/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/alter-configs-request';
-import { AlterConfigsResponseCodec } from '@relevo/kafka/gen/alter-configs-response';
 import { replacedSettings } from '../../../services/setting-changes.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { alterApi } from '../config-resources.ts';
 
 const MESSAGES = {
-  key: 33,
-  request: AlterConfigsRequestCodec,
-  response: AlterConfigsResponseCodec,
+  ...AlterConfigsApi,
 };
 
 export const alterConfigs = (deps: ApiDeps): KafkaApi =>

@@ -1,8 +1,7 @@
 /** DescribeLogDirs: the sizes of the logs on this broker. */
-import { DescribeLogDirsRequestCodec } from '@relevo/kafka/gen/describe-log-dirs-request';
+import { DescribeLogDirsApi } from '@relevo/kafka/gen/apis';
 import type { DescribeLogDirsRequest } from '@relevo/kafka/gen/describe-log-dirs-request';
 import {
-  DescribeLogDirsResponseCodec,
   describeLogDirsPartition,
   describeLogDirsResponse,
   describeLogDirsResult,
@@ -16,9 +15,7 @@ import type { KafkaApi } from '../api.ts';
 
 export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 35,
-    request: DescribeLogDirsRequestCodec,
-    response: DescribeLogDirsResponseCodec,
+    ...DescribeLogDirsApi,
     handle: ({ topics }, { caller }) => {
       const found = deps.logs.describe(caller, topics?.map(({ topic }) => topic) ?? []);
       const directory = {

@@ -1,7 +1,6 @@
 /** CreatePartitions: adds partitions to topics. */
-import { CreatePartitionsRequestCodec } from '@relevo/kafka/gen/create-partitions-request';
+import { CreatePartitionsApi } from '@relevo/kafka/gen/apis';
 import {
-  CreatePartitionsResponseCodec,
   createPartitionsResponse,
   createPartitionsTopicResult,
 } from '@relevo/kafka/gen/create-partitions-response';
@@ -11,9 +10,7 @@ import { entriesApi } from '../entries.ts';
 
 export const createPartitions = (deps: ApiDeps): KafkaApi =>
   entriesApi(deps, {
-    key: 37,
-    request: CreatePartitionsRequestCodec,
-    response: CreatePartitionsResponseCodec,
+    ...CreatePartitionsApi,
     entriesOf: ({ topics }) => topics,
     keyOf: ({ name }) => name,
     timeoutOf: ({ timeoutMs }) => timeoutMs,

@@ -1,8 +1,7 @@
 /** DeleteGroups: groups without members go, with their offsets. Their settings stay, as in Kafka. */
 import type { Logger } from '@relevo/base/ports';
-import { DeleteGroupsRequestCodec } from '@relevo/kafka/gen/delete-groups-request';
+import { DeleteGroupsApi } from '@relevo/kafka/gen/apis';
 import {
-  DeleteGroupsResponseCodec,
   deletableGroupResult,
   deleteGroupsResponse,
 } from '@relevo/kafka/gen/delete-groups-response';
@@ -20,9 +19,7 @@ export interface DeleteGroupsDeps {
 
 export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
   api(deps, {
-    key: 42,
-    request: DeleteGroupsRequestCodec,
-    response: DeleteGroupsResponseCodec,
+    ...DeleteGroupsApi,
     handle: async ({ groupsNames }, { caller }) => {
       const results = distinct('groups', groupsNames).map(async (groupId) => {
         try {

@@ -1,9 +1,8 @@
 /** ElectLeaders: moves leadership back to the preferred replicas. */
 import { ApiError } from '@relevo/base/errors';
-import { ElectLeadersRequestCodec } from '@relevo/kafka/gen/elect-leaders-request';
+import { ElectLeadersApi } from '@relevo/kafka/gen/apis';
 import type { TopicPartitions } from '@relevo/kafka/gen/elect-leaders-request';
 import {
-  ElectLeadersResponseCodec,
   electLeadersResponse,
   partitionResult,
   replicaElectionResult,
@@ -26,9 +25,7 @@ const PREFERRED = 0;
 
 export const electLeaders = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 43,
-    request: ElectLeadersRequestCodec,
-    response: ElectLeadersResponseCodec,
+    ...ElectLeadersApi,
     handle: async ({ electionType, topicPartitions, timeoutMs }, { caller }) => {
       if (electionType !== PREFERRED) throw unclean();
       if (topicPartitions === null) {

@@ -1,8 +1,7 @@
 /** IncrementalAlterConfigs: changes some settings of a topic or group, and parts of those that are lists. */
 import { ApiError } from '@relevo/base/errors';
-import { IncrementalAlterConfigsRequestCodec } from '@relevo/kafka/gen/incremental-alter-configs-request';
+import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/incremental-alter-configs-request';
-import { IncrementalAlterConfigsResponseCodec } from '@relevo/kafka/gen/incremental-alter-configs-response';
 import { changedSettings } from '../../../services/setting-changes.ts';
 import type { SettingChange } from '../../../services/setting-changes.ts';
 import type { ApiDeps } from '../api-deps.ts';
@@ -13,9 +12,7 @@ import { alterApi } from '../config-resources.ts';
 const OPERATIONS = ['set', 'unset', 'append', 'subtract'] as const;
 
 const MESSAGES = {
-  key: 44,
-  request: IncrementalAlterConfigsRequestCodec,
-  response: IncrementalAlterConfigsResponseCodec,
+  ...IncrementalAlterConfigsApi,
 };
 
 export const incrementalAlterConfigs = (deps: ApiDeps): KafkaApi =>

@@ -1,18 +1,13 @@
 /** ListPartitionReassignments: replicas that are being moved. */
-import { ListPartitionReassignmentsRequestCodec } from '@relevo/kafka/gen/list-partition-reassignments-request';
-import {
-  ListPartitionReassignmentsResponseCodec,
-  listPartitionReassignmentsResponse,
-} from '@relevo/kafka/gen/list-partition-reassignments-response';
+import { ListPartitionReassignmentsApi } from '@relevo/kafka/gen/apis';
+import { listPartitionReassignmentsResponse } from '@relevo/kafka/gen/list-partition-reassignments-response';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export const listPartitionReassignments = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 46,
-    request: ListPartitionReassignmentsRequestCodec,
-    response: ListPartitionReassignmentsResponseCodec,
+    ...ListPartitionReassignmentsApi,
     handle: (_, { caller }) =>
       listPartitionReassignmentsResponse({ topics: deps.admin.listReassignments(caller) }),
     refuse: (error) => listPartitionReassignmentsResponse(error),

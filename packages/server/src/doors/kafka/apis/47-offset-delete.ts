@@ -1,9 +1,8 @@
 /** OffsetDelete: a group forgets how far it has read topics that no member reads any more. */
 import { partitionName } from '@relevo/base/ids';
-import { OffsetDeleteRequestCodec } from '@relevo/kafka/gen/offset-delete-request';
+import { OffsetDeleteApi } from '@relevo/kafka/gen/apis';
 import type { OffsetDeleteRequest } from '@relevo/kafka/gen/offset-delete-request';
 import {
-  OffsetDeleteResponseCodec,
   offsetDeleteResponse,
   offsetDeleteResponsePartition,
   offsetDeleteResponseTopic,
@@ -13,9 +12,7 @@ import { errorNumber } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const OFFSET_DELETE: GroupApi<'deleteOffsets', OffsetDeleteRequest, OffsetDeleteResponse> = {
-  key: 47,
-  request: OffsetDeleteRequestCodec,
-  response: OffsetDeleteResponseCodec,
+  ...OffsetDeleteApi,
   kind: 'deleteOffsets',
   callOf: ({ groupId: group, topics }) => ({
     group,

@@ -2,9 +2,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { DescribeQuorumRequestCodec } from '@relevo/kafka/gen/describe-quorum-request';
+import { DescribeQuorumApi } from '@relevo/kafka/gen/apis';
 import {
-  DescribeQuorumResponseCodec,
   describeQuorumResponse,
   listener,
   node,
@@ -26,9 +25,7 @@ const LISTENER = 'GRPC';
 
 export const describeQuorum = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 55,
-    request: DescribeQuorumRequestCodec,
-    response: DescribeQuorumResponseCodec,
+    ...DescribeQuorumApi,
     handle: async ({ topics }, { caller }) => {
       const cluster = await deps.admin.describeCluster(caller);
       if (cluster.controllerId === -1) {

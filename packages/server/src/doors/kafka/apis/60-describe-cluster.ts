@@ -1,7 +1,6 @@
 /** DescribeCluster: the brokers and the active controller. */
-import { DescribeClusterRequestCodec } from '@relevo/kafka/gen/describe-cluster-request';
+import { DescribeClusterApi } from '@relevo/kafka/gen/apis';
 import {
-  DescribeClusterResponseCodec,
   describeClusterBroker,
   describeClusterResponse,
 } from '@relevo/kafka/gen/describe-cluster-response';
@@ -19,9 +18,7 @@ const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
 export const describeCluster = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 60,
-    request: DescribeClusterRequestCodec,
-    response: DescribeClusterResponseCodec,
+    ...DescribeClusterApi,
     handle: (request, { caller, client }) => {
       const { endpointType } = request;
       if (endpointType !== BROKERS) {

@@ -1,9 +1,8 @@
 /** DescribeProducers: the recent producers of partitions, and their open transactions (KIP-664). */
 import { isTopicName } from '@relevo/base/topic-name';
-import { DescribeProducersRequestCodec } from '@relevo/kafka/gen/describe-producers-request';
+import { DescribeProducersApi } from '@relevo/kafka/gen/apis';
 import type { TopicRequest } from '@relevo/kafka/gen/describe-producers-request';
 import {
-  DescribeProducersResponseCodec,
   describeProducersResponse,
   partitionResponse,
   producerState,
@@ -21,9 +20,7 @@ import { codeForName } from '../topic-names.ts';
 
 export const describeProducers = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 61,
-    request: DescribeProducersRequestCodec,
-    response: DescribeProducersResponseCodec,
+    ...DescribeProducersApi,
     handle: ({ topics }, { caller }) => {
       checkCount('partitions', topics.flatMap(({ partitionIndexes }) => partitionIndexes).length);
       return describeProducersResponse({

@@ -1,30 +1,22 @@
 /** DescribeTransactions: the state of transactional ids (KIP-664). */
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
-import { DescribeTransactionsRequestCodec } from '@relevo/kafka/gen/describe-transactions-request';
+import { DescribeTransactionsApi } from '@relevo/kafka/gen/apis';
 import {
-  DescribeTransactionsResponseCodec,
   describeTransactionsResponse,
   transactionState,
 } from '@relevo/kafka/gen/describe-transactions-response';
 import type { TransactionState } from '@relevo/kafka/gen/describe-transactions-response';
 import { distinct } from '../../../services/request-limits.ts';
-import type { TransactionAdmin } from '../../../services/transactions/transaction-admin.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
 import { coordinatorError } from '../transaction-api.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
 
-export interface DescribeTransactionsDeps extends EntriesDeps {
-  readonly transactionAdmin: Pick<TransactionAdmin, 'describe'>;
-}
-
-export const describeTransactions = (deps: DescribeTransactionsDeps): KafkaApi =>
+export const describeTransactions = (deps: TransactionApiDeps): KafkaApi =>
   api(deps, {
-    key: 65,
-    request: DescribeTransactionsRequestCodec,
-    response: DescribeTransactionsResponseCodec,
+    ...DescribeTransactionsApi,
     handle: async ({ transactionalIds }, { caller }) =>
       describeTransactionsResponse({
         transactionStates: await handleEntries(deps, distinct('ids', transactionalIds), {

@@ -1,27 +1,16 @@
 /** ListTransactions: the transactional ids that this broker coordinates (KIP-664). Clients ask all brokers. */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
 import { isTransactionState } from '@relevo/coordination/transactions/transaction';
-import { ListTransactionsRequestCodec } from '@relevo/kafka/gen/list-transactions-request';
-import {
-  ListTransactionsResponseCodec,
-  listTransactionsResponse,
-} from '@relevo/kafka/gen/list-transactions-response';
-import type { TransactionAdmin } from '../../../services/transactions/transaction-admin.ts';
+import { ListTransactionsApi } from '@relevo/kafka/gen/apis';
+import { listTransactionsResponse } from '@relevo/kafka/gen/list-transactions-response';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
+import type { TransactionApiDeps } from '../transaction-api.ts';
 
-export interface ListTransactionsDeps {
-  readonly logger: Logger;
-  readonly transactionAdmin: Pick<TransactionAdmin, 'listHere'>;
-}
-
-export const listTransactions = (deps: ListTransactionsDeps): KafkaApi =>
+export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
   api(deps, {
-    key: 66,
-    request: ListTransactionsRequestCodec,
-    response: ListTransactionsResponseCodec,
+    ...ListTransactionsApi,
     handle: async (request, { caller }) => {
       const { stateFilters: states, producerIdFilters: producerIds, durationFilter } = request;
       const minOpenMs = durationFilter < 0 ? undefined : durationFilter;

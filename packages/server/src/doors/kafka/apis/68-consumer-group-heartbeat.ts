@@ -2,10 +2,9 @@
  * ConsumerGroupHeartbeat: how members of consumer groups (KIP-848) join, say what they have, learn what they should have,
  * and leave. Fields that have not changed since the last heartbeat are null.
  */
-import { ConsumerGroupHeartbeatRequestCodec } from '@relevo/kafka/gen/consumer-group-heartbeat-request';
+import { ConsumerGroupHeartbeatApi } from '@relevo/kafka/gen/apis';
 import type { ConsumerGroupHeartbeatRequest } from '@relevo/kafka/gen/consumer-group-heartbeat-request';
 import {
-  ConsumerGroupHeartbeatResponseCodec,
   assignment,
   consumerGroupHeartbeatResponse,
   topicPartitions,
@@ -20,9 +19,7 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse
 > = {
-  key: 68,
-  request: ConsumerGroupHeartbeatRequestCodec,
-  response: ConsumerGroupHeartbeatResponseCodec,
+  ...ConsumerGroupHeartbeatApi,
   kind: 'consumerHeartbeat',
   callOf: (request, { version, caller, newMemberId }) => {
     const { memberId, memberEpoch, rebalanceTimeoutMs } = request;

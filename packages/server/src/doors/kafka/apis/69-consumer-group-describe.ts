@@ -5,9 +5,8 @@ import type {
   MemberDescription,
   TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
-import { ConsumerGroupDescribeRequestCodec } from '@relevo/kafka/gen/consumer-group-describe-request';
+import { ConsumerGroupDescribeApi } from '@relevo/kafka/gen/apis';
 import {
-  ConsumerGroupDescribeResponseCodec,
   assignment,
   consumerGroupDescribeResponse,
   describedGroup,
@@ -33,9 +32,7 @@ const CONSUMER = 1;
 
 export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
-    key: 69,
-    request: ConsumerGroupDescribeRequestCodec,
-    response: ConsumerGroupDescribeResponseCodec,
+    ...ConsumerGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
       const groups = distinct('groups', groupIds).map(async (groupId) => {
         const authorizedOperations = includeAuthorizedOperations

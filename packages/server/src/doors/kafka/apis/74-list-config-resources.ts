@@ -1,7 +1,6 @@
 /** ListConfigResources: everything that has settings. Tools describe the settings of each then. */
-import { ListConfigResourcesRequestCodec } from '@relevo/kafka/gen/list-config-resources-request';
+import { ListConfigResourcesApi } from '@relevo/kafka/gen/apis';
 import {
-  ListConfigResourcesResponseCodec,
   configResource,
   listConfigResourcesResponse,
 } from '@relevo/kafka/gen/list-config-resources-response';
@@ -15,9 +14,7 @@ const TYPES_FROM = 1;
 
 export const listConfigResources = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 74,
-    request: ListConfigResourcesRequestCodec,
-    response: ListConfigResourcesResponseCodec,
+    ...ListConfigResourcesApi,
     handle: ({ resourceTypes }, { caller, client, version }) => {
       const { topics, groups } = deps.admin.listConfigured(caller);
       if (version < TYPES_FROM) return listConfigResourcesResponse();

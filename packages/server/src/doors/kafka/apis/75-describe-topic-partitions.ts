@@ -1,9 +1,8 @@
 /** DescribeTopicPartitions: topics with their partitions, page by page. */
 import { ApiError } from '@relevo/base/errors';
-import { DescribeTopicPartitionsRequestCodec } from '@relevo/kafka/gen/describe-topic-partitions-request';
+import { DescribeTopicPartitionsApi } from '@relevo/kafka/gen/apis';
 import type { DescribeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
 import {
-  DescribeTopicPartitionsResponseCodec,
   describeTopicPartitionsResponse,
   describeTopicPartitionsResponsePartition,
   describeTopicPartitionsResponseTopic,
@@ -23,9 +22,7 @@ const PARTITIONS_MAX = 2000;
 
 export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
   api(deps, {
-    key: 75,
-    request: DescribeTopicPartitionsRequestCodec,
-    response: DescribeTopicPartitionsResponseCodec,
+    ...DescribeTopicPartitionsApi,
     handle: async (request, { caller, client }) => {
       const asked = distinct(
         'topics',

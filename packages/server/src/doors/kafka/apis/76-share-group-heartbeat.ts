@@ -1,10 +1,7 @@
 /** ShareGroupHeartbeat: how members of share groups (KIP-932) join, learn their partitions, and leave. */
-import { ShareGroupHeartbeatRequestCodec } from '@relevo/kafka/gen/share-group-heartbeat-request';
+import { ShareGroupHeartbeatApi } from '@relevo/kafka/gen/apis';
 import type { ShareGroupHeartbeatRequest } from '@relevo/kafka/gen/share-group-heartbeat-request';
-import {
-  ShareGroupHeartbeatResponseCodec,
-  shareGroupHeartbeatResponse,
-} from '@relevo/kafka/gen/share-group-heartbeat-response';
+import { shareGroupHeartbeatResponse } from '@relevo/kafka/gen/share-group-heartbeat-response';
 import type { ShareGroupHeartbeatResponse } from '@relevo/kafka/gen/share-group-heartbeat-response';
 import { possibleTopics } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
@@ -14,9 +11,7 @@ export const SHARE_GROUP_HEARTBEAT: GroupApi<
   ShareGroupHeartbeatRequest,
   ShareGroupHeartbeatResponse
 > = {
-  key: 76,
-  request: ShareGroupHeartbeatRequestCodec,
-  response: ShareGroupHeartbeatResponseCodec,
+  ...ShareGroupHeartbeatApi,
   kind: 'shareHeartbeat',
   callOf: ({ groupId, memberId, memberEpoch, rackId, subscribedTopicNames }, { caller }) => ({
     group: groupId,

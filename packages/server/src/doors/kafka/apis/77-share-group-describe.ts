@@ -1,8 +1,7 @@
 /** ShareGroupDescribe: the members of share groups. Any broker answers it. */
 import type { ShareMemberDescription } from '@relevo/coordination/groups/share-calls';
-import { ShareGroupDescribeRequestCodec } from '@relevo/kafka/gen/share-group-describe-request';
+import { ShareGroupDescribeApi } from '@relevo/kafka/gen/apis';
 import {
-  ShareGroupDescribeResponseCodec,
   describedGroup,
   shareGroupDescribeResponse,
 } from '@relevo/kafka/gen/share-group-describe-response';
@@ -26,9 +25,7 @@ export interface QueueApiDeps extends EntriesDeps {
 
 export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>): KafkaApi =>
   api(deps, {
-    key: 77,
-    request: ShareGroupDescribeRequestCodec,
-    response: ShareGroupDescribeResponseCodec,
+    ...ShareGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
       const groups = await handleEntries(deps, distinct('groups', groupIds), {
         handle: async (group) => {

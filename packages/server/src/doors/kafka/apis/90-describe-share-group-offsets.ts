@@ -1,7 +1,6 @@
 /** DescribeShareGroupOffsets: start offsets, and from version 1 the lag (KIP-1226). Any broker answers it. */
-import { DescribeShareGroupOffsetsRequestCodec } from '@relevo/kafka/gen/describe-share-group-offsets-request';
+import { DescribeShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
 import {
-  DescribeShareGroupOffsetsResponseCodec,
   describeShareGroupOffsetsResponse,
   describeShareGroupOffsetsResponseGroup as groupResult,
   describeShareGroupOffsetsResponsePartition as partitionResult,
@@ -17,9 +16,7 @@ import type { QueueApiDeps } from './77-share-group-describe.ts';
 
 export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
   api(deps, {
-    key: 90,
-    request: DescribeShareGroupOffsetsRequestCodec,
-    response: DescribeShareGroupOffsetsResponseCodec,
+    ...DescribeShareGroupOffsetsApi,
     handle: async (request, { caller }) => {
       const groups = await handleEntries(deps, request.groups, {
         handle: async ({ groupId, topics: asked }) => {

@@ -1,7 +1,6 @@
 /** AlterShareGroupOffsets: sets the start offsets of a share group without members. Any broker answers it. */
-import { AlterShareGroupOffsetsRequestCodec } from '@relevo/kafka/gen/alter-share-group-offsets-request';
+import { AlterShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
 import {
-  AlterShareGroupOffsetsResponseCodec,
   alterShareGroupOffsetsResponse,
   alterShareGroupOffsetsResponsePartition as partitionResult,
   alterShareGroupOffsetsResponseTopic as topicResult,
@@ -15,9 +14,7 @@ import { topicFields } from './90-describe-share-group-offsets.ts';
 
 export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
   api(deps, {
-    key: 91,
-    request: AlterShareGroupOffsetsRequestCodec,
-    response: AlterShareGroupOffsetsResponseCodec,
+    ...AlterShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {
       const starts = topics.map(({ topicName: topic, partitions }) => ({
         topic,

@@ -1,7 +1,6 @@
 /** DeleteShareGroupOffsets: a share group without members forgets these topics. Any broker answers it. */
-import { DeleteShareGroupOffsetsRequestCodec } from '@relevo/kafka/gen/delete-share-group-offsets-request';
+import { DeleteShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
 import {
-  DeleteShareGroupOffsetsResponseCodec,
   deleteShareGroupOffsetsResponse,
   deleteShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka/gen/delete-share-group-offsets-response';
@@ -14,9 +13,7 @@ import { topicFields } from './90-describe-share-group-offsets.ts';
 
 export const deleteShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
   api(deps, {
-    key: 92,
-    request: DeleteShareGroupOffsetsRequestCodec,
-    response: DeleteShareGroupOffsetsResponseCodec,
+    ...DeleteShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {
       const names = topics.map(({ topicName }) => topicName);
       const outcomes = await withCoordinatorCodes(
