@@ -9,7 +9,7 @@ import { controllerAnswersRun } from './scenarios/controller-answers.ts';
 import { damagedRestartRun } from './scenarios/damaged-restart.ts';
 import { damagedVotersRun } from './scenarios/damaged-voters.ts';
 import { flippedBitsRun } from './scenarios/flipped-bits.ts';
-import { forgingOutsiderRun } from './scenarios/forging-outsider.ts';
+import { forgingOutsiderRun } from './workloads/outsider.ts';
 import { groupsRun } from './scenarios/groups.ts';
 import { hostileRun } from './scenarios/hostile.ts';
 import { largeLogsRun } from './scenarios/large-logs.ts';

@@ -4,7 +4,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { hostOf } from './simulated-cluster.ts';
 import { watchAppends } from '../checkers/log-recorder.ts';
-import type { ObservedCluster } from './observed-cluster.ts';
+import type { ObservedCluster } from './checked-cluster.ts';
 import type { World } from '../world/world.ts';
 import { Damage } from '../checkers/damage.ts';
 import { ImageChecker } from '../checkers/image-checker.ts';

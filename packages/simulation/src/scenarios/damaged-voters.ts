@@ -18,8 +18,8 @@ import type { RunFigures, RunOptions } from './failover.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { World } from '../world/world.ts';
-import { damageDisk } from '../faults/disk-injuries.ts';
-import type { Injury } from '../faults/disk-injuries.ts';
+import { damageDisk } from '../faults/voter-injuries.ts';
+import type { Injury } from '../faults/voter-injuries.ts';
 
 const DATA = '/data';
 const IDS = [1, 2, 3] as const;

@@ -28,18 +28,18 @@ import {
 } from '../cluster/simulated-cluster.ts';
 import { connectClient } from '../workloads/workload.ts';
 import { World } from '../world/world.ts';
-import { startOutsider } from './forging-outsider.ts';
+import { startOutsider } from '../workloads/outsider.ts';
 import {
   LIVE_INJURIES,
   drawSync,
   injureFile,
   kindOf,
   loseDirectory,
-} from '../faults/hostile-disk.ts';
+} from '../faults/file-injuries.ts';
 import { HostileLines, shortened } from '../checkers/log-lines.ts';
 import { PlainReader } from '../workloads/plain-reader.ts';
-import { describeHostile, drawHostilePlan, isAtRest, isLive } from '../swarm/hostile-plan.ts';
-import type { HostileFault, HostilePlan, LiveKind, RestKind } from '../swarm/hostile-plan.ts';
+import { describeHostile, drawHostilePlan, isAtRest, isLive } from '../workloads/topic-plan.ts';
+import type { HostileFault, HostilePlan, LiveKind, RestKind } from '../workloads/topic-plan.ts';
 import { CLOCK_JUMP_MAX_MS, HostileTopics } from '../workloads/topics.ts';
 import type { Extent, Topic } from '../workloads/topics.ts';
 import { checkTidy } from '../workloads/check-tidy.ts';

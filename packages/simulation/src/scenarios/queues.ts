@@ -10,9 +10,9 @@ import { DEAD_LETTERS, JOBS } from '../workloads/queues/queue-stage.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import type { Faults } from '../faults/aimed-faults.ts';
 import type { Triggers } from '../faults/aimed-faults.ts';
-import { ObservedCluster } from '../cluster/observed-cluster.ts';
-import { stagedRun } from '../cluster/staged-run.ts';
-import type { WorkloadFigures } from '../cluster/staged-run.ts';
+import { ObservedCluster } from '../cluster/checked-cluster.ts';
+import { stagedRun } from '../cluster/run.ts';
+import type { WorkloadFigures } from '../cluster/run.ts';
 import type { World } from '../world/world.ts';
 
 const TRIGGERS: Triggers = {

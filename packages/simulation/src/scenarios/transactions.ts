@@ -5,8 +5,8 @@
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import type { RunFigures, RunOptions } from './failover.ts';
 import type { Triggers } from '../faults/aimed-faults.ts';
-import { ObservedCluster } from '../cluster/observed-cluster.ts';
-import { stagedRun } from '../cluster/staged-run.ts';
+import { ObservedCluster } from '../cluster/checked-cluster.ts';
+import { stagedRun } from '../cluster/run.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { connectClient } from '../workloads/workload.ts';
 

@@ -1,7 +1,7 @@
 /** Draws the plan of a seed. Each seed enables only a few kinds of steps, so that these meet each other often. */
 import { Prng } from '../world/prng.ts';
-import { drawTopic } from './hostile-plan.ts';
-import type { LoadPlan, TopicPlan } from './hostile-plan.ts';
+import { drawTopic } from '../workloads/topic-plan.ts';
+import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import { PROFILES } from './profiles.ts';
 import type { ProfileName } from './profiles.ts';
 import {

@@ -5,7 +5,7 @@ import { PlainReader } from '../workloads/plain-reader.ts';
 import { checkTidy } from '../workloads/check-tidy.ts';
 import { HostileTopics } from '../workloads/topics.ts';
 import type { Extent, Topic } from '../workloads/topics.ts';
-import { report } from '../cluster/staged-run.ts';
+import { report } from '../cluster/run.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { WITHIN_MS } from './swarm-cluster.ts';
 import type { Finish } from './workloads.ts';

@@ -8,7 +8,7 @@ import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { HostileLines, shortened } from '../checkers/log-lines.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
-import { ObservedCluster } from '../cluster/observed-cluster.ts';
+import { ObservedCluster } from '../cluster/checked-cluster.ts';
 import type { World } from '../world/world.ts';
 import { Monitor } from '../cluster/monitor.ts';
 import { isVoterChange } from './swarm-plan.ts';

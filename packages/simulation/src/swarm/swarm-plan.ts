@@ -2,7 +2,7 @@
  * What a run of the swarm does, as plain data. Any entry of `topics`, `workloads`, `steps` and `settings` can be
  * removed: the rest is still a valid plan.
  */
-import type { LoadPlan, TopicPlan } from './hostile-plan.ts';
+import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import type { LinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 

@@ -1,7 +1,7 @@
 /** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
 import { defined } from '@relevo/base/assert';
 import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
-import type { WorkloadFigures } from '../cluster/staged-run.ts';
+import type { WorkloadFigures } from '../cluster/run.ts';
 import { connectClient } from '../workloads/workload.ts';
 import { World } from '../world/world.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';

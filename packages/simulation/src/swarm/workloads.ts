@@ -2,8 +2,8 @@
 import { CompactedKeys, COMPACTED_PARTITION } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { startOutsider } from '../scenarios/forging-outsider.ts';
-import type { WorkloadFigures } from '../cluster/staged-run.ts';
+import { startOutsider } from '../workloads/outsider.ts';
+import type { WorkloadFigures } from '../cluster/run.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
 import type { Swarm } from './steps/step-context.ts';

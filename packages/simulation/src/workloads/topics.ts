@@ -16,8 +16,8 @@ import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
 import { idOf, padded } from './workload.ts';
 import type { World } from '../world/world.ts';
-import { drawAlteration, drawTopic } from '../swarm/hostile-plan.ts';
-import type { Change, HostilePlan, LoadPlan, TopicPlan } from '../swarm/hostile-plan.ts';
+import { drawAlteration, drawTopic } from './topic-plan.ts';
+import type { Change, HostilePlan, LoadPlan, TopicPlan } from './topic-plan.ts';
 
 const READ_WITHIN_MS = 60_000;
 const CALL_WITHIN_MS = 60_000;

@@ -1,8 +1,8 @@
 /** Slow, hung and full disks, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
 import { directoryOf, storedBatches } from '../../checkers/replica-checker.ts';
-import { drawSync, injureFile, loseDirectory } from '../../faults/hostile-disk.ts';
-import type { FileInjury } from '../../faults/hostile-disk.ts';
+import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
+import type { FileInjury } from '../../faults/file-injuries.ts';
 import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
 import type { DiskFault } from '../swarm-plan.ts';

@@ -19,10 +19,10 @@ import { replay } from './replay.ts';
 import { workInLoop, workWithHandler } from './sdk-workers.ts';
 import { Faults } from '../../faults/aimed-faults.ts';
 import { storedLog } from '../../checkers/log-recorder.ts';
-import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
 import { SESSION_TIMEOUT_MS, bootActor } from '../stage.ts';
-import { report } from '../../cluster/staged-run.ts';
-import type { WorkloadFigures } from '../../cluster/staged-run.ts';
+import { report } from '../../cluster/run.ts';
+import type { WorkloadFigures } from '../../cluster/run.ts';
 import { connectClient } from '../workload.ts';
 import type { World } from '../../world/world.ts';
 

@@ -1,7 +1,7 @@
 /** Applies the checks of `check-logs.ts` to the leaders and replicas of a cluster. */
 import { storedLog } from '../../checkers/log-recorder.ts';
 import type { Logs } from '../../checkers/logged.ts';
-import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeader, checkReplica } from './check-logs.ts';
 import { COMPACTED } from './stage.ts';
 

@@ -7,7 +7,7 @@ import { transactionLogValue } from '@relevo/kafka/gen/transaction-log-value';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import type { Prng } from '../../world/prng.ts';
-import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
 
 const LAST_EPOCH = 32_766;
 const EPOCHS_LEFT_MAX = 8;

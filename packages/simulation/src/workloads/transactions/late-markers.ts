@@ -4,7 +4,7 @@
  */
 import type { World } from '../../world/world.ts';
 import type { Appended } from '../../checkers/log-recorder.ts';
-import type { ObservedCluster } from '../../cluster/observed-cluster.ts';
+import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;

@@ -6,7 +6,7 @@ import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 import type { DiskFault, SimulatedDisk } from '../world/simulated-disk.ts';
-import type { LiveKind } from '../swarm/hostile-plan.ts';
+import type { LiveKind } from '../workloads/topic-plan.ts';
 
 export type FileInjury =
   'bitFlip' | 'zeroedSector' | 'lostTail' | 'vanishedFile' | 'misdirectedWrite';

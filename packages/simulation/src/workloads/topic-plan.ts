@@ -8,7 +8,7 @@
  * healthy copy always exists and nothing may be lost. Faults that destroy no data may hit any
  * broker.
  */
-import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
+import { KAFKA_SETTINGS } from './kafka/kafka-clients.ts';
 import type { Prng } from '../world/prng.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 import type { LinkProfile } from '../world/simulated-connection.ts';

@@ -24,7 +24,7 @@ import {
 } from '@relevo/rpc/gen/cluster/replication';
 import { rawMethod } from '@relevo/server/security/member-routes';
 import type { Prng } from '../world/prng.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { TOPIC } from './workload.ts';
 
 /** A call: the method and the messages sent, in order. */
 export interface Forgery {
