@@ -1,17 +1,17 @@
 /** The scenarios for `npm run simulate -- --scenario NAME`. Each runs with any seed. */
 import { withMutation } from '@relevo/base/mutations';
 import type { Mutation } from '@relevo/base/mutations';
+import type { RunFigures, Scenario } from './cluster/run.ts';
 import { DRILLS, drillsRun } from './drills/drills.ts';
-import { failoverRun } from './scenarios/failover.ts';
-import type { RunFigures, RunOptions } from './scenarios/failover.ts';
 import { compactionRun } from './scenarios/compaction.ts';
 import { controllerAnswersRun } from './scenarios/controller-answers.ts';
 import { damagedRestartRun } from './scenarios/damaged-restart.ts';
 import { damagedVotersRun } from './scenarios/damaged-voters.ts';
+import { failoverRun } from './scenarios/failover.ts';
+import type { FailoverOptions } from './scenarios/failover.ts';
 import { flippedBitsRun } from './scenarios/flipped-bits.ts';
-import { forgingOutsiderRun } from './workloads/outsider.ts';
+import { forgingOutsiderRun } from './scenarios/forging-outsider.ts';
 import { groupsRun } from './scenarios/groups.ts';
-import { hostileRun } from './scenarios/hostile.ts';
 import { largeLogsRun } from './scenarios/large-logs.ts';
 import { largeTopicsRun } from './scenarios/large-topics.ts';
 import { ledgerRun } from './scenarios/ledger.ts';
@@ -29,8 +29,9 @@ import { transactionsRun } from './scenarios/transactions.ts';
 import { truncationsRun } from './scenarios/truncations.ts';
 import { PROFILES } from './swarm/profiles.ts';
 import { swarmRun } from './swarm/swarm-run.ts';
+import type { SwarmOptions } from './swarm/swarm-run.ts';
 
-export type Scenario = (seed: number | string, options?: RunOptions) => Promise<RunFigures>;
+export type ScenarioOptions = FailoverOptions & SwarmOptions;
 
 /**
  * `failover` mixes all kinds of faults under load; `kafka` is the same with clients of the Kafka protocol beside the
@@ -67,7 +68,7 @@ export type ScenarioName =
   | 'transactions'
   | 'truncations';
 
-export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
+export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>> = {
   compaction: compactionRun,
   'controller-answers': controllerAnswersRun,
   'damaged-restart': damagedRestartRun,
@@ -76,12 +77,12 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   failover: failoverRun,
   'flipped-bits': flippedBitsRun,
   'forging-outsider': forgingOutsiderRun,
-  groups: groupsRun,
-  hostile: hostileRun,
+  groups: groupsRun({ speaksKafka: false }),
+  hostile: (seed, options) => swarmRun(seed, { ...options, profile: 'hostile' }),
   kafka: (seed, options) => failoverRun(seed, { ...options, speaksKafka: true }),
   'kafka-proxy': (seed, options) =>
     failoverRun(seed, { ...options, speaksKafka: true, hasProxies: true }),
-  'kafka-groups': (seed, options) => groupsRun(seed, { ...options, speaksKafka: true }),
+  'kafka-groups': groupsRun({ speaksKafka: true }),
   'large-logs': largeLogsRun,
   'large-topics': largeTopicsRun,
   ledger: ledgerRun,
@@ -111,7 +112,7 @@ export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[
 export const runScenario = (
   name: ScenarioName,
   seed: number | string,
-  options: RunOptions & { readonly mutation?: Mutation | undefined } = {},
+  options: ScenarioOptions & { readonly mutation?: Mutation | undefined } = {},
 ): Promise<RunFigures> => {
   const scenario = SCENARIOS[name];
   return withMutation(options.mutation, () => scenario(seed, options));

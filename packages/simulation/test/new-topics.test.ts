@@ -1,5 +1,4 @@
 /** A topic that was made through one broker is there for whoever asks another one right after. */
-import type { Ports } from '@relevo/base/ports';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
@@ -11,13 +10,8 @@ test('a new topic is known to every broker that is asked for it', async () => {
   const world = new World({ seed: 1 });
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
-    cluster.bootAll();
-    const serves = (id: number): boolean => {
-      const node = cluster.node(id);
-      return node !== undefined && node.unready() === undefined;
-    };
-    await world.until('all brokers serve', () => cluster.ids.every(serves), 30_000);
-    const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
+    await cluster.start();
+    const ports = await world.boot('client');
     const channels = cluster.addresses.map((address) => ports.transport.dial(address));
     const [first, ...others] = channels;
     if (first === undefined) throw new Error('there are brokers');
@@ -47,18 +41,11 @@ test('a new topic is known to every broker that is asked for it', async () => {
 test('a topic needs no retries although a broker that it needs is still starting', async () => {
   const world = new World({ seed: 2 });
   const cluster = new SimulatedCluster(world);
-  const serves = (id: number): boolean => {
-    const node = cluster.node(id);
-    return node !== undefined && node.unready() === undefined;
-  };
   await world.run(async () => {
-    cluster.bootAll();
-    await world.until('all brokers serve', () => cluster.ids.every(serves), 30_000);
-    const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
+    await cluster.start();
+    const ports = await world.boot('client');
     for (const id of cluster.ids) await cluster.process(id).kill({ unsynced: 'keep' });
-    cluster.boot(0);
-    cluster.boot(1);
-    await world.until('two brokers serve', () => serves(0) && serves(1), 30_000);
+    await cluster.start([0, 1]);
     const channel = ports.transport.dial(cluster.addresses[0] ?? '');
     const create = (replicationFactor: number): Promise<unknown> => {
       const request = createTopicRequest({ name: `of-${replicationFactor}`, replicationFactor });

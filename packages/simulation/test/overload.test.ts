@@ -1,7 +1,6 @@
 /** Nodes that stall again and again wait longer for each other, but only where that is safe. */
 import { defined } from '@relevo/base/assert';
 import { uuid } from '@relevo/base/ids';
-import type { PartitionIo } from '@relevo/server/partitions/partition-io';
 import { overloadRun, stallRepeatedly } from '@relevo/simulation/scenarios/overload';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -21,13 +20,7 @@ test.each([
 ])('a leader that is cut off $when loses its lease in time', async (row) => {
   const { calmMs, isExtended, isUnclean = false } = row;
   const world = new World({ seed: 1 });
-  const held = new Map<number, PartitionIo>();
-  const cluster = new SimulatedCluster(world, {
-    components: (id, _, { partitions }) => {
-      held.set(id, partitions);
-      return [];
-    },
-  });
+  const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     cluster.bootAll();
     const client = await connectClient(world, 'client', cluster.addresses);
@@ -43,7 +36,7 @@ test.each([
     await world.sleep(calmMs);
     const { topicId, partitions } = await client.admin.describeTopic('orders');
     const leader = partitions[0]?.leader ?? -1;
-    const io = defined(held.get(leader), 'the leader');
+    const io = defined(cluster.parts(leader)?.partitions, 'the leader');
     const at = { topicId: uuid(topicId), partition: 0 };
     // The batch is invalid, but the lease is checked first.
     const isRefused = async (acks: 1 | -1): Promise<boolean> => {

@@ -2,7 +2,7 @@ import { queuesRun } from '@relevo/simulation/scenarios/queues';
 import { expect, test } from 'vitest';
 
 test.each([1, 2, 3])(
-  'workers of both protocols finish all jobs despite the faults of seed %i',
+  'workers of both protocols finish all jobs despite the faults (%#)',
   async (seed) => {
     expect((await queuesRun(seed)).acknowledged).toBeGreaterThan(0);
   },

@@ -46,7 +46,7 @@ test('the checkers notice a record that is committed before it is on disk', asyn
 });
 
 test('the table of checkers has every invariant', () => {
-  const page = new URL('../src/swarm/README.md', import.meta.url);
+  const page = new URL('../src/checkers/README.md', import.meta.url);
   const rows = [...readFileSync(page, 'utf8').matchAll(/^\| ([^|]+)\| `([^`]+)`/gm)];
   const listed = rows.flatMap(([, codes = '']) => codes.split(/\W+/));
   const invariants = readFileSync(new URL('../../../docs/invariants.md', import.meta.url), 'utf8');

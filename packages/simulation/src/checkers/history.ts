@@ -263,3 +263,5 @@ function describe(sent: Sent): string {
   const why = reason === '' ? '' : ` (${reason})`;
   return `"${value}" (${producer} #${sequence} to ${partition}) ${outcome}${place}${why}`;
 }
+
+export const describeAnomaly = ({ kind, text }: Anomaly): string => `${kind}: ${text}`;

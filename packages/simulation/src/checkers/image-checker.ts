@@ -4,6 +4,7 @@ import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/image-hash';
 import { regressionsOf, violationsOf } from '@relevo/controller/invariants';
+import { topicSettings } from '@relevo/controller/topic-config';
 
 export class ImageChecker {
   /** The image with the highest index so far. */
@@ -39,10 +40,11 @@ export class ImageChecker {
       if (was?.epoch === epoch && was.incarnationId !== incarnationId)
         yield `K8: broker ${id} has registered again with the same epoch`;
     }
-    for (const { name, partitions } of image.topicsById.values()) {
+    for (const { name, partitions, config } of image.topicsById.values()) {
+      if (topicSettings(config).uncleanLeaderElectionEnable) continue;
       const number = partitions.findIndex(({ uncleanEpoch }) => uncleanEpoch >= 0);
       if (number >= 0)
-        yield `K6: ${partitionName(name, number)} had an unclean election, although an intact copy exists`;
+        yield `K6: ${partitionName(name, number)} had an unclean election, which its topic does not allow`;
     }
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Counts the warnings and errors that brokers log in a `hostile` run, and checks that they blame
+ * Checks that the warnings and errors of brokers blame
  * the right broker. Only a broker whose disk was damaged may report its own logs as damaged or
  * offline. It reports each replica once, until the log is copied again or the broker restarts.
  */
@@ -20,47 +20,19 @@ const OWN_DAMAGE: ReadonlySet<string> = new Set([
   'an fsync failed: this broker stays fenced until it is restarted',
 ]);
 
-/** Info lines that are also counted. */
-const COUNTED_INFOS: ReadonlySet<string> = new Set([
-  'became the active controller',
-  'truncated to follow the leader',
-  'deleted old segments',
-]);
-
-export class HostileLines {
-  readonly counts: Map<string, number> = new Map();
-  readonly #fail: (text: string) => void;
-  readonly #damaged = new Set<string>();
+export class LogLineChecker {
   /** Directories that were set aside and logged, so they may stay: `broker-1 orders-0`. */
   readonly kept: Set<string> = new Set();
   /** Replicas reported as offline, by broker. */
   readonly #offline = new Map<string, Set<string>>();
 
-  constructor(fail: (text: string) => void) {
-    this.#fail = fail;
-  }
-
-  damaged(host: string): void {
-    this.#damaged.add(host);
-  }
-
-  repaired(): void {
-    this.#damaged.clear();
-  }
-
   booted(host: string): void {
     this.#offline.delete(host);
   }
 
-  add({ process, level, event, fields }: LogLine): void {
-    if (!process.startsWith('broker-')) return;
-    if (level === 'warn' || level === 'error' || COUNTED_INFOS.has(event)) {
-      this.counts.set(event, (this.counts.get(event) ?? 0) + 1);
-    }
-    if (OWN_DAMAGE.has(event) && !this.#damaged.has(process)) {
-      const details = JSON.stringify(fields);
-      this.#fail(`${process} reports damage, but its disk was not damaged: ${event} ${details}`);
-    }
+  *logged({ process, event, fields }: LogLine, isDamaged: boolean): Generator<string> {
+    if (OWN_DAMAGE.has(event) && !isDamaged)
+      yield `L4: ${process} reports damage, but its disk was not damaged: ${event} ${JSON.stringify(fields)}`;
     const { partition, from, to, partitions, names } = fields;
     if (event.startsWith('found partition directories') && Array.isArray(names)) {
       for (const each of names) this.kept.add(`${process} ${String(each)}`);
@@ -72,7 +44,7 @@ export class HostileLines {
     const known = this.#offline.get(process) ?? new Set<string>();
     this.#offline.set(process, known);
     if (event === OFFLINE) {
-      if (known.has(name)) this.#fail(`${process} reported twice that ${name} is offline`);
+      if (known.has(name)) yield `L4: ${process} reported twice that ${name} is offline`;
       known.add(name);
     } else if (event === 'replica roles changed') {
       // A log that had no directory yet is begun anew without one that is set aside. Of many no names are told.
@@ -83,10 +55,3 @@ export class HostileLines {
     }
   }
 }
-
-/** Removes the parts that differ between runs. */
-export const shortened = (text: string): string =>
-  text
-    .replace(/[\w./-]*\/[\w./-]+/g, 'PATH')
-    .replace(/\d+/g, 'N')
-    .slice(0, 100);

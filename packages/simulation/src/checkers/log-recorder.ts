@@ -11,10 +11,10 @@ import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import { storedBatches } from './replica-checker.ts';
-import type { ReplicaOnDisk } from './replica-checker.ts';
 import type { World } from '../world/world.ts';
 import type { Batch, CoordinatorState, Times } from './logged.ts';
+import { storedBatches } from './replica-checker.ts';
+import type { ReplicaOnDisk } from './replica-checker.ts';
 
 /** The first segment may have been opened in a directory with a temporary suffix. */
 const SEGMENT = /\/(?!__cluster_metadata)(\w+(?:-\d+)+)[^/]*\/\d+\.log$/;
@@ -65,7 +65,7 @@ export class LogRecorder {
   constructor(
     world: World,
     replicas: readonly ReplicaOnDisk[],
-    isRecorded: (partition: string) => boolean = () => true,
+    isRecorded: (partition: string) => boolean,
   ) {
     this.#world = world;
     for (const { broker, disk } of replicas) {

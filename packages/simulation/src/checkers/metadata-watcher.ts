@@ -3,18 +3,12 @@
  * per leader epoch (K1 for partitions), one state per partition epoch (K4), epochs never decrease
  * (K6), the leader is in sync, and in-sync replicas are replicas.
  */
-import { assert } from '@relevo/base/assert';
-import type { MessageStream, Ports } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 
 /** Delay before a closed stream is opened again. */
-const RETRY_MS = 20;
-
-export interface PartitionState extends PartitionMetadata {
-  readonly topic: string;
-  readonly topicId: string;
-}
+const RETRY_MS = 200;
 
 export class MetadataWatcher {
   readonly #ports: Ports;
@@ -22,62 +16,27 @@ export class MetadataWatcher {
   readonly #leaders: Map<string, number> = new Map();
   /** By partition and partition epoch: leader, leader epoch and in-sync set. */
   readonly #states: Map<string, string> = new Map();
-  /** By partition: the newest state that any broker has published. */
-  readonly #latest: Map<string, PartitionState> = new Map();
   readonly #onAnomaly: (text: string) => void;
-  controllerId = -1;
-  /** Updates received so far. */
-  updates = 0;
-  readonly #streams: Set<MessageStream<never>> = new Set();
-  #stopped = false;
 
   constructor(ports: Ports, onAnomaly: (text: string) => void) {
     this.#ports = ports;
     this.#onAnomaly = onAnomaly;
   }
 
-  /** Follows the broker at `address`, also across restarts, until `stop`. */
+  /** Follows the broker at `address`, also across restarts. */
   follow(address: string): void {
     const channel = this.#ports.transport.dial(address);
     const open = (): void => {
-      if (this.#stopped) return;
       const seen = new Map<string, PartitionMetadata>();
-      const stream = channel.subscribe(MetadataService.watchMetadata, watchMetadataRequest(), {
+      channel.subscribe(MetadataService.watchMetadata, watchMetadataRequest(), {
         onMessage: (update) => this.#onUpdate(address, update, seen),
-        onEnd: () => {
-          this.#streams.delete(stream);
-          this.#ports.timers.after(RETRY_MS, open);
-        },
+        onEnd: () => this.#ports.timers.after(RETRY_MS, open),
       });
-      this.#streams.add(stream);
     };
     open();
   }
 
-  stop(): void {
-    this.#stopped = true;
-  }
-
-  /** The newest known state of every partition of `topic`, sorted by number. */
-  partitions(topic: string): PartitionState[] {
-    const found = [...this.#latest.values()].filter((state) => state.topic === topic);
-    return found.sort((a, b) => a.partition - b.partition);
-  }
-
-  /** The partitions of one topic, by id. Ignores an earlier topic with the same name. */
-  partitionsOf(topicId: string): PartitionState[] {
-    const found = [...this.#latest.values()].filter((state) => state.topicId === topicId);
-    return found.sort((a, b) => a.partition - b.partition);
-  }
-
-  /** Leader elections seen so far, in all partitions. */
-  get elections(): number {
-    return this.#leaders.size;
-  }
-
   #onUpdate(source: string, update: MetadataUpdate, seen: Map<string, PartitionMetadata>): void {
-    this.updates++;
-    if (update.controllerId >= 0) this.controllerId = update.controllerId;
     for (const topic of update.topics) {
       for (const state of topic.partitions) {
         const key = `${topic.topicId}/${state.partition}`;
@@ -88,10 +47,6 @@ export class MetadataWatcher {
           this.#onAnomaly(`${source} went back: ${show(before)}, then ${show(state)}`);
         }
         seen.set(key, state);
-        const latest = this.#latest.get(key);
-        if (latest === undefined || isOlder(latest, state)) {
-          this.#latest.set(key, { ...state, topic: topic.name, topicId: topic.topicId });
-        }
       }
     }
   }
@@ -134,9 +89,10 @@ const isOlder = (a: PartitionMetadata, b: PartitionMetadata): boolean =>
   a.partitionEpoch < b.partitionEpoch || a.leaderEpoch < b.leaderEpoch;
 
 /** `leader 1 epoch 4/7 isr 0,1 of 0,1,2`. */
-export function show(state: PartitionMetadata): string {
+export function show(
+  state: Pick<PartitionMetadata, 'leader' | 'leaderEpoch' | 'partitionEpoch' | 'isr' | 'replicas'>,
+): string {
   const { leader, leaderEpoch, partitionEpoch, isr, replicas } = state;
-  assert(Array.isArray(isr), 'a partition has an in-sync set');
   const sorted = [...isr].sort((a, b) => a - b);
   const epochs = `${leaderEpoch}/${partitionEpoch}`;
   return `leader ${leader} epoch ${epochs} isr ${sorted.join(',')} of ${replicas.join(',')}`;

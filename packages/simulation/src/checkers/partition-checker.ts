@@ -1,9 +1,11 @@
 /**
  * Follows the high watermark of every partition, also of the internal topics. Each batch is checked when it is committed.
  * From then on, every replica that the controller could elect must have the last committed batch on disk.
+ * Only an unclean election takes batches back: exactly those that the elected replica lacks.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { minInSync, topicSettings } from '@relevo/controller/topic-config';
 import {
@@ -20,10 +22,10 @@ import type {
   PartitionAddress,
   PartitionIo,
 } from '@relevo/server/partitions/partition-io';
-import type { ReplicaOnDisk } from './replica-checker.ts';
-import { Sequences } from './sequences.ts';
 import type { Damage } from './damage.ts';
 import { holdsBatch } from './durable.ts';
+import type { ReplicaOnDisk } from './replica-checker.ts';
+import { Sequences } from './sequences.ts';
 
 interface PartitionCheckerDeps {
   readonly replicas: readonly ReplicaOnDisk[];
@@ -37,12 +39,20 @@ interface PartitionCheckerDeps {
 interface Ledger extends PartitionAddress {
   readonly topicId: HeldPartition['topicId'];
   readonly name: string;
-  readonly sequences: Sequences;
+  sequences: Sequences;
   /** By leader epoch: the incarnation of a broker that has committed records in it. */
   readonly leaders: Map<number, PartitionIo>;
   end: number;
   isTrimmed: boolean;
-  lastHeader: Uint8Array | undefined;
+  /** Of the committed batches, in order. */
+  readonly headers: Uint8Array[];
+  readonly uncleanElections: UncleanElection[];
+}
+
+export interface UncleanElection {
+  readonly leaderEpoch: number;
+  /** Committed records of earlier epochs are lost from this offset on. */
+  readonly keptEnd: number;
 }
 
 export class PartitionChecker {
@@ -93,6 +103,39 @@ export class PartitionChecker {
     return offset < (this.#ledgers.get(`${topicId}/${partition}`)?.end ?? 0);
   }
 
+  uncleanElections({ topicId, partition }: PartitionAddress): readonly UncleanElection[] {
+    return this.#ledgers.get(`${topicId}/${partition}`)?.uncleanElections ?? [];
+  }
+
+  /** Takes back what an unclean election has lost. */
+  imageChanged(): void {
+    for (const topic of this.#deps.image().topicsById.values()) {
+      for (const [number, state] of topic.partitions.entries()) {
+        if (state.uncleanEpoch < 0) continue;
+        const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.name, number });
+        if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#takeBack(ledger, state);
+      }
+    }
+  }
+
+  #takeBack(ledger: Ledger, state: PartitionImage): void {
+    const { replicas, count } = this.#deps;
+    const heirs = replicas.filter(({ broker }) =>
+      [...state.isr, ...state.elr].some((id) => id === broker),
+    );
+    const before = ledger.headers.splice(0);
+    const kept =
+      before.findLastIndex((header) =>
+        heirs.every((heir) => holdsBatch(heir, ledger.name, header)),
+      ) + 1;
+    Object.assign(ledger, { end: 0, sequences: new Sequences({ mayStartLate: true }) });
+    this.#deps.report(before.slice(0, kept).flatMap((header) => [...this.#append(ledger, header)]));
+    ledger.uncleanElections.push({ leaderEpoch: state.uncleanEpoch, keptEnd: ledger.end });
+    count(
+      `unclean election: ${kept < before.length ? 'committed records are' : 'nothing is'} lost`,
+    );
+  }
+
   /** `rule` is the invariant that is broken if a replica lacks committed records now. */
   *checkReplicas(rule: string): Generator<string> {
     for (const ledger of this.#ledgers.values()) yield* this.#checkElectable(ledger, rule);
@@ -140,6 +183,8 @@ export class PartitionChecker {
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
     // Undefined: the log has failed in this same event.
     const led = io.led(ledger);
+    // A leader that does not know of an unclean election commits records that are already lost.
+    if ((led?.leaderEpoch ?? -1) < uncleanEpochOf(ledger)) return;
     if (led !== undefined) {
       const { leaderEpoch, isr } = led;
       if ((leaders.get(leaderEpoch) ?? io) !== io)
@@ -165,7 +210,8 @@ export class PartitionChecker {
     const { baseOffset: offset, baseSequence: sequence, producerId, partitionLeaderEpoch } = header;
     const place = `${ledger.name}@${offset}`;
     this.#deps.count('checked: committed batches');
-    if (ledger.lastHeader !== undefined && partitionLeaderEpoch < leaderEpochAt(ledger.lastHeader))
+    const last = ledger.headers.at(-1);
+    if (last !== undefined && partitionLeaderEpoch < leaderEpochAt(last))
       yield `L1: the leader epoch falls at ${place}`;
     const needsId = producerId >= 0 && !this.#inherited.has(place);
     if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
@@ -173,16 +219,17 @@ export class PartitionChecker {
     // A log may forget the producers of deleted records.
     if (!ledger.isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });
     ledger.end = header.nextOffset;
-    ledger.lastHeader = batch.subarray(0, BATCH_OVERHEAD);
+    ledger.headers.push(batch.subarray(0, BATCH_OVERHEAD));
   }
 
   *#checkElectable(
-    { topicId, partition, name, end, lastHeader }: Ledger,
+    { topicId, partition, name, end, headers }: Ledger,
     rule: string,
   ): Generator<string> {
     const { replicas, damage } = this.#deps;
     const { topicsById, brokers } = this.#deps.image();
     const state = topicsById.get(topicId)?.partitions[partition];
+    const lastHeader = headers.at(-1);
     if (state === undefined || lastHeader === undefined) return;
     for (const id of [...state.isr, ...state.elr]) {
       const replica = replicas[id];
@@ -193,7 +240,11 @@ export class PartitionChecker {
     }
   }
 
-  #ledgerOf({ topicId, topic, number: partition }: HeldPartition): Ledger {
+  #ledgerOf({
+    topicId,
+    topic,
+    number: partition,
+  }: Pick<HeldPartition, 'topicId' | 'topic' | 'number'>): Ledger {
     const key = `${topicId}/${partition}`;
     const ledger = this.#ledgers.get(key) ?? {
       topicId,
@@ -203,9 +254,13 @@ export class PartitionChecker {
       leaders: new Map(),
       end: 0,
       isTrimmed: false,
-      lastHeader: undefined,
+      headers: [],
+      uncleanElections: [],
     };
     this.#ledgers.set(key, ledger);
     return ledger;
   }
 }
+
+const uncleanEpochOf = ({ uncleanElections }: Ledger): number =>
+  uncleanElections.at(-1)?.leaderEpoch ?? -1;

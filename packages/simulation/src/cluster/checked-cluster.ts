@@ -1,26 +1,33 @@
-/** A cluster with short timeouts and tiny segments, and what the checkers can see of them. */
+/** The cluster of all scenarios: production nodes, the checkers that watch them, and the wait for their health. */
 import { defined } from '@relevo/base/assert';
+import { partitionName } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { parsePartitionName } from '@relevo/log/files/file-names';
-import type { BrokerParts } from '@relevo/server/node-types';
+import type { StartOptions } from '@relevo/server/node-types';
 import type {
   LedPartition,
   PartitionAddress,
   PartitionIo,
 } from '@relevo/server/partitions/partition-io';
-import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
-import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import { SimulatedCluster } from './simulated-cluster.ts';
-import type { ClusterOptions } from './simulated-cluster.ts';
-import type { World } from '../world/world.ts';
+import { Damage } from '../checkers/damage.ts';
 import { LogRecorder } from '../checkers/log-recorder.ts';
 import type { Appended } from '../checkers/log-recorder.ts';
-import { EXPIRATION_MS, HAND_BACK_MS, SESSION_TIMEOUT_MS } from '../workloads/stage.ts';
+import { show } from '../checkers/metadata-watcher.ts';
+import { compareReplicas } from '../checkers/replica-checker.ts';
+import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import type { World } from '../world/world.ts';
+import { Monitor } from './monitor.ts';
+import { SimulatedCluster, WITHIN_MS, hostOf } from './simulated-cluster.ts';
+import type { ClusterOptions } from './simulated-cluster.ts';
 
-const DAY_MS = 86_400_000;
+const LOOK_MS = 50;
 
-interface ObservedOptions extends Omit<ClusterOptions, 'components'> {
-  /** Whether the recorder keeps the batches of a partition. Default: of all. */
+export interface CheckedOptions extends ClusterOptions {
+  /** Whether the recorder keeps the batches of a partition. Default: of none. */
   readonly isRecorded?: (partition: string) => boolean;
+  /** Directories are not named after their partitions, so no checker reads the disks. Default: false. */
+  readonly hasOddDirectories?: boolean;
 }
 
 interface Leader extends LedPartition {
@@ -29,90 +36,115 @@ interface Leader extends LedPartition {
   readonly at: PartitionAddress;
 }
 
-export class ObservedCluster {
-  readonly cluster: SimulatedCluster;
+export class CheckedCluster extends SimulatedCluster {
+  /** Whoever destroys data says so here first. */
+  readonly damage: Damage = new Damage();
+  readonly monitor: Monitor;
   readonly recorder: LogRecorder;
   /** Nodes that are not expected to run. */
   readonly absent: Set<number> = new Set();
-  /** Nodes whose files may be damaged. */
-  readonly injured: Set<number> = new Set();
-  readonly #watchers = new Set<(parts: BrokerParts, id: number) => void>();
-  readonly #parts = new Map<number, BrokerParts>();
-  readonly producerExpirationMs: number;
 
-  constructor(world: World, options: ObservedOptions = {}) {
-    const prng = world.prng.split('settings');
-    this.producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
-    const numbers = {
-      'broker.session.timeout.ms': 1_000,
-      'replica.lag.time.max.ms': 1_500,
-      'leader.handback.delay.ms': HAND_BACK_MS,
-      'log.roll.ms': prng.pick([1_000, 1_000, 1_000, DAY_MS]),
-      'log.cleaner.backoff.ms': 500,
-      'log.cleaner.dedupe.buffer.size': 65_536,
-      'offsets.topic.num.partitions': 1,
-      'group.consumer.session.timeout.ms': SESSION_TIMEOUT_MS,
-      'group.consumer.heartbeat.interval.ms': 400,
-      'group.consumer.disconnect.grace.ms': 1_200,
-      'group.min.session.timeout.ms': SESSION_TIMEOUT_MS,
-      'group.initial.rebalance.delay.ms': 0,
-      'transaction.state.log.num.partitions': prng.integer(1, 2),
-      'transactional.id.expiration.ms': prng.pick([EXPIRATION_MS, DAY_MS, DAY_MS]),
-      'producer.id.expiration.ms': this.producerExpirationMs,
-    };
-    const settings = Object.fromEntries(
-      Object.entries(numbers).map(([name, value]) => [name, String(value)]),
-    );
-    this.cluster = new SimulatedCluster(world, {
-      ...options,
-      settings: (id) => ({ ...KAFKA_SETTINGS, ...settings, ...options.settings?.(id) }),
-      components: (id, _, parts) => {
-        this.#parts.set(id, parts);
-        for (const watcher of this.#watchers) watcher(parts, id);
-        return [];
-      },
-    });
-    this.recorder = new LogRecorder(world, this.cluster.replicas(), options.isRecorded);
+  constructor(world: World, options: CheckedOptions = {}) {
+    super(world, options);
+    if (options.hasOddDirectories === true) for (const id of this.ids) this.damage.injure(id);
+    this.recorder = new LogRecorder(world, this.replicas(), options.isRecorded ?? (() => false));
+    this.monitor = new Monitor(this, this.damage, options.hasOddDirectories !== true);
   }
 
-  /** Calls `watcher` for the brokers that have started, and at each later start. */
-  watchBrokers(watcher: (parts: BrokerParts, id: number) => void): void {
-    this.#watchers.add(watcher);
-    for (const [id, parts] of this.#parts) watcher(parts, id);
+  get members(): number[] {
+    return this.ids.filter((id) => !this.absent.has(id));
   }
 
-  /** The replicas of a partition, without those on injured nodes. */
-  intactReplicas(name: string): ReplicaOnDisk[] {
-    const ids = this.#replicaIds(name);
-    return this.cluster
-      .replicas()
-      .filter(({ broker }) => ids.includes(broker) && !this.injured.has(broker));
+  /** The newest metadata that any node has. */
+  get image(): ClusterImage {
+    return this.monitor.images.newest;
   }
 
-  #replicaIds(name: string): readonly number[] {
-    const { topic, partition } = defined(
-      parsePartitionName(name),
-      'a log has the name of a partition',
-    );
-    for (const { image } of this.#parts.values()) {
-      const state = image().topicsByName.get(topic)?.partitions[partition];
-      if (state !== undefined) return state.replicas;
+  /** The latest leader of the quorum. */
+  get controller(): number {
+    return this.monitor.quorum.latest.leader;
+  }
+
+  /** In the newest metadata. */
+  partitions(topic: string): readonly PartitionImage[] {
+    return this.image.topicsByName.get(topic)?.partitions ?? [];
+  }
+
+  override boot(id: number): void {
+    this.monitor.booted(id);
+    super.boot(id);
+  }
+
+  /** Gives a node that is down an empty disk. */
+  wipe(id: number): void {
+    this.world.note('injury', hostOf(id), 'the disk is wiped');
+    this.process(id).disk.wipe();
+    this.damage.wiped(id);
+  }
+
+  /** Stops the members cleanly, one after the other. */
+  async stopAll(): Promise<void> {
+    for (const id of this.members)
+      await this.world.within(`node ${id} has stopped`, WITHIN_MS, this.stop(id));
+  }
+
+  /** Waits until nothing is `missing`. */
+  async until(missing: () => readonly string[], withinMs: number = WITHIN_MS): Promise<void> {
+    const deadlineMs = this.world.nowMs + withinMs;
+    while (missing().length > 0) {
+      if (this.world.nowMs > deadlineMs)
+        throw new Error(`liveness: after ${withinMs} ms, ${missing().join('; ')}`);
+      await this.world.sleep(LOOK_MS);
     }
-    return this.cluster.ids;
   }
 
-  /** Why brokers do not serve, or replicas are not in sync. */
-  unhealthy(): string[] {
-    const ids = this.cluster.ids.filter((id) => !this.absent.has(id));
-    return [
-      ...ids.filter((id) => !this.serves(id)).map((id) => `broker ${id} does not serve`),
-      ...this.recorder.partitions
-        .filter((name) => this.leaderOf(name)?.isr.length !== this.#replicaIds(name).length)
-        .map((name) => `${name} is not in sync`),
-    ];
+  /** Waits until nothing is unhealthy, and the preferred replicas lead. */
+  async untilWhole(withinMs: number = WITHIN_MS): Promise<void> {
+    const sinceMs = this.world.nowMs;
+    await this.until(() => this.unhealthy({ needsPreferredLeaders: true }), withinMs);
+    if (this.world.nowMs > sinceMs) this.world.tally.wholeMs.push(this.world.nowMs - sinceMs);
   }
 
-  /** The partitions with an open transaction, or with records that are not replicated. */
+  /** Empty if all members serve with the newest metadata and without warnings, all voters vote, and all replicas are in sync. */
+  unhealthy({ needsPreferredLeaders = false }: { needsPreferredLeaders?: boolean } = {}): string[] {
+    const found = this.unready(this.members);
+    for (const id of this.members) {
+      const node = this.node(id);
+      if (!this.monitor.images.isCurrent(id)) found.push(`node ${id} has old metadata`);
+      if (this.voters.includes(id) && node?.quorum()?.voters.length !== this.voters.length)
+        found.push(`node ${id} does not know all voters`);
+      found.push(...(node?.warnings() ?? []).map((text) => `node ${id}: ${text}`));
+    }
+    for (const { name, partitions } of this.image.topicsById.values()) {
+      for (const [number, state] of partitions.entries()) {
+        const { leader, isr, replicas } = state;
+        const isLed = needsPreferredLeaders ? leader === replicas[0] : leader >= 0;
+        if (!isLed || isr.length < replicas.length)
+          found.push(`${partitionName(name, number)} is not led or not in sync: ${show(state)}`);
+      }
+    }
+    return found;
+  }
+
+  /** The replicas of a partition, on the disks of their brokers. */
+  replicasOf(name: string): ReplicaOnDisk[] {
+    const { topic, partition } = addressIn(name);
+    const ids: readonly number[] = this.partitions(topic)[partition]?.replicas ?? this.ids;
+    return this.replicas().filter(({ broker }) => ids.includes(broker));
+  }
+
+  /** Without those on injured nodes. */
+  intactReplicas(name: string): ReplicaOnDisk[] {
+    return this.replicasOf(name).filter(({ broker }) => !this.damage.injured.has(broker));
+  }
+
+  /** How the replicas of a partition differ below `end` (P1). */
+  differences(topic: string, partition: number, end: number): string[] {
+    const replicas = this.replicasOf(partitionName(topic, partition));
+    return compareReplicas(replicas, topic, partition, end).map((text) => `P1: ${text}`);
+  }
+
+  /** The recorded partitions with an open transaction, or with records that are not replicated. */
   unstable(): string[] {
     return this.recorder.partitions.flatMap((name) => {
       const { lastStableOffset = -1, logEndOffset } = this.leaderOf(name) ?? {};
@@ -122,7 +154,7 @@ export class ObservedCluster {
     });
   }
 
-  /** Complete if nothing is unhealthy or unstable. */
+  /** The recorded batches. Complete if nothing is unhealthy or unstable. */
   logs(): ReadonlyMap<string, readonly Appended[]> {
     return new Map(
       this.recorder.partitions.map((name) => {
@@ -134,23 +166,24 @@ export class ObservedCluster {
     );
   }
 
-  serves(id: number): boolean {
-    const { alive, paused } = this.cluster.process(id);
-    const node = alive && !paused ? this.cluster.node(id) : undefined;
-    return node !== undefined && node.unready() === undefined;
-  }
-
   leaderOf(name: string): Leader | undefined {
-    const { topic, partition } = defined(
-      parsePartitionName(name),
-      'a log has the name of a partition',
-    );
-    for (const [id, { partitions, image }] of this.#parts) {
-      if (!this.serves(id)) continue;
-      const at = { topicId: image().topicsByName.get(topic)?.id ?? '', partition };
-      const led = partitions.led(at);
-      if (led !== undefined) return { ...led, broker: id, partitions, at };
+    const { topic, partition } = addressIn(name);
+    const at = { topicId: this.image.topicsByName.get(topic)?.id ?? '', partition };
+    for (const broker of this.ids.filter((id) => this.serves(id))) {
+      const partitions = this.parts(broker)?.partitions;
+      const led = partitions?.led(at);
+      if (partitions !== undefined && led !== undefined) return { ...led, broker, partitions, at };
     }
     return undefined;
   }
+
+  protected override startOptionsOf(id: number): StartOptions {
+    return {
+      ...super.startOptionsOf(id),
+      onImage: (image) => this.monitor.imageChanged(id, image),
+    };
+  }
 }
+
+const addressIn = (name: string): { topic: string; partition: number } =>
+  defined(parsePartitionName(name), 'a log has the name of a partition');

@@ -1,48 +1,55 @@
-/** Calls the checkers whenever something that they check can have changed. `../README.md` has the table. */
+/** Calls the checkers whenever something that they check can have changed. `../checkers/README.md` has the table. */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import { hostOf } from './simulated-cluster.ts';
-import { watchAppends } from '../checkers/log-recorder.ts';
-import type { ObservedCluster } from './checked-cluster.ts';
-import type { World } from '../world/world.ts';
-import { Damage } from '../checkers/damage.ts';
+import type { Damage } from '../checkers/damage.ts';
 import { ImageChecker } from '../checkers/image-checker.ts';
+import { LogLineChecker } from '../checkers/log-lines.ts';
+import { watchAppends } from '../checkers/log-recorder.ts';
+import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
 import { QuorumChecker } from '../checkers/quorum-checker.ts';
+import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import type { World } from '../world/world.ts';
+import { addressOf, hostOf } from './simulated-cluster.ts';
+import type { SimulatedCluster } from './simulated-cluster.ts';
 
 export class Monitor {
-  readonly damage: Damage;
   readonly images: ImageChecker = new ImageChecker();
+  readonly lines: LogLineChecker = new LogLineChecker();
   readonly quorum: QuorumChecker;
   readonly partitions: PartitionChecker;
-  /** Of the leaders of partitions. */
-  elections = 0;
   readonly #world: World;
-  readonly #observed: ObservedCluster;
+  readonly #cluster: SimulatedCluster;
+  readonly #damage: Damage;
   #hasTruncated = false;
 
-  constructor(
-    world: World,
-    observed: ObservedCluster,
-    damagedMax: number,
-    count: (what: string) => void,
-  ) {
-    const replicas = observed.cluster.replicas();
-    const ids = new Map(observed.cluster.ids.map((id) => [hostOf(id), id]));
+  constructor(cluster: SimulatedCluster, damage: Damage, readsLogs: boolean) {
+    const { world } = cluster;
+    const replicas = cluster.replicas();
+    const ids = new Map(cluster.ids.map((id) => [hostOf(id), id]));
     this.#world = world;
-    this.#observed = observed;
-    this.damage = new Damage(observed.injured, damagedMax);
-    this.quorum = new QuorumChecker(replicas, this.damage);
+    this.#cluster = cluster;
+    this.#damage = damage;
+    this.quorum = new QuorumChecker(replicas, damage);
     this.partitions = new PartitionChecker({
       replicas,
-      count,
-      damage: this.damage,
+      damage,
+      count: (what) => world.count(what),
       image: () => this.images.newest,
       report: (anomalies) => this.#report(anomalies),
     });
     for (const replica of replicas) this.#watchDisk(replica);
-    observed.watchBrokers(({ partitions }, id) => this.partitions.watch(id, partitions));
+    if (readsLogs)
+      cluster.watchBrokers(({ partitions }, id) => this.partitions.watch(id, partitions));
+    world.process('watcher').boot((ports) => {
+      const watcher = new MetadataWatcher(ports, (text) => this.#report([text]));
+      const unwatched = new Set(cluster.ids);
+      cluster.watchBrokers((_, id) => unwatched.delete(id) && watcher.follow(addressOf(id)));
+    });
+    world.logListeners.add((line) => {
+      const id = ids.get(line.process);
+      if (id !== undefined) this.#report(this.lines.logged(line, damage.has(id)));
+    });
     world.scheduler.afterEvent = ({ name, alive }) => {
       const id = ids.get(name);
       if (id !== undefined && alive) this.#afterEvent(id);
@@ -52,6 +59,7 @@ export class Monitor {
   booted(id: number): void {
     this.images.booted(id);
     this.quorum.booted(id);
+    this.lines.booted(hostOf(id));
     this.#report([...this.quorum.checkDisks(), ...this.partitions.checkReplicas('P6')]);
   }
 
@@ -63,7 +71,7 @@ export class Monitor {
       topic.partitions.forEach(({ leader, leaderEpoch, partitionEpoch, isr }, number) => {
         const was = before.topicsById.get(topic.id)?.partitions[number];
         if (was?.partitionEpoch === partitionEpoch) return;
-        if (leader >= 0 && leader !== was?.leader) this.elections++;
+        if (leader >= 0 && leader !== was?.leader) this.#world.tally.elections++;
         this.#world.note(
           'leader',
           partitionName(topic.name, number),
@@ -71,13 +79,14 @@ export class Monitor {
         );
       });
     }
+    this.partitions.imageChanged();
     this.#report(this.partitions.checkReplicas('P4'));
   }
 
   #afterEvent(id: number): void {
-    const view = this.#observed.cluster.node(id)?.quorum();
+    const view = this.#cluster.node(id)?.quorum();
     if (view !== undefined) this.#report(this.quorum.viewed(id, view));
-    if (this.damage.olderCopies.has(id) && this.#observed.serves(id))
+    if (this.#damage.olderCopies.has(id) && this.#cluster.serves(id))
       this.#report([`L6: broker ${id} serves with an older copy of its data directory`]);
     if (!this.#hasTruncated) return;
     this.#hasTruncated = false;

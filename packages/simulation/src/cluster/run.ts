@@ -1,61 +1,44 @@
-/** The world of the scenarios `transactions` and `queues`, and how their runs end. */
-import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
-import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
-import { Prng } from '../world/prng.ts';
-import type { Faults } from '../faults/aimed-faults.ts';
-import { World, printFields } from '../world/world.ts';
+/** What all scenarios have in common: their options, their figures, and how they fail. */
+import { World } from '../world/world.ts';
+import type { LogLine, Tally, WorldOptions } from '../world/world.ts';
 
 const SHOWN_PER_KIND = 2;
 
-export type WorkloadFigures = Pick<RunFigures, 'acknowledged' | 'unknown' | 'failed' | 'coverage'>;
-
-interface StagedRun {
-  readonly faults: Faults;
-  run(): Promise<void>;
-  figures(): WorkloadFigures;
+export interface RunOptions {
+  readonly onLog?: ((line: LogLine) => void) | undefined;
+  /** A variant of the scenario, see `PROFILES_OF`. Default: the scenario chooses. */
+  readonly profile?: string | undefined;
 }
 
-export async function stagedRun(
+export interface RunFigures extends Readonly<Tally> {
+  readonly events: number;
+  readonly virtualMs: number;
+  readonly coverage?: Readonly<Record<string, number>>;
+  /** Equal for equal seeds: the trace hash and the last draw. */
+  readonly fingerprint: string;
+}
+
+/** Rejects with a SimulationFailure that says what went wrong. */
+export type Scenario<Options = RunOptions> = (
   seed: number | string,
-  { onLog }: RunOptions,
-  create: (world: World) => StagedRun,
+  options?: Options,
+) => Promise<RunFigures>;
+
+/** Runs `body` in a new world. */
+export async function simulate(
+  options: WorldOptions,
+  body: (world: World) => Promise<void>,
 ): Promise<RunFigures> {
-  const prng = new Prng(seed).split('world');
-  const profile = {
-    minMs: 0.02,
-    meanMs: prng.pick([0.2, 1]),
-    tailChance: prng.pick([0.005, 0.05]),
-    tailMs: 10,
-    // A marker can then overtake the coordinator's answer about the same transaction.
-    hiccups: {
-      path: CoordinatorsService.calls.path,
-      chance: prng.pick([0, 0.3, 0.3, 0.3]),
-      maxMs: 50,
-    },
-    breakChance: 0,
-    bytesPerMs: 100_000,
-  };
-  const world: World = new World({
-    seed,
-    network: { profile, lanes: prng.pick([1, 4]) },
-    onLog: (line) => {
-      onLog?.(line);
-      const { level, process, event, fields } = line;
-      if (level !== 'error' || run.faults.hadBadDisk(process)) return;
-      world.fail(new Error(`${process} logged an error: ${event} ${printFields(fields)}`));
-    },
-  });
-  const run: StagedRun = create(world);
-  await world.run(() => run.run());
-  return {
-    ...run.figures(),
-    failoverMs: [],
-    wholeMs: [],
-    elections: 0,
-    events: world.trace.events,
-    virtualMs: world.nowMs,
-    fingerprint: `${world.trace.hash}-${world.prng.recorder.last}`,
-  };
+  const world = new World(options);
+  await world.run(() => body(world));
+  const { tally, coverage, trace, prng, nowMs } = world;
+  const fingerprint = `${trace.hash}-${prng.recorder.last}`;
+  return { ...tally, coverage, events: trace.events, virtualMs: nowMs, fingerprint };
+}
+
+/** Fails the run with this message unless the condition holds. */
+export function check(holds: boolean, otherwise: string): void {
+  if (!holds) throw new Error(otherwise);
 }
 
 /** Throws if there are anomalies, with the first ones of each kind. */

@@ -1,24 +1,28 @@
-/** A cluster of production nodes on simulated hosts. */
+/** Production nodes on simulated hosts. `checked-cluster.ts` adds the checkers. */
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
+import type { Component } from '@relevo/server/component';
 import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import { createNode } from '@relevo/server/node';
-import type { Component } from '@relevo/server/component';
 import type { BrokerParts, Node, StartOptions } from '@relevo/server/node-types';
-import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import type { World } from '../world/world.ts';
+import type { Directions, World } from '../world/world.ts';
 
 const DATA_DIR = '/var/lib/relevo';
 const GRPC_PORT = 9093;
+/** The bound of liveness checks, in virtual time. */
+export const WITHIN_MS = 60_000;
 
 export interface ClusterOptions {
   /** Default: 3. */
   readonly brokers?: number;
+  /** The nodes that are controllers too. Default: all. */
+  readonly voters?: readonly number[];
   /** A broker's settings that differ from the defaults, by their configuration names. */
   readonly settings?: (id: number) => Readonly<Record<string, string>>;
   /**
@@ -27,11 +31,6 @@ export interface ClusterOptions {
   readonly secrets?: (id: number) => readonly string[];
   /** Entries between two metadata snapshots. Default: the production value. */
   readonly snapshotEntries?: number | undefined;
-  /**
-   * How many first leaders of a large topic go into one metadata entry. Default: the production
-   * value.
-   */
-  readonly firstElectionsPerEntry?: number;
   /** Further options of a node, read at each start. */
   readonly startOptions?: (id: number) => StartOptions;
   /** Further components of each broker. */
@@ -46,57 +45,27 @@ export const CLUSTER_SECRET = 'the secret of the simulated cluster';
 interface Broker {
   readonly id: number;
   readonly process: SimulatedProcess;
-  config: NodeConfig;
-  node: Node | undefined;
-  stopping: boolean;
+  config?: NodeConfig;
+  node?: Node | undefined;
+  parts?: BrokerParts;
+  stopping?: boolean;
 }
 
 export class SimulatedCluster {
+  readonly world: World;
+  readonly ids: readonly number[];
+  /** What `controller.quorum.voters` is for nodes that read their settings now. */
+  voters: readonly number[];
+  readonly #options: ClusterOptions;
   readonly #brokers: readonly Broker[];
-  readonly #configOf: (id: number) => NodeConfig;
-  readonly #secrets: (id: number) => readonly string[];
-  readonly #network: World['network'];
-  readonly #onEnded: (id: number, reason: unknown) => void;
-  readonly #startOptions: (id: number) => StartOptions;
-  readonly #components: ClusterOptions['components'];
+  readonly #watchers = new Set<(parts: BrokerParts, id: number) => void>();
 
   constructor(world: World, options: ClusterOptions = {}) {
-    this.#network = world.network;
-    this.#secrets = options.secrets ?? (() => []);
-    const { snapshotEntries, firstElectionsPerEntry } = options;
-    this.#startOptions = (id) => ({
-      ...(snapshotEntries !== undefined && { snapshotEntries }),
-      ...(firstElectionsPerEntry !== undefined && { defaults: { firstElectionsPerEntry } }),
-      ...options.startOptions?.(id),
-    });
-    this.#components = options.components;
-    this.#onEnded = options.onEnded ?? ((_, reason): void => world.fail(reason));
-    const ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
-    const voters = ids.map((id) => `${id}@${addressOf(id)}`).join(',');
-    this.#configOf = (id) =>
-      resolveConfig({
-        flags: {
-          'cluster.id': 'simulated',
-          'node.id': String(id),
-          'log.dir': DATA_DIR,
-          'listener.grpc': addressOf(id),
-          'listener.http': 'none',
-          'controller.quorum.voters': voters,
-          'cluster.secret.file': 'given',
-          ...options.settings?.(id),
-        },
-      });
-    this.#brokers = ids.map((id) => ({
-      id,
-      process: world.process(hostOf(id)),
-      config: this.#configOf(id),
-      node: undefined,
-      stopping: false,
-    }));
-  }
-
-  get ids(): readonly number[] {
-    return this.#brokers.map((broker) => broker.id);
+    this.world = world;
+    this.#options = options;
+    this.ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
+    this.voters = options.voters ?? this.ids;
+    this.#brokers = this.ids.map((id) => ({ id, process: world.process(hostOf(id)) }));
   }
 
   get addresses(): readonly string[] {
@@ -115,44 +84,99 @@ export class SimulatedCluster {
     return this.#broker(id).node;
   }
 
-  replicas(): ReplicaOnDisk[] {
-    return this.#brokers.map(({ id, process: { disk } }) => ({
-      broker: id,
-      disk,
-      dataDir: DATA_DIR,
-    }));
+  /** Of the latest start of a broker. Undefined: it has not started yet. */
+  parts(id: number): BrokerParts | undefined {
+    return this.#broker(id).parts;
   }
 
-  /** Reads the option `settings` again, for the next start of the broker. */
-  reconfigure(id: number): void {
-    this.#broker(id).config = this.#configOf(id);
+  /** Calls `watcher` for the brokers that have started, and at each later start. */
+  watchBrokers(watcher: (parts: BrokerParts, id: number) => void): void {
+    this.#watchers.add(watcher);
+    for (const { parts, id } of this.#brokers) if (parts !== undefined) watcher(parts, id);
+  }
+
+  replica(id: number): ReplicaOnDisk {
+    return { broker: id, disk: this.process(id).disk, dataDir: DATA_DIR };
+  }
+
+  replicas(): ReplicaOnDisk[] {
+    return this.ids.map((id) => this.replica(id));
+  }
+
+  config(id: number): NodeConfig {
+    return this.#broker(id).config ?? this.reconfigure(id);
+  }
+
+  /** Reads the settings again, for the next start of the broker. */
+  reconfigure(id: number): NodeConfig {
+    const flags = {
+      'cluster.id': 'simulated',
+      'node.id': String(id),
+      'process.roles': this.voters.includes(id) ? 'broker,controller' : 'broker',
+      'log.dir': DATA_DIR,
+      'listener.grpc': addressOf(id),
+      'listener.http': 'none',
+      'controller.quorum.voters': this.voters.map((each) => `${each}@${addressOf(each)}`).join(),
+      'cluster.secret.file': 'given',
+      ...this.settingsOf(id),
+    };
+    return (this.#broker(id).config = resolveConfig({ flags }));
   }
 
   /** Starts a broker that is not running, on its existing disk. */
   boot(id: number): void {
     const broker = this.#broker(id);
+    const config = this.config(id);
     broker.stopping = false;
     broker.node = undefined;
     broker.process.boot((ports: Ports) => {
-      const clusterSecrets = this.#secrets(id).map(utf8Encode);
+      const clusterSecrets = this.#options.secrets?.(id).map(utf8Encode) ?? [];
       const nodePorts = { ...ports, codecs: simulatedCodecs, clusterSecrets };
-      const components = this.#components;
-      const node = createNode(broker.config, nodePorts, {
-        ...this.#startOptions(id),
-        ...(components && { components: (parts) => components(id, ports, parts) }),
+      const node = createNode(config, nodePorts, {
+        components: (parts) => {
+          broker.parts = parts;
+          for (const watcher of this.#watchers) watcher(parts, id);
+          return this.#options.components?.(id, ports, parts) ?? [];
+        },
+        ...this.startOptionsOf(id),
       });
-      node.onFatal((reason) => this.#onEnded(id, reason));
+      node.onFatal((reason) => this.ended(id, reason));
       broker.node = node;
       node.start().catch((error: unknown) => {
-        // A real process would exit here with an error code. Plans without damage never make a start
-        // fail.
-        if (!broker.stopping) this.#onEnded(id, error);
+        // A real process would exit here with an error code.
+        if (broker.stopping !== true) this.ended(id, error);
       });
     });
   }
 
   bootAll(): void {
     for (const id of this.ids) this.boot(id);
+  }
+
+  /** Boots these nodes, and resolves when they serve. */
+  start(ids: readonly number[] = this.ids): Promise<void> {
+    for (const id of ids) this.boot(id);
+    return this.untilReady(ids);
+  }
+
+  untilReady(ids: readonly number[] = this.ids): Promise<void> {
+    const areReady = (): boolean => this.unready(ids).length === 0;
+    return this.world.until('brokers are ready', areReady, WITHIN_MS, () =>
+      this.unready(ids).join('; '),
+    );
+  }
+
+  /** Why these nodes are not ready, in their own words. */
+  unready(ids: readonly number[]): string[] {
+    return ids.flatMap((id) => {
+      const node = this.process(id).alive ? this.node(id) : undefined;
+      const why = node === undefined ? 'it is not running' : node.unready();
+      return why === undefined ? [] : [`node ${id}: ${why}`];
+    });
+  }
+
+  serves(id: number): boolean {
+    return !this.process(id).paused && this.unready([id]).length === 0;
   }
 
   /** SIGTERM. Resolves when the node has stopped. */
@@ -170,25 +194,27 @@ export class SimulatedCluster {
     await broker.process.kill({ unsynced: 'keep' });
   }
 
-  /**
-   * Blocks a broker's links to the other brokers and to `outsiders`: those `out` of it, `into` it,
-   * or both. Returns a function that unblocks them.
-   */
+  /** Blocks a broker's links to the other brokers and to `outsiders`. Returns a function that unblocks them. */
   cut(
     id: number,
-    { out, into }: { readonly out: boolean; readonly into: boolean },
+    directions: Directions,
     outsiders: readonly string[] = ['client', 'kafka', 'watcher'],
   ): () => void {
-    const host = hostOf(id);
-    const set = (blocked: boolean): void => {
-      for (const other of [...this.hosts, ...outsiders]) {
-        if (other === host) continue;
-        if (out) this.#network.setBlocked(host, other, blocked);
-        if (into) this.#network.setBlocked(other, host, blocked);
-      }
-    };
-    set(true);
-    return () => set(false);
+    return this.world.cut(hostOf(id), [...this.hosts, ...outsiders], directions);
+  }
+
+  protected settingsOf(id: number): Readonly<Record<string, string>> | undefined {
+    return this.#options.settings?.(id);
+  }
+
+  protected startOptionsOf(id: number): StartOptions {
+    const { snapshotEntries, startOptions } = this.#options;
+    return { ...(snapshotEntries !== undefined && { snapshotEntries }), ...startOptions?.(id) };
+  }
+
+  protected ended(id: number, reason: unknown): void {
+    if (this.#options.onEnded === undefined) this.world.fail(reason);
+    else this.#options.onEnded(id, reason);
   }
 
   #broker(id: number): Broker {

@@ -8,9 +8,9 @@ import {
   fetchTopic,
 } from '@relevo/kafka/gen/fetch-request';
 import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import { check } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
-import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
@@ -20,6 +20,8 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'unaware-leader': { settings: KAFKA_SETTINGS, run: unawareLeader },
   'silent-member': { settings: { 'offsets.topic.num.partitions': '1' }, run: silentMember },
   'lost-answer': { hasOneVoter: true, run: lostAnswer },
+  'early-repeat': { hasOneVoter: true, run: earlyRepeat },
+  'short-log-end': { hasOneVoter: true, run: shortLogEnd },
   'deleted-offsets': { hasOneVoter: true, run: deletedOffsets },
   'earlier-log-start': {
     hasOneVoter: true,
@@ -111,6 +113,31 @@ async function lostAnswer(drill: Drill): Promise<void> {
   await world.sleep(200);
   await drill.kill(1);
   await Promise.all([sent, drill.within('the consumer has read all', reading)]);
+}
+
+/** The same, but the repeat reaches a new leader to which no follower has reported yet. */
+async function earlyRepeat(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 0, 2]);
+  drill.world.network.setBlocked('broker-1', 'client', true);
+  const sent = drill.send();
+  await drill.world.sleep(400);
+  drill.cut(0, 2);
+  await drill.kill(1);
+  await sent;
+}
+
+/** A leader has lost records without a trace. It must not tell the end of its log before it has heard its follower (P7). */
+async function shortLogEnd(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2]);
+  await drill.send(3);
+  for (const id of drill.cluster.ids) await drill.kill(id);
+  drill.shortenLog(1, 0);
+  await drill.boot(0, 1);
+  const asked = drill.client.admin.listOffsets({ topic: TOPIC });
+  await drill.world.sleep(1_000);
+  await drill.boot(2);
+  const [end] = await drill.within('the end is known', asked);
+  check(end?.offset === drill.acknowledged, `P7: the log is said to end at ${end?.offset}`);
 }
 
 /** The next offset of a consumer is deleted. It may skip to the end, but must say so (C2). */

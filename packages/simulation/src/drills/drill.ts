@@ -1,6 +1,6 @@
 /**
- * The stage of a drill: three production nodes, a client, and a topic with one partition. Every few milliseconds it
- * checks that the leader is not fenced (K6), and that each in-sync replica has all acknowledged records on disk (P6).
+ * The stage of a drill: three production nodes, a client, and a topic with one partition. Besides the cluster's checkers, it
+ * checks every few milliseconds that each in-sync replica has all acknowledged records on disk (P6).
  */
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
@@ -9,15 +9,12 @@ import type { Relevo } from '@relevo/client/relevo';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { QuorumView } from '@relevo/server/metadata/cluster-description';
 import type { BrokerParts } from '@relevo/server/node-types';
-import type { Prng } from '../world/prng.ts';
-import { compareReplicas, durableEnd, storedBatches } from '../checkers/replica-checker.ts';
-import {
-  CLUSTER_SECRET,
-  SimulatedCluster,
-  addressOf,
-  hostOf,
-} from '../cluster/simulated-cluster.ts';
+import { durableEnd, storedBatches } from '../checkers/replica-checker.ts';
+import { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { check, report } from '../cluster/run.ts';
+import { CLUSTER_SECRET, WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
+import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 
 export interface DrillScript {
@@ -40,20 +37,13 @@ interface PartitionState {
 }
 
 const NO_PARTITION: PartitionState = { leader: -1, leaderEpoch: -1, isr: [], replicas: [] };
-const WITHIN_MS = 30_000;
 const CHECK_EVERY_MS = 10;
-
-/** Fails the run with this message unless the condition holds. */
-export function check(holds: boolean, otherwise: string): void {
-  if (!holds) throw new Error(otherwise);
-}
 
 export class Drill {
   readonly world: World;
-  readonly cluster: SimulatedCluster;
+  readonly cluster: CheckedCluster;
   readonly prng: Prng;
   readonly #script: DrillScript;
-  readonly #parts = new Map<number, BrokerParts>();
   /** Broker epochs whose disks are gone. The controller learns that at the next registration. */
   readonly #wiped = new Set<number>();
   readonly #changedSettings = new Map<number, Readonly<Record<string, string>>>();
@@ -61,28 +51,20 @@ export class Drill {
   #producer: Producer | undefined;
   #acknowledgedEnd = 0;
   #mayLoseRecords = false;
-  acknowledged = 0;
 
   constructor(world: World, script: DrillScript) {
     this.world = world;
     this.prng = world.prng.split('drill');
     this.#script = script;
-    this.cluster = new SimulatedCluster(world, {
+    this.cluster = new CheckedCluster(world, {
+      ...(script.hasOneVoter === true && { voters: [0] }),
       secrets: () => script.secrets ?? [CLUSTER_SECRET],
       snapshotEntries: script.snapshotEntries,
       settings: (id) => ({
         'log.young.bytes.max': '0',
-        ...(script.hasOneVoter === true && {
-          'controller.quorum.voters': `0@${addressOf(0)}`,
-          'process.roles': id === 0 ? 'broker,controller' : 'broker',
-        }),
         ...script.settings,
         ...this.#changedSettings.get(id),
       }),
-      components: (id, _, parts) => {
-        this.#parts.set(id, parts);
-        return [];
-      },
     });
   }
 
@@ -91,6 +73,10 @@ export class Drill {
     await this.boot(...booted);
     this.#client = await connectClient(this.world, 'client', booted.map(addressOf));
     await Promise.race([this.#script.run(this), this.#watch()]);
+  }
+
+  get acknowledged(): number {
+    return this.world.tally.acknowledged;
   }
 
   get client(): Relevo {
@@ -104,16 +90,16 @@ export class Drill {
 
   /** The same for the first partition of any topic. */
   partitionOf(topic: string): PartitionState {
-    return this.#image().topicsByName.get(topic)?.partitions[0] ?? NO_PARTITION;
+    return this.cluster.partitions(topic)[0] ?? NO_PARTITION;
   }
 
   parts(id: number): BrokerParts {
-    return defined(this.#parts.get(id), `broker ${id}`);
+    return defined(this.cluster.parts(id), `broker ${id}`);
   }
 
   /** Whether the broker acts as the leader of the partition, in its newest epoch. */
   leads(id: number): boolean {
-    const topicId = this.#image().topicsByName.get(TOPIC)?.id;
+    const topicId = this.cluster.image.topicsByName.get(TOPIC)?.id;
     const led = topicId && this.parts(id).partitions.led({ topicId, partition: 0 });
     return led?.leaderEpoch === this.partition.leaderEpoch;
   }
@@ -130,13 +116,8 @@ export class Drill {
   }
 
   /** Resolves when these brokers serve. */
-  async boot(...ids: number[]): Promise<void> {
-    for (const id of ids) this.cluster.boot(id);
-    await this.until(`brokers ${ids.join(', ')} are ready`, () =>
-      ids
-        .map((id) => this.cluster.node(id))
-        .every((node) => node !== undefined && node.unready() === undefined),
-    );
+  boot(...ids: number[]): Promise<void> {
+    return this.cluster.start(ids);
   }
 
   /** Takes effect at the next start of the broker. */
@@ -151,12 +132,7 @@ export class Drill {
 
   /** Cuts the links between two brokers. Returns a function that mends them. */
   cut(one: number, other: number): () => void {
-    const set = (isBlocked: boolean): void => {
-      this.world.network.setBlocked(hostOf(one), hostOf(other), isBlocked);
-      this.world.network.setBlocked(hostOf(other), hostOf(one), isBlocked);
-    };
-    set(true);
-    return () => set(false);
+    return this.world.cut(hostOf(one), [hostOf(other)]);
   }
 
   hangDisk(id: number): void {
@@ -166,18 +142,18 @@ export class Drill {
 
   /** The broker must be down. */
   wipeDisk(id: number): void {
-    this.world.note('fault', hostOf(id), 'the disk is wiped');
-    this.cluster.process(id).disk.wipe();
-    this.#wiped.add(defined(this.#image().brokers.get(brokerId(id)), `broker ${id}`).epoch);
+    this.cluster.wipe(id);
+    this.#wiped.add(defined(this.cluster.image.brokers.get(brokerId(id)), `broker ${id}`).epoch);
   }
 
-  /** The disk of a broker that is down loses all but the first batch, without a trace. P6 is not watched any more. */
-  shortenLog(id: number): void {
-    this.world.note('fault', hostOf(id), 'the log loses all but its first batch');
+  /** The disk of a broker that is down loses all but `kept` batches, without a trace. P6 is not watched any more. */
+  shortenLog(id: number, kept = 1): void {
+    this.world.note('fault', hostOf(id), `the log loses all but ${kept} batches`);
     this.#mayLoseRecords = true;
-    const { disk, dataDir } = defined(this.cluster.replicas()[id], `broker ${id}`);
-    const { file, bytes } = defined(storedBatches(disk, dataDir, `${TOPIC}-0`)[0], 'a batch');
-    disk.shorten(`${dataDir}/${TOPIC}-0/${file}`, bytes.length);
+    this.cluster.damage.injure(id);
+    const { disk, dataDir } = this.cluster.replica(id);
+    const { file, position } = defined(storedBatches(disk, dataDir, `${TOPIC}-0`)[kept], 'a batch');
+    disk.shorten(`${dataDir}/${TOPIC}-0/${file}`, position);
   }
 
   /** Creates the topic, and sends a few records. The first replica leads. */
@@ -197,7 +173,7 @@ export class Drill {
       const sent = this.#producer.send({ topic: TOPIC, value: `v${this.acknowledged}` });
       const { offset, leaderEpoch } = await this.within('a record is acknowledged', sent);
       this.world.note('ack', `${TOPIC}-0`, `offset ${offset} in epoch ${leaderEpoch}`);
-      this.acknowledged++;
+      this.world.tally.acknowledged++;
       this.#checkReceipt(offset, leaderEpoch);
       this.#acknowledgedEnd = offset + 1;
     }
@@ -225,20 +201,18 @@ export class Drill {
     await this.untilInSync(replicas.length);
     await this.send();
     await this.untilInSync(replicas.length);
-    const onDisk = this.cluster.replicas().filter(({ broker }) => replicas.includes(broker));
-    const differences = compareReplicas(onDisk, TOPIC, 0, this.#acknowledgedEnd);
-    check(differences.length === 0, `P1: ${differences.join('; ')}`);
+    report(this.cluster.differences(TOPIC, 0, this.#acknowledgedEnd));
   }
 
   /** Whether the broker has all acknowledged records on stable storage. */
   hasAll(id: number): boolean {
-    const { disk, dataDir } = defined(this.cluster.replicas()[id], `broker ${id}`);
+    const { disk, dataDir } = this.cluster.replica(id);
     return durableEnd(disk, dataDir, `${TOPIC}-0`) >= this.#acknowledgedEnd;
   }
 
   /** Epoch and offset name one record (P2), so a receipt must have the epoch of the stored batch. */
   #checkReceipt(offset: number, leaderEpoch: number): void {
-    const { disk, dataDir } = defined(this.cluster.replicas()[this.partition.leader], 'the leader');
+    const { disk, dataDir } = this.cluster.replica(this.partition.leader);
     const batch = storedBatches(disk, dataDir, `${TOPIC}-0`).find(
       ({ lastOffset }) => lastOffset >= offset,
     );
@@ -249,16 +223,10 @@ export class Drill {
     );
   }
 
-  #image(): ReturnType<BrokerParts['image']> {
-    const images = [...this.#parts.values()].map(({ image }) => image());
-    return images.reduce((newest, image) => (image.index > newest.index ? image : newest));
-  }
-
   async #watch(): Promise<never> {
     for (;;) {
-      const { leader, isr } = this.partition;
-      for (const { id, epoch, fenced } of this.#image().brokers.values()) {
-        check(id !== leader || !fenced, `K6: broker ${id} leads, but is fenced`);
+      const { isr } = this.partition;
+      for (const { id, epoch } of this.cluster.image.brokers.values()) {
         if (!isr.includes(id) || this.#mayLoseRecords || this.#wiped.has(epoch)) continue;
         check(this.hasAll(id), `P6: broker ${id} is in sync, but lacks acknowledged records`);
       }

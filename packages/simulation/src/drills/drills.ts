@@ -4,9 +4,10 @@
  * without it, the seed does.
  */
 import { defined } from '@relevo/base/assert';
-import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
-import { World } from '../world/world.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { simulate } from '../cluster/run.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
+import { DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
@@ -15,6 +16,7 @@ import { REPLICATION_DRILLS } from './replication-drills.ts';
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = {
   ...REPLICATION_DRILLS,
+  ...DAMAGE_DRILLS,
   ...QUORUM_DRILLS,
   ...CLIENT_DRILLS,
   ...GROUP_DRILLS,
@@ -30,22 +32,11 @@ const LINKS = {
   bytesPerMs: 100_000,
 };
 
-export async function drillsRun(
-  seed: number | string,
-  { profile, onLog }: RunOptions = {},
-): Promise<RunFigures> {
-  const world = new World({ seed, network: { profile: LINKS }, ...(onLog && { onLog }) });
-  const names = Object.keys(DRILLS);
-  const name = profile ?? world.prng.split('drills').pick(names);
-  const drill = new Drill(world, defined(DRILLS[name], `the drill ${name}`));
-  world.note('phase', 'scenario', `drill ${name}`);
-  await world.run(() => drill.run());
-  return {
-    ...{ acknowledged: drill.acknowledged, unknown: 0, failed: 0 },
-    ...{ failoverMs: [], wholeMs: [], elections: 0 },
-    coverage: Object.fromEntries(names.map((each) => [`drill: ${each}`, each === name ? 1 : 0])),
-    events: world.trace.events,
-    virtualMs: world.nowMs,
-    fingerprint: `${world.trace.hash}-${world.prng.recorder.last}`,
-  };
-}
+export const drillsRun: Scenario = (seed, { profile, onLog } = {}) =>
+  simulate({ seed, onLog, network: { profile: LINKS } }, (world) => {
+    const names = Object.keys(DRILLS);
+    const name = profile ?? world.prng.split('drills').pick(names);
+    for (const each of names) world.count(`drill: ${each}`, Number(each === name));
+    world.note('phase', 'scenario', `drill ${name}`);
+    return new Drill(world, defined(DRILLS[name], `the drill ${name}`)).run();
+  });

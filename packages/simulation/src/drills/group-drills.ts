@@ -1,8 +1,8 @@
 /** Drills of group coordinators, with members of the classic protocol. */
+import { check } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
 import { TOPIC } from '../workloads/workload.ts';
-import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const OFFSETS = '__consumer_offsets';

@@ -1,8 +1,8 @@
 /** Drills of the controllers' quorum. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { check } from '../cluster/run.ts';
 import { addressOf } from '../cluster/simulated-cluster.ts';
-import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 /** Several election timeouts. */
@@ -104,7 +104,7 @@ async function unawareVoter(drill: Drill): Promise<void> {
   const untilVoters = (id: number, count: number): Promise<void> =>
     drill.until(`node ${id} knows ${count} voters`, () => drill.quorum(id).voters.length === count);
   await drill.kill(learner);
-  drill.cluster.process(learner).disk.wipe();
+  drill.wipeDisk(learner);
   drill.cluster.boot(learner);
   await untilVoters(leader, 2);
   await untilVoters(leader, 3);

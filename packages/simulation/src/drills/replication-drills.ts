@@ -1,6 +1,6 @@
 /** Drills of truncation, in-sync sets, elections and disks. */
+import { check } from '../cluster/run.ts';
 import { TOPIC } from '../workloads/workload.ts';
-import { check } from './drill.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const HAND_BACK_MS = 1_000;

@@ -1,10 +1,9 @@
 /** Faults of brokers and clients. Most wait for a step of the workload, and hit the broker that has just written it. */
+import type { Appended } from '../checkers/log-recorder.ts';
+import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
-import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
-import type { Appended, LogRecorder } from '../checkers/log-recorder.ts';
-import { HAND_BACK_MS } from '../workloads/stage.ts';
-import type { Stage } from '../workloads/stage.ts';
+import type { World } from '../world/world.ts';
 
 /** The steps that faults wait for, by their names in the coverage table. */
 export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
@@ -12,7 +11,6 @@ export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
 const TRIGGER_MS = 700;
 /** Long enough for a new segment, with which the index is written. */
 const BAD_DISK_MS = 1_300;
-const STOP_WITHIN_MS = 60_000;
 
 const PROCESS_FAULTS = ['kill', 'power cut', 'freeze', 'cut off', 'cut one way'] as const;
 const BROKER_FAULTS = [
@@ -25,56 +23,48 @@ const BROKER_FAULTS = [
 ] as const;
 
 export class Faults {
-  readonly #stage: Stage;
-  readonly #cluster: SimulatedCluster;
-  readonly #recorder: LogRecorder;
+  readonly #world: World;
+  readonly #cluster: CheckedCluster;
   readonly #prng: Prng;
-  readonly #badDisks = new Set<string>();
 
-  constructor(stage: Stage, cluster: SimulatedCluster, recorder: LogRecorder) {
-    this.#stage = stage;
+  constructor(cluster: CheckedCluster) {
+    this.#world = cluster.world;
     this.#cluster = cluster;
-    this.#recorder = recorder;
-    this.#prng = stage.world.prng.split('faults');
-  }
-
-  /** No other fault is a reason to log an error. */
-  hadBadDisk(host: string): boolean {
-    return this.#badDisks.has(host);
+    this.#prng = cluster.world.prng.split('faults');
   }
 
   /** Waits for a step of the workload. Returns the broker to hit. */
   async aim(triggers: Triggers): Promise<number> {
-    const { world, count } = this.#stage;
+    const world = this.#world;
     const [trigger, matches] = this.#prng.pick(Object.entries(triggers));
     const written = new Promise<number>((resolve) => {
-      this.#recorder.listeners.add((batch) => {
+      this.#cluster.recorder.listeners.add((batch) => {
         if (matches(batch)) resolve(batch.leader);
       });
     });
     const leader = await Promise.race([written, world.sleep(TRIGGER_MS).then(() => undefined)]);
     if (leader === undefined) return this.#prng.pick(this.#cluster.ids);
-    count(`fault when ${trigger}`);
+    world.count(`fault when ${trigger}`);
     if (this.#prng.chance(0.7)) await world.sleep(this.#prng.exponential(3));
     return leader;
   }
 
   /** Resolves when the fault is over. */
   async hurtBroker(id: number): Promise<void> {
-    const { world, count } = this.#stage;
+    const world = this.#world;
     const cluster = this.#cluster;
     const fault = this.#prng.pick(BROKER_FAULTS);
-    count(`fault of a broker: ${fault}`);
+    world.count(`fault of a broker: ${fault}`);
     if (fault === 'power cut of all') {
       await Promise.all(
         cluster.ids.map((each) => this.#hurt(hostOf(each), 'power cut', () => cluster.boot(each))),
       );
     } else if (fault === 'stop') {
-      await world.within(`broker ${id} has stopped`, STOP_WITHIN_MS, cluster.stop(id));
+      await world.within(`broker ${id} has stopped`, WITHIN_MS, cluster.stop(id));
       cluster.boot(id);
     } else if (fault === 'failed index write') {
       const { disk } = cluster.process(id);
-      this.#badDisks.add(hostOf(id));
+      cluster.damage.add(id);
       disk.fail({ operation: 'write', path: /\.txnindex/, times: 2 });
       await world.sleep(BAD_DISK_MS);
       disk.clearFaults();
@@ -89,13 +79,13 @@ export class Faults {
    * hand-back. The stand-in then has a lease and clients, but does not know that it was replaced.
    */
   async hideElection(preferred: number, standIn: () => number | undefined): Promise<void> {
-    const { world, count } = this.#stage;
+    const world = this.#world;
     const cluster = this.#cluster;
-    await world.within(`broker ${preferred} has stopped`, STOP_WITHIN_MS, cluster.stop(preferred));
+    await world.within(`broker ${preferred} has stopped`, WITHIN_MS, cluster.stop(preferred));
     cluster.boot(preferred);
-    await world.until('all replicas are in sync', () => standIn() !== undefined, STOP_WITHIN_MS);
-    count('fault of a broker: hidden election');
-    await world.sleep(this.#prng.between(0, HAND_BACK_MS));
+    await world.until('all replicas are in sync', () => standIn() !== undefined, WITHIN_MS);
+    world.count('fault of a broker: hidden election');
+    await world.sleep(this.#prng.between(0, cluster.config(preferred)['leader.handback.delay.ms']));
     const id = standIn() ?? preferred;
     const controller = cluster.node(id)?.quorum()?.controllerId ?? id;
     // If it loses only the controller, it may still reach the coordinators.
@@ -103,20 +93,20 @@ export class Faults {
       controller >= 0 && controller !== id && this.#prng.chance(0.7)
         ? [hostOf(controller)]
         : cluster.hosts;
-    const undo = this.#block(hostOf(id), others, 'both');
+    const undo = world.cut(hostOf(id), others);
     await world.sleep(this.#prng.between(400, 1_200));
     undo();
   }
 
   /** Cuts a broker off until it is replaced. Its requests then reach `receiver` before it hears from the others. */
   async delayRequests(id: number, receiver: number): Promise<void> {
-    const { world, count } = this.#stage;
-    count('fault of a broker: late requests');
+    const world = this.#world;
+    world.count('fault of a broker: late requests');
     const others = world.processes
       .map(({ name }) => name)
       .filter((name) => name !== hostOf(receiver));
-    const undoOthers = this.#block(hostOf(id), others, 'both');
-    const undoReceiver = this.#block(hostOf(id), [hostOf(receiver)], 'both');
+    const undoOthers = world.cut(hostOf(id), others);
+    const undoReceiver = world.cut(hostOf(id), [hostOf(receiver)]);
     await world.sleep(this.#prng.between(2_000, 3_500));
     undoReceiver();
     await world.sleep(1_000);
@@ -127,16 +117,16 @@ export class Faults {
   async jumpClock(id: number, byMs: number): Promise<void> {
     const { clock } = this.#cluster.process(id);
     const before = clock.wallOffsetMs;
-    this.#stage.count('fault of a broker: clock jump');
+    this.#world.count('fault of a broker: clock jump');
     clock.wallOffsetMs += this.#prng.pick([-byMs, byMs]);
-    await this.#stage.world.sleep(this.#prng.between(300, 2_000));
+    await this.#world.sleep(this.#prng.between(300, 2_000));
     clock.wallOffsetMs = before;
   }
 
   /** Resolves when the fault is over. */
   hurtClient(name: string, boot: () => void): Promise<void> {
     const fault = this.#prng.pick(PROCESS_FAULTS);
-    this.#stage.count(`fault of a client: ${fault}`);
+    this.#world.count(`fault of a client: ${fault}`);
     return this.#hurt(name, fault, boot);
   }
 
@@ -145,7 +135,7 @@ export class Faults {
     fault: (typeof PROCESS_FAULTS)[number],
     boot: () => void,
   ): Promise<void> {
-    const { world } = this.#stage;
+    const world = this.#world;
     const process = world.process(name);
     let undo = boot;
     if (fault === 'kill') await process.kill({ unsynced: 'keep' });
@@ -162,22 +152,8 @@ export class Faults {
 
   /** Clients may still reach a broker that is cut off from the others. */
   #cut(name: string, direction: 'both' | 'out' | 'in'): () => void {
-    const { processes } = this.#stage.world;
-    const others = this.#prng.chance(0.5)
-      ? this.#cluster.hosts
-      : processes.map((each) => each.name);
-    return this.#block(name, others, direction);
-  }
-
-  #block(name: string, others: readonly string[], direction: 'both' | 'out' | 'in'): () => void {
-    const { network } = this.#stage.world;
-    const block = (isBlocked: boolean): void => {
-      for (const other of others.filter((each) => each !== name)) {
-        if (direction !== 'in') network.setBlocked(name, other, isBlocked);
-        if (direction !== 'out') network.setBlocked(other, name, isBlocked);
-      }
-    };
-    block(true);
-    return () => block(false);
+    const all = this.#world.processes.map((each) => each.name);
+    const directions = { out: direction !== 'in', into: direction !== 'out' };
+    return this.#world.cut(name, this.#prng.chance(0.5) ? this.#cluster.hosts : all, directions);
   }
 }

@@ -6,12 +6,11 @@ import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 import type { DiskFault, SimulatedDisk } from '../world/simulated-disk.ts';
-import type { LiveKind } from '../workloads/topic-plan.ts';
 
 export type FileInjury =
   'bitFlip' | 'zeroedSector' | 'lostTail' | 'vanishedFile' | 'misdirectedWrite';
 
-/** What the file belongs to. It is counted, and it decides whether the process may fail. */
+/** What the file belongs to. */
 export type FileOwner = 'partition' | 'quorum' | 'directory';
 
 interface Found {
@@ -25,7 +24,7 @@ const OWNERS: readonly FileOwner[] = [
   ...(['quorum', 'quorum', 'directory'] as const),
 ];
 
-export function filesOf(disk: SimulatedDisk, root: string): Found[] {
+function filesOf(disk: SimulatedDisk, root: string): Found[] {
   if (disk.lookup(root) === undefined) return [];
   return disk.list(root).flatMap(({ name, directory }): Found[] => {
     const path = `${root}/${name}`;
@@ -114,23 +113,8 @@ export function loseDirectory(disk: SimulatedDisk, root: string, prng: Prng): st
   return name;
 }
 
-/** What each live fault does to a file. Undefined: nothing; the disk call fails instead. */
-export const LIVE_INJURIES: Readonly<
-  Record<LiveKind, 'bitFlip' | 'zeroedSector' | 'vanishedFile' | undefined>
-> = {
-  liveBitFlip: 'bitFlip',
-  liveZeroedSector: 'zeroedSector',
-  liveVanishedFile: 'vanishedFile',
-  failingSync: undefined,
-  failingReads: undefined,
-  failingWrites: undefined,
-};
-
 /** Which files' syncs fail: mostly those of partitions. */
 export function drawSync(prng: Prng): Pick<DiskFault, 'path' | 'code' | 'times'> {
   const path = prng.pick([/-\d+\/\d+\.log$/, /-\d+\/\d+\.log$/, /\/quorum\//, /./]);
   return { path, code: prng.pick(['IO', 'IO', 'FULL']), times: prng.integer(1, 3) };
 }
-
-export const kindOf = (directory: string): string =>
-  directory === QUORUM_DIRECTORY ? 'the quorum' : 'a partition';

@@ -1,6 +1,8 @@
 /** Damages what is durable of a replica, as a failing disk or a person would. */
 import { batchesIn, directoryOf, storedBatches } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
 export type Injury =
@@ -46,6 +48,26 @@ export function injure(
   const at = batch.position + prng.integer(CRC_COVERS_FROM, batch.bytes.length - 1);
   disk.flipBit(`${directory}/${batch.file}`, at, prng.integer(0, 7));
   return `flipped a bit of ${name} at byte ${at} of ${batch.file} (offset ${batch.baseOffset})`;
+}
+
+/** Flips one bit in any batch of a replica. `bytesOf`: the first and the last byte of the batch that may be hit. */
+export function flipInBatch(
+  cluster: CheckedCluster,
+  id: number,
+  name: string,
+  prng: Prng,
+  bytesOf = (length: number): readonly [number, number] => [0, length - 1],
+): void {
+  const { disk, dataDir } = cluster.replica(id);
+  const { position, bytes, file, baseOffset } = prng.pick(storedBatches(disk, dataDir, name));
+  const [at, bit] = [prng.integer(...bytesOf(bytes.length)), prng.integer(0, 7)];
+  cluster.damage.injure(id);
+  disk.flipBit(`${directoryOf(dataDir, name)}/${file}`, position + at, bit);
+  cluster.world.note(
+    'flip',
+    hostOf(id),
+    `bit ${bit} of byte ${at} of the batch ${name}@${baseOffset}`,
+  );
 }
 
 /** False while a lost sector hides batches, or the replica has no directory. */

@@ -3,17 +3,14 @@
  * each partition comes back damaged. Whatever the order in which brokers register, a healthy
  * replica leads, the damaged one is copied again, and no acknowledged record is lost.
  */
-import { failoverRun } from './failover.ts';
-import type { RunFigures, RunOptions } from './failover.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { Prng } from '../world/prng.ts';
 import { drawPlan } from './failover-plan.ts';
 import type { FaultPlan } from './failover-plan.ts';
-import { World } from '../world/world.ts';
+import { failoverRun } from './failover.ts';
 
-export function damagedRestartRun(
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> {
-  const prng = new World({ seed }).prng.split('plan');
+export const damagedRestartRun: Scenario = (seed, options) => {
+  const prng = new Prng(seed).split('plan');
   const round = (): FaultPlan[] => [
     {
       kind: prng.pick(['damagedRestart', 'damagedRestart', 'stoppedRestart']),
@@ -24,4 +21,4 @@ export function damagedRestartRun(
   ];
   const rounds = Array.from({ length: prng.integer(1, 2) }, round);
   return failoverRun(seed, { ...options, plan: { ...drawPlan(prng), rounds } });
-}
+};

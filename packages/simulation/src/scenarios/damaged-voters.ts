@@ -10,16 +10,16 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
-import { RaftDriver } from '@relevo/server/quorum/raft-driver';
 import type { AppliedEntry, QuorumLeadership } from '@relevo/server/quorum/quorum-types';
-import type { RunFigures, RunOptions } from './failover.ts';
-import type { Prng } from '../world/prng.ts';
-import type { SimulatedProcess } from '../world/simulated-process.ts';
-import { World } from '../world/world.ts';
+import { RaftDriver } from '@relevo/server/quorum/raft-driver';
+import { simulate } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
 import { damageDisk } from '../faults/voter-injuries.ts';
 import type { Injury } from '../faults/voter-injuries.ts';
+import type { Prng } from '../world/prng.ts';
+import type { SimulatedProcess } from '../world/simulated-process.ts';
+import type { World } from '../world/world.ts';
 
 const DATA = '/data';
 const IDS = [1, 2, 3] as const;
@@ -54,7 +54,6 @@ class Voter {
   readonly id: number;
   readonly process: SimulatedProcess;
   quorum: RaftDriver | undefined;
-  directory: LogDirectory | undefined;
   applied: string[] = [];
   appliedIndex = 0;
   failure: unknown;
@@ -66,18 +65,8 @@ class Voter {
   }
 }
 
-export async function damagedVotersRun(
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> {
-  const world = new World({
-    seed,
-    ...(options.onLog === undefined ? {} : { onLog: options.onLog }),
-  });
-  const run = new DamagedVotersRun(world);
-  await world.run(() => run.run());
-  return run.figures();
-}
+export const damagedVotersRun: Scenario = (seed, { onLog } = {}) =>
+  simulate({ seed, onLog }, (world) => new DamagedVotersRun(world).run());
 
 class DamagedVotersRun {
   readonly #world: World;
@@ -87,9 +76,7 @@ class DamagedVotersRun {
   readonly #entries = new Map<number, string>();
   readonly #leaders = new Map<number, number>();
   readonly #acknowledged = new Set<string>();
-  readonly #wholeMs: number[] = [];
   readonly #snapshotEntries: number;
-  #unknown = 0;
   #proposed = 0;
   #producing = true;
 
@@ -110,33 +97,21 @@ class DamagedVotersRun {
       await this.#injectFaults(this.#prng.pick<Round>(ROUNDS));
       const sinceMs = this.#world.nowMs;
       await this.#untilWhole('all are voters and have applied everything', WHOLE_WITHIN_MS);
-      this.#wholeMs.push(this.#world.nowMs - sinceMs);
+      this.#world.tally.wholeMs.push(this.#world.nowMs - sinceMs);
     }
     this.#producing = false;
     await producing;
     await this.#untilWhole('all have applied everything', WHOLE_WITHIN_MS);
     for (const { quorum } of this.#voters) await quorum?.stop();
-  }
-
-  figures(): RunFigures {
-    return {
-      acknowledged: this.#acknowledged.size,
-      unknown: this.#unknown,
-      failed: 0,
-      failoverMs: [],
-      wholeMs: this.#wholeMs,
-      elections: this.#leaders.size,
-      events: this.#world.trace.events,
-      virtualMs: this.#world.nowMs,
-      fingerprint: `${this.#world.trace.hash}-${this.#world.prng.recorder.last}`,
-    };
+    this.#world.tally.acknowledged = this.#acknowledged.size;
+    this.#world.tally.elections = this.#leaders.size;
   }
 
   // ------------------------------------------------------------------------------------- one voter
 
   /** Starts like a broker: opens the data directory, which has the directory id. */
   async #boot(voter: Voter, forceNewCluster = false): Promise<void> {
-    const ports = await new Promise<Ports>((resolve) => voter.process.boot(resolve));
+    const ports = await this.#world.boot(voter.process.name);
     voter.applied = [];
     voter.appliedIndex = 0;
     voter.failure = undefined;
@@ -214,7 +189,7 @@ class DamagedVotersRun {
         ?.quorum?.propose(utf8Encode(text))
         .then(
           () => this.#acknowledged.add(text),
-          () => this.#unknown++,
+          () => this.#world.tally.unknown++,
         );
       await this.#world.sleep(this.#prng.between(0, 2 * PROPOSE_EVERY_MS));
     }

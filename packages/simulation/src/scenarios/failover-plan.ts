@@ -2,21 +2,14 @@
  * What a run does, drawn from its seed before it begins. Each run draws its own fault rates (swarm
  * testing), so runs differ in which faults are frequent.
  */
+import type { Outage } from '../faults/outages.ts';
+import type { LoadPlan } from '../workloads/topic-plan.ts';
 import type { Prng } from '../world/prng.ts';
-import type { DiskLatency } from '../world/simulated-disk.ts';
 import type { LinkProfile } from '../world/simulated-connection.ts';
+import type { DiskLatency } from '../world/simulated-disk.ts';
 
 export type FaultKind =
-  /** SIGKILL. The page cache stays. */
-  | 'kill'
-  /** Power cut: unsynced data is kept, lost or torn. Peers get connection resets. */
-  | 'powerCut'
-  /** Power cut, and the host is silent until it is back. */
-  | 'silentPowerCut'
-  /** SIGSTOP for longer than the session timeout. */
-  | 'pause'
-  /** The host is cut off in both directions. */
-  | 'isolate'
+  | Outage
   /** The host is cut off in one direction. */
   | 'oneWay'
   /** All brokers lose power at once. */
@@ -48,20 +41,13 @@ export interface FaultPlan {
   readonly lastsMs: number;
 }
 
-export interface Plan {
+export interface Plan extends Omit<LoadPlan, 'oldestMs' | 'follows'> {
   readonly profile: LinkProfile;
   readonly lanes: number;
   readonly windowBytes: number;
   readonly diskLatency: DiskLatency;
   readonly clockDrift: number;
   readonly partitions: number;
-  readonly producers: number;
-  readonly lingerMs: number;
-  /** Average time between two sends of a producer. */
-  readonly sendEveryMs: number;
-  readonly valueBytesMax: number;
-  /** After this time a producer gives up on a record: its outcome is unknown. */
-  readonly deliveryTimeoutMs: number;
   /** The faults of a round overlap. Between two rounds the cluster must become healthy. */
   readonly rounds: readonly (readonly FaultPlan[])[];
 }

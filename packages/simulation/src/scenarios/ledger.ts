@@ -6,19 +6,19 @@
  * Each counter's values must follow one another in the log without a gap or a repeat, whoever wrote them, and
  * every value that was answered must be there. A reader must see every value that was answered before.
  */
-import { assert } from '@relevo/base/assert';
+import { assert, defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { RelevoError } from '@relevo/client/errors';
 import { NOTHING } from '@relevo/coordination/shard';
 import type { CallId, CoordinatorRecord, Decision, Shard } from '@relevo/coordination/shard';
 import { ShardHost } from '@relevo/server/coordinators/shard-host';
-import type { InternalTopics } from '@relevo/server/coordinators/internal-topics';
-import type { RunFigures, RunOptions } from './failover.ts';
-import type { Prng } from '../world/prng.ts';
+import { check } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { anyOutage } from '../faults/outages.ts';
+import { readUntil, repeat, scripted } from '../workloads/rig.ts';
+import type { Rig } from '../workloads/rig.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import { SimulatedCluster } from '../cluster/simulated-cluster.ts';
-import { connectClient } from '../workloads/workload.ts';
-import { World } from '../world/world.ts';
 
 const TOPIC = '__relevo_ledger';
 const PARTITIONS = 3;
@@ -26,24 +26,9 @@ const CALLERS = 3 * PARTITIONS;
 const COUNTERS = ['a', 'b', 'c'];
 /** The sum of the others. */
 const SUM = 'sum';
-const START_WITHIN_MS = 30_000;
-const WITHIN_MS = 60_000;
 /** Longer than a coordinator waits for its replicas. */
 const ANSWER_MS = 6_000;
 const CALL_BYTES = 100;
-
-export async function ledgerRun(
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> {
-  const world = new World({
-    seed,
-    ...(options.onLog === undefined ? {} : { onLog: options.onLog }),
-  });
-  const run = new LedgerRun(world);
-  await world.run(() => run.run());
-  return run.figures();
-}
 
 type Asked = { readonly counter: string; readonly add: boolean };
 
@@ -95,99 +80,25 @@ async function refused(what: string, call: Promise<unknown>): Promise<void> {
   throw new Error(`${what} an internal topic was accepted`);
 }
 
-class LedgerRun {
-  readonly #world: World;
-  readonly #cluster: SimulatedCluster;
-  readonly #prng: Prng;
-  readonly #ledgers = new Map<number, ShardHost<Asked, number, never>>();
-  readonly #topics = new Map<number, InternalTopics>();
+export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, start }) => {
+  const ledgers = new Map<number, ShardHost<Asked, number, never>>();
   /** Answered values, by partition and counter. */
-  readonly #answered = new Map<string, number[]>();
-  #acknowledged = 0;
-  #unknown = 0;
-  #faults = 0;
-  #ending = false;
-
-  constructor(world: World) {
-    this.#world = world;
-    this.#prng = world.prng.split('ledger');
-    this.#cluster = new SimulatedCluster(world, {
-      components: (id, ports, { partitions, internalTopics }) => {
-        const deps = { ...ports, partitions, codecs: simulatedCodecs };
-        const ledger = new ShardHost(deps, { topic: TOPIC, newShard: () => new LedgerShard() });
-        this.#topics.set(id, internalTopics);
-        this.#ledgers.set(id, ledger);
-        return [{ name: 'ledger', stop: () => ledger.stop() }];
-      },
-    });
-  }
-
-  async run(): Promise<void> {
-    const world = this.#world;
-    this.#cluster.bootAll();
-    await this.#allServe(START_WITHIN_MS);
-    const client = await connectClient(world, 'client', this.#cluster.addresses);
-    await this.#createTopic();
-    const callers = Array.from({ length: CALLERS }, (_, at) => this.#call(at % PARTITIONS));
-    for (let round = this.#prng.integer(2, 5); round > 0; round--) await this.#disturb();
-    await this.#allServe(WITHIN_MS);
-    const before = this.#acknowledged;
-    await world.until('counting goes on', () => this.#acknowledged > before + 20, WITHIN_MS);
-    this.#ending = true;
-    await Promise.all(callers);
-    for (let number = 0; number < PARTITIONS; number++) await this.#check(number);
-    await refused('a client writes', client.producer().send({ topic: TOPIC, value: 'x' }));
-    await refused('a client deletes', client.admin.deleteTopic(TOPIC));
-    await client.close();
-  }
-
-  /** All brokers create the topic at the same time. */
-  async #createTopic(): Promise<void> {
-    const topic = { name: TOPIC, partitions: PARTITIONS, replicationFactor: 3, config: new Map() };
-    await Promise.all([...this.#topics.values()].map((each) => each.ensure(topic)));
-  }
-
-  figures(): RunFigures {
-    const { trace, prng, nowMs } = this.#world;
-    return {
-      ...{ acknowledged: this.#acknowledged, unknown: this.#unknown, failed: 0 },
-      ...{ failoverMs: [], wholeMs: [], elections: this.#faults },
-      events: trace.events,
-      virtualMs: nowMs,
-      fingerprint: `${trace.hash}-${prng.recorder.last}`,
-    };
-  }
-
-  /** Counts up, or reads, at whichever broker serves the partition. */
-  async #call(number: number): Promise<void> {
-    while (!this.#ending) {
-      const counter = this.#prng.pick(COUNTERS);
-      const key = `${number}/${counter}`;
-      const known = this.#answered.get(key) ?? [];
-      this.#answered.set(key, known);
-      const add = this.#prng.chance(0.7);
-      const atLeast = Math.max(0, ...known);
-      const value = await this.#ask(number, { counter, add });
-      if (value === undefined) {
-        this.#unknown++;
-        await this.#world.sleep(5);
-        continue;
-      }
-      if (value < atLeast + (add ? 1 : 0)) {
-        throw new Error(`${TOPIC}-${number}: ${counter} was ${atLeast}, and then ${value}`);
-      }
-      if (add) {
-        this.#acknowledged++;
-        known.push(value);
-      }
-      await this.#world.sleep(this.#prng.integer(0, 20));
-    }
-  }
+  const answered = new Map<string, number[]>();
+  const rig = await start({
+    components: (id, ports, { partitions }) => {
+      const deps = { ...ports, partitions, codecs: simulatedCodecs };
+      const ledger = new ShardHost(deps, { topic: TOPIC, newShard: () => new LedgerShard() });
+      ledgers.set(id, ledger);
+      return [{ name: 'ledger', stop: () => ledger.stop() }];
+    },
+  });
+  const { cluster, client } = rig;
+  const { tally } = world;
 
   /** Undefined: refused, or nobody knows. */
-  #ask(number: number, asked: Asked): Promise<number | undefined> {
-    const id = this.#prng.pick(this.#cluster.ids);
-    const ledger = this.#cluster.process(id).alive ? this.#ledgers.get(id) : undefined;
+  function ask(number: number, asked: Asked): Promise<number | undefined> {
+    const id = prng.pick(cluster.ids);
+    const ledger = cluster.process(id).alive ? ledgers.get(id) : undefined;
     const answer = new Promise<number | undefined>((resolve) => {
       if (ledger === undefined) resolve(undefined);
       ledger?.call(number, asked, CALL_BYTES, (outcome) =>
@@ -195,71 +106,69 @@ class LedgerRun {
       );
     });
     // A broker that dies answers nothing.
-    return Promise.race([answer, this.#world.sleep(ANSWER_MS).then(() => undefined)]);
+    return Promise.race([answer, world.sleep(ANSWER_MS).then(() => undefined)]);
   }
 
-  async #disturb(): Promise<void> {
-    await this.#world.sleep(this.#prng.integer(50, 1500));
-    const id = this.#prng.pick(this.#cluster.ids);
-    const process = this.#cluster.process(id);
-    this.#faults++;
-    const fault = this.#prng.pick(['kill', 'power', 'freeze', 'stop'] as const);
-    this.#world.note('fault', 'ledger', `${fault} of broker ${id}`);
-    if (fault === 'freeze') {
-      process.pause();
-      await this.#world.sleep(this.#prng.integer(100, 4000));
-      process.resume();
-    } else {
-      if (fault === 'stop') await this.#cluster.stop(id);
-      else await process.kill({ unsynced: fault === 'power' ? 'lose' : 'keep' });
-      await this.#world.sleep(this.#prng.integer(0, 3000));
-      this.#cluster.boot(id);
+  /** Counts up, or reads, at whichever broker serves the partition. */
+  async function call(number: number): Promise<void> {
+    const counter = prng.pick(COUNTERS);
+    const known = answered.get(`${number}/${counter}`) ?? [];
+    answered.set(`${number}/${counter}`, known);
+    const add = prng.chance(0.7);
+    const atLeast = Math.max(0, ...known);
+    const value = await ask(number, { counter, add });
+    if (value === undefined) {
+      tally.unknown++;
+      return world.sleep(5);
     }
-    await this.#allServe(WITHIN_MS);
+    const what = `${counter} of ${TOPIC}-${number}`;
+    check(value >= atLeast + Number(add), `${what} was ${atLeast}, and then ${value}`);
+    if (add) {
+      check(!known.includes(value), `the value ${value} of ${what} was given to two callers`);
+      known.push(value);
+      tally.acknowledged++;
+    }
+    return world.sleep(prng.integer(0, 20));
   }
 
-  async #allServe(withinMs: number): Promise<void> {
-    const serves = (id: number): boolean => {
-      const node = this.#cluster.process(id).alive ? this.#cluster.node(id) : undefined;
-      return node !== undefined && node.unready() === undefined;
-    };
-    await this.#world.until('all brokers serve', () => this.#cluster.ids.every(serves), withinMs);
+  // All brokers create the topic at the same time.
+  const topic = { name: TOPIC, partitions: PARTITIONS, replicationFactor: 3, config: new Map() };
+  await Promise.all(
+    cluster.ids.map((id) => defined(cluster.parts(id), 'a broker').internalTopics.ensure(topic)),
+  );
+  const callers = Array.from({ length: CALLERS }, (_, at) => repeat(() => call(at % PARTITIONS)));
+  for (let round = prng.integer(2, 5); round > 0; round--) {
+    await world.sleep(prng.integer(50, 1500));
+    await anyOutage(cluster, prng, 4_000);
   }
+  const before = tally.acknowledged;
+  await world.until('counting goes on', () => tally.acknowledged > before + 20, WITHIN_MS);
+  await Promise.all(callers.map((stop) => stop()));
+  const logged = await readCounters(rig);
+  for (const [key, values] of answered) {
+    const [highest, last] = [Math.max(0, ...values), logged.get(key) ?? 0];
+    check(highest <= last, `P6: ${key} was ${highest}, but the log ends at ${last}`);
+  }
+  await refused('a client writes', client.producer().send({ topic: TOPIC, value: 'x' }));
+  await refused('a client deletes', client.admin.deleteTopic(TOPIC));
+});
 
-  /** What the log holds, as the broker that leads the partition gives it out. */
-  async #check(number: number): Promise<void> {
-    const client = await connectClient(this.#world, `reader-${number}`, this.#cluster.addresses);
-    const ends = await client.admin.listOffsets({ topic: TOPIC });
-    const end = ends.find(({ partition }) => partition === number)?.offset ?? 0;
-    const counters = new Map<string, number>();
-    if (end > 0) {
-      const consumer = client.consumer({ topics: [TOPIC], from: 'earliest', maxWaitMs: 50 });
-      for await (const { partition, offset, key, value } of consumer) {
-        if (partition !== number) continue;
-        const counter = String(key);
-        const next = (counters.get(counter) ?? 0) + 1;
-        if (Number(value) !== next) {
-          const what = `${TOPIC}-${number} has ${String(value)} of ${counter} at offset ${offset}`;
-          throw new Error(`${what}, where ${next} follows`);
-        }
-        counters.set(counter, next);
-        if (offset + 1 >= end) break;
-      }
-      await consumer.close();
-    }
-    await client.close();
-    for (const counter of COUNTERS) {
-      const answered = this.#answered.get(`${number}/${counter}`) ?? [];
-      const highest = counters.get(counter) ?? 0;
-      const lost = answered.find((value) => value > highest);
-      if (lost !== undefined) {
-        throw new Error(
-          `${TOPIC}-${number}: ${counter} was ${lost}, the log ends at ${highest} (P6)`,
-        );
-      }
-      if (new Set(answered).size < answered.length) {
-        throw new Error(`${TOPIC}-${number}: a value of ${counter} was given to two callers`);
-      }
-    }
+/** The last value in the log, by partition and counter. Each value must follow the one before it. */
+async function readCounters(rig: Rig): Promise<Map<string, number>> {
+  const counters = new Map<string, number>();
+  for (const { partition, offset: end } of await rig.client.admin.listOffsets({ topic: TOPIC })) {
+    if (end === 0) continue;
+    const partitions = [{ topic: TOPIC, partition, from: 'earliest' as const }];
+    await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset, key, value }) => {
+      const counter = `${partition}/${String(key)}`;
+      const next = (counters.get(counter) ?? 0) + 1;
+      check(
+        Number(value) === next,
+        `${counter} is ${String(value)} at offset ${offset}, where ${next} follows`,
+      );
+      counters.set(counter, next);
+      return offset + 1 >= end;
+    });
   }
+  return counters;
 }

@@ -8,19 +8,20 @@
  * Records appended since the last checkpoint may be lost to damage without notice, because that
  * looks like a power cut (server/src/partitions/integrity/README.md).
  */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
+import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import type { RunFigures, RunOptions } from './failover.ts';
+import type { RunFigures, RunOptions } from '../cluster/run.ts';
+import { SECTOR_BYTES } from '../world/disk-image.ts';
 import { Prng } from '../world/prng.ts';
 import type { EventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
@@ -32,7 +33,6 @@ const LIVES = 12;
 const STEPS_MAX = 25;
 const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const NOW_MS = 1_750_000_000_000;
-const SECTOR_BYTES = 512;
 
 /** A profile in which each life ends with unsynced records and a checkpoint. */
 export const UNSYNCED_TAILS = 'unsynced-tails';

@@ -3,39 +3,38 @@
  * seconds, and runs only briefly in between. Records must keep reaching a consumer. The checks of
  * `failover` apply too.
  */
-import { failoverRun } from './failover.ts';
-import type { RunFigures, RunOptions, Stage } from './failover.ts';
-import { drawPlan } from './failover-plan.ts';
-import type { SimulatedProcess } from '../world/simulated-process.ts';
+import { check } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import type { Rig } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
-import { World } from '../world/world.ts';
+import { Prng } from '../world/prng.ts';
+import type { SimulatedProcess } from '../world/simulated-process.ts';
+import type { World } from '../world/world.ts';
+import { drawPlan } from './failover-plan.ts';
+import { failoverRun } from './failover.ts';
 
 const OVERLOAD_MS = 120_000;
 const PARTITIONS = 3;
 /** No partition may be without a new record for longer than this many of the longest stalls. */
 const GAP_STALLS_MAX = 10;
 
-export async function overloadRun(
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> {
-  const drawn = drawPlan(new World({ seed }).prng.split('plan'));
+export const overloadRun: Scenario = (seed, options) => {
+  const drawn = drawPlan(new Prng(seed).split('plan'));
   const load = { partitions: PARTITIONS, producers: 1, sendEveryMs: 20, valueBytesMax: 20 };
-  let gapMs = 0;
-  const figures = await failoverRun(seed, {
+  return failoverRun(seed, {
     ...options,
     plan: { ...drawn, ...load, deliveryTimeoutMs: 2 * OVERLOAD_MS, rounds: [] },
-    companion: async (stage) => {
-      const stallMaxMs = stage.world.prng.split('overload').pick([1_000, 2_000, 3_000]);
-      gapMs = await longestGapMs(stage, stallMaxMs);
-      if (gapMs > GAP_STALLS_MAX * stallMaxMs) {
-        throw new Error(`a partition delivered no record for ${gapMs} ms`);
-      }
-      return { stop: () => Promise.resolve() };
+    companion: async (rig) => {
+      const stallMaxMs = rig.world.prng.split('overload').pick([1_000, 2_000, 3_000]);
+      const gapMs = await longestGapMs(rig, stallMaxMs);
+      rig.world.count('longest time without a record, ms', gapMs);
+      check(
+        gapMs <= GAP_STALLS_MAX * stallMaxMs,
+        `a partition delivered no record for ${gapMs} ms`,
+      );
     },
   });
-  return { ...figures, coverage: { 'longest time without a record, ms': gapMs } };
-}
+};
 
 /** Stalls a process again and again, until `forMs` have passed. */
 export async function stallRepeatedly(
@@ -53,10 +52,7 @@ export async function stallRepeatedly(
   }
 }
 
-async function longestGapMs(
-  { world, cluster, client }: Stage,
-  stallMaxMs: number,
-): Promise<number> {
+async function longestGapMs({ world, cluster, client }: Rig, stallMaxMs: number): Promise<number> {
   const lastMs = Array.from({ length: PARTITIONS }, () => world.nowMs);
   let gapMs = 0;
   const measure = (): void => void (gapMs = Math.max(gapMs, world.nowMs - Math.min(...lastMs)));

@@ -1,14 +1,13 @@
 /**
  * Writers, processors and read_committed readers of both protocols, while brokers and clients fail. After the faults each
- * writer must commit again, and nothing may stay open. `../transactions/README.md` lists what is checked.
+ * writer must commit again, and nothing may stay open. `../workloads/transactions/README.md` lists what is checked.
  */
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
-import type { RunFigures, RunOptions } from './failover.ts';
+import type { Scenario } from '../cluster/run.ts';
 import type { Triggers } from '../faults/aimed-faults.ts';
-import { ObservedCluster } from '../cluster/checked-cluster.ts';
-import { stagedRun } from '../cluster/run.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { connectClient } from '../workloads/workload.ts';
+import { bootCluster, staged } from './staged.ts';
 
 const TRIGGERS: Triggers = {
   'a partition is added': ({ states }) => states.some(({ state }) => state === 'Ongoing'),
@@ -19,24 +18,10 @@ const TRIGGERS: Triggers = {
   'a marker is written': ({ marker }) => marker !== undefined,
 };
 
-export function transactionsRun(
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> {
-  return stagedRun(seed, options, (world) => {
-    const observed = new ObservedCluster(world);
-    const workload = new TransactionWorkload(world, observed, observed.cluster.addresses);
-    return {
-      faults: workload.faults,
-      run: () => run(observed, workload),
-      figures: () => workload.figures(),
-    };
-  });
-}
-
-async function run({ cluster }: ObservedCluster, workload: TransactionWorkload): Promise<void> {
+export const transactionsRun: Scenario = staged(async (world) => {
+  const cluster = bootCluster(world);
+  const workload = new TransactionWorkload(world, cluster, cluster.addresses);
   const { prng, stage } = workload;
-  cluster.bootAll();
   await workload.untilHealthy();
   const client = await connectClient(stage.world, 'operator', stage.brokers);
   await workload.createTopics(client);
@@ -46,7 +31,7 @@ async function run({ cluster }: ObservedCluster, workload: TransactionWorkload):
   await stage.world.sleep(prng.between(500, 2_000));
   for (let round = prng.integer(1, 3); round > 0; round--) await disturb(workload);
   await workload.finish();
-}
+});
 
 async function disturb(workload: TransactionWorkload): Promise<void> {
   const { prng, faults, stage, clients } = workload;

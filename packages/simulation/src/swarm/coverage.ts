@@ -11,6 +11,10 @@ import {
 
 export const EXPECTED_COVERAGE: readonly string[] = [
   ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES].map((kind) => `${categoryOf(kind)}: ${kind}`),
+  'fault: uncleanElection',
+  'unclean election: committed records are lost',
+  'lost with acks=leader',
+  'lost with acks=all',
   ...TRIGGERS.map((trigger) => `trigger: ${trigger}`),
   ...WORKLOADS.map((workload) => `workload: ${workload}`),
   ...LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),

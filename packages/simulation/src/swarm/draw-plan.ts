@@ -1,7 +1,7 @@
 /** Draws the plan of a seed. Each seed enables only a few kinds of steps, so that these meet each other often. */
-import { Prng } from '../world/prng.ts';
 import { drawTopic } from '../workloads/topic-plan.ts';
 import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
+import { Prng } from '../world/prng.ts';
 import { PROFILES } from './profiles.ts';
 import type { ProfileName } from './profiles.ts';
 import {
@@ -46,9 +46,11 @@ const COMMON_TRIGGERS: readonly Trigger[] = [
 export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
   const prng = new Prng(seed).split(`swarm/${name}`);
   const profile = PROFILES[name];
-  // `receipts` came later. With a stream of its own, the kept seeds still get their plans.
+  // A workload with a stream of its own leaves the rest of each plan as it is.
   const drawn = WORKLOADS.filter((each) =>
-    (each === 'receipts' ? prng.split(each) : prng).chance(profile.workloads[each] ?? 0),
+    (each === 'receipts' || each === 'lossy' ? prng.split(each) : prng).chance(
+      profile.workloads[each] ?? 0,
+    ),
   );
   const workloads = drawn.filter((each) => each !== 'queues' || !drawn.includes('transactions'));
   // Their checkers measure locks and timeouts to a few milliseconds.
@@ -64,11 +66,21 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
   const voters = prng.split('voters');
   if (voters.chance(profile.voterChanges ?? 0)) steps.push(...drawVoterChanges(voters, steps));
-  const { isUpgrade = false, damagesTwo = false } = profile;
+  const { isUpgrade = false, damagesTwo = false, isInspected = false } = profile;
   const added = { atMs: 0, lastsMs: 50, node: 0, seed: 0 };
   if (isUpgrade) steps.unshift({ ...added, kind: 'rollingUpgrade' });
   if (damagesTwo && prng.chance(0.5))
     steps.push({ ...added, kind: 'damagedRestart', atMs: prng.integer(0, durationMs) });
+  const lossy = prng.split('unclean elections');
+  if (workloads.includes('lossy') && !steps.some(({ kind }) => isDamage(kind))) {
+    for (let left = lossy.pick([0, 1, 1, 2, 3]); left > 0; left--)
+      steps.push({
+        ...added,
+        kind: 'uncleanElection',
+        atMs: lossy.integer(0, left * durationMs),
+        seed: lossy.uint32(),
+      });
+  }
   steps.sort((one, other) => one.atMs - other.atMs);
   const drawnLayout = prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
   const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
@@ -100,6 +112,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     ),
     workloads,
     steps,
+    ...(isInspected && { isInspected }),
     ...(isUpgrade && { recording: prng.uint32() }),
   };
 }

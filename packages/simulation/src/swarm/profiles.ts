@@ -17,6 +17,8 @@ export type ProfileName =
   | 'transactions'
   | 'queues'
   | 'receipts'
+  | 'lossy'
+  | 'hostile'
   | 'idle';
 
 export interface Profile {
@@ -31,12 +33,15 @@ export interface Profile {
   readonly isUpgrade?: boolean;
   /** Whether two of five nodes may be damaged, instead of one. All topics then have five replicas. Default: false. */
   readonly damagesTwo?: boolean;
+  /** See `SwarmPlan`. Default: false. */
+  readonly isInspected?: boolean;
   /** Default: a few seconds. */
   readonly durationMs?: number;
 }
 
 const OUTAGES = [...PROCESS_FAULTS, ...NETWORK_FAULTS];
 const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE, ...OPERATIONS];
+const TOPIC_CHANGES = ['create', 'delete', 'grow', 'alter'] as const;
 const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
 
 export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
@@ -51,6 +56,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       transactions: 0.1,
       queues: 0.1,
       receipts: 0.1,
+      lossy: 0.2,
     },
     voterChanges: 0.05,
   },
@@ -119,6 +125,25 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'receipts under all faults',
     kinds: ALL,
     workloads: { receipts: 1, compaction: 0.5 },
+  },
+  lossy: {
+    description: 'acks=1 and unclean elections on one topic, and acks=all on the others',
+    kinds: [...OUTAGES, ...DISK_FAULTS, 'electLeaders', 'rollingRestart'],
+    workloads: { lossy: 1, sdk: 0.5, probes: 0.5 },
+  },
+  hostile: {
+    description: 'records of all kinds of clients, while a disk is damaged and topics change',
+    kinds: [
+      ...PROCESS_FAULTS,
+      'isolate',
+      'oneWay',
+      ...DISK_FAULTS,
+      ...DAMAGE,
+      ...TOPIC_CHANGES,
+      'addBroker',
+    ],
+    workloads: { sdk: 1, plain: 1, kafka: 0.3, outsider: 0.15 },
+    isInspected: true,
   },
   idle: {
     description: 'five minutes without load or faults',

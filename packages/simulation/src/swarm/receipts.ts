@@ -8,8 +8,8 @@ import { RelevoError } from '@relevo/client/errors';
 import type { Producer } from '@relevo/client/producer/producer';
 import type { ReceiptCheck, ReceiptVerdict } from '@relevo/client/receipts/verdict';
 import { formatToken, parseToken } from '@relevo/record/receipt-token';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import type { Swarm } from './steps/step-context.ts';
-import { WITHIN_MS } from './swarm-cluster.ts';
 
 const RECEIPTS_TOPIC = 'signed';
 const REPLICAS = 3;
@@ -37,10 +37,6 @@ export class Receipts {
     });
   }
 
-  get acknowledged(): number {
-    return this.#tokens.length;
-  }
-
   async createTopic(): Promise<void> {
     // A clock jump must not make the leader refuse a record.
     const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
@@ -52,6 +48,7 @@ export class Receipts {
     const value = `record ${this.#tokens.length}`;
     const { token } = await this.#producer.send({ topic: RECEIPTS_TOPIC, value });
     this.#tokens.push(defined(token, 'the token of a receipt'));
+    this.#swarm.world.tally.acknowledged++;
     await this.#swarm.world.sleep(PAUSE_MS);
   }
 
@@ -74,7 +71,7 @@ interface Tokens {
 
 /** Returns the first result that is not final yet, and throws if one is wrong. */
 export async function verify(
-  { client, count }: Swarm,
+  { client, world }: Swarm,
   { kept, replaced }: Tokens,
 ): Promise<ReceiptCheck | 'no answer' | undefined> {
   const claims = [
@@ -93,8 +90,9 @@ export async function verify(
   const open = claims.flatMap(({ kind }, index) => {
     const check = defined(checks[index], 'a result for each receipt');
     const { verdict, replicas } = check;
-    count(`a ${kind} receipt is ${verdict}`);
-    if (replicas.some(({ state }) => state === 'equal')) count('a receipt of a rewritten batch');
+    world.count(`a ${kind} receipt is ${verdict}`);
+    if (replicas.some(({ state }) => state === 'equal'))
+      world.count('a receipt of a rewritten batch');
     if (!ALLOWED[kind].includes(verdict))
       throw new Error(`receipts: a ${kind} receipt is ${verdict}: ${JSON.stringify(check)}`);
     const isFinal =

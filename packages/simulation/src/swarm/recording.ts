@@ -4,23 +4,23 @@
  */
 import { Buffer } from 'node:buffer';
 import { parentOf } from '@relevo/log/files/checkpoint-file';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import type { World } from '../world/world.ts';
 import type { Place, Recording } from './recording-format.ts';
 import { crash } from './steps/process-faults.ts';
 import type { Swarm } from './steps/step-context.ts';
-import { WITHIN_MS } from './swarm-cluster.ts';
 import type { SwarmCluster } from './swarm-cluster.ts';
 
 const GROUP = 'readers';
 
 /** Puts the files on the disks, durably. The checkers see these writes, and so know the recorded batches. */
-export function unpack(world: World, recording: Recording, nodes: SwarmCluster): void {
+export function unpack(world: World, recording: Recording, cluster: SwarmCluster): void {
   const { commit, files, hasDelivery } = recording;
   world.note('phase', 'scenario', `the data directories are from commit ${commit}`);
-  if (hasDelivery === true) nodes.outdated.clear();
+  if (hasDelivery === true) cluster.outdated.clear();
   for (const [name, content] of Object.entries(files)) {
     const [node = '', ...below] = name.split('/');
-    const { disk, dataDir } = nodes.replica(Number(node.replace('broker-', '')));
+    const { disk, dataDir } = cluster.replica(Number(node.replace('broker-', '')));
     const path = [dataDir, ...below].join('/');
     const bytes = Buffer.from(content, 'base64');
     const port = disk.port();
@@ -31,17 +31,17 @@ export function unpack(world: World, recording: Recording, nodes: SwarmCluster):
     file.close();
     for (let at = path; at !== ''; at = parentOf(at)) port.syncDirectoryNow(parentOf(at) || '/');
   }
-  nodes.monitor.partitions.inherit();
+  cluster.monitor.partitions.inherit();
 }
 
 /** Cuts the power of some nodes, up to twice, in the first moments after their start. */
-export async function disturbFirstStart(world: World, nodes: SwarmCluster): Promise<void> {
-  const cuts = nodes.voters.map(async (id) => {
+export async function disturbFirstStart(world: World, cluster: SwarmCluster): Promise<void> {
+  const cuts = cluster.voters.map(async (id) => {
     const prng = world.prng.split(`first start/${id}`);
     const wait = (): Promise<void> => world.sleep(prng.exponential(50));
     for (let left = prng.integer(0, 2); left > 0; left--) {
       await world.sleep(prng.exponential(prng.pick([1, 20, 300])));
-      await crash({ nodes, id, wait }, { unsynced: 'lose' });
+      await crash({ cluster, id, wait }, { unsynced: 'lose' });
     }
   });
   await Promise.all(cuts);

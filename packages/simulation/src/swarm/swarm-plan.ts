@@ -81,6 +81,7 @@ export const WORKLOADS = [
   'transactions',
   'queues',
   'receipts',
+  'lossy',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
@@ -88,7 +89,8 @@ export type NetworkFault = (typeof NETWORK_FAULTS)[number];
 export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart';
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
-export type StepKind = ProcessFault | NetworkFault | DiskFault | Operation | VoterChange;
+export type StepKind =
+  ProcessFault | NetworkFault | DiskFault | Operation | VoterChange | 'uncleanElection';
 export type Trigger = (typeof TRIGGERS)[number];
 export type WorkloadName = (typeof WORKLOADS)[number];
 
@@ -132,6 +134,8 @@ export interface SwarmPlan extends Layout {
   readonly steps: readonly Step[];
   /** How many nodes the faults may damage. Default: 1. */
   readonly damagedMax?: number;
+  /** At the end, the directories of damaged nodes are checked too, and all nodes must stop cleanly. */
+  readonly isInspected?: boolean;
   /** The nodes start on recorded data directories: which ones, modulo their number. Needs `RECORDED_LAYOUT`. */
   readonly recording?: number;
 }

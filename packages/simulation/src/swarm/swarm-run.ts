@@ -1,54 +1,52 @@
 /** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
 import { defined } from '@relevo/base/assert';
-import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
-import type { WorkloadFigures } from '../cluster/run.ts';
+import { simulate } from '../cluster/run.ts';
+import type { RunOptions, Scenario } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { connectClient } from '../workloads/workload.ts';
-import { World } from '../world/world.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { profileNamed } from './profiles.ts';
-import { checkRecording, disturbFirstStart, unpack } from './recording.ts';
 import type { Recording } from './recording-format.ts';
+import { checkRecording, disturbFirstStart, unpack } from './recording.ts';
 import { startRecords, topicsOf } from './records.ts';
 import { Cuts } from './steps/cuts.ts';
 import { Moments } from './steps/moments.ts';
 import { runSteps } from './steps/run-steps.ts';
 import type { Swarm } from './steps/step-context.ts';
-import { SwarmCluster, WITHIN_MS } from './swarm-cluster.ts';
+import { SwarmCluster } from './swarm-cluster.ts';
 import { describeLayout } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 import { STARTERS } from './workloads.ts';
 
-/** Rejects with a SimulationFailure that says what went wrong. */
-export async function swarmRun(
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> {
+export interface SwarmOptions extends RunOptions {
+  /** Replaces the plan drawn from the seed. */
+  readonly swarmPlan?: SwarmPlan | undefined;
+  /** Loads the data directories of earlier versions, for the profile `upgrades`. */
+  readonly recordings?: (() => readonly Recording[]) | undefined;
+}
+
+export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
   const plan = options.swarmPlan ?? drawSwarmPlan(seed, profileNamed(options.profile));
-  const coverage = new Map(EXPECTED_COVERAGE.map((name) => [name, 0]));
-  const count = (what: string): void => void coverage.set(what, (coverage.get(what) ?? 0) + 1);
-  const world: World = new World({
+  const recording = recordingOf(plan, options);
+  const worldOptions = {
     seed,
+    onLog: options.onLog,
     network: { profile: plan.network },
     disk: { latency: plan.diskLatency },
     clockDrift: plan.clockDrift,
     limitMs: plan.durationMs + 5 * WITHIN_MS,
-    onLog: (line) => {
-      options.onLog?.(line);
-      nodes.lines.add(line);
-      moments.logged(line);
-    },
-  });
-  const nodes = new SwarmCluster(world, plan, count);
-  const moments = new Moments(world, nodes.cluster.replicas());
-  const recording = recordingOf(plan, options);
-  const { results, wholeMs } = await world.run(async () => {
-    if (recording !== undefined) unpack(world, recording, nodes);
-    for (const id of nodes.members) nodes.boot(id);
-    if (recording !== undefined) await disturbFirstStart(world, nodes);
-    await nodes.untilWhole();
-    const client = await connectClient(world, 'client', nodes.addresses);
-    const parts = { world, plan, nodes, client, count };
+  };
+  return simulate(worldOptions, async (world) => {
+    for (const name of EXPECTED_COVERAGE) world.count(name, 0);
+    const cluster = new SwarmCluster(world, plan);
+    const moments = new Moments(world, cluster.replicas());
+    if (recording !== undefined) unpack(world, recording, cluster);
+    cluster.bootAll();
+    if (recording !== undefined) await disturbFirstStart(world, cluster);
+    await cluster.untilWhole();
+    const client = await connectClient(world, 'client', cluster.bootstrap);
+    const parts = { world, plan, cluster, client };
     const swarm: Swarm = {
       ...parts,
       topics: topicsOf(parts),
@@ -56,54 +54,38 @@ export async function swarmRun(
       clientFaults: [],
       claimed: new Set(),
     };
-    const outcome = await run(swarm, moments);
+    await run(swarm, moments);
     if (recording !== undefined) await checkRecording(swarm, recording);
-    return outcome;
+    if (plan.isInspected !== true) return;
+    await world.within('the client is closed', WITHIN_MS, client.close());
+    await cluster.stopAll();
   });
-  const sum = (key: 'acknowledged' | 'unknown' | 'failed'): number =>
-    results.reduce((all, each) => all + each[key], 0);
-  return {
-    acknowledged: sum('acknowledged'),
-    unknown: sum('unknown'),
-    failed: sum('failed'),
-    failoverMs: [],
-    wholeMs: [wholeMs],
-    elections: nodes.monitor.elections,
-    events: world.trace.events,
-    virtualMs: world.nowMs,
-    coverage: Object.fromEntries([
-      ...coverage,
-      ...results.flatMap((each) => Object.entries(each.coverage ?? {})),
-    ]),
-    fingerprint: `${world.trace.hash}-${world.prng.recorder.last}`,
-  };
-}
+};
 
-function recordingOf({ recording }: SwarmPlan, { recordings }: RunOptions): Recording | undefined {
+function recordingOf(
+  { recording }: SwarmPlan,
+  { recordings }: SwarmOptions,
+): Recording | undefined {
   if (recording === undefined) return undefined;
   const all = recordings?.() ?? [];
   return defined(all[recording % all.length], 'the option `recordings` of this plan');
 }
 
-async function run(
-  swarm: Swarm,
-  moments: Moments,
-): Promise<{ results: WorkloadFigures[]; wholeMs: number }> {
-  const { world, plan, nodes, count } = swarm;
-  count(`cluster: ${describeLayout(plan)}`);
+async function run(swarm: Swarm, moments: Moments): Promise<void> {
+  const { world, plan, cluster } = swarm;
+  world.count(`cluster: ${describeLayout(plan)}`);
   for (const { replicationFactor } of plan.topics)
-    count(`replication factor: ${replicationFactor}`);
-  await nodes.untilFeatures();
+    world.count(`replication factor: ${replicationFactor}`);
+  await cluster.untilFeatures();
   const finishes = [await startRecords(swarm)];
   for (const name of plan.workloads) {
-    count(`workload: ${name}`);
+    world.count(`workload: ${name}`);
     const start = STARTERS[name];
     if (start !== undefined) finishes.push(await start(swarm));
   }
   world.note('phase', 'scenario', 'the steps begin');
-  const wholeMs = await runSteps(swarm, moments);
-  await nodes.untilFeatures();
+  await runSteps(swarm, moments);
+  await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');
-  const results = await Promise.all(finishes.map((finish) => finish()));
-  return { results: results.filter((result) => result !== undefined), wholeMs };
+  await Promise.all(finishes.map((finish) => finish()));
 }

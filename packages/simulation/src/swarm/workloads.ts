@@ -1,13 +1,14 @@
 /** Fits the workloads of the other scenarios into the swarm. Each brings its own checkers. */
-import { CompactedKeys, COMPACTED_PARTITION } from '../workloads/compacted-keys.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { COMPACTED_PARTITION, CompactedKeys } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
-import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { startOutsider } from '../workloads/outsider.ts';
-import type { WorkloadFigures } from '../cluster/run.ts';
+import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
+import { repeat } from '../workloads/rig.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
+import { startLossy } from './lossy.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
 import type { Swarm } from './steps/step-context.ts';
-import { WITHIN_MS } from './swarm-cluster.ts';
 import type { WorkloadName } from './swarm-plan.ts';
 
 const PROBE_MS = 50;
@@ -15,31 +16,27 @@ const PROBE_MS = 50;
 const OLDEST = 8;
 
 /** Called when the faults are over. Stops the workload, and rejects if it finds an anomaly. */
-export type Finish = () => Promise<WorkloadFigures | void>;
+export type Finish = () => Promise<unknown>;
 
 /** The workloads that are not listed use the topics of the plan: see `records.ts`. */
 export const STARTERS: Readonly<
   Partial<Record<WorkloadName, (swarm: Swarm) => Finish | Promise<Finish>>>
 > = {
-  probes: ({ world, nodes }) =>
+  probes: ({ world, cluster }) =>
     repeat(async () => {
       await world.sleep(PROBE_MS);
-      for (const id of nodes.members) {
-        const { alive, paused } = nodes.cluster.process(id);
-        if (alive && !paused) nodes.monitor.partitions.probe(id);
+      for (const id of cluster.members) {
+        const { alive, paused } = cluster.process(id);
+        if (alive && !paused) cluster.monitor.partitions.probe(id);
       }
     }),
 
-  outsider: async ({ world, nodes: { cluster }, client }) => {
-    const outsider = await startOutsider(
-      { world, cluster, client },
-      { isOpen: false, pauseMs: 150 },
-    );
-    return () => outsider.stop();
-  },
+  outsider: (swarm) => startOutsider(swarm, { isOpen: false, pauseMs: 150 }),
+
+  lossy: startLossy,
 
   compaction: async (swarm) => {
-    const { world, plan, nodes, client } = swarm;
+    const { world, plan, cluster, client } = swarm;
     const receiptTokens = plan.workloads.includes('receipts');
     const keys = new CompactedKeys(world, world.prng.split('compaction'));
     // A clock jump must not make the leader refuse a record.
@@ -55,10 +52,10 @@ export const STARTERS: Readonly<
       await stop();
       if (receiptTokens)
         await verifyAtEnd(swarm, { kept: keys.latestTokens, replaced: keys.tokens });
-      const end = await keys.checkConsumer(client);
-      for (const replica of nodes.observed.intactReplicas(COMPACTED_PARTITION))
+      const end = await keys.checkConsumer(swarm);
+      for (const replica of cluster.intactReplicas(COMPACTED_PARTITION))
         await keys.checkReplica(replica, end);
-      return { acknowledged: keys.sent, unknown: 0, failed: 0 };
+      world.tally.acknowledged += keys.sent;
     };
   },
 
@@ -69,16 +66,15 @@ export const STARTERS: Readonly<
     return async () => {
       await Promise.all(stops.map((stop) => stop()));
       await receipts.verifyAll();
-      return { acknowledged: receipts.acknowledged, unknown: 0, failed: 0 };
     };
   },
 
-  groups: async ({ world, nodes, client, clientFaults }) => {
+  groups: async ({ world, cluster, client, clientFaults }) => {
     const prng = world.prng.split('groups');
     const group = new GroupWorkload(world, prng, {
       topic: 'events',
       group: 'readers',
-      brokers: nodes.addresses,
+      brokers: cluster.bootstrap,
       partitions: prng.integer(1, 4),
       keys: 3,
       workMs: prng.pick([1, 20]),
@@ -102,12 +98,12 @@ export const STARTERS: Readonly<
     return async () => {
       await Promise.all([stop(), group.stopSending()]);
       await group.finish(client);
-      return { acknowledged: group.sent, unknown: 0, failed: 0 };
+      world.tally.acknowledged += group.sent;
     };
   },
 
-  transactions: async ({ world, nodes, client, clientFaults }) => {
-    const workload = new TransactionWorkload(world, nodes.observed, nodes.addresses);
+  transactions: async ({ world, cluster, client, clientFaults }) => {
+    const workload = new TransactionWorkload(world, cluster, cluster.bootstrap);
     await workload.createTopics(client);
     const endOutage = workload.beginOutage();
     workload.start();
@@ -115,33 +111,19 @@ export const STARTERS: Readonly<
     return async () => {
       endOutage();
       await workload.finish();
-      return workload.figures();
     };
   },
 
-  queues: async ({ world, plan, nodes, clientFaults }) => {
-    const workload = new QueueWorkload(world, nodes.observed, {
+  queues: async ({ world, plan, cluster, clientFaults }) => {
+    const workload = new QueueWorkload(world, cluster, {
       prng: world.prng.split('queues'),
-      brokers: nodes.addresses,
+      brokers: cluster.bootstrap,
       hasRetention: false,
       clockJumpMs: plan.steps.some(({ kind }) => kind === 'clockJump') ? plan.clockJumpMs : 0,
     });
     await workload.start();
     workload.stage.phase = 'faults';
     clientFaults.push((prng) => workload.faults.hurtClient(...prng.pick([...workload.clients])));
-    return () => workload.finish().then(() => workload.figures());
+    return () => workload.finish();
   },
 };
-
-/** Repeats `work` until the returned function is called. */
-function repeat(work: () => Promise<void>): () => Promise<void> {
-  let isStopped = false;
-  const loop = async (): Promise<void> => {
-    while (!isStopped) await work();
-  };
-  const done = loop();
-  return () => {
-    isStopped = true;
-    return done;
-  };
-}

@@ -2,11 +2,12 @@
 import { messageOf } from '@relevo/base/errors';
 import { withMutation } from '@relevo/base/mutations';
 import type { Mutation } from '@relevo/base/mutations';
-import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
-import { withObserver } from '../world/observer.ts';
-import type { Observer } from '../world/observer.ts';
+import type { RunFigures } from '../cluster/run.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioName } from '../scenarios.ts';
+import type { SwarmOptions } from '../swarm/swarm-run.ts';
+import { withObserver } from '../world/observer.ts';
+import type { Observer } from '../world/observer.ts';
 import { SimulationFailure } from '../world/world.ts';
 import type { LogLine } from '../world/world.ts';
 import { RunCoverage } from './coverage.ts';
@@ -39,7 +40,7 @@ export type RunJob = (job: Job) => Promise<Outcome>;
 /** Runs the job in this process. Never rejects. */
 export async function runJob(
   job: Job,
-  { recordings }: Pick<RunOptions, 'recordings'> = {},
+  { recordings }: Pick<SwarmOptions, 'recordings'> = {},
 ): Promise<Outcome> {
   const { scenario, seed, profile, mutation, plan } = job;
   const transcript = new Transcript(job.transcript === 'full');

@@ -1,18 +1,16 @@
 /** The scenarios that draw a plan of plain data before they begin. Only these can be shrunk. */
-import { failoverRun } from '../scenarios/failover.ts';
-import type { RunFigures, RunOptions } from '../scenarios/failover.ts';
+import type { RunFigures, RunOptions } from '../cluster/run.ts';
+import type { ScenarioName } from '../scenarios.ts';
 import { describeFault, drawPlan } from '../scenarios/failover-plan.ts';
 import type { Plan } from '../scenarios/failover-plan.ts';
-import { Prng } from '../world/prng.ts';
-import type { ScenarioName } from '../scenarios.ts';
-import { drawHostilePlan } from '../workloads/topic-plan.ts';
-import type { HostilePlan } from '../workloads/topic-plan.ts';
-import { hostileRun } from '../scenarios/hostile.ts';
+import { failoverRun } from '../scenarios/failover.ts';
+import type { FailoverOptions } from '../scenarios/failover.ts';
 import { drawSwarmPlan } from '../swarm/draw-plan.ts';
 import { profileNamed } from '../swarm/profiles.ts';
 import { describePlan, smallerClusters } from '../swarm/swarm-plan.ts';
 import type { SwarmPlan } from '../swarm/swarm-plan.ts';
 import { swarmRun } from '../swarm/swarm-run.ts';
+import { Prng } from '../world/prng.ts';
 import { lower, shorter } from './shrink.ts';
 
 export interface Planner<Drawn> {
@@ -29,7 +27,7 @@ const fewerFaults = <Fault>(rounds: readonly (readonly Fault[])[]): (readonly Fa
   ...rounds.flatMap((round, at) => shorter(round, 1).map((less) => rounds.with(at, less))),
 ];
 
-const failover = (variant: RunOptions): Planner<Plan> => ({
+const failover = (variant: FailoverOptions): Planner<Plan> => ({
   draw: (seed) => drawPlan(new Prng(seed).split('plan')),
   run: (seed, plan, options) => failoverRun(seed, { ...options, ...variant, plan }),
   smaller: (plan) => [
@@ -45,25 +43,6 @@ const failover = (variant: RunOptions): Planner<Plan> => ({
   ],
 });
 
-const hostile: Planner<HostilePlan> = {
-  draw: (seed) => drawHostilePlan(new Prng(seed).split('hostile/plan')),
-  run: (seed, plan, options) => hostileRun(seed, options, plan),
-  smaller: (plan) => [
-    ...fewerFaults(plan.rounds).map((rounds) => ({ ...plan, rounds })),
-    ...shorter(plan.topics, 1).map((topics) => ({ ...plan, topics })),
-    ...shorter(plan.changes).map((changes) => ({ ...plan, changes })),
-    ...lower(plan.producers).map((producers) => ({ ...plan, producers })),
-    ...(['outsider', 'follows', 'speaksKafka'] as const)
-      .filter((name) => plan[name])
-      .map((name) => ({ ...plan, [name]: false })),
-  ],
-  describe: ({ brokers, topics, producers, changes, rounds }) => [
-    `brokers: ${brokers}, topics: ${topics.length}, producers: ${producers}`,
-    ...changes.map((change) => `change of topics: ${change}`),
-    ...rounds.flatMap((round, at) => round.map(({ kind }) => `round ${at + 1}: ${kind}`)),
-  ],
-};
-
 const swarm: Planner<SwarmPlan> = {
   draw: (seed, profile) => drawSwarmPlan(seed, profileNamed(profile)),
   run: (seed, swarmPlan, options) => swarmRun(seed, { ...options, swarmPlan }),
@@ -78,7 +57,7 @@ const swarm: Planner<SwarmPlan> = {
 
 const PLANNERS: Partial<Record<ScenarioName, Planner<unknown>>> = {
   failover: failover({}),
-  hostile,
+  hostile: { ...swarm, draw: (seed) => drawSwarmPlan(seed, 'hostile') },
   kafka: failover({ speaksKafka: true }),
   'kafka-proxy': failover({ speaksKafka: true, hasProxies: true }),
   swarm,

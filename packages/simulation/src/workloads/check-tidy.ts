@@ -1,4 +1,4 @@
-/** Checks which directories are on disk at the end of a `hostile` run. */
+/** Checks which directories are on disk at the end of a run. */
 import type { Relevo } from '@relevo/client/relevo';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { digestDirectory, partitionDirectory } from '@relevo/log/files/partition-directory';
@@ -6,13 +6,13 @@ import { readTopicId } from '@relevo/log/files/partition-metadata';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import type { World } from '../world/world.ts';
-import type { HostileTopics } from './topics.ts';
+import type { Topics } from './topics.ts';
 
 const TIDY_WITHIN_MS = 30_000;
 const LIST_WITHIN_MS = 30_000;
 
 export interface TidyOptions {
-  readonly topics: HostileTopics;
+  readonly topics: Topics;
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
   /** Whether the broker logged that it keeps the directory with this name. */

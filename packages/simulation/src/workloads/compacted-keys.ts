@@ -9,6 +9,8 @@ import { storedBatches } from '../checkers/replica-checker.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
+import { readUntil } from './rig.ts';
+import type { Rig } from './rig.ts';
 import type { World } from '../world/world.ts';
 
 export const COMPACTED_TOPIC = 'prices';
@@ -106,11 +108,19 @@ export class CompactedKeys {
   }
 
   /** Checks what a new consumer reads. Returns the end of the log. */
-  async checkConsumer(client: Relevo): Promise<number> {
-    const [end] = await client.admin.listOffsets({ topic: COMPACTED_TOPIC });
-    const upTo = end?.offset ?? 0;
-    await this.#read(client, upTo);
-    return upTo;
+  async checkConsumer(rig: Rig): Promise<number> {
+    const [{ offset: end = 0 } = {}] = await rig.client.admin.listOffsets({
+      topic: COMPACTED_TOPIC,
+    });
+    const latest = new Map<string, Latest>();
+    const options = { topics: [COMPACTED_TOPIC], from: 'earliest', maxWaitMs: 50 } as const;
+    if (end > 0)
+      await readUntil(rig, options, ({ offset, key, value }) => {
+        latest.set(String(key), { offset, value: textOf(value) });
+        return offset + 1 >= end;
+      });
+    this.#check('a consumer', latest);
+    return end;
   }
 
   async checkReplica(replica: ReplicaOnDisk, upTo: number): Promise<void> {
@@ -121,25 +131,6 @@ export class CompactedKeys {
       WITHIN_MS,
     );
     this.#check(host, await this.#latestOn(replica));
-  }
-
-  /** Reads the topic from the start, as a new consumer does. */
-  async #read(client: Relevo, upTo: number): Promise<void> {
-    const consumer = client.consumer({
-      topics: [COMPACTED_TOPIC],
-      from: 'earliest',
-      maxWaitMs: 50,
-    });
-    const latest = new Map<string, Latest>();
-    const read = async (): Promise<void> => {
-      for await (const { offset, key, value } of consumer) {
-        latest.set(String(key), { offset, value: value === null ? null : String(value) });
-        if (offset + 1 >= upTo) return;
-      }
-    };
-    if (upTo > 0) await this.#world.within('everything is read', WITHIN_MS, read());
-    await consumer.close();
-    this.#check('a consumer', latest);
   }
 
   #check(reader: string, found: ReadonlyMap<string, Latest>): void {

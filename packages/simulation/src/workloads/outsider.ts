@@ -1,5 +1,5 @@
 /**
- * Runs the `failover` scenario with an outsider: it is no node, but calls the cluster's internal
+ * An outsider is no node, but calls the cluster's internal
  * services without a proof, with a proof from another secret, with an invented proof, or with
  * overheard messages. All of its messages must be rejected (N2). In some runs the cluster has no
  * secret. Then the outsider sends what no node could send, and raises the term as far as it can.
@@ -8,15 +8,13 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
 import type { Method, MethodKind, Ports, Transport } from '@relevo/base/ports';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
-import { Members } from '@relevo/server/security/members';
 import { memberPath, rawMethod } from '@relevo/server/security/member-routes';
-import { failoverRun } from '../scenarios/failover.ts';
-import type { Companion, RunFigures, RunOptions, Stage } from '../scenarios/failover.ts';
+import { Members } from '@relevo/server/security/members';
+import { addressOf } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
 import { Forgeries } from './forgeries.ts';
 import type { Forgery } from './forgeries.ts';
-import type { Prng } from '../world/prng.ts';
-import { addressOf } from '../cluster/simulated-cluster.ts';
-import { World } from '../world/world.ts';
+import type { Rig } from './rig.ts';
 
 /** Average time between two forgeries. */
 const PAUSE_MS = 40;
@@ -30,20 +28,6 @@ const OPEN_TERMS_MAX = 100_000;
 const CALL_MS = 5_000;
 /** At most this many overheard streams are kept. */
 const OVERHEARD_MAX = 50;
-/** Probability that the cluster has no secret. */
-const OPEN_CHANCE = 0.25;
-
-export const forgingOutsiderRun = (
-  seed: number | string,
-  options: RunOptions = {},
-): Promise<RunFigures> => {
-  const isOpen = new World({ seed }).prng.split('outsider/plan').chance(OPEN_CHANCE);
-  return failoverRun(seed, {
-    ...options,
-    ...(isOpen && { secrets: [] }),
-    companion: (stage) => startOutsider(stage, { isOpen, topics: 1 }),
-  });
-};
 
 export interface OutsiderOptions {
   /** The cluster has no secret. */
@@ -54,14 +38,14 @@ export interface OutsiderOptions {
   readonly topics?: number;
 }
 
-/** Starts an outsider next to any scenario. */
-export const startOutsider = (stage: Stage, options: OutsiderOptions): Promise<Companion> =>
-  new Outsider(stage, options).start();
+/** Starts an outsider next to any scenario. Returns a function that stops it, and checks that it has changed nothing. */
+export const startOutsider = (rig: Rig, options: OutsiderOptions): Promise<() => Promise<void>> =>
+  new Outsider(rig, options).start();
 
 type Way = 'plain' | 'otherSecret' | 'madeUp' | 'replayed';
 
 class Outsider {
-  readonly #stage: Stage;
+  readonly #rig: Rig;
   readonly #isOpen: boolean;
   readonly #options: OutsiderOptions;
   readonly #prng: Prng;
@@ -71,42 +55,40 @@ class Outsider {
   readonly #attempts = new Set<Promise<void>>();
   #stopped = false;
 
-  constructor(stage: Stage, options: OutsiderOptions) {
+  constructor(rig: Rig, options: OutsiderOptions) {
     const { isOpen } = options;
-    this.#stage = stage;
+    this.#rig = rig;
     this.#isOpen = isOpen;
     this.#options = options;
-    this.#prng = stage.world.prng.split('outsider');
+    this.#prng = rig.world.prng.split('outsider');
     this.#forgeries = new Forgeries(this.#prng, {
       impossibleOnly: isOpen,
       term: () => this.#term(),
     });
   }
 
-  async start(): Promise<Companion> {
-    const { world } = this.#stage;
-    const ports = await new Promise<Ports>((booted) => world.process('outsider').boot(booted));
+  async start(): Promise<() => Promise<void>> {
+    const { world } = this.#rig;
+    const ports = await world.boot('outsider');
     this.#listen();
     const done = this.#run(ports);
-    return {
-      stop: async () => {
-        this.#stopped = true;
-        await world.within('the outsider stops', ENDED_WITHIN_MS, done);
-        const all = Promise.all(this.#attempts);
-        await world.within('all streams of the outsider have ended', ENDED_WITHIN_MS, all);
-        await this.#nothingChanged();
-      },
+    return async () => {
+      this.#stopped = true;
+      await world.within('the outsider stops', ENDED_WITHIN_MS, done);
+      const all = Promise.all(this.#attempts);
+      await world.within('all streams of the outsider have ended', ENDED_WITHIN_MS, all);
+      await this.#nothingChanged();
     };
   }
 
   /** The highest term that a node knows. */
   #term(): number {
-    const { cluster } = this.#stage;
+    const { cluster } = this.#rig;
     return Math.max(0, ...cluster.ids.map((id) => cluster.node(id)?.quorum()?.term ?? 0));
   }
 
   async #nothingChanged(): Promise<void> {
-    const { world, client, cluster } = this.#stage;
+    const { world, client, cluster } = this.#rig;
     const asked = client.admin.describeCluster();
     const known = await world.within('the cluster is described', ENDED_WITHIN_MS, asked);
     const strangers = known.brokers.filter(({ id }) => !cluster.ids.includes(id));
@@ -121,7 +103,7 @@ class Outsider {
 
   /** Records what nodes send on streams that begin with a proof. */
   #listen(): void {
-    const { world } = this.#stage;
+    const { world } = this.#rig;
     const open = new Map<string, Uint8Array[]>();
     world.network.overhear = (from, to, packet) => {
       if (from === 'outsider' || this.#overheard.length >= OVERHEARD_MAX) return;
@@ -138,7 +120,7 @@ class Outsider {
   }
 
   async #run(ports: Ports): Promise<void> {
-    const { world, cluster } = this.#stage;
+    const { world, cluster } = this.#rig;
     while (!this.#stopped) {
       await world.sleep(this.#prng.exponential(this.#options.pauseMs ?? PAUSE_MS));
       const address = addressOf(this.#prng.pick(cluster.ids));
@@ -205,7 +187,7 @@ class Outsider {
       for (const body of bodies) stream.send(body);
       if (this.#isOpen) {
         // Nobody rejects an outdated quorum message, so the stream may stay open.
-        void this.#stage.world.sleep(500).then(() => {
+        void this.#rig.world.sleep(500).then(() => {
           stream.cancel(new RpcError('CANCELLED', 'the outsider is done'));
         });
       }
@@ -214,7 +196,7 @@ class Outsider {
       channel.close();
       if (this.#isOpen || isRefusal(error)) return;
       const outcome = error === undefined ? 'the call succeeded' : `${error.code ?? error.status}`;
-      this.#stage.world.fail(
+      this.#rig.world.fail(
         new Error(
           `an outsider's call was not rejected (${way}, ${method.path}): ${outcome} ${error?.message}`,
         ),

@@ -1,18 +1,18 @@
 /**
- * A client in another language in a `hostile` run. It reads plain records with `Consume` through
+ * A client in another language. It reads plain records with `Consume` through
  * any broker, from any position, and calls again when a call has ended. Each call is a separate
  * reader in the topic's history: its records must be as sent, without offset gaps. After the
  * faults, a call from the beginning must get everything.
  */
 import { Buffer } from 'node:buffer';
-import type { Channel, Ports, RpcError } from '@relevo/base/ports';
 import type { Offset } from '@relevo/base/ids';
+import type { Channel, Ports, RpcError } from '@relevo/base/ports';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
-import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
+import type { ConsumeRequest, ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import type { Prng } from '../world/prng.ts';
-import { idOf } from './workload.ts';
 import type { World } from '../world/world.ts';
 import type { Topic } from './topics.ts';
+import { idOf } from './workload.ts';
 
 const HELD_MS = 2_000;
 const PAUSE_MS = 200;
@@ -25,13 +25,25 @@ export interface PlainReaderOptions {
   readonly addresses: readonly string[];
   readonly prng: Prng;
   readonly topics: () => readonly Topic[];
-  readonly count: (what: string) => void;
 }
 
 interface Call {
   readonly channel: Channel;
   readonly ended: Promise<RpcError | undefined>;
 }
+
+/** Calls `Consume`. Resolves when the call ends, with its error if it has one. */
+export const consumePlainly = (
+  channel: Channel,
+  request: Partial<ConsumeRequest>,
+  onRecord?: (record: ConsumedRecord) => unknown,
+): Promise<RpcError | undefined> =>
+  new Promise((onEnd) => {
+    channel.subscribe(FetchService.consume, consumeRequest(request), {
+      onMessage: ({ records }) => records.forEach((record) => onRecord?.(record)),
+      onEnd,
+    });
+  });
 
 export class PlainReader {
   readonly #options: PlainReaderOptions;
@@ -42,7 +54,7 @@ export class PlainReader {
 
   constructor(options: PlainReaderOptions) {
     this.#options = options;
-    this.#ports = new Promise((resolve) => options.world.process('plain').boot(resolve));
+    this.#ports = options.world.boot('plain');
     this.#loop = this.#run().catch((error: unknown) => options.world.fail(error));
   }
 
@@ -69,7 +81,7 @@ export class PlainReader {
   }
 
   async #run(): Promise<void> {
-    const { world, prng, topics, addresses, count } = this.#options;
+    const { world, prng, topics, addresses } = this.#options;
     while (!this.#stopped) {
       await world.sleep(prng.exponential(PAUSE_MS));
       const known = topics();
@@ -79,7 +91,9 @@ export class PlainReader {
       const held = world.sleep(prng.exponential(HELD_MS)).then(() => 'held' as const);
       const end = await Promise.race([call.ended, held]);
       call.channel.close();
-      count(`plain call: ${end === 'held' ? end : (end?.code ?? end?.status ?? 'succeeded')}`);
+      world.count(
+        `plain call: ${end === 'held' ? end : (end?.code ?? end?.status ?? 'succeeded')}`,
+      );
     }
   }
 
@@ -99,15 +113,10 @@ export class PlainReader {
   async #call(topic: Topic, address: string, request: ConsumeRequest): Promise<Call> {
     const name = `plain-${this.#calls++}`;
     const channel = (await this.#ports).transport.dial(address);
-    const onMessage = ({ records }: ConsumedRecords): void => {
-      for (const { partition, offset, value } of records) {
-        const bytes = value === undefined ? null : Buffer.from(value);
-        topic.history.read(name, { partition, offset, value: idOf(bytes) });
-      }
-      this.#options.count('plain message');
-    };
-    const ended = new Promise<RpcError | undefined>((onEnd) => {
-      channel.subscribe(FetchService.consume, request, { onMessage, onEnd });
+    const ended = consumePlainly(channel, request, ({ partition, offset, value }) => {
+      const bytes = value === undefined ? null : Buffer.from(value);
+      topic.history.read(name, { partition, offset, value: idOf(bytes) });
+      this.#options.world.count('plain record');
     });
     return { channel, ended };
   }

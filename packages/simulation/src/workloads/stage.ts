@@ -1,13 +1,14 @@
 /** What the clients of the scenarios `transactions` and `queues` have in common. */
 import type { Ports } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client/relevo';
-import type { KafkaClient, VersionLimits } from './kafka/kafka-client.ts';
-import { KafkaClients } from './kafka/kafka-clients.ts';
+import { report } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { World } from '../world/world.ts';
+import type { KafkaClient, VersionLimits } from './kafka/kafka-client.ts';
+import { KAFKA_SETTINGS, KafkaClients } from './kafka/kafka-clients.ts';
 
-export const HAND_BACK_MS = 200;
+const DAY_MS = 86_400_000;
 export const SESSION_TIMEOUT_MS = 2_000;
 /** Of producers and transactional ids, in the runs in which they expire. */
 export const EXPIRATION_MS = 1_200;
@@ -19,6 +20,53 @@ export interface Stage {
   phase: 'calm' | 'faults' | 'ending';
   /** Adds to the coverage table. */
   readonly count: (what: string) => void;
+}
+
+export const stageOf = (world: World, brokers: readonly string[]): Stage => ({
+  ...{ world, brokers, phase: 'calm' },
+  count: (what) => {
+    world.count(what);
+    world.note('count', 'scenario', what);
+  },
+});
+
+/** Short timeouts and tiny segments, so that much happens in a few seconds. */
+export function drawShortSettings(world: World): Record<string, string> {
+  const prng = world.prng.split('settings');
+  const producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
+  const numbers = {
+    'broker.session.timeout.ms': 1_000,
+    'replica.lag.time.max.ms': 1_500,
+    'leader.handback.delay.ms': 200,
+    'log.roll.ms': prng.pick([1_000, 1_000, 1_000, DAY_MS]),
+    'log.cleaner.backoff.ms': 500,
+    'log.cleaner.dedupe.buffer.size': 65_536,
+    'offsets.topic.num.partitions': 1,
+    'group.consumer.session.timeout.ms': SESSION_TIMEOUT_MS,
+    'group.consumer.heartbeat.interval.ms': 400,
+    'group.consumer.disconnect.grace.ms': 1_200,
+    'group.min.session.timeout.ms': SESSION_TIMEOUT_MS,
+    'group.initial.rebalance.delay.ms': 0,
+    'transaction.state.log.num.partitions': prng.integer(1, 2),
+    'transactional.id.expiration.ms': prng.pick([EXPIRATION_MS, DAY_MS, DAY_MS]),
+    'producer.id.expiration.ms': producerExpirationMs,
+  };
+  const settings = Object.entries(numbers).map(([name, value]) => [name, String(value)] as const);
+  return { ...KAFKA_SETTINGS, ...Object.fromEntries(settings) };
+}
+
+/** Waits until nothing is `missing`. If it gives up, it also reports what `check` finds, which may be the cause. */
+export async function untilDone(
+  { world }: Stage,
+  lookMs: number,
+  missing: () => readonly string[],
+  check: () => Iterable<string>,
+): Promise<void> {
+  const deadlineMs = world.nowMs + 40_000;
+  do {
+    if (world.nowMs > deadlineMs) report([`liveness: ${missing().join('; ')}`, ...check()]);
+    await world.sleep(lookMs);
+  } while (missing().length > 0);
 }
 
 /** One incarnation of a client's process. */

@@ -1,29 +1,27 @@
 /**
- * The topics of a `hostile` run. They are created, deleted, extended and altered while clients
+ * Topics that are created, deleted, extended and altered while clients
  * write and read. At the end each topic is checked.
  */
 import { partitionName } from '@relevo/base/ids';
-import { RelevoError } from '@relevo/client/errors';
 import type { Consumer } from '@relevo/client/consumer/consumer';
+import { RelevoError } from '@relevo/client/errors';
 import type { Relevo } from '@relevo/client/relevo';
-import { History } from '../checkers/history.ts';
-import type { Anomaly, Sent } from '../checkers/history.ts';
+import { History, describeAnomaly } from '../checkers/history.ts';
+import type { Sent } from '../checkers/history.ts';
+import { check, report } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
+import type { World } from '../world/world.ts';
 import { KafkaClients } from './kafka/kafka-clients.ts';
 import { KafkaProducer } from './kafka/kafka-producer.ts';
 import type { RecordSender } from './kafka/kafka-producer.ts';
 import { KafkaReader } from './kafka/kafka-reader.ts';
-import type { Prng } from '../world/prng.ts';
-import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
+import { drawAlteration } from './topic-plan.ts';
+import type { LoadPlan, TopicPlan } from './topic-plan.ts';
 import { idOf, padded } from './workload.ts';
-import type { World } from '../world/world.ts';
-import { drawAlteration, drawTopic } from './topic-plan.ts';
-import type { Change, HostilePlan, LoadPlan, TopicPlan } from './topic-plan.ts';
 
-const READ_WITHIN_MS = 60_000;
-const CALL_WITHIN_MS = 60_000;
-const TOPICS_MAX = 4;
 const PARTITIONS_MAX = 5;
-const ANOMALIES_SHOWN_MAX = 10;
 /** Clients of the Kafka protocol do not learn for certain that a topic is deleted. */
 const KAFKA_DELIVERY_MAX_MS = 30_000;
 
@@ -31,7 +29,6 @@ export interface Topic {
   readonly name: string;
   readonly topicId: string;
   readonly history: History;
-  readonly config: Record<string, number | string>;
   /** The shortest retention that the topic has had. */
   readonly retained: { bytes: boolean; ms: number };
   partitions: number;
@@ -39,27 +36,28 @@ export interface Topic {
   isTrimmed: boolean;
   /** Being deleted: no longer written to or checked. */
   isBeingDeleted: boolean;
-  follower: Reader | undefined;
+  readonly followers: (Reader | KafkaReader)[];
   readonly timestamps: Map<string, number>;
 }
 
 export interface TopicsOptions {
   readonly world: World;
   readonly client: Relevo;
-  readonly plan: LoadPlan & Pick<HostilePlan, 'speaksKafka' | 'changes' | 'changeEveryMs'>;
+  readonly plan: LoadPlan;
+  /** Clients of the Kafka protocol write and read too. They may follow only topics that are never deleted. */
+  readonly kafka:
+    | { readonly producers: number; readonly follows?: boolean; readonly hasProxies?: boolean }
+    | undefined;
   readonly prng: Prng;
-  readonly count: (what: string) => void;
   /** A broker may have damaged data, so readers may reject what they receive. */
   readonly mayBeDamaged: () => boolean;
   readonly onAck: (topic: Topic, sent: Sent) => void;
 }
 
-export class HostileTopics {
+export class Topics {
   readonly #options: TopicsOptions;
   readonly #live = new Map<string, Topic>();
   readonly #all: Topic[] = [];
-  /** Topics whose state is unknown because a call about them failed. */
-  readonly uncertain: Set<string> = new Set();
   readonly deletedIds: Set<string> = new Set();
   /** Undefined: nobody speaks the Kafka protocol. */
   #kafka: KafkaClients | undefined;
@@ -77,25 +75,21 @@ export class HostileTopics {
     return [...this.#live.values()];
   }
 
-  count(outcome: 'acknowledged' | 'unknown' | 'failed'): number {
-    return this.#all.reduce((sum, { history }) => sum + history.count(outcome), 0);
-  }
-
   // --------------------------------------------------------------------------------- changes
 
-  async create({ partitions, config, replicationFactor = 3 }: TopicPlan): Promise<void> {
-    const { client, world, count, plan } = this.#options;
-    const name = `topic-${this.#made++}`;
-    try {
-      const { topicId } = await world.within(
-        'a topic is created',
-        CALL_WITHIN_MS,
-        client.admin.createTopic({ topic: name, partitions, replicationFactor, config }),
-      );
+  async create(wanted: TopicPlan): Promise<void> {
+    const { client, plan } = this.#options;
+    const { name = `topic-${this.#made++}`, partitions, config, replicationFactor = 3 } = wanted;
+    const creating = client.admin.createTopic({
+      topic: name,
+      partitions,
+      replicationFactor,
+      config,
+    });
+    await this.#attempt('create', creating, ({ topicId }) => {
       const topic: Topic = {
-        ...{ name, topicId, partitions, isBeingDeleted: false, follower: undefined },
+        ...{ name, topicId, partitions, isBeingDeleted: false, followers: [] },
         history: new History(),
-        config: { ...config },
         retained: {
           bytes: 'retention.bytes' in config,
           ms: Number(config['retention.ms'] ?? 7 * 86_400_000),
@@ -105,19 +99,12 @@ export class HostileTopics {
       };
       this.#live.set(name, topic);
       this.#all.push(topic);
-      if (plan.follows) topic.follower = new Reader('follower', topic, this.#options);
-      count('change: create');
-    } catch (error) {
-      this.#failed(name, 'create', error);
-    }
+      if (plan.follows) topic.followers.push(new Reader('follower', topic, this.#options));
+    });
   }
 
-  async change(kind: Change): Promise<void> {
+  async change(kind: 'delete' | 'grow' | 'alter'): Promise<void> {
     const { prng } = this.#options;
-    if (kind === 'create') {
-      if (this.#live.size < TOPICS_MAX) await this.create(drawTopic(prng));
-      return;
-    }
     const known = this.live;
     if (known.length === 0) return;
     const topic = prng.pick(known);
@@ -127,65 +114,53 @@ export class HostileTopics {
     else await this.#alter(topic);
   }
 
-  async #delete(topic: Topic): Promise<void> {
-    const { client, world, count } = this.#options;
+  #delete(topic: Topic): Promise<void> {
     topic.isBeingDeleted = true;
     this.#live.delete(topic.name);
-    try {
-      const deleting = client.admin.deleteTopic(topic.name);
-      await world.within('a topic is deleted', CALL_WITHIN_MS, deleting);
-      this.deletedIds.add(topic.topicId);
-      count('change: delete');
-    } catch (error) {
-      this.#failed(topic.name, 'delete', error);
-    }
+    const deleting = this.#options.client.admin.deleteTopic(topic.name);
+    return this.#attempt('delete', deleting, () => this.deletedIds.add(topic.topicId));
   }
 
+  /** After a failure the topic may have the new partition. Then nothing is sent to it. */
   async #grow(topic: Topic): Promise<void> {
-    const { client, world, count } = this.#options;
     const total = topic.partitions + 1;
     if (total > PARTITIONS_MAX) return;
-    try {
-      const growing = client.admin.createPartitions(topic.name, total);
-      await world.within('partitions are added to a topic', CALL_WITHIN_MS, growing);
-      topic.partitions = total;
-      count('change: grow');
-    } catch (error) {
-      this.#failed(undefined, 'grow', error);
-      // The topic may have the new partitions. Not counting them only means that nothing is sent to
-      // them.
-    }
+    const growing = this.#options.client.admin.createPartitions(topic.name, total);
+    await this.#attempt('grow', growing, () => (topic.partitions = total));
   }
 
-  async #alter(topic: Topic): Promise<void> {
-    const { client, world, count, prng } = this.#options;
+  #alter(topic: Topic): Promise<void> {
+    const { client, prng } = this.#options;
     const set = drawAlteration(prng);
-    topic.isTrimmed ||= 'retention.bytes' in set || 'retention.ms' in set;
     // May apply from now on, even before the call returns.
-    if ('retention.bytes' in set) topic.retained.bytes = true;
-    const { 'retention.ms': ms } = set;
-    if (ms !== undefined) topic.retained.ms = Math.min(topic.retained.ms, ms);
-    try {
-      const altering = client.admin.alterTopicConfig({ topic: topic.name, set });
-      await world.within('a topic is altered', CALL_WITHIN_MS, altering);
-      count('change: alter');
-    } catch (error) {
-      this.#failed(undefined, 'alter', error);
-    }
+    topic.isTrimmed ||= 'retention.bytes' in set || 'retention.ms' in set;
+    topic.retained.bytes ||= 'retention.bytes' in set;
+    topic.retained.ms = Math.min(topic.retained.ms, set['retention.ms'] ?? Infinity);
+    return this.#attempt('alter', client.admin.alterTopicConfig({ topic: topic.name, set }));
   }
 
-  #failed(name: string | undefined, what: string, error: unknown): void {
-    if (!(error instanceof RelevoError)) throw error;
-    const { world, count } = this.#options;
-    world.note('change', 'scenario', `${what} failed: ${error.code} ${error.message}`);
-    count(`change failed: ${error.code}`);
-    if (name !== undefined) this.uncertain.add(name);
+  /** A change may fail, because faults go on meanwhile. */
+  async #attempt<Result>(
+    what: string,
+    call: Promise<Result>,
+    done?: (result: Result) => unknown,
+  ): Promise<void> {
+    const { world } = this.#options;
+    try {
+      const result = await world.within(`the call to ${what} a topic ends`, WITHIN_MS, call);
+      done?.(result);
+      world.count(`change: ${what}`);
+    } catch (error) {
+      if (!(error instanceof RelevoError)) throw error;
+      world.note('change', 'scenario', `${what} failed: ${error.code} ${error.message}`);
+      world.count(`change failed: ${error.code}`);
+    }
   }
 
   // ------------------------------------------------------------------------------------ load
 
   async start(): Promise<void> {
-    const { plan, client, world, prng } = this.#options;
+    const { plan, client, world, prng, kafka } = this.#options;
     for (let at = 0; at < plan.producers; at++) {
       const own = prng.split(`p${at}`);
       const { lingerMs, deliveryTimeoutMs } = plan;
@@ -198,30 +173,25 @@ export class HostileTopics {
       });
       this.#loops.push(this.#produce(`p${at}`, producer, own));
     }
-    if (plan.speaksKafka) {
-      this.#kafka = await KafkaClients.start(world);
-      const producer = new KafkaProducer(this.#kafka.connect('k'), {
+    if (kafka === undefined) return;
+    this.#kafka = await KafkaClients.start(world, kafka.hasProxies);
+    for (const name of ['k', 'k2'].slice(0, kafka.producers)) {
+      const producer = new KafkaProducer(this.#kafka.connect(name), {
         lingerMs: plan.lingerMs,
         deliveryTimeoutMs: Math.min(plan.deliveryTimeoutMs, KAFKA_DELIVERY_MAX_MS),
-        mayBeForgotten: (name) => this.#all.some((topic) => topic.name === name && topic.isTrimmed),
+        mayBeForgotten: (of) => this.#all.some((topic) => topic.name === of && topic.isTrimmed),
       });
-      this.#loops.push(this.#produce('k', producer, prng.split('k')));
+      this.#loops.push(this.#produce(name, producer, prng.split(name)));
     }
-    if (plan.changes.length > 0) this.#loops.push(this.#keepChanging());
+    if (kafka.follows === true)
+      for (const topic of this.live)
+        topic.followers.push(...this.#readOverKafka(topic, 'kafka-follower'));
   }
 
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#loops);
     await Promise.all(this.#unsettled);
-  }
-
-  async #keepChanging(): Promise<void> {
-    const { world, plan, prng } = this.#options;
-    while (!this.#stopped) {
-      await world.sleep(prng.exponential(plan.changeEveryMs));
-      if (!this.#stopped) await this.change(prng.pick(plan.changes));
-    }
   }
 
   async #produce(name: string, producer: RecordSender, prng: Prng): Promise<void> {
@@ -253,9 +223,12 @@ export class HostileTopics {
       .send(timestamp === undefined ? record : { ...record, timestamp })
       .then(
         (receipt) => {
+          check(receipt.partition === partition, `${id} has a receipt of another partition`);
           sent.outcome = 'acknowledged';
+          world.tally.acknowledged++;
           sent.offset = receipt.offset;
           sent.leaderEpoch = receipt.leaderEpoch;
+          world.note('ack', partitionName(topic.name, partition), `${id} at offset ${sent.offset}`);
           this.#options.onAck(topic, sent);
         },
         (error: unknown) => this.#sendFailed(topic, sent, error),
@@ -267,8 +240,9 @@ export class HostileTopics {
   #sendFailed(topic: Topic, sent: Sent, error: unknown): void {
     if (!(error instanceof RelevoError)) return this.#options.world.fail(error);
     sent.outcome = error.outcomeUnknown ? 'unknown' : 'failed';
+    this.#options.world.tally[sent.outcome]++;
     sent.reason = `${error.code}: ${error.message}`;
-    this.#options.count(`send ${sent.outcome}: ${error.code}`);
+    this.#options.world.count(`send ${sent.outcome}: ${error.code}`);
     if (topic.isBeingDeleted || error.code === 'DELIVERY_TIMED_OUT' || error.code === 'DISK_FULL')
       return;
     this.#options.world.note('send', sent.producer, `${sent.outcome}: ${sent.reason}`);
@@ -288,17 +262,18 @@ export class HostileTopics {
 
   async #check(topic: Topic, readPlainly?: (topic: Topic) => Promise<string>): Promise<Extent[]> {
     const { world, client } = this.#options;
-    const reader = new Reader('reader', topic, this.#options);
-    const kafka = this.#readOverKafka(topic);
+    const readers = [
+      new Reader('reader', topic, this.#options),
+      ...this.#readOverKafka(topic, 'kafka-reader'),
+    ];
     const ask = (at: 'earliest' | 'latest'): ReturnType<Relevo['admin']['listOffsets']> =>
       world.within(
         `the ${at} offsets are known`,
-        READ_WITHIN_MS,
+        WITHIN_MS,
         client.admin.listOffsets({ topic: topic.name, at }),
       );
     const ends = await ask('latest');
-    for (const one of [reader, kafka, topic.follower]) {
-      if (one === undefined) continue;
+    for (const one of [...readers, ...topic.followers]) {
       const starts = await ask('earliest');
       const startOf = (partition: number): number =>
         starts.find((start) => start.partition === partition)?.offset ?? 0;
@@ -309,7 +284,7 @@ export class HostileTopics {
       const why = (): string =>
         ends.map(({ partition, offset }) => `${one.next(partition)}/${offset}`).join(' ');
       const what = `the ${one.name} has read everything in ${topic.name}`;
-      await world.until(what, done, READ_WITHIN_MS, why);
+      await world.until(what, done, WITHIN_MS, why);
       await one.close();
     }
     const plain = await readPlainly?.(topic);
@@ -319,24 +294,23 @@ export class HostileTopics {
       return { partition, start, end };
     });
     const startOf = (partition: number): number => extents[partition]?.start ?? 0;
-    const complete = ['reader', plain, kafka?.name].filter((name) => name !== undefined);
-    const running = topic.follower ? ['follower'] : [];
-    report(topic.name, topic.history.check(complete, running, startOf));
+    const complete = [plain, ...readers.map(({ name }) => name)].filter(
+      (name) => name !== undefined,
+    );
+    const running = topic.followers.map(({ name }) => name);
+    const anomalies = topic.history.check(complete, running, startOf);
+    report(anomalies.map((anomaly) => `${describeAnomaly(anomaly)} in ${topic.name}`));
     this.#checkRetention(topic, extents);
     return extents;
   }
 
-  #readOverKafka(topic: Topic): KafkaReader | undefined {
+  #readOverKafka(topic: Topic, name: string): KafkaReader[] {
     const { mayBeDamaged } = this.#options;
-    const kafka = this.#kafka;
-    const name = 'kafka-reader';
-    return (
-      kafka &&
-      new KafkaReader(kafka.connect(`${name}/${topic.name}`), {
-        ...{ name, topic: topic.name, history: topic.history, mayBeDamaged },
-        isTrimmed: () => topic.isTrimmed,
-      })
-    );
+    const client = this.#kafka?.connect(`${name}/${topic.name}`);
+    const options = { name, topic: topic.name, history: topic.history, mayBeDamaged };
+    return client
+      ? [new KafkaReader(client, { ...options, isTrimmed: () => topic.isTrimmed })]
+      : [];
   }
 
   /** Only records that were old enough may be deleted. Wall clocks can be off by their jumps. */
@@ -361,7 +335,7 @@ export class HostileTopics {
 const REREAD_MS = 200;
 
 /** Wall clocks jump by at most this much. */
-export const CLOCK_JUMP_MAX_MS: number = 3 * 3_600_000;
+const CLOCK_JUMP_MAX_MS: number = 3 * 3_600_000;
 
 export interface Extent {
   readonly partition: number;
@@ -402,14 +376,14 @@ class Reader {
   }
 
   #open(): Consumer {
-    const { client, count } = this.#options;
+    const { client, world } = this.#options;
     return client.consumer({
       topics: [this.#topic.name],
       from: 'earliest',
       maxWaitMs: 500,
       onOutOfRange: 'earliest',
       onGap: ({ partition, from, to }) => {
-        count('reader was told of a gap');
+        world.count('reader was told of a gap');
         this.#topic.history.gap(this.name, { partition, from, to });
         this.#next.set(partition, to);
       },
@@ -435,7 +409,7 @@ class Reader {
   async #refused(error: unknown): Promise<void> {
     const isDamage = error instanceof RelevoError && error.code === 'CORRUPT_RECORDS';
     if (!isDamage || !this.#options.mayBeDamaged()) throw error;
-    this.#options.count('reader refused damaged bytes');
+    this.#options.world.count('reader refused damaged bytes');
     await this.#options.world.sleep(REREAD_MS);
     // Seeking drops the fetched records and fetches them again.
     const { name: topic, partitions } = this.#topic;
@@ -443,10 +417,4 @@ class Reader {
       await this.#consumer.seek({ topic, partition, offset: this.next(partition) });
     }
   }
-}
-
-function report(topic: string, anomalies: readonly Anomaly[]): void {
-  if (anomalies.length === 0) return;
-  const shown = anomalies.slice(0, ANOMALIES_SHOWN_MAX).map(({ kind, text }) => `${kind}: ${text}`);
-  throw new Error(`${topic}: ${anomalies.length} anomalies:\n  ${shown.join('\n  ')}`);
 }

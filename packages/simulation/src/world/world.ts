@@ -11,7 +11,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
-import type { Clock, HmacSha256, LogFields, Logger } from '@relevo/base/ports';
+import type { Clock, HmacSha256, LogFields, Logger, Ports } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import { observer } from './observer.ts';
 import { Prng } from './prng.ts';
@@ -50,7 +50,19 @@ export interface WorldOptions {
   readonly limitMs?: number;
   /** Lines below this level are dropped. Default: `info`. */
   readonly logLevel?: LogLevel;
-  readonly onLog?: (line: LogLine) => void;
+  readonly onLog?: ((line: LogLine) => void) | undefined;
+}
+
+/** What the workloads and the checkers of a run count. */
+export interface Tally {
+  acknowledged: number;
+  unknown: number;
+  failed: number;
+  elections: number;
+  /** From each fault that removed a leader to the first record acknowledged by the next leader. */
+  readonly failoverMs: number[];
+  /** From the end of each fault until the cluster is whole. */
+  readonly wholeMs: number[];
 }
 
 /** A failed run, with what is needed to replay and understand it. */
@@ -68,6 +80,12 @@ export class SimulationFailure extends Error {
   }
 }
 
+export interface Directions {
+  readonly out: boolean;
+  readonly into: boolean;
+}
+
+const BOTH: Directions = { out: true, into: true };
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 /** Debug lines that faults wait for, or that checkers count. */
 const ALWAYS_HEARD: ReadonlySet<string> = new Set(['in-sync set grown', 'in-sync set shrunk']);
@@ -80,15 +98,21 @@ export class World {
   readonly trace: Trace = new Trace();
   readonly scheduler: Scheduler;
   readonly network: SimulatedNetwork;
+  readonly logListeners: Set<(line: LogLine) => void> = new Set();
+  readonly tally: Tally = {
+    ...{ acknowledged: 0, unknown: 0, failed: 0, elections: 0 },
+    ...{ failoverMs: [], wholeMs: [] },
+  };
+  /** How often each fault was injected and each state was reached. */
+  readonly coverage: Record<string, number> = {};
   readonly #options: WorldOptions;
   readonly #processes: Map<string, SimulatedProcess> = new Map();
-  readonly #logListeners: Set<(line: LogLine) => void> = new Set();
   #failure: SimulationFailure | undefined;
 
   constructor(options: WorldOptions) {
     this.#options = options;
     this.seed = String(options.seed);
-    if (options.onLog !== undefined) this.#logListeners.add(options.onLog);
+    if (options.onLog !== undefined) this.logListeners.add(options.onLog);
     this.prng = new Prng(options.seed);
     this.scheduler = new Scheduler(this.prng.split('scheduler'), this.trace);
     this.network = new SimulatedNetwork({
@@ -117,6 +141,35 @@ export class World {
 
   get processes(): readonly SimulatedProcess[] {
     return [...this.#processes.values()];
+  }
+
+  /** Boots a process whose ports the scenario uses itself. */
+  boot(name: string): Promise<Ports> {
+    return new Promise((resolve) => this.process(name).boot(resolve));
+  }
+
+  /** Blocks the links `out` of a host to `others`, `into` it, or both. Returns a function that unblocks them. */
+  cut(host: string, others: readonly string[], { out, into }: Directions = BOTH): () => void {
+    const set = (isBlocked: boolean): void => {
+      for (const other of others.filter((each) => each !== host)) {
+        if (out) this.network.setBlocked(host, other, isBlocked);
+        if (into) this.network.setBlocked(other, host, isBlocked);
+      }
+    };
+    set(true);
+    return () => set(false);
+  }
+
+  /** Adds to `coverage`. A scenario announces what it could reach with 0 times. */
+  count(what: string, times = 1): void {
+    this.coverage[what] = (this.coverage[what] ?? 0) + times;
+  }
+
+  /** The list grows with each line that is logged from now on. */
+  recordLines(): readonly LogLine[] {
+    const lines: LogLine[] = [];
+    this.logListeners.add((line) => lines.push(line));
+    return lines;
   }
 
   /** Runs events until the scenario's promise settles. Rejects with a SimulationFailure. */
@@ -193,10 +246,10 @@ export class World {
       listener = (line): void => {
         if (matches(line)) resolve(line);
       };
-      this.#logListeners.add(listener);
+      this.logListeners.add(listener);
     });
     const late = this.within('a line is logged', withinMs, logged);
-    return late.finally(() => this.#logListeners.delete(listener));
+    return late.finally(() => this.logListeners.delete(listener));
   }
 
   /** Adds a line to the transcript and to the trace hash. */
@@ -246,7 +299,7 @@ export class World {
           event,
           fields: all,
         };
-        for (const listener of this.#logListeners) listener(line);
+        for (const listener of this.logListeners) listener(line);
       };
     return {
       debug: log('debug'),

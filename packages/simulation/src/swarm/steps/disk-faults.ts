@@ -1,9 +1,9 @@
 /** Slow, hung and full disks, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
 import { directoryOf, storedBatches } from '../../checkers/replica-checker.ts';
+import { hostOf } from '../../cluster/simulated-cluster.ts';
 import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
 import type { FileInjury } from '../../faults/file-injuries.ts';
-import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
 import type { DiskFault } from '../swarm-plan.ts';
 import { crash } from './process-faults.ts';
@@ -15,21 +15,21 @@ const REGISTRATION_MS = 1_500;
 const EXIT_MS = 500;
 
 export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
-  slowDisk: exclusive('latency', 'node', async ({ nodes, plan, id, prng, wait }) => {
-    const { disk } = nodes.replica(id);
+  slowDisk: exclusive('latency', 'node', async ({ cluster, plan, id, prng, wait }) => {
+    const { disk } = cluster.replica(id);
     const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
     disk.latency = { sync: slow, read: slow };
     await wait();
     disk.latency = plan.diskLatency;
   }),
-  hungDisk: exclusive('latency', 'node', async ({ nodes, id, wait }) => {
-    const { disk } = nodes.replica(id);
+  hungDisk: exclusive('latency', 'node', async ({ cluster, id, wait }) => {
+    const { disk } = cluster.replica(id);
     disk.hang();
     await wait();
     disk.unhang();
   }),
   fullDisk: exclusive('disk', 'node', async (context) => {
-    const { disk } = context.nodes.replica(context.id);
+    const { disk } = context.cluster.replica(context.id);
     const { capacityBytes } = disk;
     disk.capacityBytes = disk.usedBytes + context.prng.pick([0, 100, 20_000]);
     await whileFailing(context);
@@ -42,12 +42,12 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
   misdirectedWrite: injury('misdirectedWrite'),
   vanishedDirectory: damage((context) =>
     atRest(context, () => {
-      const { disk, dataDir } = context.nodes.replica(context.id);
+      const { disk, dataDir } = context.cluster.replica(context.id);
       injured(context, `lost the directory ${loseDirectory(disk, dataDir, context.prng)}`);
     }),
   ),
   // The quorum removes a wiped voter, and adds it again with its new identity.
-  wipedDisk: damage((context) => atRest(context, () => context.nodes.wipe(context.id))),
+  wipedDisk: damage((context) => atRest(context, () => context.cluster.wipe(context.id))),
   olderDisk: damage(restoreOlderDisk),
   damagedRestart: exclusive('restart', 'cluster', damagedRestart),
   failingSync: errors((disk, { prng }) => disk.fail({ operation: 'datasync', ...drawSync(prng) })),
@@ -57,16 +57,14 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
 
 function damage(action: Action): Action {
   return exclusive('disk', 'node', async (context) => {
-    const { monitor, lines } = context.nodes;
-    if (monitor.damage.olderCopies.has(context.id)) return 'skipped';
-    monitor.damage.add(context.id);
-    lines.damaged(hostOf(context.id));
+    if (context.cluster.damage.olderCopies.has(context.id)) return 'skipped';
+    context.cluster.damage.add(context.id);
     return action(context);
   });
 }
 
-function injured({ world, nodes, id }: StepContext, what: string): void {
-  nodes.monitor.damage.injured(id);
+function injured({ world, cluster, id }: StepContext, what: string): void {
+  cluster.damage.injure(id);
   world.note('injury', hostOf(id), what);
 }
 
@@ -79,8 +77,8 @@ function atRest(context: StepContext, change: () => void): Promise<void> {
 /** Damages one file of a node, which may be running. */
 function injury(kind: FileInjury): Action {
   return damage(async (context) => {
-    const { nodes, id, prng } = context;
-    const { disk, dataDir } = nodes.replica(id);
+    const { cluster, id, prng } = context;
+    const { disk, dataDir } = cluster.replica(id);
     const change = (): void => {
       const file = injureFile(disk, dataDir, kind, prng);
       if (file !== undefined) injured(context, `${kind}: ${file.what} of ${file.path}`);
@@ -93,7 +91,7 @@ function injury(kind: FileInjury): Action {
 /** An operator restarts the node when its disk works again. */
 function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): Action {
   return damage(async (context) => {
-    const { disk } = context.nodes.replica(context.id);
+    const { disk } = context.cluster.replica(context.id);
     injured(context, 'the disk returns errors');
     begin(disk, context);
     await whileFailing(context);
@@ -105,28 +103,27 @@ function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): 
   });
 }
 
-async function whileFailing({ world, nodes, id, wait }: StepContext): Promise<void> {
-  nodes.failingUntilMs.set(id, Infinity);
+async function whileFailing({ world, cluster, id, wait }: StepContext): Promise<void> {
+  cluster.failingUntilMs.set(id, Infinity);
   await wait();
-  nodes.failingUntilMs.set(id, world.nowMs + EXIT_MS);
+  cluster.failingUntilMs.set(id, world.nowMs + EXIT_MS);
 }
 
 /** All nodes lose power. The first replicas of one partition lose the end of their log, and tend to start first. */
 async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
-  const { world, nodes, plan, topics, prng } = context;
+  const { world, cluster, plan, topics, prng } = context;
   if (topics.live.length === 0) return 'skipped';
   const { name: topic } = prng.pick(topics.live);
   const name = partitionName(topic, 0);
-  const { damage: damaged, images } = nodes.monitor;
-  const replicas = images.newest.topicsByName.get(topic)?.partitions[0]?.replicas ?? [];
+  const { damage: damaged } = cluster;
+  const replicas = cluster.partitions(topic)[0]?.replicas ?? [];
   const victims = replicas.slice(0, plan.damagedMax ?? 1).map((wanted) => {
-    const id = damaged.target(wanted);
+    const id = damaged.target(wanted, plan.damagedMax);
     damaged.add(id);
-    nodes.lines.damaged(hostOf(id));
     return id;
   });
   const shorten = (id: number): void => {
-    const { disk, dataDir } = nodes.replica(id);
+    const { disk, dataDir } = cluster.replica(id);
     if (disk.lookup(directoryOf(dataDir, name)) === undefined) return;
     const batches = storedBatches(disk, dataDir, name);
     const last = batches.filter(({ file }) => file === batches.at(-1)?.file);
@@ -142,24 +139,23 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
       if (victims.includes(id)) shorten(id);
       await world.sleep(prng.exponential(victims.includes(id) ? 30 : 300));
     };
-    return crash({ nodes, id, wait }, { unsynced: 'lose' });
+    return crash({ cluster, id, wait }, { unsynced: 'lose' });
   };
-  await Promise.all(nodes.members.map(restart));
+  await Promise.all(cluster.members.map(restart));
 }
 
 /** An older copy can only be recognised if the broker has registered again since. */
 async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
-  const { world, nodes, plan, id } = context;
-  const { disk } = nodes.replica(id);
-  if (id >= plan.brokers || !nodes.observed.serves(id) || nodes.observed.injured.has(id))
-    return 'skipped';
+  const { world, cluster, plan, id } = context;
+  const { disk } = cluster.replica(id);
+  if (id >= plan.brokers || !cluster.serves(id) || cluster.damage.injured.has(id)) return 'skipped';
   const older = disk.snapshot();
   await crash(context, { unsynced: 'keep' });
   await world.sleep(REGISTRATION_MS);
-  if (!nodes.observed.serves(id)) return 'skipped';
+  if (!cluster.serves(id)) return 'skipped';
   return atRest(context, () => {
     disk.restore(older);
     injured(context, 'the disk was replaced by an older copy');
-    nodes.monitor.damage.olderCopies.add(id);
+    cluster.damage.olderCopies.add(id);
   });
 }

@@ -1,7 +1,7 @@
 /** Recognises the moments that faults wait for, by log lines and by disk operations. */
+import { watchAppends } from '../../checkers/log-recorder.ts';
 import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';
-import { watchAppends } from '../../checkers/log-recorder.ts';
 import type { LogLine, World } from '../../world/world.ts';
 import type { Trigger } from '../swarm-plan.ts';
 
@@ -29,6 +29,7 @@ export class Moments {
   readonly #waiting = new Map<Trigger, ((node: number | undefined) => void)[]>();
 
   constructor(world: World, replicas: readonly ReplicaOnDisk[]) {
+    world.logListeners.add((line) => this.#logged(line));
     for (const { broker, disk } of replicas) {
       disk.operationListeners.add((operation, path) => {
         for (const [trigger, wanted, paths] of OPERATIONS) {
@@ -49,7 +50,7 @@ export class Moments {
     );
   }
 
-  logged({ event, fields }: LogLine): void {
+  #logged({ event, fields }: LogLine): void {
     const [trigger, field = ''] = LINES.get(event) ?? [];
     const node = fields[field];
     if (trigger !== undefined && typeof node === 'number' && node >= 0)

@@ -11,8 +11,8 @@ const RETRANSMISSION_MS = 200;
 export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
   isolate: (context) => separate(context, [hostOf(context.id)], othersOf(context)),
   partition: (context) => {
-    const { nodes, id, prng } = context;
-    const side = nodes.members.filter((each) => each === id || prng.chance(0.3)).map(hostOf);
+    const { cluster, id, prng } = context;
+    const side = cluster.members.filter((each) => each === id || prng.chance(0.3)).map(hostOf);
     // A node that is on neither side reaches both.
     return separate(
       context,
@@ -26,9 +26,9 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
     end();
   },
   permanentOneWay: async (context) => {
-    const { cuts, nodes, id, prng, wait } = context;
+    const { cuts, cluster, id, prng, wait } = context;
     if (cuts.endPermanent !== undefined) return 'skipped';
-    const others = nodes.members.filter((each) => each !== id).map(hostOf);
+    const others = cluster.members.filter((each) => each !== id).map(hostOf);
     cuts.endPermanent = cutOneWay(context, prng.chance(0.5) ? others : [prng.pick(others)]);
     return wait();
   },
@@ -49,8 +49,8 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
 };
 
 /** The other nodes, with or without the clients. */
-function othersOf({ world, nodes, id, prng }: StepContext): string[] {
-  const hosts = prng.chance(0.5) ? nodes.cluster.hosts : world.processes.map(({ name }) => name);
+function othersOf({ world, cluster, id, prng }: StepContext): string[] {
+  const hosts = prng.chance(0.5) ? cluster.hosts : world.processes.map(({ name }) => name);
   return hosts.filter((host) => host !== hostOf(id));
 }
 

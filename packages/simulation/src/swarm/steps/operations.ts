@@ -31,7 +31,7 @@ export const OPERATION_ACTIONS: Readonly<Record<Operation, Action>> = {
   removeBroker: exclusive('members', 'cluster', removeBroker),
   rollingRestart: exclusive('members', 'cluster', (context) => roll(context, () => undefined)),
   rollingUpgrade: exclusive('members', 'cluster', (context) =>
-    roll(context, (id) => context.nodes.outdated.delete(id)),
+    roll(context, (id) => context.cluster.outdated.delete(id)),
   ),
 };
 
@@ -59,44 +59,44 @@ async function recreate({ client, prng }: StepContext): Promise<void> {
   await createAndWrite('second');
 }
 
-export async function awaitService({ world, nodes }: StepContext, id: number): Promise<void> {
+export async function awaitService({ world, cluster }: StepContext, id: number): Promise<void> {
   const endMs = world.nowMs + PATIENCE_MS;
-  await nodes.until(() =>
-    nodes.observed.serves(id) || world.nowMs > endMs ? [] : [`node ${id} starts`],
+  await cluster.until(() =>
+    cluster.serves(id) || world.nowMs > endMs ? [] : [`node ${id} starts`],
   );
 }
 
 function addBroker(context: StepContext): Promise<void> {
-  const { nodes } = context;
-  nodes.observed.absent.delete(nodes.spare);
-  nodes.boot(nodes.spare);
-  return awaitService(context, nodes.spare);
+  const { cluster } = context;
+  cluster.absent.delete(cluster.spare);
+  cluster.boot(cluster.spare);
+  return awaitService(context, cluster.spare);
 }
 
 /** The controller refuses if the broker has got replicas meanwhile. Then it is started again. */
 async function removeBroker(context: StepContext): Promise<'skipped' | void> {
-  const { nodes, client, wait } = context;
-  const { spare, observed } = nodes;
+  const { cluster, client, wait } = context;
+  const { spare, absent } = cluster;
   await addBroker(context);
-  await nodes.keepDown(spare, async () => {
-    await nodes.stop(spare);
+  await cluster.keepDown(spare, async () => {
+    await cluster.terminate(spare);
     await wait();
     const outcome = await mayFail(() => client.admin.unregisterBroker(spare, CALL))(context);
-    if (outcome !== 'skipped') observed.absent.add(spare);
+    if (outcome !== 'skipped') absent.add(spare);
   });
-  return observed.absent.has(spare) ? undefined : 'skipped';
+  return absent.has(spare) ? undefined : 'skipped';
 }
 
 /** Restarts the nodes one by one. `change` takes effect at the next start of a node. */
 export async function roll(
   context: StepContext,
   change: (id: number) => unknown,
-  ids: readonly number[] = context.nodes.members,
+  ids: readonly number[] = context.cluster.members,
 ): Promise<void> {
-  const { nodes } = context;
+  const { cluster } = context;
   for (const id of ids) {
     change(id);
-    await nodes.keepDown(id, () => nodes.stop(id));
+    await cluster.keepDown(id, () => cluster.terminate(id));
     await awaitService(context, id);
   }
 }

@@ -1,53 +1,78 @@
 /** Crashes, pauses and wrong clocks. */
+import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import type { KillOptions } from '../../world/simulated-process.ts';
+import { LOSSY_TOPIC } from '../lossy.ts';
 import type { ProcessFault } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';
 
 /** Ten session timeouts. */
 const LONG_PAUSE_MS = 10_000;
+const ELECTION_MS = 3_000;
 
-export const PROCESS_ACTIONS: Readonly<Record<ProcessFault, Action>> = {
+export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', Action>> = {
   kill: (context) => crash(context, { unsynced: 'keep' }),
   powerCut: (context) => crash(context, { unsynced: 'lose' }),
   silentPowerCut: (context) => crash(context, { unsynced: 'lose', silent: true }),
   powerCutAll: async (context) => {
-    const { world, nodes, prng } = context;
+    const { world, cluster, prng } = context;
     const wait = (): Promise<void> => context.wait().then(() => world.sleep(prng.exponential(100)));
     await Promise.all(
-      nodes.members.map((id) => crash({ ...context, id, wait }, { unsynced: 'lose' })),
+      cluster.members.map((id) => crash({ ...context, id, wait }, { unsynced: 'lose' })),
     );
   },
-  pause: exclusive('pause', 'node', async ({ world, nodes, id, prng, wait }) => {
-    const process = nodes.cluster.process(id);
+  pause: exclusive('pause', 'node', async ({ world, cluster, id, prng, wait }) => {
+    const process = cluster.process(id);
     process.pause();
     await (prng.chance(0.03) ? world.sleep(LONG_PAUSE_MS) : wait());
     process.resume();
     // It has not heard yet what happened meanwhile.
-    if (process.alive) nodes.monitor.partitions.probe(id);
+    if (process.alive) cluster.monitor.partitions.probe(id);
   }),
-  slowCpu: exclusive('cpu', 'node', async ({ nodes, id, prng, wait }) => {
-    const process = nodes.cluster.process(id);
+  slowCpu: exclusive('cpu', 'node', async ({ cluster, id, prng, wait }) => {
+    const process = cluster.process(id);
     process.cpuNsPerByte = prng.pick([1_000, 20_000]);
     await wait();
     process.cpuNsPerByte = 0;
   }),
-  clockJump: exclusive('clock', 'cluster', async ({ nodes, plan, id, prng, wait }) => {
-    const { clock } = nodes.cluster.process(id);
+  clockJump: exclusive('clock', 'cluster', async ({ cluster, plan, id, prng, wait }) => {
+    const { clock } = cluster.process(id);
     const byMs = prng.pick([-1, 1]) * plan.clockJumpMs;
     clock.wallOffsetMs += byMs;
     await wait();
     clock.wallOffsetMs -= byMs;
   }),
+  uncleanElection: exclusive('unclean', 'cluster', uncleanElection),
   clientFault: exclusive('clients', 'cluster', async ({ clientFaults, prng }) =>
     clientFaults.length === 0 ? 'skipped' : prng.pick(clientFaults)(prng),
   ),
 };
 
+/** The followers of the topic `lossy` are down while its leader goes on. Then they come back, and the leader is down. */
+async function uncleanElection(context: StepContext): Promise<'skipped' | void> {
+  const { world, cluster, prng } = context;
+  const state = (): PartitionImage | undefined => cluster.partitions(LOSSY_TOPIC)[0];
+  const { leader = -1, replicas = [] } = state() ?? {};
+  if (leader < 0) return 'skipped';
+  // Other faults may prevent what the step waits for.
+  const hopeFor = (holds: () => boolean): Promise<void> =>
+    world
+      .until('', holds, ELECTION_MS)
+      .catch(() => undefined)
+      .then(() => world.sleep(prng.exponential(150)));
+  const down = (id: number, wait: () => Promise<void>): Promise<void> =>
+    crash({ cluster, id, wait }, { unsynced: prng.pick(['keep', 'lose']) });
+  const followers = replicas.filter((id) => id !== leader);
+  await Promise.all(
+    followers.map((id) => down(id, () => hopeFor(() => state()?.isr.length === 1))),
+  );
+  await down(leader, () => hopeFor(() => followers.some((id) => id === state()?.leader)));
+}
+
 /** Kills the node, and starts it again after `wait`. */
 export function crash(
-  { nodes, id, wait }: Pick<StepContext, 'nodes' | 'id' | 'wait'>,
+  { cluster, id, wait }: Pick<StepContext, 'cluster' | 'id' | 'wait'>,
   how: KillOptions,
 ): Promise<void> {
-  return nodes.keepDown(id, () => nodes.cluster.process(id).kill(how).then(wait));
+  return cluster.keepDown(id, () => cluster.process(id).kill(how).then(wait));
 }

@@ -1,6 +1,6 @@
 /** Carries out the steps of a plan. */
-import type { Prng } from '../../world/prng.ts';
 import { hostOf } from '../../cluster/simulated-cluster.ts';
+import type { Prng } from '../../world/prng.ts';
 import { categoryOf, isDamage } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';
@@ -21,9 +21,9 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
 /** Four election timeouts. */
 const STABLE_MS = 2_000;
 
-/** Resolves when all steps are over and the cluster is whole, with the ms since the last timed step ended. */
-export async function runSteps(swarm: Swarm, moments: Moments): Promise<number> {
-  const { world, plan, nodes } = swarm;
+/** Resolves when all steps are over and the cluster is whole. */
+export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
+  const { world, plan, cluster } = swarm;
   const aimed: Promise<void>[] = [];
   const timed = plan.steps.map(async (step) => {
     await world.sleep(step.atMs);
@@ -33,35 +33,33 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<number> 
   });
   await Promise.all([...timed, world.sleep(plan.durationMs)]);
   await outlastCut(swarm);
-  const mendedMs = world.nowMs;
   // Many moments come only while the cluster recovers.
-  await nodes.untilWhole();
+  await cluster.untilWhole();
   moments.close();
   await Promise.all(aimed);
-  await nodes.untilWhole();
-  return world.nowMs - mendedMs;
+  await cluster.untilWhole();
 }
 
 async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void> {
-  const { world, nodes, count } = swarm;
+  const { world, cluster, plan } = swarm;
   const { kind, trigger, lastsMs } = step;
   const prng = world.prng.split(`step/${step.seed}`);
   const aim = trigger === undefined ? nodeOf(swarm, step, prng) : await moments.next(trigger);
   if (aim === undefined) return;
   if (trigger !== undefined) {
-    count(`trigger: ${trigger}`);
+    world.count(`trigger: ${trigger}`);
     if (prng.chance(0.5)) await world.sleep(prng.exponential(3));
   }
-  const id = isDamage(kind) ? nodes.monitor.damage.target(aim) : aim;
+  const id = isDamage(kind) ? cluster.damage.target(aim, plan.damagedMax) : aim;
   const category = categoryOf(kind);
   const target = category === 'admin' ? 'scenario' : hostOf(id);
   world.note(category, target, trigger === undefined ? kind : `${kind} at ${trigger}`);
   const outcome = await ACTIONS[kind]({ ...swarm, id, prng, wait: () => world.sleep(lastsMs) });
   world.note('undo', target, `${kind} ${outcome === 'skipped' ? 'was not possible' : 'is over'}`);
-  if (outcome !== 'skipped') count(`${category}: ${kind}`);
+  if (outcome !== 'skipped') world.count(`${category}: ${kind}`);
 }
 
-function nodeOf({ plan, nodes: { monitor } }: Swarm, { node }: Step, prng: Prng): number {
+function nodeOf({ plan, cluster: { monitor } }: Swarm, { node }: Step, prng: Prng): number {
   if (typeof node === 'number') return node % plan.nodes;
   const leaders = [...monitor.images.newest.topicsById.values()]
     .flatMap(({ partitions }) => partitions.map(({ leader }) => leader))
@@ -72,18 +70,17 @@ function nodeOf({ plan, nodes: { monitor } }: Swarm, { node }: Step, prng: Prng)
 }
 
 /** A majority must keep one leader while a one-way cut lasts. Only then the cut ends. */
-async function outlastCut({ world, nodes, cuts }: Swarm): Promise<void> {
+async function outlastCut({ world, cluster, cuts }: Swarm): Promise<void> {
   if (cuts.endPermanent === undefined) return;
-  const { voters, cluster, monitor } = nodes;
+  const { voters, damage, monitor } = cluster;
   let since = { term: 0, ms: world.nowMs };
   // With a damaged voter, the cut may leave no majority.
-  await nodes.until(() => {
+  await cluster.until(() => {
     const { term, leader } = monitor.quorum.latest;
     const following = voters.filter((id) => cluster.node(id)?.quorum()?.controllerId === leader);
     if (term !== since.term || following.length < voters.length / 2)
       since = { term, ms: world.nowMs };
-    const isDone =
-      world.nowMs - since.ms >= STABLE_MS || voters.some((id) => monitor.damage.has(id));
+    const isDone = world.nowMs - since.ms >= STABLE_MS || voters.some((id) => damage.has(id));
     return isDone ? [] : [`the quorum has no stable leader during a one-way cut (term ${term})`];
   });
   world.note('undo', 'network', 'the permanent cut ends');

@@ -1,25 +1,20 @@
 /** What faults, admin operations and workloads can use. */
-import type { Relevo } from '@relevo/client/relevo';
+import type { Rig } from '../../workloads/rig.ts';
+import type { Topics } from '../../workloads/topics.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { HostileTopics } from '../../workloads/topics.ts';
-import type { World } from '../../world/world.ts';
 import type { SwarmCluster } from '../swarm-cluster.ts';
 import type { SwarmPlan } from '../swarm-plan.ts';
 import type { Cuts } from './cuts.ts';
 
-export interface Swarm {
-  readonly world: World;
+export interface Swarm extends Rig {
   readonly plan: SwarmPlan;
-  readonly nodes: SwarmCluster;
-  readonly client: Relevo;
-  readonly topics: HostileTopics;
+  readonly cluster: SwarmCluster;
+  readonly topics: Topics;
   readonly cuts: Cuts;
   /** Each hurts a client of one workload, and resolves when that is over. */
   readonly clientFaults: ((prng: Prng) => Promise<void>)[];
   /** What running steps have claimed; see `exclusive`. */
   readonly claimed: Set<string>;
-  /** Adds to the coverage table. */
-  readonly count: (what: string) => void;
 }
 
 export interface StepContext extends Swarm {

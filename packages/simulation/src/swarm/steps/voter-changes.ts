@@ -16,40 +16,40 @@ export const VOTER_ACTIONS: Readonly<Record<VoterChange, Action>> = {
 
 /** A broker or a new node becomes a voter. Nodes restart in any order, so it may lead before all know it. */
 async function addVoter(context: StepContext): Promise<'skipped' | void> {
-  const { nodes, plan, prng } = context;
+  const { cluster, plan, prng } = context;
   const ids = Array.from({ length: plan.nodes }, (_, id) => id);
-  const others = [...ids, nodes.spareVoter].filter((id) => !nodes.voters.includes(id));
+  const others = [...ids, cluster.spareVoter].filter((id) => !cluster.voters.includes(id));
   if (others.length === 0) return 'skipped';
   const added = prng.pick(others);
-  nodes.voters = [...nodes.voters, added];
-  nodes.cluster.reconfigure(added);
-  nodes.observed.absent.delete(added);
-  await roll(context, (id) => nodes.cluster.reconfigure(id), prng.shuffled(nodes.members));
+  cluster.voters = [...cluster.voters, added];
+  cluster.reconfigure(added);
+  cluster.absent.delete(added);
+  await roll(context, (id) => cluster.reconfigure(id), prng.shuffled(cluster.members));
 }
 
 /** Adds a voter first if too few would remain. If the removal fails, the node becomes a voter again. */
 async function removeVoter(context: StepContext): Promise<'skipped' | void> {
-  const { nodes, plan, client, prng } = context;
-  if (nodes.voters.length <= VOTERS_MIN) await addVoter(context);
-  const before = nodes.voters;
+  const { cluster, plan, client, prng } = context;
+  if (cluster.voters.length <= VOTERS_MIN) await addVoter(context);
+  const before = cluster.voters;
   const areAllVoters: Action = () =>
-    Promise.resolve(nodes.monitor.quorum.voters.length === before.length ? undefined : 'skipped');
+    Promise.resolve(cluster.monitor.quorum.voters.length === before.length ? undefined : 'skipped');
   if (before.length <= VOTERS_MIN || !(await succeeds(context, areAllVoters))) return 'skipped';
   const removed = before.includes(context.id) ? context.id : prng.pick(before);
   const change = async (voters: readonly number[]): Promise<void> => {
-    await nodes.keepDown(removed, async () => {
-      await nodes.stop(removed);
-      nodes.voters = voters;
+    await cluster.keepDown(removed, async () => {
+      await cluster.terminate(removed);
+      cluster.voters = voters;
       if (voters.includes(removed) || removed < plan.brokers) {
-        nodes.observed.absent.delete(removed);
-        nodes.cluster.reconfigure(removed);
-      } else nodes.observed.absent.add(removed);
+        cluster.absent.delete(removed);
+        cluster.reconfigure(removed);
+      } else cluster.absent.add(removed);
     });
     await awaitService(context, removed);
   };
   await change(before.filter((id) => id !== removed));
   if (await succeeds(context, () => client.admin.removeVoter(removed, { timeoutMs: 3_000 })))
-    return roll(context, (id) => nodes.cluster.reconfigure(id));
+    return roll(context, (id) => cluster.reconfigure(id));
   await change(before);
   return 'skipped';
 }

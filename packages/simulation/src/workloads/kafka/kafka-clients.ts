@@ -34,8 +34,7 @@ export class KafkaClients {
 
   /** Boots a process for them. */
   static async start(world: World, hasProxies = false): Promise<KafkaClients> {
-    const ports = await new Promise<Ports>((resolve) => world.process(HOST).boot(resolve));
-    return new KafkaClients(world, ports, hasProxies);
+    return new KafkaClients(world, await world.boot(HOST), hasProxies);
   }
 
   connect(

@@ -2,7 +2,14 @@
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Relevo } from '@relevo/client/relevo';
 import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/floor-sender';
+import { storedLog } from '../../checkers/log-recorder.ts';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import { report } from '../../cluster/run.ts';
+import { Faults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
+import type { World } from '../../world/world.ts';
+import { SESSION_TIMEOUT_MS, bootActor, stageOf, untilDone } from '../stage.ts';
+import { connectClient } from '../workload.ts';
 import { checkDeliveries } from './check-deliveries.ts';
 import { checkLocks } from './check-locks.ts';
 import { checkAnswers, checkEndings } from './check-outcomes.ts';
@@ -17,14 +24,6 @@ import type { QueueActor, QueueStage } from './queue-stage.ts';
 import { workOnRelay } from './relay-worker.ts';
 import { replay } from './replay.ts';
 import { workInLoop, workWithHandler } from './sdk-workers.ts';
-import { Faults } from '../../faults/aimed-faults.ts';
-import { storedLog } from '../../checkers/log-recorder.ts';
-import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
-import { SESSION_TIMEOUT_MS, bootActor } from '../stage.ts';
-import { report } from '../../cluster/run.ts';
-import type { WorkloadFigures } from '../../cluster/run.ts';
-import { connectClient } from '../workload.ts';
-import type { World } from '../../world/world.ts';
 
 const WORKERS = {
   'sdk-loop': workInLoop,
@@ -65,23 +64,21 @@ export class QueueWorkload {
   readonly faults: Faults;
   readonly #world: World;
   readonly #prng: Prng;
-  readonly #observed: ObservedCluster;
+  readonly #cluster: CheckedCluster;
   readonly stage: QueueStage;
   /** Names by id. */
   readonly #topics = new Map<string, string>();
   readonly #hasRetention: boolean;
-  readonly #coverage: Record<string, number> = {};
   #isProducing = true;
 
-  constructor(world: World, observed: ObservedCluster, options: QueueOptions) {
+  constructor(world: World, cluster: CheckedCluster, options: QueueOptions) {
     const { prng, brokers } = options;
     this.#hasRetention = options.hasRetention;
     this.#world = world;
     this.#prng = prng;
-    this.#observed = observed;
+    this.#cluster = cluster;
     this.stage = {
-      world,
-      brokers,
+      ...stageOf(world, brokers),
       topics: prng.chance(0.25) ? [URGENT_JOBS, JOBS] : [JOBS],
       rules: {
         attempts: prng.pick([1, 2, 3, 3, 5]),
@@ -92,18 +89,13 @@ export class QueueWorkload {
         clockJumpMs: options.clockJumpMs ?? (prng.chance(0.25) ? prng.pick([300, 5_000]) : 0),
       },
       history: { sent: [], received: [], acknowledgements: [], atLeaders: [], results: new Map() },
-      phase: 'calm',
-      count: (what) => {
-        this.#coverage[what] = (this.#coverage[what] ?? 0) + 1;
-        world.note('count', 'scenario', what);
-      },
     };
-    observed.watchBrokers((parts) => recordLeader(this.stage, parts));
-    this.faults = new Faults(this.stage, this.#observed.cluster, this.#observed.recorder);
+    cluster.watchBrokers((parts) => recordLeader(this.stage, parts));
+    this.faults = new Faults(cluster);
   }
 
   untilHealthy(): Promise<void> {
-    return this.#until(() => this.#observed.unhealthy());
+    return this.#until(() => this.#cluster.unhealthy());
   }
 
   async start(): Promise<void> {
@@ -118,29 +110,24 @@ export class QueueWorkload {
 
   /** All jobs must finish. Rejects if there is an anomaly. */
   async finish(): Promise<Evidence> {
-    const observed = this.#observed;
+    const cluster = this.#cluster;
     this.stage.phase = 'ending';
     await this.#until(() => {
       if (this.#isProducing) return ['the producer still sends'];
-      const reasons = [...observed.unhealthy(), ...observed.unstable()];
+      const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
       return reasons.length > 0 ? reasons : unfinishedJobs(this.#evidence());
     });
     await this.#asOperator('auditor', (client) => this.#readResults(client));
     const evidence = this.#evidence();
     report([...checkSafety(evidence), ...checkEndings(evidence)]);
     this.#countCoverage(evidence);
-    return evidence;
-  }
-
-  figures(): WorkloadFigures {
     const count = (wanted: Outcome): number =>
-      this.stage.history.acknowledgements.filter(({ outcome }) => outcome === wanted).length;
-    return {
-      acknowledged: count('confirmed'),
-      unknown: count('unknown'),
-      failed: count('refused'),
-      coverage: this.#coverage,
-    };
+      evidence.acknowledgements.filter(({ outcome }) => outcome === wanted).length;
+    const { tally } = this.#world;
+    tally.acknowledged += count('confirmed');
+    tally.unknown += count('unknown');
+    tally.failed += count('refused');
+    return evidence;
   }
 
   async #asOperator(name: string, work: (client: Relevo) => Promise<void>): Promise<void> {
@@ -198,7 +185,7 @@ export class QueueWorkload {
     for (const name of Object.keys(WORKERS))
       await this.#world.process(name).kill({ unsynced: 'keep' });
     const fault = async (): Promise<void> => {
-      await this.faults.hurtBroker(this.#prng.pick(this.#observed.cluster.ids));
+      await this.faults.hurtBroker(this.#prng.pick(this.#cluster.ids));
       await this.untilHealthy();
     };
     const found = new Promise<string[]>((resolve) =>
@@ -211,30 +198,24 @@ export class QueueWorkload {
     bootActor({ stage: this.stage, name, prng: this.#prng }, main);
   }
 
-  /** Waits until nothing is `missing`. */
-  async #until(missing: () => readonly string[]): Promise<void> {
-    const deadlineMs = this.#world.nowMs + WITHIN_MS;
-    do {
-      if (this.#world.nowMs > deadlineMs)
-        report([`liveness: ${missing().join('; ')}`, ...checkSafety(this.#evidence())]);
-      await this.#world.sleep(LOOK_MS);
-    } while (missing().length > 0);
+  #until(missing: () => readonly string[]): Promise<void> {
+    return untilDone(this.stage, LOOK_MS, missing, () => checkSafety(this.#evidence()));
   }
 
   #evidence(): Evidence {
     const { history, rules } = this.stage;
-    return { ...history, ...readQueueLogs(this.#observed.logs(), this.#topics), rules };
+    return { ...history, ...readQueueLogs(this.#cluster.logs(), this.#topics), rules };
   }
 
   #countCoverage({ deadLetters, states }: Evidence): void {
     const { count, rules } = this.stage;
-    const { recorder } = this.#observed;
+    const { recorder } = this.#cluster;
     const name = `${SHARE_STATE_TOPIC}-0`;
-    const [replica] = this.#observed.intactReplicas(name);
+    const [replica] = this.#cluster.intactReplicas(name);
     if (replica && storedLog(replica, name).length < recorder.logOf(replica, name).length)
       count('the state was compacted');
     if (this.stage.topics.length > 1) count('priorities');
-    if ((this.#observed.leaderOf(`${JOBS}-0`)?.logStartOffset ?? 0) > 0)
+    if ((this.#cluster.leaderOf(`${JOBS}-0`)?.logStartOffset ?? 0) > 0)
       count('retention has deleted jobs');
     if (rules.isOrdered) count('order per key');
     if (states.some(({ stateEpoch = 0 }) => stateEpoch > 1)) count('the state was loaded again');

@@ -1,7 +1,7 @@
 /** Applies the checks of `check-logs.ts` to the leaders and replicas of a cluster. */
 import { storedLog } from '../../checkers/log-recorder.ts';
 import type { Logs } from '../../checkers/logged.ts';
-import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeader, checkReplica } from './check-logs.ts';
 import { COMPACTED } from './stage.ts';
 
@@ -11,15 +11,15 @@ const DRIFT_MS = 5;
 export const isCompacted = (partition: string): boolean =>
   partition.startsWith(COMPACTED) || partition.startsWith('__');
 
-export function* checkLeaders(observed: ObservedCluster, nowMs: number): Generator<string> {
-  const expiredMs = nowMs - observed.producerExpirationMs + DRIFT_MS;
-  for (const name of observed.recorder.partitions) {
-    const leader = observed.leaderOf(name);
+export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator<string> {
+  const expiredMs = nowMs - cluster.config(0)['producer.id.expiration.ms'] + DRIFT_MS;
+  for (const name of cluster.recorder.partitions) {
+    const leader = cluster.leaderOf(name);
     if (leader === undefined) continue;
     const producers = leader.partitions.producers(leader.at);
     if ('kind' in producers) continue;
     const producerIds = producers.map(({ producerId }) => producerId);
-    const own = observed.recorder
+    const own = cluster.recorder
       .appended(name)
       .filter(({ leaderEpoch }) => leaderEpoch === leader.leaderEpoch);
     yield* checkLeader({ ...leader, name, producerIds }, own, expiredMs);
@@ -28,13 +28,13 @@ export function* checkLeaders(observed: ObservedCluster, nowMs: number): Generat
 
 /** `count` is told where compaction has removed something. */
 export function* checkReplicas(
-  observed: ObservedCluster,
+  cluster: CheckedCluster,
   logs: Logs,
   count: (what: string) => void,
 ): Generator<string> {
-  for (const replica of observed.cluster.replicas()) {
+  for (const replica of cluster.replicas()) {
     for (const [partition, log] of logs) {
-      if (!observed.intactReplicas(partition).some(({ broker }) => broker === replica.broker))
+      if (!cluster.intactReplicas(partition).some(({ broker }) => broker === replica.broker))
         continue;
       const stored = storedLog(replica, partition);
       const [kept, all] = [stored, log].map(

@@ -6,8 +6,8 @@ import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
 import { transactionLogValue } from '@relevo/kafka/gen/transaction-log-value';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
 
 const LAST_EPOCH = 32_766;
 const EPOCHS_LEFT_MAX = 8;
@@ -15,19 +15,19 @@ const APPEND = { origin: 'service', acks: -1, leaderEpoch: -1, timeoutMs: 5_000 
 
 /** Appends a high epoch for each id to its coordinator's log, and restarts the brokers so that they load it. */
 export async function skipEpochs(
-  observed: ObservedCluster,
+  cluster: CheckedCluster,
   client: Relevo,
   ids: readonly string[],
   prng: Prng,
 ): Promise<void> {
-  const { cluster, recorder } = observed;
+  const { recorder } = cluster;
   await Promise.all(
     ids.map((transactionalId) => client.producer({ transactionalId }).transaction(() => undefined)),
   );
   for (const { partition, states } of recorder.partitions.flatMap((name) =>
     recorder.appended(name),
   )) {
-    const { partitions, at } = defined(observed.leaderOf(partition), 'a coordinator has a leader');
+    const { partitions, at } = defined(cluster.leaderOf(partition), 'a coordinator has a leader');
     for (const { transactionalId, producerId, updatedMs } of states) {
       const producerEpoch = LAST_EPOCH - prng.integer(0, EPOCHS_LEFT_MAX);
       const value = transactionLogValue({

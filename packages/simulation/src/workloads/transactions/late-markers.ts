@@ -2,18 +2,18 @@
  * Gives leaders a late copy of a marker, right after the producer's next transaction has begun there. A real copy needs a
  * broken stream at the right moment, which is too rare. Only with version 2 must the log itself recognise it.
  */
-import type { World } from '../../world/world.ts';
 import type { Appended } from '../../checkers/log-recorder.ts';
-import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { World } from '../../world/world.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;
 
-export function copyMarkers(world: World, observed: ObservedCluster): void {
+export function copyMarkers(world: World, cluster: CheckedCluster): void {
   const prng = world.prng.split('late markers');
   const versions = new Map<number, number>();
   const markers = new Map<string, Appended>();
-  observed.recorder.listeners.add((batch) => {
+  cluster.recorder.listeners.add((batch) => {
     for (const { producerId, version } of batch.states) versions.set(producerId, version);
     const key = `${batch.partition} ${batch.producerId}`;
     if (batch.marker !== undefined) markers.set(key, batch);
@@ -22,7 +22,7 @@ export function copyMarkers(world: World, observed: ObservedCluster): void {
     if (versions.get(batch.producerId) !== 2 || !prng.chance(COPY_CHANCE)) return;
     const marker = { ...last, result: last.marker, transactionVersion: 2 };
     void world.sleep(0).then(() => {
-      const leader = observed.leaderOf(batch.partition);
+      const leader = cluster.leaderOf(batch.partition);
       leader?.partitions.appendMarker(leader.at, marker, TIMEOUT_MS, () => undefined);
     });
   });

@@ -1,14 +1,14 @@
 /** Writers, processors and read_committed readers of both protocols, with their checks. */
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client/relevo';
-import type { Prng } from '../../world/prng.ts';
-import { Faults } from '../../faults/aimed-faults.ts';
 import { committedRecords } from '../../checkers/logged.ts';
 import type { LoggedRecord, Logs } from '../../checkers/logged.ts';
-import type { ObservedCluster } from '../../cluster/checked-cluster.ts';
-import { bootActor } from '../stage.ts';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { report } from '../../cluster/run.ts';
-import type { WorkloadFigures } from '../../cluster/run.ts';
+import { Faults } from '../../faults/aimed-faults.ts';
+import type { Prng } from '../../world/prng.ts';
+import type { World } from '../../world/world.ts';
+import { bootActor, stageOf, untilDone } from '../stage.ts';
 import { checkLeaders, checkReplicas, isCompacted } from './check-cluster.ts';
 import { checkExactlyOnce, checkHistory } from './check-history.ts';
 import { checkLogs } from './check-logs.ts';
@@ -27,10 +27,8 @@ import {
 import type { Actor, ClientKind, Stage } from './stage.ts';
 import type { Outcome, Read } from './transaction-history.ts';
 import { Writer } from './writer.ts';
-import type { World } from '../../world/world.ts';
 
 const KINDS: readonly ClientKind[] = ['sdk', 1, 2];
-const WITHIN_MS = 40_000;
 const LOOK_MS = 200;
 /** How late a healthy coordinator may abort a transaction. */
 const ABORT_SLACK_MS = 300;
@@ -39,44 +37,37 @@ const AFTERMATH_MS = 2_000;
 export class TransactionWorkload {
   readonly #world: World;
   readonly prng: Prng;
-  readonly #observed: ObservedCluster;
+  readonly #cluster: CheckedCluster;
   readonly stage: Stage;
   readonly faults: Faults;
-  readonly #coverage: Record<string, number> = {};
   /** The writers and processors, each with the function that boots it. */
   readonly clients: Map<string, () => void> = new Map();
   readonly #writing = new Set<string>();
   /** When coordinators may have been away. */
   readonly #outages: { readonly fromMs: number; toMs: number }[] = [];
 
-  constructor(world: World, observed: ObservedCluster, brokers: readonly string[]) {
+  constructor(world: World, cluster: CheckedCluster, brokers: readonly string[]) {
     this.#world = world;
     this.prng = world.prng.split('transactions');
-    this.#observed = observed;
+    this.#cluster = cluster;
     this.stage = {
-      world,
-      brokers,
+      ...stageOf(world, brokers),
       history: { attempts: [], readers: new Map(), inputs: [] },
-      phase: 'calm',
-      count: (what) => {
-        this.#coverage[what] = (this.#coverage[what] ?? 0) + 1;
-        world.note('count', 'scenario', what);
-      },
     };
-    this.faults = new Faults(this.stage, this.#observed.cluster, this.#observed.recorder);
+    this.faults = new Faults(cluster);
   }
 
   /** Lets the epochs of the writers start near their end. Call it before `start`. */
   async useUpEpochs(client: Relevo): Promise<void> {
     this.stage.count('epochs start near their end');
     const endOutage = this.beginOutage();
-    await skipEpochs(this.#observed, client, KINDS.map(writerName), this.prng);
+    await skipEpochs(this.#cluster, client, KINDS.map(writerName), this.prng);
     await this.untilHealthy();
     endOutage();
   }
 
   start(): void {
-    copyMarkers(this.#world, this.#observed);
+    copyMarkers(this.#world, this.#cluster);
     this.#startClients();
     void this.#watchLeaders();
   }
@@ -90,7 +81,7 @@ export class TransactionWorkload {
   }
 
   untilHealthy(): Promise<void> {
-    return this.#until(() => this.#observed.unhealthy());
+    return this.#until(() => this.#cluster.unhealthy());
   }
 
   /** Each writer must commit again, and nothing may stay open. Rejects if there is an anomaly. */
@@ -102,17 +93,12 @@ export class TransactionWorkload {
     this.#startReader('last-kafka-reader', readWithKafka);
     await this.#untilStable((logs) => [...this.#unread(logs), ...incomplete(logs)]);
     report(this.#check());
-  }
-
-  figures(): WorkloadFigures {
     const count = (wanted: Outcome): number =>
       this.stage.history.attempts.filter(({ outcome }) => outcome === wanted).length;
-    return {
-      acknowledged: count('committed'),
-      unknown: count('unknown'),
-      failed: count('aborted'),
-      coverage: this.#coverage,
-    };
+    const { tally } = this.#world;
+    tally.acknowledged += count('committed');
+    tally.unknown += count('unknown');
+    tally.failed += count('aborted');
   }
 
   async createTopics({ admin }: Relevo): Promise<void> {
@@ -163,21 +149,15 @@ export class TransactionWorkload {
 
   // ------------------------------------------------------------------------------------ liveness
 
-  /** Waits until nothing is `missing`. */
-  async #until(missing: () => readonly string[]): Promise<void> {
-    const deadlineMs = this.#world.nowMs + WITHIN_MS;
-    do {
-      if (this.#world.nowMs > deadlineMs)
-        report([`liveness: ${missing().join('; ')}`, ...this.#check()]);
-      await this.#world.sleep(LOOK_MS);
-    } while (missing().length > 0);
+  #until(missing: () => readonly string[]): Promise<void> {
+    return untilDone(this.stage, LOOK_MS, missing, () => this.#check());
   }
 
   #untilStable(missing: (logs: Logs) => readonly string[]): Promise<void> {
-    const observed = this.#observed;
+    const cluster = this.#cluster;
     return this.#until(() => {
-      const reasons = [...observed.unhealthy(), ...observed.unstable()];
-      return reasons.length > 0 ? reasons : missing(observed.logs());
+      const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
+      return reasons.length > 0 ? reasons : missing(cluster.logs());
     });
   }
 
@@ -205,14 +185,14 @@ export class TransactionWorkload {
   async #watchLeaders(): Promise<void> {
     for (;;) {
       await this.#world.sleep(LOOK_MS);
-      report(checkLeaders(this.#observed, this.#world.nowMs));
+      report(checkLeaders(this.#cluster, this.#world.nowMs));
     }
   }
 
   *#check(): Generator<string> {
-    const logs = this.#observed.logs();
+    const logs = this.#cluster.logs();
     yield* checkLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
-    yield* checkReplicas(this.#observed, logs, this.stage.count);
+    yield* checkReplicas(this.#cluster, logs, this.stage.count);
     yield* checkHistory(this.stage.history, ofUsers(logs), isCompacted);
     yield* checkExactlyOnce(committedIn(logs, INPUT), committedIn(logs, OUTPUT));
   }

@@ -1,0 +1,81 @@
+/**
+ * What a partition may lose if producers use acks=1, or if its topic allows unclean elections:
+ *
+ *   acks=all   a record that the replica elected in a later, unclean election did not have
+ *   acks=1     the same, or a record that was not committed when its leader was replaced
+ *
+ * `partition-checker.ts` sees to it that nothing else that was committed disappears.
+ */
+import type { SendOutcome } from './history.ts';
+import type { UncleanElection } from './partition-checker.ts';
+
+export interface LossySend {
+  readonly value: string;
+  /** With `all` the producer is idempotent. With `leader` it sends one record at a time. */
+  readonly acks: 'all' | 'leader';
+  outcome: SendOutcome;
+  receipt?: { readonly offset: number; readonly leaderEpoch: number };
+}
+
+export interface LossEvidence {
+  /** In the order of sending. */
+  readonly sends: readonly LossySend[];
+  /** At the end, by offset. */
+  readonly log: readonly { readonly value: string; readonly leaderEpoch: number }[];
+  readonly leaderEpoch: number;
+  readonly uncleanElections: readonly UncleanElection[];
+  /** How often a consumer was told that records that it had read are gone. */
+  readonly truncations: number;
+}
+
+export function* checkLosses(evidence: LossEvidence): Generator<string> {
+  const { sends, log, uncleanElections, truncations } = evidence;
+  if (truncations > 0 && uncleanElections.length === 0)
+    yield 'dirty-read: a consumer has read records that were lost without an unclean election';
+  yield* checkReceipts(evidence);
+  const numbers = new Map(sends.map(({ value }, number) => [value, number]));
+  const seen = new Set<string>();
+  let latest = -1;
+  for (const [offset, { value }] of log.entries()) {
+    const number = numbers.get(value) ?? -1;
+    const send = sends[number];
+    if (send === undefined) yield `phantom: "${value}" at offset ${offset}`;
+    else if (send.outcome === 'failed') yield `failed-yet-read: "${value}" at offset ${offset}`;
+    if (send?.acks !== 'all') continue;
+    // A second election can bring back a log with records that the producer has numbered anew meanwhile.
+    if (seen.has(value) && uncleanElections.length > 1) continue;
+    if (seen.has(value)) yield `duplicate: "${value}" at offset ${offset}`;
+    else if (number < latest) yield `nonmonotonic-send: "${value}" at offset ${offset}`;
+    seen.add(value);
+    latest = Math.max(latest, number);
+  }
+}
+
+function* checkReceipts({
+  sends,
+  log,
+  leaderEpoch: lastEpoch,
+  uncleanElections,
+}: LossEvidence): Generator<string> {
+  const latest = { all: -1, leader: -1 };
+  for (const { value, acks, receipt } of sends) {
+    if (receipt === undefined || receipt.offset < 0) continue;
+    const { offset, leaderEpoch } = receipt;
+    const what = `"${value}" was acknowledged at offset ${offset} in epoch ${leaderEpoch}`;
+    const stored = log[offset];
+    if (stored?.leaderEpoch === leaderEpoch) {
+      if (stored.value !== value) yield `inconsistent-offsets: ${what}, where "${stored.value}" is`;
+      if (offset <= latest[acks]) yield `nonmonotonic-send: ${what}, before an earlier record`;
+      latest[acks] = offset;
+      continue;
+    }
+    const mayBeLost =
+      isLostUncleanly(uncleanElections, receipt) || (acks === 'leader' && leaderEpoch < lastEpoch);
+    if (!mayBeLost) yield `lost-write: ${what}, with acks=${acks}`;
+  }
+}
+
+export const isLostUncleanly = (
+  elections: readonly UncleanElection[],
+  { offset, leaderEpoch }: NonNullable<LossySend['receipt']>,
+): boolean => elections.some((each) => leaderEpoch < each.leaderEpoch && offset >= each.keptEnd);

@@ -1,0 +1,59 @@
+/** Drills of the small files in a data directory. */
+import { defined } from '@relevo/base/assert';
+import { utf8Decode } from '@relevo/base/bytes';
+import { TOPIC } from '../workloads/workload.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+export const DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'damaged-peer-starts': { run: damagedPeerStarts },
+  'damaged-topic-id': { hasOneVoter: true, run: damagedTopicId },
+  'no-room-for-note': { hasOneVoter: true, run: noRoomForNote },
+};
+
+/** Restarts a broker with a flipped bit in a file. `at` finds the byte. */
+async function flipAtRest(
+  drill: Drill,
+  id: number,
+  file: string,
+  at: (text: string) => number,
+  bit: number,
+): Promise<void> {
+  const { disk, dataDir } = drill.cluster.replica(id);
+  await drill.cluster.stop(id);
+  drill.cluster.damage.injure(id);
+  disk.flipBit(`${dataDir}/${file}`, at(utf8Decode(disk.contents(`${dataDir}/${file}`))), bit);
+  await drill.boot(id);
+}
+
+/** A voter's file says that a peer has started more often than it has. That peer must not be taken for an older copy. */
+async function damagedPeerStarts(drill: Drill): Promise<void> {
+  await drill.createTopic([0, 1, 2]);
+  const [leader, follower] = drill.roles();
+  const firstDigit = (text: string): number => {
+    const line = defined(new RegExp(`^${leader} \\S+ `, 'm').exec(text), 'the line of the leader');
+    return line.index + line[0].length;
+  };
+  await flipAtRest(drill, follower, 'quorum/peer-starts', firstDigit, 1);
+  await drill.kill(leader);
+  await drill.boot(leader);
+  await drill.world.sleep(2_000);
+  await drill.untilWhole();
+}
+
+/** The topic id of a replica's directory becomes another valid one. The replica must be copied again. */
+async function damagedTopicId(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2, 0]);
+  const { id } = defined(drill.cluster.image.topicsByName.get(TOPIC), 'the topic');
+  // This bit turns a letter into the other case.
+  const letter = (text: string): number => text.indexOf(id) + id.search(/[a-z]/i);
+  await flipAtRest(drill, 2, `${TOPIC}-0/partition.metadata`, letter, 5);
+  await drill.untilWhole();
+}
+
+/** The disk has room for the first records of a log, but not for the note that it has some. The log must stay online. */
+async function noRoomForNote(drill: Drill): Promise<void> {
+  const { disk } = drill.cluster.process(1);
+  disk.fail({ operation: 'write', path: /durable-logs/, code: 'FULL', times: 1 });
+  await drill.createTopic([1]);
+  await drill.untilWhole();
+}

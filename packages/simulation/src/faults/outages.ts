@@ -1,0 +1,88 @@
+/** Faults that take one node away for a while, and destroy no durable data. */
+import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+
+export type Outage =
+  /** SIGKILL. The page cache stays. */
+  | 'kill'
+  /** Unsynced data is kept, lost or torn. Peers get connection resets. */
+  | 'powerCut'
+  /** The same, and the host is silent until it is back. */
+  | 'silentPowerCut'
+  /** SIGTERM. */
+  | 'stop'
+  /** SIGSTOP. */
+  | 'pause'
+  /** The whole host stands still. */
+  | 'freeze'
+  /** The host is cut off in both directions, or hears nobody, or is not heard. */
+  | 'isolate'
+  | 'deaf'
+  | 'mute';
+
+/** Crashes, a pause and a clean stop. */
+const PROCESS_OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'pause', 'stop'];
+
+/** Returns a function that ends the outage. A cut separates the node from the other nodes and from `outsiders`. */
+export async function beginOutage(
+  cluster: SimulatedCluster,
+  id: number,
+  kind: Outage,
+  outsiders?: readonly string[],
+): Promise<() => void> {
+  const process = cluster.process(id);
+  cluster.world.note('fault', hostOf(id), kind);
+  cluster.world.count(`fault of a broker: ${kind}`);
+  switch (kind) {
+    case 'pause':
+      process.pause();
+      return () => process.resume();
+    case 'freeze':
+      process.freeze();
+      return () => process.thaw();
+    case 'isolate':
+    case 'deaf':
+    case 'mute':
+      return cluster.cut(id, { out: kind !== 'deaf', into: kind !== 'mute' }, outsiders);
+    case 'stop':
+      await cluster.world.within(`broker ${id} has stopped`, WITHIN_MS, cluster.stop(id));
+      break;
+    case 'kill':
+    case 'powerCut':
+    case 'silentPowerCut':
+      await process.kill({
+        unsynced: kind === 'kill' ? 'keep' : 'lose',
+        silent: kind === 'silentPowerCut',
+      });
+  }
+  // Another outage may have ended first.
+  return () => void (process.alive || cluster.boot(id));
+}
+
+/** Resolves when the outage is over and all nodes serve again. Clients reach a node that is cut off. */
+export async function outage(
+  cluster: SimulatedCluster,
+  id: number,
+  kind: Outage,
+  forMs: number,
+): Promise<void> {
+  const end = await beginOutage(cluster, id, kind, []);
+  await cluster.world.sleep(forMs);
+  cluster.world.note('undo', hostOf(id), kind);
+  end();
+  await cluster.untilReady();
+}
+
+/** One of the `PROCESS_OUTAGES`, at any node. */
+export const anyOutage = (cluster: SimulatedCluster, prng: Prng, forMsMax: number): Promise<void> =>
+  outage(cluster, prng.pick(cluster.ids), prng.pick(PROCESS_OUTAGES), prng.integer(0, forMsMax));
+
+/** Kills these nodes in the same moment. */
+export async function killAll(
+  cluster: SimulatedCluster,
+  ids: readonly number[],
+  unsynced: 'keep' | 'lose',
+): Promise<void> {
+  await Promise.all(ids.map((id) => cluster.process(id).kill({ unsynced })));
+}

@@ -1,0 +1,14 @@
+/** `failover` with an outsider who forges messages. In some runs the cluster has no secret. */
+import type { Scenario } from '../cluster/run.ts';
+import { startOutsider } from '../workloads/outsider.ts';
+import { Prng } from '../world/prng.ts';
+import { failoverRun } from './failover.ts';
+
+export const forgingOutsiderRun: Scenario = (seed, options) => {
+  const isOpen = new Prng(seed).split('outsider/plan').chance(0.25);
+  return failoverRun(seed, {
+    ...options,
+    ...(isOpen && { secrets: [] }),
+    companion: (rig) => startOutsider(rig, { isOpen, topics: 1 }),
+  });
+};

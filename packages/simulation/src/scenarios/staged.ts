@@ -1,0 +1,47 @@
+/** The world and the cluster of the scenarios `transactions` and `queues`. */
+import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
+import { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { simulate } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import type { ClusterOptions } from '../cluster/simulated-cluster.ts';
+import { drawShortSettings } from '../workloads/stage.ts';
+import { Prng } from '../world/prng.ts';
+import { printFields } from '../world/world.ts';
+import type { World } from '../world/world.ts';
+
+export const staged =
+  (run: (world: World) => Promise<void>): Scenario =>
+  (seed, { onLog } = {}) => {
+    const prng = new Prng(seed).split('world');
+    const profile = {
+      minMs: 0.02,
+      meanMs: prng.pick([0.2, 1]),
+      tailChance: prng.pick([0.005, 0.05]),
+      tailMs: 10,
+      // A marker can then overtake the coordinator's answer about the same transaction.
+      hiccups: {
+        path: CoordinatorsService.calls.path,
+        chance: prng.pick([0, 0.3, 0.3, 0.3]),
+        maxMs: 50,
+      },
+      breakChance: 0,
+      bytesPerMs: 100_000,
+    };
+    const network = { profile, lanes: prng.pick([1, 4]) };
+    return simulate({ seed, onLog, network }, run);
+  };
+
+/** With short timeouts. Only a broker with a bad disk may log an error. */
+export function bootCluster(world: World, settingsOf?: ClusterOptions['settings']): CheckedCluster {
+  const short = drawShortSettings(world);
+  const cluster = new CheckedCluster(world, {
+    settings: (id) => ({ ...short, ...settingsOf?.(id) }),
+    isRecorded: () => true,
+  });
+  world.logListeners.add(({ level, process, event, fields }) => {
+    if (level === 'error' && !cluster.damage.has(cluster.hosts.indexOf(process)))
+      world.fail(new Error(`${process} logged an error: ${event} ${printFields(fields)}`));
+  });
+  cluster.bootAll();
+  return cluster;
+}

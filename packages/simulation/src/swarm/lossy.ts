@@ -1,0 +1,99 @@
+/** The workload `lossy`: acks=1 beside acks=all, on a topic that may allow unclean elections. See `checkers/losses.ts`. */
+import { RelevoError } from '@relevo/client/errors';
+import type { Producer } from '@relevo/client/producer/producer';
+import { checkLosses, isLostUncleanly } from '../checkers/losses.ts';
+import type { LossySend } from '../checkers/losses.ts';
+import { compareReplicas } from '../checkers/replica-checker.ts';
+import { check, report } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { RewindingReader } from '../workloads/rewinding-reader.ts';
+import { repeat } from '../workloads/rig.ts';
+import type { Swarm } from './steps/step-context.ts';
+import { isDamage } from './swarm-plan.ts';
+import type { Finish } from './workloads.ts';
+
+export const LOSSY_TOPIC = 'lossy';
+
+export async function startLossy(swarm: Swarm): Promise<Finish> {
+  const { world, plan, cluster, client } = swarm;
+  const prng = world.prng.split('lossy');
+  // After an unclean election one replica has all there is, so its disk must stay intact.
+  const hasDamage = plan.steps.some(({ kind }) => isDamage(kind));
+  const isUnclean = !hasDamage && plan.steps.some(({ kind }) => kind === 'uncleanElection');
+  const { topicId } = await client.admin.createTopic({
+    topic: LOSSY_TOPIC,
+    partitions: 1,
+    replicationFactor: prng.pick([2, 2, 3]),
+    config: {
+      'unclean.leader.election.enable': isUnclean,
+      'min.insync.replicas': hasDamage ? 2 : prng.pick([1, 1, 1, 2]),
+      // A clock jump must not make the leader refuse a record.
+      'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER,
+    },
+  });
+  const at = { topicId, partition: 0 };
+  const { partitions: checker } = cluster.monitor;
+  const reader = new RewindingReader(swarm, LOSSY_TOPIC, prng);
+  const sends: LossySend[] = [];
+  const unsettled: Promise<void>[] = [];
+  const send = async (producer: Producer, acks: LossySend['acks']): Promise<void> => {
+    const sent: LossySend = { value: `${acks}-${sends.length}`, acks, outcome: 'pending' };
+    sends.push(sent);
+    try {
+      const receipt = await producer.send({ topic: LOSSY_TOPIC, value: sent.value });
+      Object.assign(sent, { outcome: 'acknowledged', receipt });
+      world.note('ack', acks, `${sent.value} at ${LOSSY_TOPIC}-0@${receipt.offset}`);
+      const isKnown =
+        checker.isCommitted(at, receipt.offset) ||
+        isLostUncleanly(checker.uncleanElections(at), receipt);
+      check(acks === 'leader' || isKnown, `P6: "${sent.value}" is acknowledged, but not committed`);
+    } catch (error) {
+      if (!(error instanceof RelevoError)) throw error;
+      sent.outcome = error.outcomeUnknown ? 'unknown' : 'failed';
+      world.note('send', acks, `${sent.value} ${sent.outcome}: ${error.code}`);
+    }
+    if (sent.outcome !== 'pending') world.tally[sent.outcome]++;
+  };
+  const stops = (['leader', 'all'] as const).map((acks) => {
+    const producer = client.producer({
+      acks,
+      lingerMs: 0,
+      deliveryTimeoutMs: prng.pick([2_000, WITHIN_MS]),
+    });
+    return repeat(async () => {
+      const sent = send(producer, acks);
+      // Without idempotence, only waiting keeps the order.
+      if (acks === 'leader') await sent;
+      else unsettled.push(sent);
+      await world.sleep(prng.exponential(40));
+    });
+  });
+  return async () => {
+    await Promise.all(stops.map((stop) => stop()));
+    await Promise.all(unsettled);
+    await cluster.untilWhole();
+    await cluster.until(() => {
+      const led = cluster.leaderOf(`${LOSSY_TOPIC}-0`);
+      return led !== undefined && led.highWatermark === led.logEndOffset
+        ? []
+        : [`${LOSSY_TOPIC} is not replicated`];
+    });
+    const log = await reader.finish();
+    const leaderEpoch = cluster.partitions(LOSSY_TOPIC)[0]?.leaderEpoch ?? -1;
+    const { truncations } = reader;
+    const replicas = cluster.intactReplicas(`${LOSSY_TOPIC}-0`);
+    report([
+      ...checkLosses({
+        sends,
+        log,
+        leaderEpoch,
+        truncations,
+        uncleanElections: checker.uncleanElections(at),
+      }),
+      ...compareReplicas(replicas, LOSSY_TOPIC, 0, log.length).map((text) => `P1: ${text}`),
+    ]);
+    const values = new Set(log.map(({ value }) => value));
+    for (const { acks, outcome, value } of sends)
+      if (outcome === 'acknowledged' && !values.has(value)) world.count(`lost with acks=${acks}`);
+  };
+}

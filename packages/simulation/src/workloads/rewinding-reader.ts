@@ -1,0 +1,84 @@
+/** Follows a partition through unclean elections. It drops the records that it is told were truncated (KIP-320). */
+import type { Consumer } from '@relevo/client/consumer/consumer';
+import type { ConsumedRecord, DefaultData } from '@relevo/client/consumer/consumer-options';
+import { RelevoError } from '@relevo/client/errors';
+import { check } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+import { readUntil } from './rig.ts';
+import type { Rig } from './rig.ts';
+
+export interface Kept {
+  readonly value: string;
+  readonly leaderEpoch: number;
+}
+
+const keptOf = ({ value, leaderEpoch }: ConsumedRecord<DefaultData, DefaultData>): Kept => ({
+  value: String(value),
+  leaderEpoch,
+});
+
+export class RewindingReader {
+  /** By offset. */
+  readonly records: Kept[] = [];
+  truncations = 0;
+  readonly #rig: Rig;
+  readonly #topic: string;
+  readonly #consumer: Consumer;
+
+  /** The topic has one partition. */
+  constructor(rig: Rig, topic: string, prng: Prng) {
+    this.#rig = rig;
+    this.#topic = topic;
+    this.#consumer = rig.client.consumer({
+      topics: [topic],
+      from: 'earliest',
+      maxWaitMs: prng.pick([50, 500]),
+      onTruncation: prng.pick(['error', 'seek']),
+      onTruncated: ({ position, divergence }) => {
+        this.truncations++;
+        rig.world.count('reader was told of a truncation');
+        rig.world.note('truncated', 'client', `read up to ${position}, continues at ${divergence}`);
+        this.records.length = Math.min(this.records.length, divergence);
+      },
+    });
+    this.#read().catch((error: unknown) => rig.world.fail(error));
+  }
+
+  /** Call this when nothing is written any more. What the reader has kept must become the log, which is returned. */
+  async finish(): Promise<readonly Kept[]> {
+    const { client, world } = this.#rig;
+    const [{ offset: end = 0 } = {}] = await client.admin.listOffsets({ topic: this.#topic });
+    const log: Kept[] = [];
+    const options = { topics: [this.#topic], from: 'earliest', maxWaitMs: 50 } as const;
+    if (end > 0) await readUntil(this.#rig, options, (record) => log.push(keptOf(record)) >= end);
+    const areEqual = (): boolean => JSON.stringify(this.records) === JSON.stringify(log);
+    await world.until(
+      'the consumer has the log, and none of the truncated records',
+      areEqual,
+      WITHIN_MS,
+      () => `It has ${this.records.length} records, the log ${end}.`,
+    );
+    await this.#consumer.close();
+    return log;
+  }
+
+  async #read(): Promise<void> {
+    try {
+      for await (const record of this.#consumer) {
+        const next = this.records.length;
+        check(
+          record.offset === next,
+          `poll-skip: got offset ${record.offset}, but ${next} was next`,
+        );
+        this.records.push(keptOf(record));
+      }
+    } catch (error) {
+      const truncation = error instanceof RelevoError ? error.truncation : undefined;
+      if (truncation === undefined) throw error;
+      const { topic, partition, divergence } = truncation;
+      await this.#consumer.seek({ topic, partition, offset: divergence });
+      await this.#read();
+    }
+  }
+}

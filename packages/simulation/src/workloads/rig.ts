@@ -1,0 +1,91 @@
+/** The frame of a scenario that is written as a script: it starts a cluster, and goes on from there. */
+import type {
+  ConsumedRecord,
+  ConsumerOptions,
+  DefaultData,
+} from '@relevo/client/consumer/consumer-options';
+import type { Relevo } from '@relevo/client/relevo';
+import { CheckedCluster } from '../cluster/checked-cluster.ts';
+import type { CheckedOptions } from '../cluster/checked-cluster.ts';
+import { simulate } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+import type { World, WorldOptions } from '../world/world.ts';
+import { connectClient } from './workload.ts';
+
+export interface Rig {
+  readonly world: World;
+  readonly cluster: CheckedCluster;
+  readonly client: Relevo;
+}
+
+interface Script {
+  readonly world: World;
+  readonly prng: Prng;
+  /** Resolves when all nodes serve. The client is closed after the script. */
+  readonly start: (options?: CheckedOptions) => Promise<Rig>;
+}
+
+/** `name`: of the script's stream of random numbers. */
+export const scripted =
+  (
+    name: string,
+    run: (script: Script) => Promise<void>,
+    options: Omit<WorldOptions, 'seed'> = {},
+  ): Scenario =>
+  (seed, { onLog } = {}) =>
+    simulate({ ...options, seed, onLog }, async (world) => {
+      let client: Relevo | undefined;
+      const start: Script['start'] = async (clusterOptions) => {
+        const cluster = new CheckedCluster(world, clusterOptions);
+        await cluster.start();
+        client = await connectClient(world, 'client', cluster.addresses);
+        return { world, cluster, client };
+      };
+      await run({ world, prng: world.prng.split(name), start });
+      if (client !== undefined)
+        await world.within('the client is closed', WITHIN_MS, client.close());
+    });
+
+/** Repeats `work` until the returned function is called. */
+export function repeat(work: () => Promise<void>): () => Promise<void> {
+  let isStopped = false;
+  const loop = async (): Promise<void> => {
+    while (!isStopped) await work();
+  };
+  const done = loop();
+  return () => {
+    isStopped = true;
+    return done;
+  };
+}
+
+/** Asks again and again, without waiting for the answers. The returned function stops that, and waits for them. */
+export function keepAsking(
+  world: World,
+  prng: Prng,
+  ask: () => Promise<void>,
+): () => Promise<void> {
+  const questions: Promise<void>[] = [];
+  const stop = repeat(() => {
+    questions.push(ask());
+    return world.sleep(prng.between(5, 40));
+  });
+  return async () => {
+    await stop();
+    await world.within('every question is answered', WITHIN_MS, Promise.all(questions));
+  };
+}
+
+/** Calls `visit` for each record of a consumer until it returns true. */
+export async function readUntil(
+  { world, client }: Rig,
+  options: ConsumerOptions<DefaultData, DefaultData>,
+  visit: (record: ConsumedRecord<DefaultData, DefaultData>) => boolean,
+): Promise<void> {
+  const read = async (): Promise<void> => {
+    for await (const record of client.consumer(options)) if (visit(record)) return;
+  };
+  await world.within('everything that was acknowledged is read (P6)', WITHIN_MS, read());
+}

@@ -1,0 +1,147 @@
+/** A topic in which every send must succeed. It remembers the receipts, and compares readers and replicas with them. */
+import { partitionName } from '@relevo/base/ids';
+import type { ConsumedRecord, DefaultData } from '@relevo/client/consumer/consumer-options';
+import type { Producer } from '@relevo/client/producer/producer';
+import type { Relevo } from '@relevo/client/relevo';
+import { check } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+import { readUntil } from './rig.ts';
+import type { Rig } from './rig.ts';
+
+/** Every value contains this, so a message with it carries records. */
+export const MARK = '~~~~~~~~';
+
+interface Written {
+  readonly value: string;
+  readonly leaderEpoch: number;
+}
+
+export class WrittenTopic {
+  readonly name: string;
+  readonly #rig: Rig;
+  readonly #producer: Producer;
+  /** By partition and offset. */
+  readonly #written: Written[][] = [];
+  #sent = 0;
+
+  /** The topic must exist before the first write. */
+  constructor(rig: Rig, name: string) {
+    this.name = name;
+    this.#rig = rig;
+    this.#producer = rig.client.producer({ lingerMs: 0 });
+  }
+
+  static async create(
+    rig: Rig,
+    options: Parameters<Relevo['admin']['createTopic']>[0],
+  ): Promise<WrittenTopic> {
+    await rig.world.within('a topic is created', WITHIN_MS, rig.client.admin.createTopic(options));
+    return new WrittenTopic(rig, options.topic);
+  }
+
+  get partitions(): number[] {
+    return [...this.#rig.cluster.partitions(this.name).keys()];
+  }
+
+  /** The offset after the last record that was acknowledged. */
+  end(partition: number): number {
+    return this.#written[partition]?.length ?? 0;
+  }
+
+  /** Resolves when a record with this much padding is acknowledged. */
+  async write(partition: number, bytes = 0): Promise<void> {
+    const { world } = this.#rig;
+    const value = `v${this.#sent++}${MARK}${'x'.repeat(bytes)}`;
+    const sent = this.#producer.send({ topic: this.name, partition, value });
+    const { offset, leaderEpoch } = await world.within(
+      `a record is written to ${this.name}`,
+      2 * WITHIN_MS,
+      sent,
+    );
+    const written = (this.#written[partition] ??= []);
+    check(
+      written[offset] === undefined,
+      `lost-write: ${this.#place(partition, offset)} was assigned twice`,
+    );
+    written[offset] = { value, leaderEpoch };
+    world.tally.acknowledged++;
+  }
+
+  /** Writes records one by one, each to any partition. */
+  async writeSome(prng: Prng, count: number, bytes = 0): Promise<void> {
+    for (let left = count; left > 0; left--) await this.write(prng.pick(this.partitions), bytes);
+  }
+
+  /** Reads a partition up to its end. Each record must come once, as it was written. */
+  async read(partition: number, from = 0): Promise<void> {
+    const end = this.end(partition);
+    if (from >= end) return;
+    let next = from;
+    const partitions = [{ topic: this.name, partition, from: { offset: from } }];
+    await readUntil(this.#rig, { partitions, maxWaitMs: 50 }, (record) => {
+      this.#checkRead(record, next++);
+      return next >= end;
+    });
+  }
+
+  /** The same for all partitions, while they grow. The returned function waits until all is read. */
+  follow(): () => Promise<void> {
+    const { client, cluster, world } = this.#rig;
+    const consumer = client.consumer({ topics: [this.name], from: 'earliest', maxWaitMs: 200 });
+    const next = this.partitions.map(() => 0);
+    const read = async (): Promise<void> => {
+      for await (const record of consumer) {
+        this.#checkRead(record, next[record.partition] ?? 0);
+        next[record.partition] = record.offset + 1;
+      }
+    };
+    read().catch((error: unknown) => world.fail(error));
+    return () =>
+      cluster.until(() =>
+        next.flatMap((at, partition) =>
+          at === this.end(partition) ? [] : [`the consumer waits at ${this.#place(partition, at)}`],
+        ),
+      );
+  }
+
+  /** The logs must end after the last acknowledged record, and all replicas must get the same bytes. */
+  async untilCopied(): Promise<void> {
+    const { client, cluster } = this.#rig;
+    for (const { partition, offset } of await client.admin.listOffsets({ topic: this.name })) {
+      const count = Object.keys(this.#written[partition] ?? []).length;
+      check(
+        offset === count,
+        `P6: found ${offset} records, but ${count} were acknowledged in ${partitionName(this.name, partition)}`,
+      );
+      await cluster.until(() => cluster.differences(this.name, partition, offset));
+    }
+  }
+
+  async readAll(): Promise<void> {
+    await Promise.all(this.partitions.map((partition) => this.read(partition)));
+  }
+
+  #checkRead(
+    { partition, offset, leaderEpoch, value }: ConsumedRecord<DefaultData, DefaultData>,
+    next: number,
+  ): void {
+    const place = this.#place(partition, offset);
+    check(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
+    const wanted = this.#written[partition]?.[offset];
+    // Undefined: its acknowledgement has not arrived yet.
+    if (
+      wanted === undefined ||
+      (wanted.value === String(value) && wanted.leaderEpoch === leaderEpoch)
+    )
+      return;
+    throw new Error(
+      `read "${String(value).slice(0, 20)}" of epoch ${leaderEpoch} at ${place}, ` +
+        `where "${wanted.value.slice(0, 20)}" of epoch ${wanted.leaderEpoch} was written (L5, P6)`,
+    );
+  }
+
+  #place(partition: number, offset: number): string {
+    return `${partitionName(this.name, partition)}@${offset}`;
+  }
+}
