@@ -17,7 +17,7 @@ import { Callbacks } from './callbacks.ts';
 import { Claim } from './claim.ts';
 import { EarlierRecords } from './earlier-records.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
-import type { GroupPartition } from './member-state.ts';
+import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { Membership } from './membership.ts';
 import type { Loss } from './membership.ts';
 import { GroupOffsets, isFenced, isGone } from './offsets.ts';

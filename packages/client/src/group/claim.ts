@@ -5,7 +5,7 @@ import type { TopicPartition } from '../topic-partition.ts';
 import { deferred } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import type { OffsetRange } from './earlier-records.ts';
-import type { GroupPartition } from './member-state.ts';
+import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { Progress } from './progress.ts';
 import type { OpenRecords, Reached } from './progress.ts';
 

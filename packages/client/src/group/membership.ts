@@ -4,9 +4,11 @@
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { Lease } from '@relevo/base/group-lease';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
+import { MemberState } from '@relevo/client-core/group/member-state';
+import type { GroupPartition, MemberFacts } from '@relevo/client-core/group/member-state';
+import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, callError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
@@ -14,8 +16,6 @@ import { deferred } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
 import type { LinkDeps } from './coordinator-link.ts';
-import { MemberState } from './member-state.ts';
-import type { GroupPartition, MemberFacts } from './member-state.ts';
 
 export interface Loss {
   readonly code: RelevoErrorCode;
@@ -60,7 +60,6 @@ export class Membership {
   readonly #deps: LinkDeps;
   readonly #events: MembershipEvents;
   readonly #state: MemberState;
-  readonly #lease = new Lease();
   readonly #link: CoordinatorLink;
   #intervalMs = FIRST_INTERVAL_MS;
   #timer: TimerHandle | undefined;
@@ -87,10 +86,10 @@ export class Membership {
     this.#link = new CoordinatorLink(facts.group, deps, {
       onOpened: () => this.#onOpened(),
       onEnded: (how) => {
-        if (how === 'cut') this.#lease.cut();
+        if (how === 'cut') this.#state.lease.cut();
         this.#schedule();
       },
-      onNewCoordinator: () => this.#lease.movedToNewCoordinator(),
+      onNewCoordinator: () => this.#state.lease.movedToNewCoordinator(),
       onNotice: () => this.#ask(),
       onFailed: (error) => this.#fail(error),
     });
@@ -129,7 +128,7 @@ export class Membership {
   /** Whether records may be handed out now. If the lease is over, the partitions are lost before this returns. */
   mayRead(): boolean {
     if (this.#isOver || !this.#state.isMember) return false;
-    const state = this.#lease.at(this.#now());
+    const state = this.#state.lease.at(this.#now());
     if (state === 'held') return true;
     if (state === 'over') this.#loseByTime();
     else this.#ask();
@@ -154,7 +153,8 @@ export class Membership {
   /** Without a stream, `onOpened` calls it again. */
   #sayGoodbye(): void {
     if (!this.#link.isOpen) return;
-    this.#link.send({ case: 'heartbeat', value: this.#state.leave() }, (answer) => {
+    const value = groupHeartbeat(this.#state.leave());
+    this.#link.send({ case: 'heartbeat', value }, (answer) => {
       const code = answer === undefined ? undefined : errorCodeOf(answer.error);
       if (code === undefined) return;
       if (code === 'NOT_COORDINATOR') this.#link.reopen('another broker coordinates the group');
@@ -174,7 +174,7 @@ export class Membership {
     const sentMs = this.#now();
     const round = this.#round;
     this.#askedMs = sentMs;
-    const value = this.#state.heartbeat(this.#mustTellAll);
+    const value = groupHeartbeat(this.#state.heartbeat(this.#mustTellAll));
     this.#mustTellAll = false;
     this.#nextMs = this.#nextBeatMs(sentMs);
     this.#link.send({ case: 'heartbeat', value }, (answer) => {
@@ -212,16 +212,13 @@ export class Membership {
 
   #onAccepted(answer: GroupHeartbeatResponse, sentMs: number): void {
     this.#refusedInARow = 0;
-    const { heartbeatIntervalMs, sessionTimeoutMs, disconnectGraceMs } = answer;
+    const { heartbeatIntervalMs } = answer;
     this.#intervalMs = Math.min(INTERVAL_MAX_MS, Math.max(INTERVAL_MIN_MS, heartbeatIntervalMs));
     this.#nextMs = this.#nextBeatMs(sentMs);
-    this.#lease.renew(sentMs, {
-      ...{ heartbeatIntervalMs: this.#intervalMs, sessionTimeoutMs, disconnectGraceMs },
-    });
-    this.#state.answered(answer);
+    this.#state.answered({ ...answer, heartbeatIntervalMs: this.#intervalMs }, sentMs);
     this.#lastEpoch = answer.memberEpoch;
     if (answer.reason !== '') this.#reason = answer.reason;
-    if (this.#lease.at(this.#now()) === 'unsure') this.#mustAsk = true;
+    if (this.#state.lease.at(this.#now()) === 'unsure') this.#mustAsk = true;
     else this.#events.onRenewed();
     void this.#takeSteps();
     if (this.#state.hasNews) this.#mustAsk = true;
@@ -297,15 +294,15 @@ export class Membership {
     // At least once per interval, to notice when the process was blocked.
     let atMs = nowMs + this.#intervalMs;
     if (this.#link.isOpen && this.#askedMs === undefined) atMs = Math.min(atMs, this.#nextMs);
-    if (this.#state.isMember) atMs = Math.min(atMs, this.#lease.endMs);
+    if (this.#state.isMember) atMs = Math.min(atMs, this.#state.lease.endMs);
     atMs = Math.max(atMs, nowMs);
-    this.#lease.awake(nowMs, atMs);
+    this.#state.lease.awake(nowMs, atMs);
     this.#timer = this.#deps.ports.timers.after(atMs - nowMs, () => this.#onTimer());
   }
 
   #onTimer(): void {
     const nowMs = this.#now();
-    if (this.#state.isMember && this.#lease.at(nowMs) === 'over') this.#loseByTime();
+    if (this.#state.isMember && this.#state.lease.at(nowMs) === 'over') this.#loseByTime();
     if (this.#askedMs !== undefined && nowMs - this.#askedMs >= this.#intervalMs) {
       this.#deps.metadata.refresh();
       const isStuck = nowMs - this.#askedMs >= JOIN_TIMEOUT_MS && !this.#state.isMember;
@@ -325,7 +322,6 @@ export class Membership {
     if (!this.#state.isMember) return;
     this.#round++;
     this.#state.lose();
-    this.#lease.drop();
     this.#mustAsk = true;
     this.#events.onLost(loss);
   }

@@ -8,8 +8,8 @@ import type { ClientPorts } from '../client-ports.ts';
 import { RelevoError, brokerError, callError, isRetriable } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { bounded, deferred, sleep } from '../waiting.ts';
-import { assignmentOf } from './member-state.ts';
-import type { GroupPartition } from './member-state.ts';
+import { assignmentOf } from '@relevo/client-core/group/member-state';
+import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import type { Membership } from './membership.ts';
 
 /** An offset of a partition for which the group has committed something. */

@@ -18,7 +18,6 @@ import type { BrokerCalls } from '../peers/broker-calls.ts';
 import { FloorSender } from './floor-sender.ts';
 import { Groups } from './groups.ts';
 import { ImageCatalog } from './image-catalog.ts';
-import { OtherCoordinators } from './other-coordinators.ts';
 
 export interface CreateGroupsDeps extends Ports {
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
@@ -31,7 +30,6 @@ export interface CreateGroupsDeps extends Ports {
   readonly topicDefaults: TopicSettings;
 }
 
-/** `deps.transport` authenticates as a member of the cluster. */
 export function createGroups(
   config: NodeConfig,
   deps: CreateGroupsDeps,
@@ -43,10 +41,9 @@ export function createGroups(
   const shareDefaults = shareDefaultsOf(config);
   const shareTimes = (group: string): ShareSettings =>
     shareSettingsOf(image(), group, shareDefaults);
-  const others = new OtherCoordinators(deps);
   const groups = new Groups(
     {
-      ...{ ...deps, others },
+      ...deps,
       newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes }),
       committed: (offsets) => floors.committed(offsets),
     },
@@ -65,13 +62,12 @@ export function createGroups(
   });
   const component: Component = {
     name: 'coordinators of groups',
-    routes: () => others.routes(groups),
+    routes: () => groups.routes(),
     start: () => floors.start(),
     imageChanged: (delta) => groups.imageChanged(delta),
     stop: () => {
       floors.close();
       groups.stop();
-      others.close();
     },
   };
   return { groups, component };

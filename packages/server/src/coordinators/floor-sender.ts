@@ -7,7 +7,7 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch } from '@relevo/base/ids';
-import type { Clock, Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
+import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -22,6 +22,7 @@ import {
 } from '@relevo/rpc/gen/cluster/group-floors';
 import { FLOORS_PER_REPORT_MAX } from '../partitions/cleanup/floor-reports.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';
+import type { BrokerCalls } from '../peers/broker-calls.ts';
 
 /** Well below the time after which a leader forgets a report. */
 export const REPORT_INTERVAL_MS = 5_000;
@@ -65,7 +66,7 @@ export interface FloorSenderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  readonly transport: Transport;
+  readonly brokerCalls: Pick<BrokerCalls, 'call'>;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
   readonly brokerEpoch: () => BrokerEpoch | undefined;
@@ -169,16 +170,11 @@ export class FloorSender {
   }
 
   async #send(leader: BrokerId, request: ReturnType<typeof reportFloorsRequest>): Promise<void> {
-    const address = this.#deps.image().brokers.get(leader)?.peerAddress;
-    if (address === undefined) return;
-    const channel = this.#deps.transport.dial(address);
     try {
-      await channel.call(methods.reportFloors, request, { deadlineMs: ANSWER_MS });
+      await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
     } catch (error) {
       // The leader keeps everything until it hears from us. The next report may reach it.
       this.#deps.logger.debug('a report to a leader failed', { leader, why: messageOf(error) });
-    } finally {
-      channel.close();
     }
   }
 

@@ -2,20 +2,28 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { GroupCallKind } from '@relevo/coordination/groups/group-shard';
 import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group-calls';
-import type { ShareGroupCalls } from '@relevo/coordination/groups/share-calls';
 import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 
 /** Kinds of calls that name a group. */
 export type CallOfGroup = Exclude<GroupCallKind, 'listGroups' | 'lowestOffsets' | 'writeMarker'>;
 /** Kinds that any broker passes on. Members of consumer groups call their coordinator directly. */
-export type PassedOnCall =
-  | 'commitOffsets'
-  | 'deleteGroup'
-  | 'deleteOffsets'
-  | 'describeGroup'
-  | 'fetchOffsets'
-  | 'removeMember'
-  | keyof ShareGroupCalls;
+export type PassedOnCall = (typeof PASSED_ON)[number];
+
+const PASSED_ON = [
+  'commitOffsets',
+  'deleteGroup',
+  'deleteOffsets',
+  'describeGroup',
+  'fetchOffsets',
+  'removeMember',
+  'shareHeartbeat',
+  'describeShareGroup',
+  'lockShareGroup',
+  'unlockShareGroup',
+] as const;
+
+export const isPassedOn = (kind: string): kind is PassedOnCall =>
+  PASSED_ON.some((one) => one === kind);
 
 export interface ListedGroups {
   readonly groups: readonly (GroupSummary & { readonly coordinator: BrokerId })[];

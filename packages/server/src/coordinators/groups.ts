@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import type { Route } from '@relevo/base/ports';
 import { GROUPS_LEVEL } from '@relevo/controller/features';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
@@ -16,23 +17,31 @@ import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/h
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '../partitions/partition-io.ts';
+import type { BrokerCall } from '../peers/broker-calls.ts';
+import { oldGroupCall, oldGroupList, oldGroupRoutes } from '../peers/old-group-calls.ts';
 import { checkShareLevel } from './share-level.ts';
 import type { ShareLevelDeps } from './share-level.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 import { offsetsOfCoordinators } from './floor-sender.ts';
 import type { CoordinatorOffsets } from './floor-sender.ts';
+import { isPassedOn } from './group-host.ts';
 import type { CallOfGroup, GroupHost, ListedGroups, PassedOnCall } from './group-host.ts';
 import { MarkerGuards } from './marker-guards.ts';
 import type { MarkerGuard } from './marker-guards.ts';
-import type { OtherCoordinators } from './other-coordinators.ts';
 
 /** About the memory that an offset in a waiting call needs. */
 const OFFSET_BYTES = 200;
 const APPEND_ROUND_MS = 10;
+/** One broker that hangs must not hold up the list of all groups. */
+const LIST_DEADLINE_MS = 3_000;
+
+interface PassedOn {
+  readonly kind: string;
+  readonly request: unknown;
+}
 
 export interface GroupsDeps extends ShareLevelDeps, CoordinatorsDeps {
-  readonly others: OtherCoordinators;
   readonly newShard: () => Shard<GroupRequest, GroupResponse, GroupNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
 }
@@ -53,14 +62,14 @@ export interface GroupEvents {
 
 export class Groups implements GroupHost {
   readonly #deps: GroupsDeps;
-  readonly #options: GroupsOptions;
   readonly #coordinators: Coordinators<GroupCalls, GroupNotice>;
   readonly #guards: MarkerGuards;
   readonly #watchers = new Set<GroupEvents>();
+  readonly #callAt: BrokerCall<PassedOn, unknown>;
+  readonly #listAt: BrokerCall<undefined, readonly GroupSummary[]>;
 
   constructor(deps: GroupsDeps, options: GroupsOptions) {
     this.#deps = deps;
-    this.#options = options;
     this.#guards = new MarkerGuards(deps.partitions);
     this.#coordinators = new Coordinators<GroupCalls, GroupNotice>(deps, {
       ...options,
@@ -81,6 +90,15 @@ export class Groups implements GroupHost {
         for (const watcher of this.#watchers) watcher.lost(partition);
       },
     });
+    const { brokerCalls: calls } = deps;
+    this.#callAt = calls.define('callGroup', (call) => this.#serve(call), {
+      older: oldGroupCall(calls),
+    });
+    this.#listAt = calls.define('listGroups', () => this.listHere(), { older: oldGroupList(calls) });
+  }
+
+  routes(): Route[] {
+    return oldGroupRoutes((call) => this.#serve(call), () => this.listHere());
   }
 
   /** For the doors that members are connected to. */
@@ -131,8 +149,15 @@ export class Groups implements GroupHost {
     options: { readonly deadlineMs?: number } = {},
   ): Promise<GroupCalls[Kind][1]> {
     const { brokerId } = await this.locate(request.group);
-    if (brokerId === this.#options.brokerId) return this.callHere(kind, request);
-    return this.#deps.others.call(brokerId, kind, request, options.deadlineMs);
+    // `GroupCalls` pairs each kind with its response.
+    return this.#callAt(brokerId, { kind, request }, options.deadlineMs) as Promise<GroupCalls[Kind][1]>;
+  }
+
+  async #serve({ kind, request }: PassedOn): Promise<unknown> {
+    // Only members of the cluster get here, and they send what `kind` asks for.
+    if (isPassedOn(kind)) return this.callHere(kind, request as GroupCalls[typeof kind][0]);
+    const message = `this broker does not know the call "${kind}": it may run an older version`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
   /** For a commit in a transaction. Throws NOT_COORDINATOR if another broker coordinates the group. */
@@ -172,8 +197,7 @@ export class Groups implements GroupHost {
     const lists = [...brokers].map(async (coordinator) => {
       if (coordinator === NO_BROKER) return [];
       try {
-        const isHere = coordinator === this.#options.brokerId;
-        const found = await (isHere ? this.listHere() : this.#deps.others.list(coordinator));
+        const found = await this.#listAt(coordinator, undefined, LIST_DEADLINE_MS);
         return found.map((summary) => ({ ...summary, coordinator }));
       } catch (error) {
         if (!(error instanceof ApiError)) throw error;

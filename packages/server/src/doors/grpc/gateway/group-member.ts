@@ -8,7 +8,7 @@
  */
 import { ApiError, ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { GrpcStatus } from '@relevo/base/errors';
-import { Lease } from '@relevo/base/group-lease';
+import { Lease } from '@relevo/client-core/group/lease';
 import { RpcError } from '@relevo/base/ports';
 import type {
   Channel,

@@ -1,8 +1,6 @@
 /** Conversations of one member with its coordinator. The rules are those of KIP-848. */
-import { MemberState } from '@relevo/client/group/member-state';
-import type { MemberFacts } from '@relevo/client/group/member-state';
-import { groupHeartbeatResponse } from '@relevo/rpc/gen/client/groups';
-import type { GroupHeartbeatResponse } from '@relevo/rpc/gen/client/groups';
+import { MemberState } from '@relevo/client-core/group/member-state';
+import type { HeartbeatAnswer, MemberFacts } from '@relevo/client-core/group/member-state';
 import { describe, expect, test } from 'vitest';
 
 const FACTS: MemberFacts = {
@@ -16,10 +14,10 @@ const FACTS: MemberFacts = {
 };
 
 /** Without partitions: the assignment has not changed. */
-function answer(memberEpoch: number, ...partitions: number[][]): GroupHeartbeatResponse {
+function answer(memberEpoch: number, ...partitions: number[][]): HeartbeatAnswer {
   const topics = partitions.map((each) => ({ topicId: 't', topic: 'orders', partitions: each }));
   const assignment = partitions.length === 0 ? undefined : { topics };
-  return groupHeartbeatResponse({ memberEpoch, assignment });
+  return { memberEpoch, assignment, heartbeatIntervalMs: 1, sessionTimeoutMs: 9, disconnectGraceMs: 9 };
 }
 
 const steps = (state: MemberState): string[] => {
@@ -38,10 +36,10 @@ describe('a member', () => {
       ...{ memberEpoch: 0, rebalanceTimeoutMs: 60_000, assignor: 'uniform', rack: 'a' },
       ...{ subscription: FACTS.subscription, owned: { topics: [] } },
     });
-    state.answered(answer(1, [0, 1]));
+    state.answered(answer(1, [0, 1]), 0);
     expect(steps(state)).toEqual(['take 0,1']);
-    expect(state.heartbeat(false)).toMatchObject({
-      ...{ memberEpoch: 1, rebalanceTimeoutMs: 0, subscription: undefined },
+    expect(state.heartbeat(false)).toEqual({
+      ...{ group: 'billing', memberId: 'm1', memberEpoch: 1, instanceId: '' },
       owned: { topics: [{ topicId: 't', topic: 'orders', partitions: [0, 1] }] },
     });
     expect(state.heartbeat(false).owned).toBeUndefined();
@@ -50,25 +48,25 @@ describe('a member', () => {
 
   test('gives up partitions before it takes others', () => {
     const state = new MemberState(FACTS);
-    state.answered(answer(1, [0, 1]));
+    state.answered(answer(1, [0, 1]), 0);
     steps(state);
-    state.answered(answer(1, [1, 2]));
+    state.answered(answer(1, [1, 2]), 0);
     expect(steps(state)).toEqual(['give up 0', 'take 2']);
-    state.answered(answer(2));
+    state.answered(answer(2), 0);
     expect(steps(state)).toEqual([]);
   });
 
   test('reports what it may begin to read, also if it never does', () => {
     const state = new MemberState(FACTS);
-    state.answered(answer(1, [0]));
+    state.answered(answer(1, [0]), 0);
     steps(state);
     state.heartbeat(false);
     expect(state.hasNews).toBe(false);
     // It is still busy when it gets partition 1, and when that is taken away again.
-    state.answered(answer(2, [0, 1]));
+    state.answered(answer(2, [0, 1]), 0);
     expect(state.hasNews).toBe(true);
     expect(state.heartbeat(false).owned?.topics[0]?.partitions).toEqual([0, 1]);
-    state.answered(answer(2, [0]));
+    state.answered(answer(2, [0]), 0);
     expect(steps(state)).toEqual([]);
     expect(state.hasNews).toBe(true);
     expect(state.heartbeat(false).owned?.topics[0]?.partitions).toEqual([0]);
@@ -76,10 +74,10 @@ describe('a member', () => {
 
   test('that has lost everything joins again without partitions', () => {
     const state = new MemberState(FACTS);
-    state.answered(answer(7, [0]));
+    state.answered(answer(7, [0]), 0);
     steps(state);
     state.lose();
-    expect(state.nextStep()).toBeUndefined();
+    expect([state.nextStep(), state.lease.at(0)]).toEqual([undefined, 'over']);
     expect(state.heartbeat(false)).toMatchObject({ memberEpoch: 0, owned: { topics: [] } });
   });
 

@@ -1,4 +1,4 @@
-import { Lease } from '@relevo/base/group-lease';
+import { Lease } from '@relevo/client-core/group/lease';
 import { describe, expect, test } from 'vitest';
 
 const PATIENCE = { heartbeatIntervalMs: 1_000, sessionTimeoutMs: 45_000, disconnectGraceMs: 3_000 };

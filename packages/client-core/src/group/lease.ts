@@ -5,10 +5,8 @@
  * The coordinator waits for the session timeout. It waits only for a short grace period if the member's stream has ended
  * and the member may have ended it. Both start after the coordinator received the last heartbeat, and the lease starts when
  * that was sent.
- *
- * The SDK uses it, and brokers that are members on behalf of callers without an SDK.
  */
-import { isMutated } from './mutations.ts';
+import { isMutated } from '@relevo/base/mutations';
 
 /** The waiting times of the coordinator, from its answers. */
 export interface Patience {

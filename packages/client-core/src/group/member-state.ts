@@ -6,20 +6,24 @@
  *      '--fenced | unknown | lease over: everything is lost--'
  *
  * The coordinator gives a partition to another member only after this one has told that it gave it up.
+ * The SDK uses this, and so do brokers that are members on behalf of callers without an SDK.
  */
 import { partitionName } from '@relevo/base/ids';
-import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
-import type {
-  AssignedTopic,
-  GroupAssignment,
-  GroupHeartbeat,
-  GroupHeartbeatResponse,
-  GroupSubscription,
-} from '@relevo/rpc/gen/client/groups';
-import type { TopicPartition } from '../topic-partition.ts';
+import { Lease } from './lease.ts';
+import type { Patience } from './lease.ts';
 
-export interface GroupPartition extends TopicPartition {
+export interface GroupPartition {
   readonly topicId: string;
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export interface AssignedTopic extends Omit<GroupPartition, 'partition'> {
+  readonly partitions: readonly number[];
+}
+
+export interface Assignment {
+  readonly topics: readonly AssignedTopic[];
 }
 
 export interface MemberFacts {
@@ -29,8 +33,23 @@ export interface MemberFacts {
   readonly instanceId: string | undefined;
   readonly rack: string;
   readonly rebalanceTimeoutMs: number;
-  readonly subscription: GroupSubscription;
+  readonly subscription: { readonly topics: readonly string[]; readonly topicPattern: string };
   readonly assignor: string;
+}
+
+/** What is missing has not changed since the last heartbeat. */
+export interface Heartbeat
+  extends Pick<MemberFacts, 'group' | 'memberId'>, Partial<Omit<MemberFacts, 'group' | 'memberId' | 'instanceId'>> {
+  readonly memberEpoch: number;
+  /** Empty: not a static member. */
+  readonly instanceId: string;
+  readonly owned?: Assignment;
+}
+
+export interface HeartbeatAnswer extends Patience {
+  readonly memberEpoch: number;
+  /** Undefined: unchanged. */
+  readonly assignment: Assignment | undefined;
 }
 
 /** One step towards the assignment. Partitions are given up first. */
@@ -45,6 +64,7 @@ const LEAVE_FOR_A_WHILE = -2;
 
 export class MemberState {
   readonly facts: MemberFacts;
+  readonly lease: Lease = new Lease();
   #epoch = JOIN;
   readonly #owned = new Map<string, GroupPartition>();
   #target: ReadonlyMap<string, GroupPartition> = new Map();
@@ -81,26 +101,29 @@ export class MemberState {
   }
 
   /** `isFirst`: on a new stream. */
-  heartbeat(isFirst: boolean): GroupHeartbeat {
+  heartbeat(isFirst: boolean): Heartbeat {
     const { group, memberId, instanceId = '', ...facts } = this.facts;
     const claims = this.#claims;
     const owned = isFirst || !this.isMember || this.hasNews;
     if (owned) this.#reported = new Set(claims.keys());
-    return groupHeartbeat({
+    return {
       ...{ group, memberId, memberEpoch: this.#epoch, instanceId },
       ...(isFirst || !this.isMember ? facts : {}),
       ...(owned ? { owned: assignmentOf(claims.values()) } : {}),
-    });
+    };
   }
 
   /** The last heartbeat. A static member that will be back does not cause a rebalance. */
-  leave(): GroupHeartbeat {
+  leave(): Heartbeat {
     const { group, memberId, instanceId } = this.facts;
     const memberEpoch = instanceId === undefined ? LEAVE : LEAVE_FOR_A_WHILE;
-    return groupHeartbeat({ group, memberId, memberEpoch, instanceId: instanceId ?? '' });
+    return { group, memberId, memberEpoch, instanceId: instanceId ?? '' };
   }
 
-  answered({ memberEpoch, assignment }: GroupHeartbeatResponse): void {
+  /** `sentMs`: when the heartbeat was sent. */
+  answered(answer: HeartbeatAnswer, sentMs: number): void {
+    const { memberEpoch, assignment } = answer;
+    this.lease.renew(sentMs, answer);
     this.#epoch = memberEpoch;
     if (assignment === undefined) return;
     this.#target = new Map(
@@ -129,18 +152,19 @@ export class MemberState {
   /** The member is not in the group any more, and joins again with its next heartbeat. */
   lose(): void {
     this.#epoch = JOIN;
+    this.lease.drop();
     this.#owned.clear();
     this.#target = new Map();
     this.#reported = undefined;
   }
 }
 
-const partitionsIn = ({ topics }: GroupAssignment): readonly GroupPartition[] =>
+const partitionsIn = ({ topics }: Assignment): readonly GroupPartition[] =>
   topics.flatMap(({ topicId, topic, partitions }) =>
     partitions.map((partition) => ({ topicId, topic, partition })),
   );
 
-export function assignmentOf(partitions: Iterable<GroupPartition>): GroupAssignment {
+export function assignmentOf(partitions: Iterable<GroupPartition>): Assignment {
   const topics = new Map<string, AssignedTopic & { readonly partitions: number[] }>();
   for (const { topicId, topic, partition } of partitions) {
     const known = topics.get(topicId);
