@@ -4,7 +4,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { Component } from './component.ts';
 import type { NodeConfig } from './config/node-config.ts';
-import type { ControllerAdminClient } from './controller/admin-client.ts';
+import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';

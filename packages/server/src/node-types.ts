@@ -4,7 +4,7 @@ import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Component } from './component.ts';
-import type { ControllerAdminClient } from './controller/admin-client.ts';
+import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Authorizer } from './services/access.ts';

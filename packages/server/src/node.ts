@@ -10,7 +10,7 @@ import { clientServices } from './client-services.ts';
 import type { Component } from './component.ts';
 import { clusterDefaultsOf } from './config/defaults.ts';
 import type { NodeConfig } from './config/node-config.ts';
-import { ControllerAdminClient } from './controller/admin-client.ts';
+import { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import {
   controllerComponent,
   createController,

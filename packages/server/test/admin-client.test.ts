@@ -4,7 +4,7 @@ import { route } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
 import { deleteTopicResponse } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
-import { ControllerAdminClient } from '@relevo/server/controller/admin-client';
+import { ControllerAdminClient } from '@relevo/server/lifecycle/admin-client';
 import { ControllerClient } from '@relevo/server/lifecycle/controller-client';
 import { MetadataPublisher } from '@relevo/server/metadata/metadata-publisher';
 import { World } from '@relevo/simulation/world';

@@ -39,7 +39,9 @@ export interface MemberFacts {
 
 /** What is missing has not changed since the last heartbeat. */
 export interface Heartbeat
-  extends Pick<MemberFacts, 'group' | 'memberId'>, Partial<Omit<MemberFacts, 'group' | 'memberId' | 'instanceId'>> {
+  extends
+    Pick<MemberFacts, 'group' | 'memberId'>,
+    Partial<Omit<MemberFacts, 'group' | 'memberId' | 'instanceId'>> {
   readonly memberEpoch: number;
   /** Empty: not a static member. */
   readonly instanceId: string;

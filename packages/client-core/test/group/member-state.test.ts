@@ -17,7 +17,13 @@ const FACTS: MemberFacts = {
 function answer(memberEpoch: number, ...partitions: number[][]): HeartbeatAnswer {
   const topics = partitions.map((each) => ({ topicId: 't', topic: 'orders', partitions: each }));
   const assignment = partitions.length === 0 ? undefined : { topics };
-  return { memberEpoch, assignment, heartbeatIntervalMs: 1, sessionTimeoutMs: 9, disconnectGraceMs: 9 };
+  return {
+    memberEpoch,
+    assignment,
+    heartbeatIntervalMs: 1,
+    sessionTimeoutMs: 9,
+    disconnectGraceMs: 9,
+  };
 }
 
 const steps = (state: MemberState): string[] => {

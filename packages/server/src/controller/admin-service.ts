@@ -1,4 +1,5 @@
 /** The ControllerAdmin service: carries out the admin calls that brokers forward from clients. */
+import { checkedBrokerId, checkedUuid } from '@relevo/base/checked-ids';
 import { ERRORS } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -36,7 +37,6 @@ import {
   type FeatureDescription,
   type QuorumView,
 } from '../metadata/cluster-description.ts';
-import { checkedBrokerId, checkedUuid } from '../services/checked-ids.ts';
 import type { ControllerService } from './controller-service.ts';
 
 /** Rejects with NOT_CONTROLLER if this controller is not active. */

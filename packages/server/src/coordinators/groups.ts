@@ -94,11 +94,16 @@ export class Groups implements GroupHost {
     this.#callAt = calls.define('callGroup', (call) => this.#serve(call), {
       older: oldGroupCall(calls),
     });
-    this.#listAt = calls.define('listGroups', () => this.listHere(), { older: oldGroupList(calls) });
+    this.#listAt = calls.define('listGroups', () => this.listHere(), {
+      older: oldGroupList(calls),
+    });
   }
 
   routes(): Route[] {
-    return oldGroupRoutes((call) => this.#serve(call), () => this.listHere());
+    return oldGroupRoutes(
+      (call) => this.#serve(call),
+      () => this.listHere(),
+    );
   }
 
   /** For the doors that members are connected to. */
@@ -150,7 +155,9 @@ export class Groups implements GroupHost {
   ): Promise<GroupCalls[Kind][1]> {
     const { brokerId } = await this.locate(request.group);
     // `GroupCalls` pairs each kind with its response.
-    return this.#callAt(brokerId, { kind, request }, options.deadlineMs) as Promise<GroupCalls[Kind][1]>;
+    return this.#callAt(brokerId, { kind, request }, options.deadlineMs) as Promise<
+      GroupCalls[Kind][1]
+    >;
   }
 
   async #serve({ kind, request }: PassedOn): Promise<unknown> {

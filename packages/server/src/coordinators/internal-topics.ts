@@ -4,7 +4,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import type { ControllerAdminClient } from '../controller/admin-client.ts';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 
 export interface InternalTopicsDeps {
   readonly random: Random;

@@ -14,7 +14,7 @@
  * before t + session timeout, because it counts from the arrival, which is later. When the lease
  * has run out, the broker considers itself fenced and acknowledges nothing until it gets a reply
  * again. Epochs keep the data safe even without the lease; it keeps clients from talking to a
- * broker that the others have given up on. A broker that stalls extends it (partitions/lease.ts).
+ * broker that the others have given up on. A broker that stalls extends it (lifecycle/lease.ts).
  *
  * Whether the broker may report the end offsets of its logs depends on `certain`, which is shorter:
  * a controller that sees a stream break and finds nobody at the address fences the broker before

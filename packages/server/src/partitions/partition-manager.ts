@@ -50,7 +50,7 @@ import type {
   Verification,
 } from './partition-io.ts';
 import { openTransactions } from './known-producers.ts';
-import type { Lease } from './lease.ts';
+import type { Lease } from '../lifecycle/lease.ts';
 import { LogStarts } from './replication/log-starts.ts';
 import { logSizes } from './log-sizes.ts';
 import type { TopicLogs } from './log-sizes.ts';

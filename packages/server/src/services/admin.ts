@@ -2,6 +2,7 @@
  * Administration of topics and the cluster, for clients of any protocol, on any broker. Changes are
  * forwarded to the active controller.
  */
+import { checkedBrokerId } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
@@ -21,13 +22,12 @@ import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names'
 import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { ControllerAdminClient, TopicToCreate } from '../controller/admin-client.ts';
+import type { ControllerAdminClient, TopicToCreate } from '../lifecycle/admin-client.ts';
 import { addressOn } from '../metadata/broker-address.ts';
 import { describeCluster, type ClusterDescription } from '../metadata/cluster-description.ts';
 import { refusalOf } from './access.ts';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
-import { checkedBrokerId } from './checked-ids.ts';
 import { describeNode } from './node-description.ts';
 import type { NodeDescription, NodeState } from './node-description.ts';
 import type { Operation } from './operations.ts';

@@ -4,7 +4,7 @@ import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { ControllerAdminClient } from '../controller/admin-client.ts';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
 import type { PartitionIo } from '../partitions/partition-io.ts';

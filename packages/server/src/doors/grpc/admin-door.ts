@@ -1,4 +1,5 @@
 /** The Admin service of gRPC clients. */
+import { checkedUuid } from '@relevo/base/checked-ids';
 import { ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
@@ -10,7 +11,6 @@ import {
   topicLogs,
 } from '@relevo/rpc/gen/client/admin';
 import type { Admin } from '../../services/admin.ts';
-import { checkedUuid } from '../../services/checked-ids.ts';
 import type { LogDirs } from '../../services/log-dirs.ts';
 import { grpcCaller } from './grpc-caller.ts';
 import { viewTopic } from './metadata-door.ts';

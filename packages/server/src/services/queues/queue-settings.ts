@@ -6,7 +6,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { shareDefaultsOf } from '../../config/share-group-config.ts';
 import type { ShareGroupConfig } from '../../config/share-group-config.ts';
-import type { ControllerAdminClient } from '../../controller/admin-client.ts';
+import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { Admin } from '../admin.ts';
 import { SETTINGS_MAX, checkCount } from '../request-limits.ts';

@@ -28,7 +28,7 @@ import {
   unregisterBrokerRequest,
 } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { ControllerClient } from '../lifecycle/controller-client.ts';
+import type { ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
 /** How long a call waits for an active controller. */

@@ -1,7 +1,7 @@
 /** Ids in requests of clients. */
-import { ApiError } from '@relevo/base/errors';
-import { brokerId, uuid } from '@relevo/base/ids';
-import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { ApiError } from './errors.ts';
+import { brokerId, uuid } from './ids.ts';
+import type { BrokerId, Uuid } from './ids.ts';
 
 /** Throws INVALID_REQUEST. */
 export function checkedUuid(text: string): Uuid {

@@ -11,7 +11,7 @@
  * Until then this broker is in the in-sync set of every partition that it leads, and nothing is
  * committed without it.
  */
-import type { Refusal } from './partition-io.ts';
+import type { ApiError } from '@relevo/base/errors';
 
 export interface Lease {
   /** Whether records may be served and acknowledged now. */
@@ -27,7 +27,7 @@ export interface Lease {
 }
 
 /** The refusal while the lease is not valid. */
-export const outOfTouch = (lease: Lease): Refusal => ({
+export const outOfTouch = (lease: Lease): Pick<ApiError, 'code' | 'message'> => ({
   code: 'LEADER_NOT_AVAILABLE',
   message: lease.outOfTouch(),
 });
