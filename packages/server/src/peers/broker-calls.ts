@@ -80,6 +80,11 @@ export class BrokerCalls extends Connections implements Component {
     this.#deps = deps;
   }
 
+  /** The largest message that all brokers accept. */
+  get messageBytesMax(): number {
+    return sizeLimits(this.#deps.image().features).messageBytes;
+  }
+
   /** Serves the call `name` on this broker, and returns the function that makes it. */
   define<Request, Response>(
     name: string,
@@ -171,8 +176,7 @@ export class BrokerCalls extends Connections implements Component {
   }
 
   #outboxOf(stream: MessageStream<CallBatch>): CallOutbox {
-    const { timers, image } = this.#deps;
-    return new CallOutbox(stream, timers, () => sizeLimits(image().features).messageBytes);
+    return new CallOutbox(stream, this.#deps.timers, () => this.messageBytesMax);
   }
 
   #serveCalls(stream: MessageStream<CallBatch>): StreamEvents<CallBatch> {

@@ -29,6 +29,8 @@ export interface ForwardedRequest {
   readonly clientAddress: string;
   /** As in Kafka's protocol, without the header. */
   readonly message: Uint8Array;
+  /** Who asks, as JSON: see packages/server/src/services/caller.ts. Empty from older brokers. */
+  readonly caller: string;
 }
 
 /** Creates a ForwardedRequest. Missing fields get proto3's default. */
@@ -40,6 +42,7 @@ export const forwardedRequest = (init: Partial<ForwardedRequest> = {}): Forwarde
   clientId: init.clientId ?? '',
   clientAddress: init.clientAddress ?? '',
   message: init.message ?? NO_BYTES,
+  caller: init.caller ?? '',
 });
 
 export const ForwardedRequestCodec: MessageCodec<ForwardedRequest> = messageCodec(
@@ -57,6 +60,7 @@ function sizeForwardedRequest(message: ForwardedRequest, encoder: Encoder): numb
   if (message.clientId !== '') size += 1 + encoder.stringSize(message.clientId);
   if (message.clientAddress !== '') size += 1 + encoder.stringSize(message.clientAddress);
   if (message.message.length > 0) size += 1 + bytesSize(message.message);
+  if (message.caller !== '') size += 1 + encoder.stringSize(message.caller);
   return size;
 }
 
@@ -89,6 +93,10 @@ function writeForwardedRequest(message: ForwardedRequest, encoder: Encoder): voi
     encoder.byte(58);
     encoder.bytes(message.message);
   }
+  if (message.caller !== '') {
+    encoder.byte(66);
+    encoder.string(message.caller);
+  }
 }
 
 function readForwardedRequest(decoder: Decoder, end: number): ForwardedRequest {
@@ -99,6 +107,7 @@ function readForwardedRequest(decoder: Decoder, end: number): ForwardedRequest {
   let clientId: string = '';
   let clientAddress: string = '';
   let message: Uint8Array = NO_BYTES;
+  let caller: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -123,12 +132,15 @@ function readForwardedRequest(decoder: Decoder, end: number): ForwardedRequest {
       case 58:
         message = decoder.bytes();
         break;
+      case 66:
+        caller = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, isCancelled, apiKey, version, clientId, clientAddress, message };
+  return { id, isCancelled, apiKey, version, clientId, clientAddress, message, caller };
 }
 
 export interface ForwardedResponse {

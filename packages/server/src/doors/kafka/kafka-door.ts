@@ -1,6 +1,6 @@
 /** The interface for clients of the Kafka protocol, as a component of a broker. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import type { Memory, Metrics, Sockets, Transport } from '@relevo/base/ports';
+import type { Memory, Metrics, Sockets } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
@@ -8,6 +8,7 @@ import type { NodeConfig } from '../../config/node-config.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { ShareSessions } from '../../services/queues/share-sessions.ts';
+import type { Routing } from '../../services/routing.ts';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
 import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
@@ -72,8 +73,7 @@ export interface KafkaDoorDeps
   readonly memory: Memory;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
-  /** Authenticates as a member of the cluster. */
-  readonly transport: Transport;
+  readonly routing: Routing;
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
   readonly shareSessions: ShareSessions;
@@ -83,7 +83,7 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   const id = brokerId(config['node.id']);
   const apis = apisOf(config, deps);
   const forwarding = new Forwarding({ ...deps, apis });
-  const proxied = proxiedApis(apis, { ...deps, brokerId: id, forwarding });
+  const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
     apis,
@@ -94,11 +94,7 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
     name: 'the Kafka protocol',
     routes: () => forwarding.routes(),
     start: () => listeners.open(),
-    imageChanged: (_, image) => forwarding.imageChanged(image),
-    stop: async () => {
-      await listeners.close();
-      forwarding.close();
-    },
+    stop: () => listeners.close(),
   };
 }
 

@@ -1,12 +1,14 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
+import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import type { Ask } from './ask.ts';
 
 export interface AskAllDeps {
   readonly logger: Logger;
+  readonly routing: Routing;
 }
 
 export interface AskAllOptions {

@@ -1,9 +1,10 @@
 import type { BrokerId } from '@relevo/base/ids';
+import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import type { Answer, Forwarding } from './forwarding.ts';
 
 export interface AskDeps {
-  readonly brokerId: BrokerId;
+  readonly routing: Routing;
   readonly forwarding: Pick<Forwarding, 'ask'>;
 }
 
@@ -21,7 +22,7 @@ export type Ask = <Request, Response>(
 
 const nothing = (): void => undefined;
 
-export function askWith({ brokerId, forwarding }: AskDeps): Ask {
+export function askWith({ routing, forwarding }: AskDeps): Ask {
   return <Request, Response>(
     broker: BrokerId,
     api: KafkaApi,
@@ -31,7 +32,7 @@ export function askWith({ brokerId, forwarding }: AskDeps): Ask {
   ) => {
     // The API has these types.
     const settle = done as (answer: Answer<unknown>) => void;
-    if (broker !== brokerId) return forwarding.ask(broker, api, request, call, settle);
+    if (broker !== routing.localId) return forwarding.ask(broker, api, request, call, settle);
     let stop = nothing;
     const here: KafkaCall = { ...call, onGone: (given) => (stop = given) };
     api.serve(request, here, (response, release = nothing) =>

@@ -1,7 +1,6 @@
 /** APIs of `kafka.proxy` about groups. Each group has a coordinator, and clients take this broker for all of them. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { ClusterImage } from '@relevo/controller/image';
 import type { ConsumerGroupDescribeRequest } from '@relevo/kafka/gen/consumer-group-describe-request';
 import { consumerGroupDescribeResponse } from '@relevo/kafka/gen/consumer-group-describe-response';
 import type { ConsumerGroupDescribeResponse } from '@relevo/kafka/gen/consumer-group-describe-response';
@@ -21,8 +20,9 @@ import type { OffsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request'
 import { offsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
 import type { OffsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
 import type { Caller } from '../../../services/caller.ts';
-import type { GroupService } from '../../../services/groups/group-service.ts';
+import type { Operation } from '../../../services/operations.ts';
 import { checkCount } from '../../../services/request-limits.ts';
+import type { Routed, Routing } from '../../../services/routing.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import { askAll } from './ask-all.ts';
@@ -30,14 +30,18 @@ import type { AskAllDeps } from './ask-all.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
 
-interface Deps extends AskAllDeps {
-  readonly image: () => ClusterImage;
-  readonly brokerId: BrokerId;
-  readonly groupService: Pick<GroupService, 'locate'>;
-}
-
 /** APIs whose requests have one group each. */
-const OF_ONE_GROUP: ReadonlySet<number> = new Set([8, 11, 12, 13, 14, 28, 47, 68, 76]);
+const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
+  8: 'commitOffsets',
+  11: 'joinGroup',
+  12: 'joinGroup',
+  13: 'removeMember',
+  14: 'joinGroup',
+  28: 'commitOffsets',
+  47: 'deleteOffsets',
+  68: 'joinGroup',
+  76: 'joinGroup',
+};
 
 const UNREACHED: ConstructorParameters<typeof ApiError> = [
   'NOT_COORDINATOR',
@@ -50,7 +54,8 @@ const NOBODY = new ApiError(
   'all brokers are fenced: try again when one has reached the controller',
 );
 
-export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | undefined {
+export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | undefined {
+  const { routing } = deps;
   const options = { api, ask, deps, unreached: UNREACHED };
 
   const refuse = <Response>(
@@ -65,13 +70,16 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
     respond(refusal as Response);
   };
 
-  const perGroup = <Request, Response>(
+  const perGroup = <Request extends object, Response>(
+    operation: Operation,
     groupsOf: (request: Request, call: KafkaCall) => readonly string[],
     only: (request: Request, groups: ReadonlySet<string>, call: KafkaCall) => Request,
     join: (responses: readonly Response[]) => Response,
   ): KafkaApi =>
     serving<Request, Response>(api, (request, call, respond) => {
-      locateAll(deps, call.caller, groupsOf(request, call)).then(
+      const { transactionalId }: Pick<Routed, 'transactionalId'> = request;
+      const routed = { caller: call.caller, operation, transactionalId };
+      locateAll(routing, routed, groupsOf(request, call)).then(
         (located) => {
           const requests = new Map(
             [...located].map(([broker, groups]) => [broker, only(request, groups, call)]),
@@ -88,19 +96,23 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
       );
     });
 
-  const toAll = <Response>(join: (responses: readonly Response[]) => Response): KafkaApi =>
+  const toAll = <Response>(
+    join: (responses: readonly Response[], caller: Caller) => Response,
+    brokers: (caller: Caller) => readonly BrokerId[] = () => routing.brokers(),
+  ): KafkaApi =>
     serving<unknown, Response>(api, (request, call, respond) => {
-      const brokers = [...deps.image().brokers.values()].filter(({ fenced }) => !fenced);
-      const requests = new Map(brokers.map(({ id }) => [id, request]));
+      const requests = new Map(brokers(call.caller).map((id) => [id, request]));
       askAll<unknown, Response>(options, requests, call, (all) => {
-        if (all.length > 0) respond(join(all));
+        if (all.length > 0) respond(join(all, call.caller));
         // An empty list would be wrong.
         else refuse(NOBODY, request, call, respond);
       });
     });
 
-  if (OF_ONE_GROUP.has(api.key)) {
+  const operation = OF_ONE_GROUP[api.key];
+  if (operation !== undefined) {
     return perGroup<{ readonly groupId: string }, unknown>(
+      operation,
       ({ groupId }) => [groupId],
       (request) => request,
       ([response]) => response,
@@ -109,6 +121,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
   switch (api.key) {
     case 9:
       return perGroup<OffsetFetchRequest, OffsetFetchResponse>(
+        'fetchOffsets',
         ({ groupId, groups }, { version }) =>
           version < 8 ? [groupId] : groups.map((group) => group.groupId),
         (request, wanted, { version }) => {
@@ -122,15 +135,16 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
       );
     case 15:
       return perGroup<DescribeGroupsRequest, DescribeGroupsResponse>(
+        'describeGroup',
         ({ groups }) => groups,
         (request, wanted) => ({ ...request, groups: [...wanted] }),
         (all) => describeGroupsResponse({ groups: all.flatMap(({ groups }) => groups) }),
       );
     case 16:
-      return toAll<ListGroupsResponse>((all) =>
+      return toAll<ListGroupsResponse>((all, caller) =>
         listGroupsResponse({
           errorCode: errorOf(all),
-          groups: all.flatMap(({ groups }) => groups),
+          groups: all.flatMap(({ groups }) => groups).filter(({ groupId }) => routing.isGroupListed(caller, groupId)),
         }),
       );
     case 35:
@@ -139,23 +153,26 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | u
           errorCode: errorOf(all),
           results: all.flatMap(({ results }) => results),
         }),
+ (caller) => routing.brokersFor({ caller, operation: 'describeCluster' }),
       );
     case 42:
       return perGroup<DeleteGroupsRequest, DeleteGroupsResponse>(
+        'deleteGroup',
         ({ groupsNames }) => groupsNames,
         (_, wanted) => ({ groupsNames: [...wanted] }),
         (all) => deleteGroupsResponse({ results: all.flatMap(({ results }) => results) }),
       );
     case 66:
-      return toAll<ListTransactionsResponse>((all) =>
+      return toAll<ListTransactionsResponse>((all, caller) =>
         listTransactionsResponse({
           errorCode: errorOf(all),
           unknownStateFilters: all[0]?.unknownStateFilters ?? [],
-          transactionStates: all.flatMap(({ transactionStates }) => transactionStates),
+          transactionStates: all.flatMap(({ transactionStates }) => transactionStates).filter(({ transactionalId }) => routing.isTransactionListed(caller, transactionalId)),
         }),
       );
     case 69:
       return perGroup<ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse>(
+        'describeGroup',
         ({ groupIds }) => groupIds,
         (request, wanted) => ({ ...request, groupIds: [...wanted] }),
         (all) => consumerGroupDescribeResponse({ groups: all.flatMap(({ groups }) => groups) }),
@@ -170,18 +187,14 @@ const errorOf = (responses: readonly { readonly errorCode: number }[]): number =
 
 /** Rejects with an ApiError if a coordinator is not known. */
 async function locateAll(
-  deps: Deps,
-  caller: Caller,
+  routing: Routing,
+  routed: Routed,
   names: readonly string[],
 ): Promise<ReadonlyMap<BrokerId, ReadonlySet<string>>> {
   checkCount('groups', names.length);
   const found = new Map<BrokerId, Set<string>>();
   for (const name of names) {
-    const { brokerId } = await deps.groupService.locate(caller, name).catch((error: unknown) => {
-      // This broker answers with the refusal, for this group alone.
-      if (error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED') return deps;
-      throw error;
-    });
+    const brokerId = await routing.coordinator(routed, name);
     const known = found.get(brokerId);
     if (known === undefined) found.set(brokerId, new Set([name]));
     else known.add(name);

@@ -13,32 +13,34 @@ import type { OffsetForLeaderEpochRequest } from '@relevo/kafka/gen/offset-for-l
 import { offsetForLeaderEpochResponse } from '@relevo/kafka/gen/offset-for-leader-epoch-response';
 import type { OffsetForLeaderEpochResponse } from '@relevo/kafka/gen/offset-for-leader-epoch-response';
 import type { BrokerId } from '@relevo/base/ids';
+import type { Operation } from '../../../services/operations.ts';
 import type { KafkaApi } from '../api.ts';
 import { askAll } from './ask-all.ts';
 import type { AskAllDeps } from './ask-all.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
-import { leaderOf, splitPartitions, splitTopics } from './leaders.ts';
-import type { LeadersDeps } from './leaders.ts';
-
-type Deps = LeadersDeps & AskAllDeps;
+import { splitPartitions, splitTopics } from './leaders.ts';
 
 interface WithTopics {
   readonly topics: readonly unknown[];
 }
 
-export function byLeader(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | undefined {
+export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | undefined {
   /** Gives each leader its part of the request, and joins the topics of the responses. */
   const split = <Request extends WithTopics, Response extends WithTopics>(
-    parts: (topics: Request['topics']) => ReadonlyMap<BrokerId, Request['topics']>,
+    operation: Operation,
+    parts: (topics: Request['topics'], leader: (topic: string, partition: number) => BrokerId) => ReadonlyMap<BrokerId, Request['topics']>,
     responseOf: (joined: { readonly topics: Response['topics'][number][] }) => Response,
   ): KafkaApi =>
     serving<Request, Response>(api, (request, call, respond) => {
+      const routed = { caller: call.caller, operation };
+      const leader = (topic: string, partition: number): BrokerId =>
+        deps.routing.leader(routed, topic, '', partition);
       const asked = new Map<BrokerId, Request>();
-      for (const [broker, topics] of parts(request.topics))
+      for (const [broker, topics] of parts(request.topics, leader))
         asked.set(broker, { ...request, topics });
       // Without partitions, this broker has the right answer.
-      const all = asked.size > 0 ? asked : new Map([[deps.brokerId, request]]);
+      const all = asked.size > 0 ? asked : new Map([[deps.routing.localId, request]]);
       const unreached: ConstructorParameters<typeof ApiError> = [
         'NOT_LEADER_OR_FOLLOWER',
         'the leader of the partition did not answer',
@@ -48,30 +50,31 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: Deps): KafkaApi | undefi
       );
     });
 
-  const leader = (name: string, partition: number): BrokerId =>
-    leaderOf(deps, { name, topicId: '' }, partition);
-
   switch (api.key) {
     case 2:
       return split<ListOffsetsRequest, ListOffsetsResponse>(
-        (topics) =>
+        'listOffsets',
+        (topics, leader) =>
           splitPartitions(topics, ({ name }, { partitionIndex }) => leader(name, partitionIndex)),
         listOffsetsResponse,
       );
     case 21:
       return split<DeleteRecordsRequest, DeleteRecordsResponse>(
-        (topics) =>
+        'deleteRecords',
+        (topics, leader) =>
           splitPartitions(topics, ({ name }, { partitionIndex }) => leader(name, partitionIndex)),
         deleteRecordsResponse,
       );
     case 23:
       return split<OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse>(
-        (topics) => splitPartitions(topics, ({ topic }, { partition }) => leader(topic, partition)),
+        'listOffsets',
+        (topics, leader) => splitPartitions(topics, ({ topic }, { partition }) => leader(topic, partition)),
         offsetForLeaderEpochResponse,
       );
     case 61:
       return split<DescribeProducersRequest, DescribeProducersResponse>(
-        (topics) =>
+        'describeProducers',
+        (topics, leader) =>
           splitTopics(
             topics,
             ({ partitionIndexes }) => partitionIndexes,

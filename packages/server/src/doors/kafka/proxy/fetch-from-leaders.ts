@@ -20,21 +20,22 @@ import type {
   FetchableTopicResponse,
   PartitionData,
 } from '@relevo/kafka/gen/fetch-response';
+import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { joined } from '../joined.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
 import type { Answer } from './forwarding.ts';
-import { leaderOf, splitPartitions } from './leaders.ts';
-import type { LeadersDeps } from './leaders.ts';
+import { splitPartitions } from './leaders.ts';
 
 const FETCH = 1;
 /** The records of all leaders come over one connection, twice, and the client must not give up before they are there. */
 const PROXIED_FETCH_BYTES_MAX = 4 * 1024 * 1024;
 const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
-interface FetchDeps extends LeadersDeps {
+interface FetchDeps {
+  readonly routing: Routing;
   readonly clock: Clock;
 }
 
@@ -79,8 +80,9 @@ class ProxiedFetch {
     this.#call = call;
     this.#respond = respond;
     this.#deadlineMs = context.deps.clock.monotonicMs() + request.maxWaitMs;
-    this.#topics = splitPartitions(request.topics, ({ topic: name, topicId }, { partition }) =>
-      leaderOf(context.deps, { name, topicId }, partition),
+    const routed = { caller: call.caller, operation: 'fetch' } as const;
+    this.#topics = splitPartitions(request.topics, ({ topic, topicId }, { partition }) =>
+      context.deps.routing.leader(routed, topic, topicId, partition),
     );
     // Each leader may use an equal share.
     const room = Math.min(request.maxBytes, PROXIED_FETCH_BYTES_MAX);
@@ -91,8 +93,7 @@ class ProxiedFetch {
   start(): void {
     this.#call.onGone(() => this.#end());
     if (this.#topics.size === 0) {
-      const { brokerId } = this.#context.deps;
-      this.#ask(brokerId, this.#request, () => this.#finish());
+      this.#ask(this.#context.deps.routing.localId, this.#request, () => this.#finish());
     } else if (this.#topics.size === 1) this.#wait();
     else this.#look();
   }

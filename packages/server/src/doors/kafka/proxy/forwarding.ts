@@ -4,16 +4,18 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Channel, Logger, MessageStream, Route, Transport } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
-import { sizeLimits } from '@relevo/controller/size-limits';
+import { route } from '@relevo/base/ports';
+import type { Logger, MessageStream, Route } from '@relevo/base/ports';
 import {
   KafkaForwardingService,
   forwardedRequest,
   forwardedResponse,
 } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
+import type { BrokerCalls } from '../../../peers/broker-calls.ts';
+import { NoAnswer } from '../../../peers/connections.ts';
+import type { Link } from '../../../peers/link.ts';
+import type { Caller } from '../../../services/caller.ts';
 import type { Produces } from '../../../services/produces.ts';
 import { FORWARDING_BYTES, kafkaCaller } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
@@ -31,39 +33,32 @@ export type Answer<Response> =
 
 export interface ForwardingDeps {
   readonly logger: Logger;
-  /** Authenticates as a member of the cluster. */
-  readonly transport: Transport;
-  readonly image: () => ClusterImage;
+  readonly brokerCalls: Pick<BrokerCalls, 'link' | 'messageBytesMax'>;
   readonly produces: Produces;
   readonly apis: ReadonlyMap<number, KafkaApi>;
-}
-
-interface Waiting {
-  /** Its memory is free again. */
-  readonly release: () => void;
-  readonly api: KafkaApi;
-  readonly call: KafkaCall;
-  readonly done: (answer: Answer<unknown>) => void;
-}
-
-/** The stream to another broker. */
-interface Link {
-  readonly broker: BrokerId;
-  readonly isForProducers: boolean;
-  readonly channel: Channel;
-  readonly stream: MessageStream<ForwardedRequest>;
-  readonly waiting: Map<number, Waiting>;
 }
 
 const nothing = (): void => undefined;
 
 export class Forwarding {
   readonly #deps: ForwardingDeps;
-  readonly #links = new Set<Link>();
-  #lastId = 0;
+  readonly #forProducers: Link<ForwardedRequest, ForwardedResponse>;
+  readonly #forOthers: Link<ForwardedRequest, ForwardedResponse>;
 
   constructor(deps: ForwardingDeps) {
     this.#deps = deps;
+    const link = (): Link<ForwardedRequest, ForwardedResponse> =>
+      deps.brokerCalls.link(KafkaForwardingService.forward, {
+        idOf: ({ id }) => id,
+        cancellation: (id) => forwardedRequest({ id, isCancelled: true }),
+        hasBackPressure: true,
+        onEnd: (broker, reason, unanswered) => {
+          const event = 'the stream for Kafka clients to another broker has ended';
+          deps.logger.info(event, { broker, reason, unanswered });
+        },
+      });
+    this.#forProducers = link();
+    this.#forOthers = link();
   }
 
   /** `done` is called once, later. The returned function cancels the request; then `done` is not called. */
@@ -75,9 +70,7 @@ export class Forwarding {
     done: (answer: Answer<unknown>) => void,
   ): () => void {
     const message = api.request.encode(request, call.version);
-    const link =
-      message.length > this.#bytesMax ? undefined : this.#link(broker, api.isPipelined === true);
-    if (link === undefined) {
+    if (message.length > this.#bytesMax) {
       let isWanted = true;
       queueMicrotask(() => {
         if (isWanted) done({ kind: 'lost' });
@@ -86,81 +79,29 @@ export class Forwarding {
         isWanted = false;
       };
     }
-    const id = this.#nextId(link);
     const release = this.#deps.produces.passOn(message.length);
-    link.waiting.set(id, { release, api, call, done });
-    const { version, caller } = call;
+    const { version, caller, client } = call;
     const { clientId, address: clientAddress } = caller;
-    const facts = { id, apiKey: api.key, version, clientId, clientAddress };
-    link.stream.send(forwardedRequest({ ...facts, message }));
+    const facts = { apiKey: api.key, version, clientId, clientAddress, message };
+    const cancel = (api.isPipelined === true ? this.#forProducers : this.#forOthers).send(
+      broker,
+      (id) => forwardedRequest({ ...facts, id, caller: JSON.stringify(caller) }),
+      (answer) => {
+        release();
+        if (answer instanceof NoAnswer) return done({ kind: 'lost' });
+        if (answer.mustClose) client.close();
+        const response = answer.message && api.response.decode(answer.message, version);
+        return done({ kind: 'answered', response, release: nothing });
+      },
+    );
     return () => {
       release();
-      if (link.waiting.delete(id)) link.stream.send(forwardedRequest({ id, isCancelled: true }));
+      cancel();
     };
   }
 
-  /** A broker that is fenced does not answer any more, but its connection may stay open for a while. */
-  imageChanged({ brokers }: ClusterImage): void {
-    for (const { broker: id, channel, stream } of this.#links) {
-      const broker = brokers.get(id);
-      if (broker?.fenced === false && broker.peerAddress === channel.address) continue;
-      stream.cancel(new RpcError('UNAVAILABLE', `broker ${id} is fenced`));
-    }
-  }
-
-  close(): void {
-    for (const { channel } of this.#links) channel.close();
-  }
-
   get #bytesMax(): number {
-    return sizeLimits(this.#deps.image().features).messageBytes - FORWARDING_BYTES;
-  }
-
-  #nextId({ waiting }: Link): number {
-    do this.#lastId = (this.#lastId + 1) % 2 ** 31;
-    while (waiting.has(this.#lastId));
-    return this.#lastId;
-  }
-
-  #link(id: BrokerId, isForProducers: boolean): Link | undefined {
-    for (const open of this.#links) {
-      if (open.broker === id && open.isForProducers === isForProducers) return open;
-    }
-    const address = this.#deps.image().brokers.get(id)?.peerAddress;
-    if (address === undefined) return undefined;
-    const channel = this.#deps.transport.dial(address);
-    const waiting = new Map<number, Waiting>();
-    const stream = channel.open(KafkaForwardingService.forward, {
-      onMessage: (response) => this.#answered(waiting, response),
-      onEnd: (error) => {
-        this.#links.delete(link);
-        channel.close();
-        const reason = error?.message;
-        this.#deps.logger.info('the stream for Kafka clients to another broker has ended', {
-          ...{ broker: id, reason, unanswered: waiting.size },
-        });
-        const lost = [...waiting.values()];
-        waiting.clear();
-        for (const { release, done } of lost) {
-          release();
-          done({ kind: 'lost' });
-        }
-      },
-    });
-    const link: Link = { broker: id, isForProducers, channel, stream, waiting };
-    this.#links.add(link);
-    return link;
-  }
-
-  #answered(waiting: Map<number, Waiting>, { id, message, mustClose }: ForwardedResponse): void {
-    const asked = waiting.get(id);
-    if (asked === undefined) return;
-    waiting.delete(id);
-    const { release, api, call, done } = asked;
-    release();
-    if (mustClose) call.client.close();
-    const response = message && api.response.decode(message, call.version);
-    done({ kind: 'answered', response, release: nothing });
+    return this.#deps.brokerCalls.messageBytesMax - FORWARDING_BYTES;
   }
 
   // ----------------------------------------------------------------------- for other brokers
@@ -196,7 +137,7 @@ export class Forwarding {
   }
 
   #serve(
-    { id, apiKey, version, clientId, clientAddress, message }: ForwardedRequest,
+    { id, apiKey, version, clientId, clientAddress, caller: json, message }: ForwardedRequest,
     stream: MessageStream<ForwardedResponse>,
     stops: Map<number, () => void>,
   ): void {
@@ -213,8 +154,9 @@ export class Forwarding {
         close,
       };
       const onGone = (stop: () => void): void => void stops.set(id, stop);
-      const caller = kafkaCaller(client, clientId);
-      api.serve(request, { caller, client, version, onGone }, (response, onSent) => {
+      // Only members of the cluster get here.
+      const caller = json === '' ? kafkaCaller(client, clientId) : (JSON.parse(json) as Caller);
+      api.serve(request, { caller, client, clientId, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =
           response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;

@@ -21,7 +21,7 @@ interface SettingsResponse {
 
 export function withOwnName(
   api: KafkaApi,
-  { brokerId }: { readonly brokerId: BrokerId },
+  brokerId: BrokerId,
 ): KafkaApi | undefined {
   if (!OF_SETTINGS.has(api.key)) return undefined;
   return serving<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {

@@ -4,7 +4,6 @@
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { sizeLimits } from '@relevo/controller/size-limits';
 import type {
   PartitionProduceData,
   ProduceRequest,
@@ -17,14 +16,14 @@ import {
   topicProduceResponse,
 } from '@relevo/kafka/gen/produce-response';
 import type { ProduceResponse, TopicProduceResponse } from '@relevo/kafka/gen/produce-response';
+import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi, KafkaCall, KafkaClient, Respond } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { joined } from '../joined.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
 import type { Answer } from './forwarding.ts';
-import { leaderOf, splitTopics } from './leaders.ts';
-import type { LeadersDeps } from './leaders.ts';
+import { splitTopics } from './leaders.ts';
 
 const PRODUCE = 0;
 /** Batches share a message to another broker up to this size. */
@@ -36,20 +35,20 @@ interface Place {
   batches: number;
 }
 
-export function produceToLeaders(api: KafkaApi, ask: Ask, deps: LeadersDeps): KafkaApi | undefined {
+export function produceToLeaders(api: KafkaApi, ask: Ask, routing: Routing): KafkaApi | undefined {
   if (api.key !== PRODUCE) return undefined;
   const places = new WeakMap<KafkaClient, Map<string, Place>>();
   return serving<ProduceRequest, ProduceResponse>(api, (request, call, respond) => {
     const known = places.get(call.client) ?? new Map<string, Place>();
     places.set(call.client, known);
-    new ProxiedProduce({ api, ask, deps, places: known }, request, call, respond).start();
+    new ProxiedProduce({ api, ask, routing, places: known }, request, call, respond).start();
   });
 }
 
 interface ProduceContext {
   readonly api: KafkaApi;
   readonly ask: Ask;
-  readonly deps: LeadersDeps;
+  readonly routing: Routing;
   readonly places: Map<string, Place>;
 }
 
@@ -96,7 +95,7 @@ class ProxiedProduce {
   /** No broker accepts a larger batch, and it may not fit into a message to one. */
   #withoutTooLarge(): readonly TopicProduceData[] {
     const { topicData } = this.#request;
-    const { bytes, advice } = sizeLimits(this.#context.deps.image().features).batch;
+    const { bytes, advice } = this.#context.routing.batchLimit;
     const isTooLarge = (one: PartitionProduceData): boolean => sizeOf(one) > bytes;
     if (!topicData.some(({ partitionData }) => partitionData.some(isTooLarge))) return topicData;
     this.#results.push(
@@ -110,9 +109,11 @@ class ProxiedProduce {
   }
 
   #place(topic: TopicProduceData, index: number): BrokerId {
-    const { places, deps } = this.#context;
+    const { places, routing } = this.#context;
+    const { transactionalId } = this.#request;
+    const routed = { caller: this.#call.caller, operation: 'produce', transactionalId } as const;
     const key = keyOf(topic, index);
-    const place = places.get(key) ?? { broker: leaderOf(deps, topic, index), batches: 0 };
+    const place = places.get(key) ?? { broker: routing.leader(routed, topic.name, topic.topicId, index), batches: 0 };
     place.batches += 1;
     places.set(key, place);
     return place.broker;

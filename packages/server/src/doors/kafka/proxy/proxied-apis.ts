@@ -9,12 +9,13 @@
  *     session here           78 79: `shares-of-leaders.ts` gets the records
  *     here                   the others, because every broker can answer them
  *
+ * `Routing` keeps here what this broker refuses. The other brokers get the Caller, and check it
+ * again: only they see the topics that a group has.
+ *
  * Nothing is repeated here: errors reach the client, and it tries again.
  */
-import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
-import type { GroupService } from '../../../services/groups/group-service.ts';
+import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi } from '../api.ts';
 import { askWith } from './ask.ts';
 import { byCoordinator } from './by-coordinator.ts';
@@ -30,9 +31,7 @@ export const ONLY_BROKER_ID = 1;
 export interface ProxyDeps {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly brokerId: BrokerId;
-  readonly image: () => ClusterImage;
-  readonly groupService: Pick<GroupService, 'locate'>;
+  readonly routing: Routing;
   readonly forwarding: Pick<Forwarding, 'ask'>;
 }
 
@@ -43,11 +42,11 @@ export function proxiedApis(
 ): ReadonlyMap<number, KafkaApi> {
   const ask = askWith(deps);
   const wrap = (api: KafkaApi): KafkaApi =>
-    produceToLeaders(api, ask, deps) ??
+    produceToLeaders(api, ask, deps.routing) ??
     fetchFromLeaders(api, ask, deps) ??
     byLeader(api, ask, deps) ??
     byCoordinator(api, ask, deps) ??
-    withOwnName(api, deps) ??
+    withOwnName(api, deps.routing.localId) ??
     api;
   return new Map([...direct].map(([key, api]) => [key, wrap(api)]));
 }
