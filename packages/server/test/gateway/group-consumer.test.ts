@@ -7,7 +7,7 @@ import {
   groupSubscription,
 } from '@relevo/rpc/gen/client/groups';
 import type { GroupConsumedRecords } from '@relevo/rpc/gen/client/groups';
-import { GroupConsumer } from '@relevo/server/doors/grpc/gateway/group-consumer';
+import { GroupConsumer } from '@relevo/server/services/relay/group-consumer';
 import { CLUSTER } from '@relevo/server/services/access';
 import type { ConsumeRequest } from '@relevo/server/services/relay/records';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';

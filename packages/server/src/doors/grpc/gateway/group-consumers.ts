@@ -7,8 +7,8 @@ import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import type { GroupConsumeRequest, GroupConsumedRecords } from '@relevo/rpc/gen/client/groups';
 import type { Caller } from '../../../services/caller.ts';
 import { grpcCaller } from '../grpc-caller.ts';
-import { GroupConsumer } from './group-consumer.ts';
-import type { GroupConsumerDeps } from './group-consumer.ts';
+import { GroupConsumer } from '../../../services/relay/group-consumer.ts';
+import type { GroupConsumerDeps } from '../../../services/relay/group-consumer.ts';
 import { SharedChannels } from './shared-channels.ts';
 
 export class GroupConsumers {

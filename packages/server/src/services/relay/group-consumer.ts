@@ -21,15 +21,15 @@ import {
   type GroupSubscribe,
   type GroupSubscription,
 } from '@relevo/rpc/gen/client/groups';
-import type { ReadEnd } from '../../../partitions/partition-io.ts';
-import type { Caller } from '../../../services/caller.ts';
-import { EARLIEST, LATEST } from '../../../services/groups/log-offsets.ts';
-import { readEndOf } from '../isolation.ts';
+import type { ReadEnd } from '../../partitions/partition-io.ts';
+import type { Caller } from '../caller.ts';
+import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
+import { readEndOf } from '../../doors/grpc/isolation.ts';
 import { GroupMember, isTemporary } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
 import { GroupReader } from './group-reader.ts';
 import type { GroupReaderDeps } from './group-reader.ts';
-import type { NextOffset } from '../../../services/relay/records.ts';
+import type { NextOffset } from './records.ts';
 
 const RECORDS_DEFAULT = 500;
 const UNPROCESSED_MAX = 1_000;

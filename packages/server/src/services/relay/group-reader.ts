@@ -6,13 +6,13 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import type { Caller } from '../../../services/caller.ts';
-import type { ReadEnd } from '../../../partitions/partition-io.ts';
-import { EARLIEST } from '../../../services/groups/log-offsets.ts';
-import type { LogOffsets } from '../../../services/groups/log-offsets.ts';
-import { LogTruncated } from '../../../services/relay/records.ts';
-import type { ConsumedRecord, Consumer, NextOffset } from '../../../services/relay/records.ts';
-import type { Relay } from '../../../services/relay/relay.ts';
+import type { Caller } from '../caller.ts';
+import type { ReadEnd } from '../../partitions/partition-io.ts';
+import { EARLIEST } from '../groups/log-offsets.ts';
+import type { LogOffsets } from '../groups/log-offsets.ts';
+import { LogTruncated } from './records.ts';
+import type { ConsumedRecord, Consumer, NextOffset } from './records.ts';
+import type { Relay } from './relay.ts';
 
 export interface GroupReaderDeps {
   readonly clock: Clock;
