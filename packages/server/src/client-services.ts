@@ -8,7 +8,6 @@ import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
-import { groupToolsOverGrpc } from './doors/grpc/group-tools.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
 import { queuesOverGrpc } from './doors/grpc/queue-door.ts';
 import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
@@ -35,6 +34,8 @@ import { relayWork } from './services/relay/relayed-worker.ts';
 import { SharesOfLeaders } from './services/relay/shares-of-leaders.ts';
 import type { Topics } from './services/topics.ts';
 import { createTransactionServices } from './services/transactions/create-transaction-services.ts';
+import { GroupConsumers } from './services/relay/group-consumers.ts';
+import { Routing } from './services/routing.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
 
@@ -92,13 +93,15 @@ export function clientServices(
     offsets,
     queues,
   });
-  const forDoors = { ...deps, ...transactionServices, ...groupServices };
+  const groupConsumers = new GroupConsumers({ ...deps, ...groupServices, offsets });
+  const routing = new Routing(brokerId(config['node.id']), { ...deps, groups });
+  const forDoors = { ...deps, ...transactionServices, ...groupServices, groupConsumers, routing };
   return [
     brokerCalls,
     records.component,
     relay,
     recordsOverGrpc(deps),
-    ...(options.components?.({ ...deps, shares }) ?? []),
+    ...(options.components?.({ ...deps, shares, groupConsumers }) ?? []),
     groupCoordinators,
     sharePartitions,
     transactionCoordinators,
@@ -107,7 +110,7 @@ export function clientServices(
     queuesOverGrpc({ ...groupServices, queues, workers, work: relayWork(workers, queueDeps) }),
     groupComponent,
     groupsOverGrpc(forDoors),
-    groupToolsOverGrpc({ ...deps, groups, offsets }),
+    groupConsumers,
     overKafka(config, { ...forDoors, logger: limitedLogger(deps), queues, shareSessions }),
   ];
 }

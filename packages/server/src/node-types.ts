@@ -10,6 +10,7 @@ import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Authorizer } from './services/access.ts';
 import type { InternalTopics } from './coordinators/internal-topics.ts';
 import type { ProducerIds } from './services/producer-ids.ts';
+import type { GroupConsumers } from './services/relay/group-consumers.ts';
 import type { Relay } from './services/relay/relay.ts';
 import type { ShareIo } from './shares/share-io.ts';
 import type { StartError } from './start-error.ts';
@@ -56,6 +57,7 @@ export interface BrokerParts {
   readonly controller: ControllerAdminClient;
   readonly producerIds: ProducerIds;
   readonly relay: Relay;
+  readonly groupConsumers: GroupConsumers;
   readonly shares: ShareIo;
   readonly internalTopics: InternalTopics;
   readonly image: () => ClusterImage;

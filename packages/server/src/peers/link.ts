@@ -20,6 +20,8 @@ export interface LinkOptions<Request, Response> {
   readonly cancellation?: (id: number) => Request;
   /** The other broker may pause the stream, and the senders limit their own bytes. Default: false. */
   readonly hasBackPressure?: boolean;
+  /** For a message with the id 0, which answers nothing. */
+  readonly onNotice?: () => void;
   readonly onEnd?: (broker: BrokerId, reason: string, unanswered: number) => void;
 }
 
@@ -109,12 +111,18 @@ export class Link<Request, Response> {
     return cancel;
   }
 
+  /** Ends the open streams. */
+  close(reason: string): void {
+    for (const [broker, line] of [...this.#lines]) this.#drop(broker, line, reason);
+  }
+
   #newLine(broker: BrokerId): Line<Request, Response> {
     const waiting = new Map<number, Waiting<Response>>();
     const stream = this.#open(broker, {
       onMessage: (response) => {
         line.received += 1;
         const id = this.#options.idOf(response);
+        if (id === 0) this.#options.onNotice?.();
         const asked = waiting.get(id);
         waiting.delete(id);
         asked?.timer?.cancel();

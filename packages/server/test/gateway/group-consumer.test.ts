@@ -1,14 +1,18 @@
 /** A member of a group for a caller without an SDK. The test decides when the leaders answer where their logs start. */
-import type { MessageStream, Ports } from '@relevo/base/ports';
+import { NO_BROKER, brokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
 import {
   GroupAdminService,
   groupSubscribe,
   groupSubscription,
 } from '@relevo/rpc/gen/client/groups';
-import type { GroupConsumedRecords } from '@relevo/rpc/gen/client/groups';
-import { GroupConsumer } from '@relevo/server/services/relay/group-consumer';
-import { CLUSTER } from '@relevo/server/services/access';
+import { BrokerCalls } from '@relevo/server/peers/broker-calls';
+import { oldGroupCall } from '@relevo/server/peers/old-group-calls';
+import { Access, CLUSTER } from '@relevo/server/services/access';
+import { GroupService } from '@relevo/server/services/groups/group-service';
+import { GroupConsumers } from '@relevo/server/services/relay/group-consumers';
 import type { ConsumeRequest } from '@relevo/server/services/relay/records';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -17,14 +21,7 @@ import { expect, test } from 'vitest';
 
 const GATEWAY = 'gateway';
 const GROUP = { group: 'billing', topics: ['orders'], from: 'earliest' } as const;
-const STREAM: MessageStream<GroupConsumedRecords> = {
-  send: () => true,
-  queuedBytes: () => 0,
-  end: () => undefined,
-  cancel: () => undefined,
-  pause: () => undefined,
-  resume: () => undefined,
-};
+const COORDINATOR = brokerId(0);
 
 class Caller {
   /** Look-ups that the leaders have not answered yet. */
@@ -33,10 +30,17 @@ class Caller {
   readonly starts: number[] = [];
 
   join(ports: Ports): void {
+    const brokers = new Map([[COORDINATOR, { peerAddress: addressOf(0), fenced: false }]]);
+    const image = () => ({ ...EMPTY_IMAGE, brokers });
+    const brokerCalls = new BrokerCalls(NO_BROKER, { ...ports, image });
+    const groups = {
+      locate: () => Promise.resolve({ brokerId: COORDINATOR }),
+      call: (kind: string, request: unknown) =>
+        oldGroupCall(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
+    };
     const deps = {
-      ...ports,
-      currentTopics: () => undefined,
-      coordinator: () => Promise.resolve(addressOf(0)),
+      ...{ ...ports, brokerCalls, standing: { isCurrent: false } },
+      groupService: new GroupService({ access: new Access(), groups }),
       offsets: { find: () => new Promise<number>((resolve) => this.lookUps.push(resolve)) },
       relay: {
         consume: (_: unknown, { from }: ConsumeRequest) => {
@@ -45,9 +49,11 @@ class Caller {
         },
       },
     };
-    const subscription = groupSubscription({ topics: ['orders'] });
-    const subscribe = groupSubscribe({ group: 'billing', subscription, start: 'latest' });
-    new GroupConsumer(deps, subscribe, STREAM, { ...CLUSTER, address: 'caller' }).start();
+    const request = { group: 'billing', topics: ['orders'], start: 'latest' };
+    new GroupConsumers(deps).consume(CLUSTER, request, {
+      deliver: () => true,
+      end: () => undefined,
+    });
   }
 
   answer(offset: number): void {
@@ -152,4 +158,67 @@ test(
     await world.until('a record arrives', () => read.length > 0, 20_000);
     expect(read).toEqual(['refunds 0']);
   }),
+);
+
+test.each([6, 7])(
+  'at metadata.version %i the relaying broker authorizes, and its death is noticed at once',
+  (level) => {
+    const world = new World({ seed: 7, limitMs: 300_000 });
+    const asked = new Set<number>();
+    const cluster = new SimulatedCluster(world, {
+      settings: () => ({ 'offsets.topic.num.partitions': '1', 'metadata.version.max': `${level}` }),
+      startOptions: (id) => ({
+        authorizer: {
+          allows: (_, action, __, name) => {
+            if (name === 'billing') asked.add(id);
+            return action !== 'read' || name !== 'secrets';
+          },
+        },
+      }),
+    });
+    return world.run(async () => {
+      cluster.bootAll();
+      const client = await connectClient(world, 'client', cluster.addresses);
+      for (const topic of ['orders', 'secrets'])
+        await client.admin.createTopic({ topic, partitions: 2 });
+      const producer = client.producer({ lingerMs: 0 });
+      const send = () => producer.send([0, 1].map((partition) => ({ topic: 'orders', partition })));
+      const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+      const consume = (id: number, group: string, topicPattern: string): string[] => {
+        const read: string[] = [];
+        const stream = ports.transport.dial(addressOf(id)).open(GroupAdminService.consume, {
+          onMessage: ({ delivery, records }) => {
+            read.push(...records.map(({ partition, offset }) => `${partition}@${offset}`));
+            stream.send({ request: { case: 'processed', value: delivery } });
+          },
+          onEnd: (error) => read.push(`${error?.code}`),
+        });
+        const subscription = groupSubscription({ topicPattern });
+        const value = groupSubscribe({ group, subscription, start: 'earliest' });
+        stream.send({ request: { case: 'subscribe', value } });
+        return read;
+      };
+      const refused = consume(0, 'audit', 'sec.*');
+      await world.until('it is refused', () => refused.length > 0, 20_000);
+      expect(refused).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
+
+      const { coordinator } = await client.admin.describeGroup('audit');
+      const relay = (coordinator + 1) % 3;
+      await send();
+      const far = consume(relay, 'billing', 'orders');
+      await world.until('it reads both partitions', () => far.length === 2, 20_000);
+      // The older route is one for clients, so the coordinator checks again.
+      expect([asked.has(relay), asked.has(coordinator)]).toEqual([true, level < 7]);
+      const near = consume(coordinator, 'billing', 'orders');
+      await world.sleep(5_000);
+      await send();
+      await world.until('each reads one', () => far.length === 3 && near.length === 1, 5_000);
+      await world.sleep(500);
+      await cluster.process(relay).kill({ unsynced: 'keep' });
+      const sent = send();
+      await world.until('the other reads all', () => near.length === 3, 6_000);
+      await sent;
+      expect(near.slice(1).toSorted()).toEqual(['0@2', '1@2']);
+    });
+  },
 );

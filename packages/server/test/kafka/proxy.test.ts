@@ -39,6 +39,8 @@ import { listGroups } from '@relevo/server/doors/kafka/apis/16-list-groups';
 import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
 import type { Answer } from '@relevo/server/doors/kafka/proxy/forwarding';
 import { proxiedApis } from '@relevo/server/doors/kafka/proxy/proxied-apis';
+import { Access, CLUSTER } from '@relevo/server/services/access';
+import { Routing } from '@relevo/server/services/routing';
 import { expect, test } from 'vitest';
 
 interface Asked<Request> {
@@ -102,8 +104,12 @@ class Cluster {
       ]),
       {
         clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
-        ...{ logger, brokerId: 1 as BrokerId, image: () => this.#image() },
-        groupService: { locate: () => Promise.reject(new Error('no groups here')) },
+        logger,
+        routing: new Routing(1 as BrokerId, {
+          ...{ access: new Access(), image: () => this.#image() },
+          topics: { refusal: () => undefined },
+          groups: { locate: () => Promise.reject(new Error('no groups here')) },
+        }),
         forwarding: {
           ask: (broker, _, request, __, done) => {
             const asked: Asked<unknown> = { broker, request, done, isCancelled: false };
@@ -124,13 +130,18 @@ class Cluster {
     }));
     const id = 'A'.repeat(22) as Uuid;
     const topic = { id, name: 'orders', internal: false, config: new Map(), partitions };
-    return { ...EMPTY_IMAGE, topicsByName: new Map([['orders', topic]]) };
+    return {
+      ...EMPTY_IMAGE,
+      topicsById: new Map([[id, topic]]),
+      topicsByName: new Map([['orders', topic]]),
+    };
   }
 
   call<Response>(key: number, request: unknown): { readonly responses: Response[] } {
     const responses: Response[] = [];
     const call: KafkaCall = {
       client: this.client,
+      caller: CLUSTER,
       version: 12,
       onGone: () => undefined,
     };

@@ -134,6 +134,23 @@ test('an old client adds its partitions itself, and gets only errors that it kno
     expect(await kafka.produce(producer, partition, 'late', 2)).toBe('INVALID_TXN_STATE');
   }));
 
+test('kafka.proxy passes the caller on, and nothing that its own broker refuses', () =>
+  TransactionWorld.run({ settings: { 'kafka.proxy': 'localhost:9092' } }, async (it) => {
+    await it.init();
+    const [proxy, leader] = [(it.coordinator + 1) % 3, (it.coordinator + 2) % 3];
+    const kafka = await connect(it, proxy);
+    const producer = await kafka.init();
+    expect(await kafka.produce(producer, leader, 'a')).toBe('NONE');
+    expect(it.callers.get(leader)).toEqual(it.callers.get(proxy));
+    it.deniedOn = proxy;
+    it.denied = ['write topic orders'];
+    expect(await kafka.produce(producer, leader, 'b', 1)).toBe('TOPIC_AUTHORIZATION_FAILED');
+    it.denied = [`write transactionalId ${ID}`, `describe transactionalId ${ID}`];
+    expect(await kafka.produce(producer, leader, 'b', 1)).toMatch(/^TRANSACTIONAL_ID_AUTH/);
+    const listed = await kafka.link.call(LIST_TRANSACTIONS, listTransactionsRequest());
+    expect(listed.transactionStates).toEqual([]);
+  }));
+
 test('a new client and its tools work through kafka.proxy on another broker', () =>
   TransactionWorld.run({ settings: { 'kafka.proxy': 'localhost:9092' } }, async (it) => {
     const stale = await it.init();

@@ -22,6 +22,7 @@ import { TransactionAdminService, TransactionsService } from '@relevo/rpc/gen/cl
 import type { TransactionDescription } from '@relevo/rpc/gen/client/transactions';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type { PartitionAddress } from '@relevo/server/partitions/partition-io';
+import type { Caller } from '@relevo/server/services/caller';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
@@ -42,6 +43,10 @@ export class TransactionWorld {
   readonly logged: LogLine[] = [];
   /** Rights that the client lacks, such as `read topic orders`. */
   denied: readonly string[] = [];
+  /** The only broker that denies them. Default: all do. */
+  deniedOn: number | undefined;
+  /** Who has last asked each broker for a right. */
+  readonly callers = new Map<number, Caller>();
   readonly #brokers = new Map<number, BrokerParts>();
   #ports: Ports | undefined;
 
@@ -54,8 +59,13 @@ export class TransactionWorld {
         'listener.kafka': `${hostOf(id)}:9092`,
         ...settings,
       }),
-      startOptions: () => ({
-        authorizer: { allows: (_, ...right) => !this.denied.includes(right.join(' ')) },
+      startOptions: (id) => ({
+        authorizer: {
+          allows: (caller, ...right) => {
+            this.callers.set(id, caller);
+            return (this.deniedOn ?? id) !== id || !this.denied.includes(right.join(' '));
+          },
+        },
       }),
       components: (id, _, parts) => {
         this.#brokers.set(id, parts);

@@ -7,8 +7,10 @@ import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
 import type { Component } from '../../component.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { Topics } from '../../services/topics.ts';
+import type { GroupConsumers } from '../../services/relay/group-consumers.ts';
 import type { Transactions } from '../../services/transactions/transactions.ts';
 import { groupAdminRoutes } from './group-admin-door.ts';
+import { groupConsumeRoute } from './group-consume-door.ts';
 import {
   commitAnswer,
   commitOf,
@@ -22,11 +24,16 @@ import { grpcCaller } from './grpc-caller.ts';
 export interface GroupDoorDeps extends GroupServices {
   readonly topics: Topics;
   readonly transactions: Transactions;
+  readonly groupConsumers: GroupConsumers;
 }
 
 export const groupsOverGrpc = (deps: GroupDoorDeps): Component => ({
   name: 'groups over gRPC',
-  routes: () => [...groupRoutes(deps), ...groupAdminRoutes(deps)],
+  routes: () => [
+    ...groupRoutes(deps),
+    ...groupAdminRoutes(deps),
+    groupConsumeRoute(deps.groupConsumers),
+  ],
 });
 
 const groupRoutes = ({

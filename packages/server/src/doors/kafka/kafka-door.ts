@@ -1,11 +1,9 @@
 /** The interface for clients of the Kafka protocol, as a component of a broker. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Memory, Metrics, Sockets } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
-import type { BrokerCalls } from '../../peers/broker-calls.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { ShareSessions } from '../../services/queues/share-sessions.ts';
 import type { Routing } from '../../services/routing.ts';
@@ -66,6 +64,7 @@ import { Endpoints } from './endpoints.ts';
 import { groupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
+import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 
 export interface KafkaDoorDeps
@@ -74,13 +73,11 @@ export interface KafkaDoorDeps
   readonly metrics: Metrics;
   readonly sockets: Sockets;
   readonly routing: Routing;
-  readonly image: () => ClusterImage;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: ForwardingDeps['brokerCalls'];
   readonly shareSessions: ShareSessions;
 }
 
 export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
-  const id = brokerId(config['node.id']);
   const apis = apisOf(config, deps);
   const forwarding = new Forwarding({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, forwarding });

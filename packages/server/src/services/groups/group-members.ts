@@ -1,7 +1,9 @@
 /** The members that have a stream to this broker, because it coordinates their groups. */
 import type { StreamEvents } from '@relevo/base/ports';
+import type { Caller as Client } from '@relevo/coordination/groups/group-calls';
 import type { Groups } from '../../coordinators/groups.ts';
 import type { Caller } from '../caller.ts';
+import { clientOf } from './group-service.ts';
 import { MemberStream } from './member-stream.ts';
 import type {
   MemberCall,
@@ -37,9 +39,16 @@ export class GroupMembers implements MemberRegistry {
     });
   }
 
-  /** Serves one member. The link is cancelled with NOT_COORDINATOR when its group moves. */
-  open(caller: Caller, link: MemberLink): Required<StreamEvents<MemberCall>> {
-    return new MemberStream(caller, link, this.#deps, this);
+  /**
+   * Serves one member. The link is cancelled with NOT_COORDINATOR when its group moves.
+   * Descriptions of the group show `client`.
+   */
+  open(
+    caller: Caller,
+    link: MemberLink,
+    client: Client = clientOf(caller),
+  ): Required<StreamEvents<MemberCall>> {
+    return new MemberStream(caller, client, link, this.#deps, this);
   }
 
   close(): void {

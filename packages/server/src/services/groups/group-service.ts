@@ -44,7 +44,7 @@ export class GroupService {
     kind: Kind,
     request: GroupCalls[Kind][0],
   ): Promise<GroupCalls[Kind][1]> {
-    return this.#call(caller, kind, request, (allowed) => this.#deps.groups.call(kind, allowed));
+    return this.callWith(caller, kind, request, (allowed) => this.#deps.groups.call(kind, allowed));
   }
 
   /** Rejects with NOT_COORDINATOR if another broker coordinates the group. */
@@ -55,7 +55,9 @@ export class GroupService {
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
     const { groups } = this.#deps;
-    return this.#call(caller, kind, request, (allowed) => groups.callHere(kind, allowed, options));
+    return this.callWith(caller, kind, request, (allowed) =>
+      groups.callHere(kind, allowed, options),
+    );
   }
 
   /** Like the call `fetchOffsets` here, but a refused topic does not fail the others. */
@@ -80,7 +82,8 @@ export class GroupService {
     return this.#visible(caller, await this.#deps.groups.listHere());
   }
 
-  async #call<Kind extends ClientCall>(
+  /** `send` gets what the caller may ask, and takes it to the coordinator. */
+  async callWith<Kind extends ClientCall>(
     caller: Caller,
     kind: Kind,
     request: GroupCalls[Kind][0],

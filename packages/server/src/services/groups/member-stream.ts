@@ -4,20 +4,14 @@
  * does, nor an end that comes from this broker.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
-import type {
-  CommitOffsets,
-  ConsumerHeartbeat,
-  ConsumerHeartbeatAnswer,
-  OffsetRefusal,
-} from '@relevo/coordination/groups/group-calls';
+import type { Caller as Client } from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { MemberAnswer, MemberCall } from '../../peers/member-calls.ts';
 import type { Access } from '../access.ts';
 import type { Caller } from '../caller.ts';
-import { clientOf } from './group-service.ts';
 import type { GroupService } from './group-service.ts';
 
 /** Requests without an answer, per stream. At this limit the stream is paused. */
@@ -30,22 +24,7 @@ export const SILENCE_MS = 4_000;
 /** How often the coordinator is told that a member is gone. It forgets that when it loads its state again. */
 const TELL_EVERY_MS = 250;
 
-/** A heartbeat or a commit. The first one names the group and the member; later ones may leave both empty. */
-export interface MemberCall {
-  /** Not 0. */
-  readonly correlationId: number;
-  readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
-  readonly commit?: CommitOffsets;
-}
-
-export interface MemberAnswer {
-  /** 0: the member has a new assignment, and should send a heartbeat now. */
-  readonly correlationId: number;
-  readonly heartbeat?: ConsumerHeartbeatAnswer;
-  readonly commit?: readonly OffsetRefusal[];
-  readonly error?: { readonly code: ErrorCode; readonly message: string };
-}
-
+export type { MemberAnswer, MemberCall };
 export type MemberLink = Omit<MessageStream<MemberAnswer>, 'queuedBytes'>;
 
 export interface MemberStreamDeps {
@@ -79,6 +58,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   readonly #registry: MemberRegistry;
   readonly #stream: MemberLink;
   readonly #caller: Caller;
+  readonly #client: Client;
   #member: StreamMember | undefined;
   /** From the last answer; undefined: it is not in the group. */
   #epoch: number | undefined;
@@ -93,12 +73,14 @@ export class MemberStream implements StreamEvents<MemberCall> {
 
   constructor(
     caller: Caller,
+    client: Client,
     stream: MemberLink,
     deps: MemberStreamDeps,
     registry: MemberRegistry,
   ) {
     this.#stream = stream;
     this.#caller = caller;
+    this.#client = client;
     this.#deps = deps;
     this.#registry = registry;
   }
@@ -186,7 +168,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     const { groupService } = this.#deps;
     const caller = this.#caller;
     if (heartbeat !== undefined) {
-      const request = { ...heartbeat, ...this.#memberOf(heartbeat), caller: clientOf(caller) };
+      const request = { ...heartbeat, ...this.#memberOf(heartbeat), caller: this.#client };
       const answer = await groupService.callHere(caller, 'consumerHeartbeat', request);
       this.#epoch = heartbeat.memberEpoch < 0 ? undefined : answer.memberEpoch;
       return { correlationId, heartbeat: answer };

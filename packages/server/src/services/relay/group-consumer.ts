@@ -1,44 +1,60 @@
 /**
- * One `GroupAdmin.Consume` call: this broker is a member of the group on behalf of the caller.
+ * One consumer in a group: this broker is the member on behalf of the caller.
  *
  *     assigned ─> committed offset ─> reader ─> delivery ─> processed ─> committed
  *                                                 └─ a partition moves only when its deliveries are processed
  */
+import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { RpcError } from '@relevo/base/ports';
-import type { Logger, MessageStream } from '@relevo/base/ports';
-import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { TopicImage } from '@relevo/controller/image';
+import type { GroupPartition } from '@relevo/client-core/group/member-state';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  CommittedOffset,
+  OffsetRefusal,
+  OffsetToCommit,
+  Subscription,
+} from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import {
-  assignedTopic,
-  committedOffset,
-  groupConsumedRecords,
-  type AssignedTopic,
-  type CommittedOffset,
-  type GroupConsumedRecords,
-  type GroupSubscribe,
-  type GroupSubscription,
-} from '@relevo/rpc/gen/client/groups';
-import type { ReadEnd } from '../../partitions/partition-io.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
 import type { Caller } from '../caller.ts';
+import type { ReadEnd } from '../fetches.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
-import { readEndOf } from '../../doors/grpc/isolation.ts';
-import { GroupMember, isTemporary } from './group-member.ts';
+import { GroupMember } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
 import { GroupReader } from './group-reader.ts';
-import type { GroupReaderDeps } from './group-reader.ts';
+import type { GroupReaderDeps, Portion } from './group-reader.ts';
+import { asApiError } from './plain-consumer.ts';
 import type { NextOffset } from './records.ts';
 
 const RECORDS_DEFAULT = 500;
 const UNPROCESSED_MAX = 1_000;
-const NOTHING: GroupSubscription = { topics: [], topicPattern: '' };
+
+export interface GroupConsumeRequest extends Partial<Subscription> {
+  readonly group: string;
+  /** Where to start without a committed offset: `earliest`, `latest` (the default) or `none` (fail). */
+  readonly start?: string;
+  /** Default, or empty: not a static member. */
+  readonly instanceId?: string;
+  /** Default: stable, which is read_committed. */
+  readonly upTo?: ReadEnd;
+  /** In one delivery. Default, or 0: 500. */
+  readonly maxRecords?: number;
+  /** Deliveries that are sent before `processed` is awaited. Default, or 0: 1. */
+  readonly maxUnprocessed?: number;
+}
+
+export interface GroupSink {
+  /** Records of one partition; `delivery` counts from 1. False: send no more until `drained`. */
+  deliver(records: Portion & { readonly delivery: number; readonly topic: string }): boolean;
+  /** The last call. Without an error: the consumer has left after `finish`. */
+  end(error?: ApiError): void;
+}
 
 export interface GroupConsumerDeps extends GroupMemberDeps, GroupReaderDeps {
-  readonly logger: Logger;
-  /** Undefined: this broker is starting, or may have missed changes. */
-  readonly currentTopics: () => Iterable<TopicImage> | undefined;
+  readonly image: () => ClusterImage;
+  readonly standing: Pick<Standing, 'isCurrent'>;
+  readonly onClosed: (consumer: GroupConsumer) => void;
 }
 
 interface Delivery {
@@ -49,10 +65,7 @@ interface Delivery {
 }
 
 /** A partition that the member has. */
-interface Held {
-  readonly topicId: string;
-  readonly topic: string;
-  readonly partition: number;
+interface Held extends GroupPartition {
   /** Undefined: the group has no committed offset yet, or it is not known yet. */
   reader: GroupReader | undefined;
   /** It goes to another member as soon as its deliveries are processed and committed. */
@@ -61,8 +74,9 @@ interface Held {
 
 export class GroupConsumer {
   readonly #deps: GroupConsumerDeps;
-  readonly #subscribe: GroupSubscribe;
-  readonly #stream: MessageStream<GroupConsumedRecords>;
+  readonly #request: GroupConsumeRequest;
+  readonly #subscription: Subscription;
+  readonly #sink: GroupSink;
   readonly #caller: Caller;
   #member: GroupMember;
   readonly #upTo: ReadEnd;
@@ -74,7 +88,7 @@ export class GroupConsumer {
   #deliveries: Delivery[] = [];
   #lastNumber = 0;
   /** Processed and not committed, by partition name. */
-  readonly #toCommit = new Map<string, CommittedOffset>();
+  readonly #toCommit = new Map<string, OffsetToCommit>();
   /** Partitions of each topic when the call began, by topic id: a topic can be deleted and created again. */
   #countsAtStart: ReadonlyMap<string, number> | undefined;
   #isCommitting = false;
@@ -86,32 +100,29 @@ export class GroupConsumer {
   /** Throws an ApiError if the request is invalid. */
   constructor(
     deps: GroupConsumerDeps,
-    subscribe: GroupSubscribe,
-    stream: MessageStream<GroupConsumedRecords>,
     caller: Caller,
+    request: GroupConsumeRequest,
+    sink: GroupSink,
   ) {
-    check(subscribe);
-    this.#upTo = readEndOf(subscribe.isolation, 'stable');
+    check(request);
     this.#deps = deps;
     this.#caller = caller;
-    this.#subscribe = subscribe;
-    this.#stream = stream;
-    this.#recordsMax = subscribe.maxRecords || RECORDS_DEFAULT;
-    this.#unprocessedMax = subscribe.maxUnprocessed || 1;
+    this.#request = request;
+    this.#subscription = { topics: request.topics ?? [], topicPattern: request.topicPattern ?? '' };
+    this.#sink = sink;
+    this.#upTo = request.upTo ?? 'stable';
+    this.#recordsMax = request.maxRecords || RECORDS_DEFAULT;
+    this.#unprocessedMax = request.maxUnprocessed || 1;
     this.#member = this.#newMember();
   }
 
   #newMember(): GroupMember {
-    const { group, instanceId, subscription = NOTHING } = this.#subscribe;
-    return new GroupMember(
-      this.#deps,
-      { group, instanceId, subscription, name: this.#caller.address },
-      {
-        assigned: (topics) => this.#assigned(topics),
-        renewed: () => this.#goOn(),
-        lost: (error) => this.#lost(error),
-      },
-    );
+    const { group, instanceId } = this.#request;
+    const facts = { group, instanceId: instanceId || undefined, subscription: this.#subscription };
+    return new GroupMember(this.#deps, this.#caller, facts, {
+      renewed: () => this.#goOn(),
+      lost: (error) => this.#lost(error),
+    });
   }
 
   start(): void {
@@ -121,10 +132,9 @@ export class GroupConsumer {
 
   /** Records the partition counts once, as soon as this broker knows the topics. */
   #countPartitions(): void {
-    if (this.#countsAtStart !== undefined) return;
-    const all = this.#deps.currentTopics();
-    if (all === undefined) return;
-    const { topics, topicPattern } = this.#subscribe.subscription ?? NOTHING;
+    if (this.#countsAtStart !== undefined || !this.#deps.standing.isCurrent) return;
+    const all = this.#deps.image().topicsById.values();
+    const { topics, topicPattern } = this.#subscription;
     const names = new Set(topics);
     const wanted = [...all].filter(({ name }) => topicPattern !== '' || names.has(name));
     this.#countsAtStart = new Map(wanted.map(({ id, partitions }) => [id, partitions.length]));
@@ -139,7 +149,7 @@ export class GroupConsumer {
   processed(number: number): void {
     if (number > this.#lastNumber) {
       const message = `delivery ${number} was not sent yet: the last one is ${this.#lastNumber}`;
-      this.#end(rpcErrorOf(new ApiError('INVALID_REQUEST', message)));
+      void this.#end(new ApiError('INVALID_REQUEST', message));
       return;
     }
     while ((this.#deliveries[0]?.number ?? Infinity) <= number) {
@@ -156,7 +166,7 @@ export class GroupConsumer {
     const name = partitionName(topic, partition);
     // Otherwise another member may have read it again by now.
     if (this.#held.get(name) !== held) return;
-    this.#toCommit.set(name, committedOffset({ topicId, topic, partition, ...next }));
+    this.#toCommit.set(name, { topicId, topic, partition, ...next, metadata: '' });
   }
 
   /** Markers and aborted records count as processed as soon as the records before them are. */
@@ -195,47 +205,28 @@ export class GroupConsumer {
   }
 
   /** This broker stops: the caller should use another one. */
-  moveAway(): void {
+  moveAway(): Promise<void> {
     const message = 'this broker is stopping: call another one to stay in the group';
-    this.#end(new RpcError('UNAVAILABLE', message, { code: 'SHUTTING_DOWN' }));
+    return this.#end(new ApiError('SHUTTING_DOWN', message));
   }
 
   #goOn(): void {
     this.#countPartitions();
+    this.#takeSteps();
     void this.#commit();
     void this.#startReaders();
     this.#deliver();
   }
 
-  #assigned(topics: readonly AssignedTopic[]): void {
-    const names = new Set<string>();
-    for (const { topicId, topic, partitions } of topics) {
-      for (const partition of partitions) {
-        const name = partitionName(topic, partition);
-        names.add(name);
-        const known = this.#held.get(name);
-        if (known?.topicId === topicId && !known.isLeaving) continue;
-        known?.reader?.stop();
-        this.#held.set(name, { topicId, topic, partition, reader: undefined, isLeaving: false });
-      }
-    }
-    for (const [name, held] of this.#held) {
-      if (names.has(name)) continue;
-      held.isLeaving = true;
-      held.reader?.stop();
-    }
-    this.#release();
-  }
-
   /** After a freeze of this broker, for example, others have the partitions. The caller stays, as a new member. */
-  #lost(error: RpcError): void {
+  #lost(error: ApiError): void {
     if (this.#isOver) return;
     if (error.code !== 'FENCED_MEMBER_EPOCH' && error.code !== 'UNKNOWN_MEMBER_ID') {
-      this.#end(error);
+      void this.#end(error);
       return;
     }
     const fields = {
-      group: this.#subscribe.group,
+      group: this.#request.group,
       caller: this.#caller.address,
       reason: error.message,
     };
@@ -248,20 +239,30 @@ export class GroupConsumer {
     this.#member.start();
   }
 
-  /** Gives up the partitions that nobody works on any more, and tells the coordinator what is left. */
-  #release(): void {
+  /** Towards the assignment. A partition is given up when nobody works on it any more. */
+  #takeSteps(): void {
+    if (this.#isOver) return;
+    const first = this.#member.nextStep();
+    for (const { topic, partition } of first?.kind === 'give up' ? first.partitions : []) {
+      const held = defined(this.#held.get(partitionName(topic, partition)), 'an owned partition');
+      held.isLeaving = true;
+      held.reader?.stop();
+    }
+    const partitions: Held[] = [];
     for (const [name, held] of this.#held) {
-      const isBusy =
-        this.#toCommit.has(name) || this.#deliveries.some((delivery) => delivery.held === held);
-      if (held.isLeaving && !isBusy) this.#held.delete(name);
+      if (!held.isLeaving || this.#toCommit.has(name)) continue;
+      if (this.#deliveries.some((delivery) => delivery.held === held)) continue;
+      this.#held.delete(name);
+      partitions.push(held);
     }
-    const topics = new Map<string, { topicId: string; topic: string; partitions: number[] }>();
-    for (const { topicId, topic, partition } of this.#held.values()) {
-      const known = topics.get(topicId);
-      if (known === undefined) topics.set(topicId, { topicId, topic, partitions: [partition] });
-      else known.partitions.push(partition);
+    if (partitions.length > 0) this.#member.did({ kind: 'give up', partitions });
+    const next = this.#member.nextStep();
+    if (next?.kind !== 'take') return;
+    for (const at of next.partitions) {
+      const held = { ...at, reader: undefined, isLeaving: false };
+      this.#held.set(partitionName(at.topic, at.partition), held);
     }
-    this.#member.owns([...topics.values()].map((topic) => assignedTopic(topic)));
+    this.#member.did(next);
   }
 
   /** Reads new partitions from their committed offsets. If there is none, one is committed first. */
@@ -273,10 +274,7 @@ export class GroupConsumer {
     this.#isLookingUp = true;
     const member = this.#member;
     try {
-      const topics = fresh.map(({ topicId, topic, partition }) =>
-        assignedTopic({ topicId, topic, partitions: [partition] }),
-      );
-      const offsets = await member.committed(topics);
+      const offsets = await member.committed(fresh);
       const known = new Map(offsets.map((at) => [partitionName(at.topic, at.partition), at]));
       const started = await Promise.allSettled(
         fresh.map(async (held) => {
@@ -304,7 +302,7 @@ export class GroupConsumer {
   async #commitStart(held: Held): Promise<void> {
     const { topicId, topic, partition } = held;
     const name = partitionName(topic, partition);
-    const { start, group } = this.#subscribe;
+    const { start, group } = this.#request;
     if (start === 'none') {
       const message = `group "${group}" has no committed offset for ${name}: set one with relevo group reset-offsets`;
       throw new ApiError('INVALID_REQUEST', message);
@@ -316,7 +314,7 @@ export class GroupConsumer {
     const offset = await this.#deps.offsets.find(topic, partition, at, this.#upTo);
     // That can take seconds. Another member may have the partition by now, and have committed more.
     if (!this.#canStart(held)) return;
-    const first = committedOffset({ topicId, topic, partition, offset, leaderEpoch: -1 });
+    const first = { topicId, topic, partition, offset, leaderEpoch: -1, metadata: '' };
     this.#toCommit.set(name, first);
     void this.#commit();
   }
@@ -327,23 +325,21 @@ export class GroupConsumer {
     return !this.#isOver && isCurrent && !held.isLeaving && held.reader === undefined;
   }
 
-  #read(held: Held, { offset, leaderEpoch = -1 }: CommittedOffset): void {
+  #read(held: Held, { offset, leaderEpoch }: CommittedOffset): void {
     if (!this.#canStart(held)) return;
     const { topic, partition } = held;
-    const { group } = this.#subscribe;
-    const options = {
-      caller: this.#caller,
-      group,
-      upTo: this.#upTo,
-      topic,
-      partition,
-      offset,
-      leaderEpoch,
-    };
-    held.reader = new GroupReader(this.#deps, options, () => {
-      this.#skip(held);
-      this.#deliver();
-    });
+    const reading = { caller: this.#caller, group: this.#request.group, upTo: this.#upTo };
+    held.reader = new GroupReader(
+      this.#deps,
+      { ...reading, topic, partition, offset, leaderEpoch },
+      {
+        ready: () => {
+          this.#skip(held);
+          this.#deliver();
+        },
+        refused: (error) => void this.#end(error),
+      },
+    );
     held.reader.start();
   }
 
@@ -360,14 +356,12 @@ export class GroupConsumer {
       const after = { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
       this.#deliveries.push({ number, held, next: after });
       this.#skip(held);
-      const { topic } = held;
-      const message = groupConsumedRecords({ delivery: number, topic, ...portion });
-      if (!this.#stream.send(message)) this.#isBlocked = true;
+      const delivery = { delivery: number, topic: held.topic, ...portion };
+      if (!this.#sink.deliver(delivery)) this.#isBlocked = true;
     }
   }
 
-  #nextPortion():
-    { held: Held; portion: NonNullable<ReturnType<GroupReader['take']>> } | undefined {
+  #nextPortion(): { held: Held; portion: Portion } | undefined {
     for (const [name, held] of this.#held) {
       if (held.isLeaving) continue;
       const portion = held.reader?.take(this.#recordsMax);
@@ -395,7 +389,7 @@ export class GroupConsumer {
           const name = partitionName(offset.topic, offset.partition);
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
-        if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#release();
+        if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
         // Starts may be among them. What was refused waits for the next heartbeat.
         if (refusals.length === 0) void this.#startReaders();
       }
@@ -409,37 +403,37 @@ export class GroupConsumer {
     if (!this.#isFinishing || this.#isOver) return;
     this.#close();
     await this.#member.leave();
-    this.#stream.end();
+    this.#sink.end();
   }
 
   /** What a member is told that was replaced meanwhile does not concern the new one. */
   #failed(member: GroupMember, error: unknown): void {
-    const failure = rpcErrorOf(error);
-    if (member === this.#member && !isTemporary(failure)) this.#lost(failure);
+    const failure = asApiError(error);
+    if (member === this.#member && !failure.retriable) this.#lost(failure);
   }
 
-  #refused({ topic, partition, error, message }: RefusedOffset): void {
-    const fields = { group: this.#subscribe.group, partition: partitionName(topic, partition) };
+  #refused({ topic, partition, code: error, message }: OffsetRefusal): void {
+    if (error === 'TOPIC_AUTHORIZATION_FAILED') throw new ApiError(error, message);
+    const fields = { group: this.#request.group, partition: partitionName(topic, partition) };
     this.#deps.logger.warn('an offset was not committed', { ...fields, error, message });
   }
 
-  #end(error: RpcError): void {
+  async #end(error: ApiError): Promise<void> {
     if (this.#isOver) return;
     this.#close();
-    void this.#member.leave();
-    this.#stream.cancel(error);
+    this.#sink.end(error);
+    await this.#member.leave();
   }
 
   #close(): void {
     this.#isOver = true;
+    this.#deps.onClosed(this);
     for (const { reader } of this.#held.values()) reader?.stop();
   }
 }
 
-type RefusedOffset = Awaited<ReturnType<GroupMember['commit']>>[number];
-
-function check({ group, subscription, start, maxUnprocessed }: GroupSubscribe): void {
-  const { topics = [], topicPattern = '' } = subscription ?? {};
+function check(request: GroupConsumeRequest): void {
+  const { group, topics = [], topicPattern = '', start = '', maxUnprocessed = 0 } = request;
   checkGroupId(group);
   const wrong =
     (topics.length === 0 &&

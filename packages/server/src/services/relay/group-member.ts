@@ -1,166 +1,144 @@
 /**
- * A member of a group on behalf of a caller without an SDK. It speaks to the coordinator as an SDK does, over a stream:
- * if this broker dies, the coordinator notices at once.
+ * A member of a group on behalf of a caller without an SDK. It has a stream to the coordinator, as
+ * an SDK does: if this broker dies, the coordinator notices at once. `MemberState` says what to tell.
  *
  *     join ──> heartbeat ──> assignment ──> the owner takes and gives up partitions ──> heartbeat …
- *
- * The member may hand out records while it has a lease: see `base/src/group-lease.ts`.
  */
-import { ApiError, ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
-import type { GrpcStatus } from '@relevo/base/errors';
-import { Lease } from '@relevo/client-core/group/lease';
-import { RpcError } from '@relevo/base/ports';
-import type {
-  Channel,
-  Clock,
-  MessageStream,
-  Random,
-  TimerHandle,
-  Timers,
-  Transport,
-} from '@relevo/base/ports';
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import { partitionName, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import { uuidFromBytes } from '@relevo/base/ids';
-import {
-  GroupsService,
-  assignedTopic,
-  commitOffsetsRequest,
-  fetchOffsetsRequest,
-  groupAssignment,
-  groupHeartbeat,
-  memberRequest,
-  type AssignedTopic,
-  type CommittedOffset,
-  type GroupHeartbeat,
-  type GroupHeartbeatResponse,
-  type GroupSubscription,
-  type MemberRequest,
-  type MemberResponse,
-  type OffsetError,
-} from '@relevo/rpc/gen/client/groups';
+import { MemberState, assignmentOf } from '@relevo/client-core/group/member-state';
+import type {
+  GroupPartition,
+  Heartbeat,
+  HeartbeatAnswer,
+  MemberFacts,
+  Step,
+} from '@relevo/client-core/group/member-state';
+import type {
+  CommittedOffset,
+  MemberClaim,
+  OffsetRefusal,
+  OffsetToCommit,
+} from '@relevo/coordination/groups/group-calls';
+import type { BrokerStream } from '../../peers/broker-calls.ts';
+import { Link } from '../../peers/link.ts';
+import type { MemberAnswer, MemberCall } from '../../peers/member-calls.ts';
+import type { Caller } from '../caller.ts';
+import { clientOf } from '../groups/group-service.ts';
+import type { GroupService } from '../groups/group-service.ts';
+import { asApiError } from './plain-consumer.ts';
 
 /** How long the caller may take to finish what it has before a partition moves: Kafka's `max.poll.interval.ms`. */
 const REBALANCE_TIMEOUT_MS = 300_000;
-/** A coordinator that answers no heartbeat for this long is replaced by another connection. */
+/** A coordinator that does not answer for this long gets another stream. */
 const ANSWER_MS = 5_000;
-const FETCH_OFFSETS_MS = 5_000;
-
-const JOIN = 0;
-const LEAVE = -1;
-const LEAVE_FOR_A_MOMENT = -2;
 
 export interface GroupMemberDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  readonly transport: Pick<Transport, 'dial'>;
-  /** The address of the broker that coordinates the group. Rejects with an ApiError. */
-  readonly coordinator: (group: string) => Promise<string>;
-}
-
-export interface GroupMemberOptions {
-  readonly group: string;
-  readonly subscription: GroupSubscription;
-  readonly instanceId: string;
-  /** The beginning of the member id, for people: where the caller is. */
-  readonly name: string;
+  readonly groupService: Pick<GroupService, 'locate' | 'call' | 'callWith'>;
+  readonly openMember: BrokerStream<Caller, MemberCall, MemberAnswer>;
 }
 
 export interface GroupMemberEvents {
-  /** What the member should own from now on. It must take and give up partitions, then call `owns`. */
-  assigned(topics: readonly AssignedTopic[]): void;
-  /** The lease was renewed, or the coordinator can be reached again. */
+  /** A heartbeat was answered: the lease is renewed, and there may be a step to take. */
   renewed(): void;
   /** The coordinator does not accept this member any more. Nothing may be handed out from now on. */
-  lost(error: RpcError): void;
-}
-
-interface Connection {
-  readonly channel: Channel;
-  readonly stream: MessageStream<MemberRequest>;
+  lost(error: ApiError): void;
 }
 
 export class GroupMember {
   readonly #deps: GroupMemberDeps;
-  readonly #options: GroupMemberOptions;
+  readonly #caller: Caller;
   readonly #events: GroupMemberEvents;
-  readonly #memberId: string;
-  #epoch = JOIN;
-  #connection: Connection | undefined;
-  /** Calls that the coordinator has not answered yet, by their correlation id. */
-  readonly #waiting = new Map<number, (answer: MemberResponse) => void>();
-  #lastId = 0;
+  readonly #state: MemberState;
+  readonly #link: Link<MemberCall, MemberAnswer>;
+  /** Undefined: there is no stream. */
+  #coordinator: BrokerId | undefined;
   #attempt = 0;
   #timer: TimerHandle | undefined;
-  /** A heartbeat is under way. Another one follows if something has changed since. */
+  /** A heartbeat is in flight. Another one follows if something has changed since. */
   #isBeating = false;
   #isDue = false;
-  readonly #lease = new Lease();
-  #intervalMs = 0;
-  #owned: readonly AssignedTopic[] = [];
   #isOver = false;
 
-  constructor(deps: GroupMemberDeps, options: GroupMemberOptions, events: GroupMemberEvents) {
+  constructor(
+    deps: GroupMemberDeps,
+    caller: Caller,
+    facts: Pick<MemberFacts, 'group' | 'subscription' | 'instanceId'>,
+    events: GroupMemberEvents,
+  ) {
     this.#deps = deps;
-    this.#options = options;
+    this.#caller = caller;
     this.#events = events;
-    this.#memberId = `${options.name}-${uuidFromBytes(deps.random.bytes(16))}`;
+    const memberId = `${caller.address}-${uuidFromBytes(deps.random.bytes(16))}`;
+    const defaults = { rack: '', assignor: '', rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS };
+    this.#state = new MemberState({ ...facts, ...defaults, memberId });
+    this.#link = new Link(deps.timers, (broker, on) => deps.openMember(broker, caller, on), {
+      idOf: ({ correlationId }) => correlationId,
+      onNotice: () => void this.#beat(),
+      onEnd: () => {
+        // The coordinator may only have moved, or may have noticed the end long before.
+        this.#state.lease.cut();
+        this.#coordinator = undefined;
+        if (!this.#isBeating) this.#beatLater();
+      },
+    });
   }
 
   start(): void {
-    void this.#connect();
+    void this.#beat();
   }
 
   /** Whether records may be handed out now. */
   get hasLease(): boolean {
-    return !this.#isOver && this.#lease.at(this.#deps.clock.monotonicMs()) === 'held';
+    return !this.#isOver && this.#state.lease.at(this.#deps.clock.monotonicMs()) === 'held';
   }
 
-  /** The member now owns exactly these partitions. */
-  owns(topics: readonly AssignedTopic[]): void {
-    this.#owned = topics;
-    this.#beatNow();
+  nextStep(): Step | undefined {
+    return this.#state.nextStep();
   }
 
-  /** Committed offsets of these partitions. Those without one are missing. Rejects with an RpcError. */
-  async committed(topics: readonly AssignedTopic[]): Promise<readonly CommittedOffset[]> {
-    const { channel } = this.#connection ?? {};
-    if (channel === undefined) throw unreachable(this.#options.group);
-    const { group } = this.#options;
-    const claim = { group, memberId: this.#memberId, memberEpoch: this.#epoch };
-    const request = fetchOffsetsRequest({ ...claim, topics, requireStable: true });
-    const options = { deadlineMs: FETCH_OFFSETS_MS };
-    return (await channel.call(GroupsService.fetchOffsets, request, options)).offsets;
+  did(step: Step): void {
+    this.#state.did(step);
+    if (this.#state.hasNews) void this.#beat();
+  }
+
+  /** Those without a committed offset are missing. Rejects with an ApiError. */
+  async committed(partitions: readonly GroupPartition[]): Promise<readonly CommittedOffset[]> {
+    const request = { ...this.#claim, ...assignmentOf(partitions), requireStable: true };
+    const offsets = await this.#deps.groupService.call(this.#caller, 'fetchOffsets', request);
+    const unstable = offsets.find(({ isUnstable }) => isUnstable);
+    if (unstable === undefined) return offsets.filter(({ offset }) => offset >= 0);
+    const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}`;
+    throw new ApiError('UNSTABLE_OFFSET_COMMIT', message);
   }
 
   /**
-   * Resolves to the partitions that were refused. Rejects with an RpcError if it is not known whether the offsets were
+   * Resolves to the partitions that were refused. Rejects with an ApiError if it is not known whether the offsets were
    * committed, or the epoch of the member has changed meanwhile: commit again after `renewed`.
    */
-  async commit(offsets: readonly CommittedOffset[]): Promise<readonly OffsetError[]> {
-    const { group } = this.#options;
-    const claim = { group, memberId: this.#memberId, memberEpoch: this.#epoch };
-    const commit = commitOffsetsRequest({ ...claim, offsets });
-    const answer = await this.#ask({ case: 'commit', value: commit });
-    const refusal = refusalOf(answer);
-    if (refusal !== undefined) throw refusal;
-    return answer.commit?.errors ?? [];
+  commit(offsets: readonly OffsetToCommit[]): Promise<readonly OffsetRefusal[]> {
+    return this.#deps.groupService.callWith(
+      this.#caller,
+      'commitOffsets',
+      { ...this.#claim, offsets },
+      async (commit) => (await this.#ask({ commit })).commit ?? [],
+    );
   }
 
   /** The others get the partitions at once. */
   async leave(): Promise<void> {
     if (this.#isOver) return;
-    const isStatic = this.#options.instanceId !== '';
     this.#isOver = true;
-    this.#timer?.cancel();
-    const memberEpoch = isStatic ? LEAVE_FOR_A_MOMENT : LEAVE;
     // If it is lost, the end of the stream has the same effect a little later.
-    if (this.#epoch > JOIN) {
-      await this.#ask({ case: 'heartbeat', value: this.#heartbeat({ memberEpoch }) }).catch(
-        () => undefined,
-      );
-    }
-    this.#disconnect();
+    if (this.#state.isMember) await this.#heartbeat(this.#state.leave()).catch(() => undefined);
+    this.abandon();
   }
 
   /** The others get the partitions after a short grace, in which the caller can finish what it has. */
@@ -170,178 +148,104 @@ export class GroupMember {
     this.#disconnect();
   }
 
-  async #connect(): Promise<void> {
-    const { transport, coordinator } = this.#deps;
-    const { group } = this.#options;
-    let address: string;
+  get #claim(): MemberClaim {
+    const { facts, epoch: memberEpoch } = this.#state;
+    return { group: facts.group, memberId: facts.memberId, memberEpoch, instanceId: undefined };
+  }
+
+  async #beat(): Promise<void> {
+    this.#isDue = this.#isBeating;
+    if (this.#isOver || this.#isBeating) return;
+    this.#isBeating = true;
+    this.#after(ANSWER_MS, () => undefined);
     try {
-      address = await coordinator(group);
-    } catch (error) {
-      this.#failed(asRpcError(error));
+      await this.#renew();
+    } catch (thrown) {
+      this.#failed(asApiError(thrown));
       return;
     }
-    if (this.#isOver || this.#connection !== undefined) return;
-    const channel = transport.dial(address);
-    const stream = channel.open(GroupsService.member, {
-      onMessage: (message) => this.#received(connection, message),
-      onEnd: (error) => this.#ended(connection, error ?? unreachable(group)),
-    });
-    const connection: Connection = { channel, stream };
-    this.#connection = connection;
-    // The first heartbeat on a stream says everything.
-    this.#beat(true);
+    if (!this.#isOver) this.#events.renewed();
+    if (!this.#isBeating && (this.#isDue || this.#state.hasNews)) void this.#beat();
   }
 
-  #received(connection: Connection, message: MemberResponse): void {
-    if (this.#connection !== connection) return;
-    if (message.correlationId === 0) {
-      this.#beatNow();
-      return;
+  async #renew(): Promise<void> {
+    const { clock, groupService } = this.#deps;
+    const isFirst = this.#coordinator === undefined;
+    if (isFirst) {
+      const { brokerId } = await groupService.locate(this.#caller, this.#state.facts.group);
+      if (!this.#isOver) this.#coordinator = brokerId;
     }
-    const waiting = this.#waiting.get(message.correlationId);
-    this.#waiting.delete(message.correlationId);
-    waiting?.(message);
-  }
-
-  /** The coordinator may only have moved. Until the lease ends, the owner goes on. */
-  #ended(connection: Connection, error: RpcError): void {
-    if (this.#connection !== connection) return;
-    // The coordinator may have noticed the end of the stream long before.
-    this.#lease.cut();
-    this.#disconnect();
-    this.#failed(error);
-  }
-
-  #disconnect(): void {
-    const connection = this.#connection;
-    this.#connection = undefined;
+    const sentMs = clock.monotonicMs();
+    const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
+    // The end of the stream has come right behind the answer, and has cut the lease.
+    if (this.#coordinator === undefined) throw this.#unreachable();
+    this.#state.answered(answer, sentMs);
+    this.#attempt = 0;
     this.#isBeating = false;
-    // Others may use the connection, so closing the channel is not enough.
-    connection?.stream.cancel(new RpcError('CANCELLED', 'the member has left'));
-    connection?.channel.close();
-    const waiting = [...this.#waiting.values()];
-    this.#waiting.clear();
-    const message = 'the connection to the coordinator has ended';
-    const { number: error } = ERRORS.COORDINATOR_NOT_AVAILABLE;
-    const answer = { correlationId: 0, error, message, heartbeat: undefined, commit: undefined };
-    for (const answered of waiting) answered(answer);
+    const waitMs = Math.max(0, sentMs + answer.heartbeatIntervalMs - clock.monotonicMs());
+    this.#after(waitMs, () => void this.#beat());
+  }
+
+  async #heartbeat(told: Heartbeat): Promise<HeartbeatAnswer> {
+    const { group, memberId, memberEpoch, rebalanceTimeoutMs, subscription } = told;
+    const request = {
+      ...{ group, memberId, memberEpoch, rebalanceTimeoutMs, subscription },
+      ...{ instanceId: this.#state.facts.instanceId, rack: undefined, assignor: undefined },
+      ...{ owned: told.owned?.topics, caller: clientOf(this.#caller) },
+    };
+    const answer = await this.#deps.groupService.callWith(
+      this.#caller,
+      'consumerHeartbeat',
+      request,
+      async (heartbeat) =>
+        defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
+    );
+    return { ...answer, assignment: answer.assignment && { topics: answer.assignment } };
+  }
+
+  async #ask(call: Omit<MemberCall, 'correlationId'>): Promise<MemberAnswer> {
+    if (this.#coordinator === undefined) throw this.#unreachable();
+    const request = (correlationId: number): MemberCall => ({ ...call, correlationId });
+    const answer = await this.#link.call(this.#coordinator, request, ANSWER_MS);
+    if (answer.error !== undefined) throw new ApiError(answer.error.code, answer.error.message);
+    return answer;
   }
 
   /** Connects again after a moment, unless no coordinator would accept this member. */
-  #failed(error: RpcError): void {
+  #failed(error: ApiError): void {
     if (this.#isOver) return;
-    if (!isTemporary(error)) {
-      this.abandon();
-      this.#events.lost(error);
+    this.#disconnect();
+    this.#isBeating = false;
+    if (error.retriable) {
+      this.#beatLater();
       return;
     }
-    this.#disconnect();
+    this.abandon();
+    this.#events.lost(error);
+  }
+
+  #disconnect(): void {
+    this.#coordinator = undefined;
+    this.#link.close('the member has left');
+  }
+
+  #beatLater(): void {
     const waitMs = backoffMs(FAILOVER_RETRY, this.#attempt++, this.#deps.random);
-    this.#after(waitMs, () => void this.#connect());
+    this.#after(waitMs, () => void this.#beat());
   }
 
   /** The lease learns from late timers that this process was frozen. */
   #after(waitMs: number, run: () => void): void {
+    if (this.#isOver) return;
     const { clock, timers } = this.#deps;
     const nowMs = clock.monotonicMs();
-    this.#lease.awake(nowMs, nowMs + waitMs);
+    this.#state.lease.awake(nowMs, nowMs + waitMs);
     this.#timer?.cancel();
     this.#timer = timers.after(waitMs, run);
   }
 
-  #beatNow(): void {
-    if (this.#isOver || this.#connection === undefined) return;
-    if (this.#isBeating) this.#isDue = true;
-    else this.#beat(false);
-  }
-
-  #beat(isFirst: boolean): void {
-    this.#isBeating = true;
-    this.#isDue = false;
-    const sentMs = this.#deps.clock.monotonicMs();
-    this.#after(ANSWER_MS, () => {
-      if (this.#connection !== undefined) {
-        this.#ended(this.#connection, unreachable(this.#options.group));
-      }
-    });
-    const { subscription, instanceId } = this.#options;
-    const all = { subscription, instanceId, rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS };
-    const value = this.#heartbeat({ ...(isFirst && all), owned: this.#ownedMessage() });
-    void this.#ask({ case: 'heartbeat', value }).then((answer) => this.#beaten(sentMs, answer));
-  }
-
-  #ownedMessage(): GroupHeartbeat['owned'] {
-    return groupAssignment({ topics: this.#owned.map((topic) => assignedTopic(topic)) });
-  }
-
-  #heartbeat(more: Partial<GroupHeartbeat>): GroupHeartbeat {
-    const { group } = this.#options;
-    return groupHeartbeat({
-      ...{ group, memberId: this.#memberId, memberEpoch: this.#epoch },
-      ...more,
-    });
-  }
-
-  #beaten(sentMs: number, answer: MemberResponse): void {
-    if (this.#isOver || this.#connection === undefined) return;
-    this.#isBeating = false;
-    const refusal = refusalOf(answer);
-    const { heartbeat } = answer;
-    if (refusal !== undefined || heartbeat === undefined) {
-      this.#failed(refusal ?? unreachable(this.#options.group));
-      return;
-    }
-    this.#attempt = 0;
-    this.#renew(sentMs, heartbeat);
-    const passedMs = this.#deps.clock.monotonicMs() - sentMs;
-    this.#after(Math.max(0, this.#intervalMs - passedMs), () => this.#beatNow());
-    if (heartbeat.assignment !== undefined) this.#events.assigned(heartbeat.assignment.topics);
-    this.#events.renewed();
-    if (this.#isDue) this.#beatNow();
-  }
-
-  #renew(sentMs: number, heartbeat: GroupHeartbeatResponse): void {
-    this.#epoch = heartbeat.memberEpoch;
-    this.#intervalMs = heartbeat.heartbeatIntervalMs;
-    this.#lease.renew(sentMs, heartbeat);
-  }
-
-  /** If the connection ends first, the answer is COORDINATOR_NOT_AVAILABLE. */
-  #ask(request: MemberRequest['request']): Promise<MemberResponse> {
-    return new Promise((resolve, reject) => {
-      const { stream } = this.#connection ?? {};
-      if (stream === undefined) {
-        reject(unreachable(this.#options.group));
-        return;
-      }
-      const correlationId = ++this.#lastId;
-      this.#waiting.set(correlationId, resolve);
-      stream.send(memberRequest({ correlationId, request }));
-    });
+  #unreachable(): ApiError {
+    const message = `the coordinator of group "${this.#state.facts.group}" does not answer`;
+    return new ApiError('COORDINATOR_NOT_AVAILABLE', message);
   }
 }
-
-/** Whether another attempt, perhaps at another broker, can help. */
-export const isTemporary = ({ status, code }: RpcError): boolean =>
-  code === undefined ? TEMPORARY.has(status) : ERRORS[code].retriable;
-
-const TEMPORARY: ReadonlySet<GrpcStatus> = new Set([
-  ...(['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'CANCELLED', 'RESOURCE_EXHAUSTED'] as const),
-]);
-
-function refusalOf({ error, message }: MemberResponse): RpcError | undefined {
-  if (error === 0) return undefined;
-  const code = errorCodeOf(error);
-  return new RpcError(ERRORS[code].status, message, { code });
-}
-
-function asRpcError(error: unknown): RpcError {
-  if (error instanceof RpcError) return error;
-  const code = error instanceof ApiError ? error.code : 'UNKNOWN_SERVER_ERROR';
-  return new RpcError(ERRORS[code].status, messageOf(error), { code });
-}
-
-const unreachable = (group: string): RpcError =>
-  new RpcError('UNAVAILABLE', `the coordinator of group "${group}" does not answer`, {
-    code: 'COORDINATOR_NOT_AVAILABLE',
-  });

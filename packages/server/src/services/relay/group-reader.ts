@@ -31,6 +31,13 @@ export interface GroupReaderOptions extends NextOffset {
   readonly upTo: ReadEnd;
 }
 
+export interface GroupReaderEvents {
+  /** `take` or `skip` has something again. */
+  ready(): void;
+  /** The caller may not read the topic. */
+  refused(error: ApiError): void;
+}
+
 /** Records that follow each other, and what is missing before them. */
 export interface Portion {
   readonly records: readonly ConsumedRecord[];
@@ -45,7 +52,7 @@ export class GroupReader {
   readonly #group: string;
   readonly #caller: Caller;
   readonly #upTo: ReadEnd;
-  readonly #onRecords: () => void;
+  readonly #events: GroupReaderEvents;
   #consumer: Consumer | undefined;
   #records: readonly ConsumedRecord[] = [];
   #next: NextOffset;
@@ -56,8 +63,7 @@ export class GroupReader {
   #retry: TimerHandle | undefined;
   #isStopped = false;
 
-  /** `onRecords`: called when `take` or `skip` has something again. */
-  constructor(deps: GroupReaderDeps, options: GroupReaderOptions, onRecords: () => void) {
+  constructor(deps: GroupReaderDeps, options: GroupReaderOptions, events: GroupReaderEvents) {
     this.#deps = deps;
     this.#group = options.group;
     this.#caller = options.caller;
@@ -65,7 +71,7 @@ export class GroupReader {
     this.topic = options.topic;
     this.partition = options.partition;
     this.#next = options;
-    this.#onRecords = onRecords;
+    this.#events = events;
   }
 
   start(): void {
@@ -79,12 +85,12 @@ export class GroupReader {
       records: (records) => {
         this.#failures = 0;
         this.#records = this.#records.length === 0 ? records : [...this.#records, ...records];
-        this.#onRecords();
+        this.#events.ready();
         return this.#records.length === 0;
       },
       advanced: (next) => {
         this.#readTo = next;
-        if (next.offset > this.#next.offset) this.#onRecords();
+        if (next.offset > this.#next.offset) this.#events.ready();
       },
       end: (error) => void this.#failed(error),
     });
@@ -167,6 +173,10 @@ export class GroupReader {
 
   #again(partition: string, error: unknown): void {
     if (this.#isStopped) return;
+    if (error instanceof ApiError && error.code === 'TOPIC_AUTHORIZATION_FAILED') {
+      this.#events.refused(error);
+      return;
+    }
     const reason = error instanceof Error ? error.message : String(error);
     const event = 'a group cannot read a partition, still trying';
     this.#deps.logger.warn(event, { group: this.#group, partition, reason });

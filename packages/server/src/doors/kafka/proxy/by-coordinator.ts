@@ -144,16 +144,19 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
       return toAll<ListGroupsResponse>((all, caller) =>
         listGroupsResponse({
           errorCode: errorOf(all),
-          groups: all.flatMap(({ groups }) => groups).filter(({ groupId }) => routing.isGroupListed(caller, groupId)),
+          groups: all
+            .flatMap(({ groups }) => groups)
+            .filter(({ groupId }) => routing.isGroupListed(caller, groupId)),
         }),
       );
     case 35:
-      return toAll<DescribeLogDirsResponse>((all) =>
-        describeLogDirsResponse({
-          errorCode: errorOf(all),
-          results: all.flatMap(({ results }) => results),
-        }),
- (caller) => routing.brokersFor({ caller, operation: 'describeCluster' }),
+      return toAll<DescribeLogDirsResponse>(
+        (all) =>
+          describeLogDirsResponse({
+            errorCode: errorOf(all),
+            results: all.flatMap(({ results }) => results),
+          }),
+        (caller) => routing.brokersFor({ caller, operation: 'describeCluster' }),
       );
     case 42:
       return perGroup<DeleteGroupsRequest, DeleteGroupsResponse>(
@@ -167,7 +170,9 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
         listTransactionsResponse({
           errorCode: errorOf(all),
           unknownStateFilters: all[0]?.unknownStateFilters ?? [],
-          transactionStates: all.flatMap(({ transactionStates }) => transactionStates).filter(({ transactionalId }) => routing.isTransactionListed(caller, transactionalId)),
+          transactionStates: all
+            .flatMap(({ transactionStates }) => transactionStates)
+            .filter(({ transactionalId }) => routing.isTransactionListed(caller, transactionalId)),
         }),
       );
     case 69:

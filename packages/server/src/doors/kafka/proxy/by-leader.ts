@@ -29,7 +29,10 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | 
   /** Gives each leader its part of the request, and joins the topics of the responses. */
   const split = <Request extends WithTopics, Response extends WithTopics>(
     operation: Operation,
-    parts: (topics: Request['topics'], leader: (topic: string, partition: number) => BrokerId) => ReadonlyMap<BrokerId, Request['topics']>,
+    parts: (
+      topics: Request['topics'],
+      leader: (topic: string, partition: number) => BrokerId,
+    ) => ReadonlyMap<BrokerId, Request['topics']>,
     responseOf: (joined: { readonly topics: Response['topics'][number][] }) => Response,
   ): KafkaApi =>
     serving<Request, Response>(api, (request, call, respond) => {
@@ -68,7 +71,8 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | 
     case 23:
       return split<OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse>(
         'listOffsets',
-        (topics, leader) => splitPartitions(topics, ({ topic }, { partition }) => leader(topic, partition)),
+        (topics, leader) =>
+          splitPartitions(topics, ({ topic }, { partition }) => leader(topic, partition)),
         offsetForLeaderEpochResponse,
       );
     case 61:

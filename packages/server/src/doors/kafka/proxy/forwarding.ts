@@ -156,7 +156,7 @@ export class Forwarding {
       const onGone = (stop: () => void): void => void stops.set(id, stop);
       // Only members of the cluster get here.
       const caller = json === '' ? kafkaCaller(client, clientId) : (JSON.parse(json) as Caller);
-      api.serve(request, { caller, client, clientId, version, onGone }, (response, onSent) => {
+      api.serve(request, { caller, client, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =
           response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;

@@ -1,31 +1,5 @@
 /** Sorts the partitions in a request by the brokers that lead them. */
-import { NO_BROKER } from '@relevo/base/ids';
-import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { ClusterImage } from '@relevo/controller/image';
-
-interface NamedTopic {
-  readonly name: string;
-  /** Empty in versions that use names. */
-  readonly topicId: string;
-}
-
-export interface LeadersDeps {
-  readonly image: () => ClusterImage;
-  readonly brokerId: BrokerId;
-}
-
-/** The leader of a partition. If there is none, this broker, which then answers why. */
-export function leaderOf(
-  { image, brokerId }: LeadersDeps,
-  { name, topicId }: NamedTopic,
-  partition: number,
-): BrokerId {
-  const { topicsByName, topicsById } = image();
-  // An id that is no UUID is just not found.
-  const topic = name === '' ? topicsById.get(topicId as Uuid) : topicsByName.get(name);
-  const leader = topic?.partitions[partition]?.leader ?? NO_BROKER;
-  return leader === NO_BROKER ? brokerId : leader;
-}
+import type { BrokerId } from '@relevo/base/ids';
 
 /** `splitTopics` for topics that have a field `partitions`. */
 export const splitPartitions = <Topic extends { readonly partitions: readonly unknown[] }>(

@@ -19,10 +19,7 @@ interface SettingsResponse {
   readonly responses?: readonly Resource[];
 }
 
-export function withOwnName(
-  api: KafkaApi,
-  brokerId: BrokerId,
-): KafkaApi | undefined {
+export function withOwnName(api: KafkaApi, brokerId: BrokerId): KafkaApi | undefined {
   if (!OF_SETTINGS.has(api.key)) return undefined;
   return serving<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {
     const told = String(call.client.onlyBroker?.nodeId);

@@ -113,7 +113,10 @@ class ProxiedProduce {
     const { transactionalId } = this.#request;
     const routed = { caller: this.#call.caller, operation: 'produce', transactionalId } as const;
     const key = keyOf(topic, index);
-    const place = places.get(key) ?? { broker: routing.leader(routed, topic.name, topic.topicId, index), batches: 0 };
+    const place = places.get(key) ?? {
+      broker: routing.leader(routed, topic.name, topic.topicId, index),
+      batches: 0,
+    };
     place.batches += 1;
     places.set(key, place);
     return place.broker;

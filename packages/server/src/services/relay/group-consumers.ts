@@ -1,0 +1,53 @@
+/** Consumes plain records in a group, through this broker. Callers are authorized here. */
+import type { Component } from '../../component.ts';
+import type { BrokerCalls } from '../../peers/broker-calls.ts';
+import { oldMemberStream } from '../../peers/member-calls.ts';
+import { CLUSTER } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import type { GroupMembers } from '../groups/group-members.ts';
+import { clientOf } from '../groups/group-service.ts';
+import { GroupConsumer } from './group-consumer.ts';
+import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
+
+/** How long the stop of this broker waits for its members to leave their groups. */
+const LEAVE_MS = 500;
+
+export interface GroupConsumersDeps extends Omit<GroupConsumerDeps, 'openMember' | 'onClosed'> {
+  readonly brokerCalls: BrokerCalls;
+  readonly groupMembers: Pick<GroupMembers, 'open'>;
+}
+
+export class GroupConsumers implements Component {
+  readonly name = 'consumers in groups';
+  readonly #deps: GroupConsumerDeps;
+  readonly #consumers = new Set<GroupConsumer>();
+
+  constructor(deps: GroupConsumersDeps) {
+    const { brokerCalls, groupMembers } = deps;
+    this.#deps = {
+      ...deps,
+      openMember: brokerCalls.defineStream(
+        'member',
+        (caller: Caller, stream) => groupMembers.open(CLUSTER, stream, clientOf(caller)),
+        oldMemberStream(brokerCalls),
+      ),
+      onClosed: (consumer) => this.#consumers.delete(consumer),
+    };
+  }
+
+  /** Throws an ApiError if the request is invalid. The sink gets all other errors, and refusals. */
+  consume(caller: Caller, request: GroupConsumeRequest, sink: GroupSink): GroupConsumer {
+    const consumer = new GroupConsumer(this.#deps, caller, request, sink);
+    this.#consumers.add(consumer);
+    consumer.start();
+    return consumer;
+  }
+
+  stop(): Promise<void> {
+    const left = Promise.all([...this.#consumers].map((consumer) => consumer.moveAway()));
+    return new Promise((resolve) => {
+      const timer = this.#deps.timers.after(LEAVE_MS, resolve);
+      void left.then(() => resolve(timer.cancel()));
+    });
+  }
+}
