@@ -9,8 +9,6 @@
  */
 import { randomBytes } from 'node:crypto';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { parseArgs } from 'node:util';
@@ -30,7 +28,8 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { CLEANER_SLICE_MS } from '@relevo/server/partitions/cleanup/cleaner';
 import { TurnPace } from '@relevo/server/partitions/turn-pace';
-import Table from 'cli-table3';
+import { printFigures, type Bars } from '../lib/figures.ts';
+import { writeJson, useOwnTmpdir } from '../lib/command.ts';
 import { nowMs } from '../lib/cluster.ts';
 
 const { values } = parseArgs({
@@ -44,6 +43,7 @@ const { values } = parseArgs({
   },
 });
 
+const RUNNER = join(import.meta.dirname, 'main.ts');
 const MIB = 2 ** 20;
 const VALUE_BYTES = 230;
 const RECORDS_PER_BATCH = 200;
@@ -59,7 +59,7 @@ const SILENT: Logger = {
   error: (event, fields) => console.error(event, fields),
   child: () => SILENT,
 };
-const BARS: Readonly<Record<string, number>> = { none: 100, zstd: 30 };
+const RECORD_MB_PER_S_MIN: Partial<Record<CompressionType, number>> = { none: 100, zstd: 30 };
 const MEMORY_BAR_MIB = 64;
 const STALL_BAR_MS = 50;
 
@@ -68,7 +68,7 @@ const collectGarbage = runInNewContext('gc') as () => void;
 
 const clock = new SystemClock();
 const disk = new NodeDisk();
-const root = values.fill ?? mkdtempSync(join(tmpdir(), 'relevo-compaction-'));
+const root = values.fill ?? useOwnTmpdir('compaction');
 const totalBytes = Number(values.mib) * MIB;
 const keys = Number(values.keys);
 
@@ -178,7 +178,7 @@ const cpuSeconds = (since?: NodeJS.CpuUsage): number => {
   return (user + system) / 1e6;
 };
 
-interface Figures {
+interface Measured {
   readonly logMib: number;
   readonly leftMib: number;
   readonly seconds: number;
@@ -191,9 +191,9 @@ interface Figures {
   readonly meanwhile: Waits;
 }
 
-async function measure(type: CompressionType): Promise<Figures> {
+async function measure(type: CompressionType): Promise<Measured> {
   const fillArgs = ['--fill', root, '--codec', type, '--mib', values.mib, '--keys', values.keys];
-  execFileSync(process.execPath, [...process.execArgv, import.meta.filename, ...fillArgs], {
+  execFileSync(process.execPath, [...process.execArgv, RUNNER, 'compaction', ...fillArgs], {
     stdio: 'inherit',
   });
   const log = open(`log-${type}`);
@@ -255,45 +255,40 @@ async function compact(log: PartitionLog): Promise<Extract<PassEnd, { kind: 'don
   }
 }
 
-if (values.fill !== undefined) {
-  const type = typeOf(values.codec ?? 'none');
-  await fill(open(`log-${type}`), type);
-  process.exit(0);
+/** Returns whether all bars are met. */
+function print(type: CompressionType, seen: Measured): boolean {
+  const least = RECORD_MB_PER_S_MIN[type];
+  const rows: [string, number, Bars[string]?][] = [
+    ['log before, MiB', seen.logMib],
+    ['log after, MiB', seen.leftMib],
+    ['seconds', seen.seconds],
+    ['CPU seconds', seen.cpuSeconds],
+    ['MB of the log per CPU second', (seen.logMib * MIB) / 1e6 / seen.cpuSeconds],
+    ['MB/s of the log', seen.mibPerSecond],
+    ['MB/s of records', seen.recordMibPerSecond, least === undefined ? undefined : { least }],
+    ['extra memory, MiB', seen.extraMib, MEMORY_BAR_MIB],
+  ];
+  for (const what of ['append', 'read', 'loop'] as const) {
+    rows.push([`longest wait: ${what}, ms`, seen.meanwhile[what], STALL_BAR_MS]);
+    rows.push([`  ${what} without compaction, ms`, seen.alone[what]]);
+  }
+  const figures = Object.fromEntries(rows.map(([name, value]) => [name, value]));
+  const bars = Object.fromEntries(rows.map(([name, , bar]) => [name, bar]));
+  return printFigures(`${type}: ${values.mib} MiB, ${keys} keys`, figures, bars).length === 0;
 }
 
-const types = values.codec === undefined ? (['none', 'zstd'] as const) : [values.codec];
-const all: Record<string, Figures> = {};
-let missed = 0;
-try {
-  for (const name of types) {
-    const type = typeOf(name);
-    const figures = await measure(type);
-    all[type] = figures;
-    const table = new Table({
-      head: [`${type}: ${values.mib} MiB, ${keys} keys`, 'seen', 'bar', ''],
-    });
-    const row = (what: string, seen: number, bar?: number, isLeast = false): void => {
-      const isMet = bar === undefined || (isLeast ? seen >= bar : seen <= bar);
-      if (!isMet) missed++;
-      const stated = bar === undefined ? '' : `${isLeast ? '≥' : '≤'} ${bar}`;
-      table.push([what, seen.toFixed(1), stated, isMet ? '' : 'missed']);
-    };
-    row('log before, MiB', figures.logMib);
-    row('log after, MiB', figures.leftMib);
-    row('seconds', figures.seconds);
-    row('CPU seconds', figures.cpuSeconds);
-    row('MB of the log per CPU second', (figures.logMib * MIB) / 1e6 / figures.cpuSeconds);
-    row('MB/s of the log', figures.mibPerSecond);
-    row('MB/s of records', figures.recordMibPerSecond, BARS[type], true);
-    row('extra memory, MiB', figures.extraMib, MEMORY_BAR_MIB);
-    for (const what of ['append', 'read', 'loop'] as const) {
-      row(`longest wait: ${what}, ms`, figures.meanwhile[what], STALL_BAR_MS);
-      row(`  without compaction, ms`, figures.alone[what]);
-    }
-    console.log(table.toString());
+export async function run(): Promise<boolean> {
+  if (values.fill !== undefined) {
+    const type = typeOf(values.codec ?? 'none');
+    await fill(open(`log-${type}`), type);
+    return true;
   }
-  if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(all, null, 2)}\n`);
-} finally {
-  rmSync(root, { recursive: true, force: true });
+  const all: Record<string, Measured> = {};
+  let hasPassed = true;
+  for (const type of (values.codec === undefined ? ['none', 'zstd'] : [values.codec]).map(typeOf)) {
+    all[type] = await measure(type);
+    if (!print(type, all[type])) hasPassed = false;
+  }
+  writeJson(values.json, all);
+  return hasPassed;
 }
-process.exit(missed === 0 ? 0 : 1);

@@ -1,7 +1,9 @@
 /** Measures systems in turn, and compares Relevo's figures with those of the others. */
 import Table from 'cli-table3';
+import { median, rounded, type Figures } from '../lib/figures.ts';
+import { writeJson, useOwnTmpdir } from '../lib/command.ts';
 import { pause } from '../lib/wait.ts';
-import { at, median, output, rounded, type Figures } from './programs.ts';
+import { at, output } from './programs.ts';
 
 /** `share`: the part of the whole load to use. */
 export type Run = (share: number) => Promise<Figures>;
@@ -53,6 +55,27 @@ export const atMost = (ratio: number, figure: string, against: string): Bar => (
   ...{ against, figure, ratio },
   isMost: true,
 });
+
+/**
+ * Runs `measure` and prints the comparison. Returns whether it has passed: `measure` returns true,
+ * and with `strict` all bars are met.
+ */
+export async function compared(
+  { json, strict }: { readonly json?: string | undefined; readonly strict: boolean },
+  measure: (comparison: Comparison) => Promise<boolean>,
+): Promise<boolean> {
+  useOwnTmpdir('peers');
+  const comparison = new Comparison();
+  const isComplete = await measure(comparison).catch((error: unknown) => {
+    // The rounds before it are still worth printing.
+    console.error(error);
+    return false;
+  });
+  const lines = comparison.lines();
+  if (lines.length > 0) console.log(tableOf(lines));
+  writeJson(json, lines);
+  return isComplete && (!strict || lines.every(({ isMet }) => isMet));
+}
 
 export class Comparison {
   readonly #rounds = new Map<Judged, Readonly<Record<string, Figures>>[]>();
@@ -129,7 +152,7 @@ function lineOf(row: Judged, bar: Bar, rounds: readonly Readonly<Record<string, 
   };
 }
 
-export function tableOf(lines: readonly Line[]): string {
+function tableOf(lines: readonly Line[]): string {
   const table = new Table({
     head: ['median (least–most)', 'Relevo', 'other', '', 'ratio', 'bar', ''],
   });

@@ -98,15 +98,15 @@ async function measure(cluster: TestCluster, relevo: Relevo): Promise<boolean> {
   return isCorrect && (!values.strict || (tooLate === 0 && peakMb <= RESIDENT_MB_MAX));
 }
 
-const size = Number(values.brokers);
-const cluster = await TestCluster.start({
-  brokers: size,
-  settings: { 'default.replication.factor': Math.min(3, size) },
-});
-try {
-  const isMet = await measure(cluster, await Relevo.connect({ brokers: cluster.bootstrap }));
-  process.exitCode = isMet ? 0 : 1;
-} finally {
-  await cluster.destroy();
+export async function run(): Promise<boolean> {
+  const size = Number(values.brokers);
+  const cluster = await TestCluster.start({
+    brokers: size,
+    settings: { 'default.replication.factor': Math.min(3, size) },
+  });
+  try {
+    return await measure(cluster, await Relevo.connect({ brokers: cluster.bootstrap }));
+  } finally {
+    await cluster.destroy();
+  }
 }
-process.exit();

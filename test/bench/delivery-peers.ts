@@ -8,17 +8,15 @@
  *
  * The script DIR/kafka starts Kafka (default: ../shared/peers). A missed bar is only a failure with --strict.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { atExit } from '../lib/at-exit.ts';
+import { PEERS } from '../lib/paths.ts';
+import type { Figures } from '../lib/figures.ts';
+import { chosen } from '../lib/command.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { LineProcess } from '../lib/line-process.ts';
-import { atLeast, atMost, Comparison, tableOf, type Row } from './comparison.ts';
+import { atLeast, atMost, compared, type Row } from './comparison.ts';
 import { installKafka } from './kafka.ts';
-import type { Figures } from './programs.ts';
-import { ROOT } from './systems.ts';
 
 interface Part {
   readonly name: string;
@@ -48,21 +46,21 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '4' },
     'warm-ups': { type: 'string', default: '2' },
-    only: { type: 'string', default: Object.keys(PARTS).join(',') },
+    only: { type: 'string' },
     strict: { type: 'boolean', default: false },
-    kafka: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+    kafka: { type: 'string', default: PEERS },
   },
 });
 
 function rowOf({ name, command, figures }: Part, relevo: LineProcess, kafka: LineProcess): Row {
-  const run = async (load: LineProcess, flushAfter?: number): Promise<Figures> => {
+  const ask = async (load: LineProcess, flushAfter?: number): Promise<Figures> => {
     if (flushAfter !== undefined) await load.ask(`flush ${flushAfter}`);
     return JSON.parse(await load.ask(command)) as Figures;
   };
   const runs = {
-    Relevo: () => run(relevo),
-    Kafka: () => run(kafka, Number.MAX_SAFE_INTEGER),
-    [FSYNC]: () => run(kafka, 1),
+    Relevo: () => ask(relevo),
+    Kafka: () => ask(kafka, Number.MAX_SAFE_INTEGER),
+    [FSYNC]: () => ask(kafka, 1),
   };
   const bars = figures.flatMap((figure) =>
     ['Kafka', FSYNC].map((other) =>
@@ -72,36 +70,26 @@ function rowOf({ name, command, figures }: Part, relevo: LineProcess, kafka: Lin
   return { name, runs, bars };
 }
 
-async function main(): Promise<number> {
-  const names = values.only.split(',');
-  const parts = names.flatMap((name) => PARTS[name] ?? []);
-  if (parts.length < names.length) {
-    console.error(`--only takes some of: ${Object.keys(PARTS).join(',')}`);
-    return 2;
-  }
-  const directory = mkdtempSync(join(tmpdir(), 'relevo-delivery-peers-'));
-  atExit(() => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
-  process.env['TMPDIR'] = directory;
-  const kafka = await installKafka(resolve(values.kafka, 'kafka'));
-  if (kafka === undefined) return 1;
-  const classPath = await kafka.compile(join(import.meta.dirname, 'java', 'DeliveryLoad.java'));
-  await kafka.start(3);
-  const cluster = await TestCluster.start({ ownSessions: true });
-  const loadOn = (brokers: string): LineProcess =>
-    new LineProcess('java', ['-Xmx1g', '-cp', classPath, 'DeliveryLoad', brokers]);
-  const [ours, theirs] = [loadOn(cluster.kafka), loadOn(kafka.bootstrap)];
-  const comparison = new Comparison();
-  try {
-    const rows = parts.map((part) => rowOf(part, ours, theirs));
-    await comparison.measure(rows, {
-      rounds: Number(values.rounds),
-      warmUps: Number(values['warm-ups']),
-    });
-  } finally {
-    console.log(tableOf(comparison.lines()));
-    await cluster.destroy();
-  }
-  return values.strict && comparison.lines().some(({ isMet }) => !isMet) ? 1 : 0;
+export function run(): Promise<boolean> {
+  const parts = chosen('part', values.only, PARTS);
+  return compared(values, async (comparison) => {
+    const kafka = await installKafka(resolve(values.kafka, 'kafka'));
+    if (kafka === undefined) return false;
+    const classPath = await kafka.compile(join(import.meta.dirname, 'java', 'DeliveryLoad.java'));
+    await kafka.start(3);
+    const cluster = await TestCluster.start({ ownSessions: true });
+    const loadOn = (brokers: string): LineProcess =>
+      new LineProcess('java', ['-Xmx1g', '-cp', classPath, 'DeliveryLoad', brokers]);
+    const [ours, theirs] = [loadOn(cluster.kafka), loadOn(kafka.bootstrap)];
+    try {
+      const rows = parts.map(([, part]) => rowOf(part, ours, theirs));
+      await comparison.measure(rows, {
+        rounds: Number(values.rounds),
+        warmUps: Number(values['warm-ups']),
+      });
+      return true;
+    } finally {
+      await cluster.destroy();
+    }
+  });
 }
-
-process.exit(await main());

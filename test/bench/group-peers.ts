@@ -19,16 +19,14 @@
  * comparison is skipped; with --required or CI=true this is a failure. A missed bar is only a
  * failure with --strict.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { atExit } from '../lib/at-exit.ts';
-import { atLeast, atMost, Comparison, tableOf, type Row, type Run } from './comparison.ts';
+import { PEERS } from '../lib/paths.ts';
+import { refuseUnknown } from '../lib/command.ts';
+import { atLeast, atMost, compared, type Comparison, type Row, type Run } from './comparison.ts';
 import { KafkaGroups, RelevoGroups, type CommitOptions } from './group-systems.ts';
 import { installKafka } from './kafka.ts';
 import type { MeasuredGroup } from './measured-group.ts';
-import { ROOT } from './systems.ts';
 
 const PARTS = ['joins', 'commits', 'kills'];
 const CLASSIC = 'Kafka, classic';
@@ -42,7 +40,7 @@ const { values } = parseArgs({
     only: { type: 'string', default: PARTS.join(',') },
     json: { type: 'string' },
     strict: { type: 'boolean', default: false },
-    kafka: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+    kafka: { type: 'string', default: PEERS },
     required: { type: 'boolean', default: false },
   },
 });
@@ -140,37 +138,17 @@ async function compare(
   await Promise.all(Object.values(groups).map((group) => group.stop()));
 }
 
-async function main(): Promise<number> {
+export function run(): Promise<boolean> {
   const parts = values.only.split(',');
-  const unknown = parts.filter((part) => !PARTS.includes(part));
-  if (unknown.length > 0) {
-    console.error(`unknown: ${unknown.join(', ')}; use some of: ${PARTS.join(',')}`);
-    return 2;
-  }
-  // All data is here, also that of the programs that this one starts.
-  const directory = mkdtempSync(join(tmpdir(), 'relevo-group-peers-'));
-  atExit(() => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
-  process.env['TMPDIR'] = directory;
-
-  const installed = await installKafka(resolve(values.kafka, 'kafka'));
-  if (installed === undefined) return values.required || process.env['CI'] === 'true' ? 1 : 0;
-  const comparison = new Comparison();
-  let failed = false;
-  try {
+  for (const part of parts) if (!PARTS.includes(part)) refuseUnknown('part', part, PARTS);
+  return compared(values, async (comparison) => {
+    const installed = await installKafka(resolve(values.kafka, 'kafka'));
+    if (installed === undefined) return !(values.required || process.env['CI'] === 'true');
     const kafka = await KafkaGroups.start(installed);
     const relevo = await RelevoGroups.start();
     await compare({ relevo, kafka }, parts, comparison);
     await relevo.stop();
     await kafka.stop();
-  } catch (error) {
-    // The rounds before it are still worth printing.
-    console.error(error);
-    failed = true;
-  }
-  const lines = comparison.lines();
-  if (lines.length > 0) console.log(tableOf(lines));
-  if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(lines, null, 2)}\n`);
-  return failed || (values.strict && lines.some(({ isMet }) => !isMet)) ? 1 : 0;
+    return true;
+  });
 }
-
-process.exit(await main());

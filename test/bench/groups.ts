@@ -10,7 +10,7 @@
  * - load: how long a broker takes to load 1,000,000 committed offsets, and how late the heartbeats
  *   of other groups are meanwhile
  */
-import { copyFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import {
@@ -19,12 +19,12 @@ import {
   committedOffset,
 } from '@relevo/rpc/gen/client/groups';
 import { createPorts } from '@relevo/runtime/ports';
-import Table from 'cli-table3';
+import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
+import { chosen, writeJson } from '../lib/command.ts';
 import { nowMs, processCost, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections, GroupMember } from '../lib/group-members.ts';
 import { pause, until } from '../lib/wait.ts';
 import { Committers } from './committers.ts';
-import { rounded, type Figures } from './programs.ts';
 
 const { values } = parseArgs({
   options: {
@@ -299,36 +299,25 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
     }),
 };
 
-const BARS: Readonly<Record<string, { text: string; met: (value: number) => boolean }>> = {
-  heartbeatsCpuPercentOfACore: { text: '≤ 50', met: (value) => value <= 50 },
-  committedOffsetsPerS: { text: '≥ 20000', met: (value) => value >= 20_000 },
-  commitP99Ms: { text: '≤ 50', met: (value) => value <= 50 },
-  failoverHeartbeatsMs: { text: '≤ 1000', met: (value) => value <= 1000 },
-  failoverCommitsMs: { text: '≤ 1000', met: (value) => value <= 1000 },
-  failoverFenced: { text: '0', met: (value) => value === 0 },
-  heartbeatsLateMs: { text: '≤ 300', met: (value) => value <= 300 },
-  loadS: { text: '≤ 5', met: (value) => value <= 5 },
+const BARS: Bars = {
+  heartbeatsCpuPercentOfACore: 50,
+  committedOffsetsPerS: { least: 20_000 },
+  commitP99Ms: 50,
+  failoverHeartbeatsMs: 1000,
+  failoverCommitsMs: 1000,
+  failoverFenced: 0,
+  heartbeatsLateMs: 300,
+  loadS: 5,
 };
 
-const figures: Figures = {};
-for (const name of values.only?.split(',') ?? Object.keys(PARTS)) {
-  const part = PARTS[name];
-  if (part === undefined) {
-    console.error(`unknown part "${name}"; use one of: ${Object.keys(PARTS).join(', ')}`);
-    process.exit(2);
+export async function run(): Promise<boolean> {
+  const figures: Figures = {};
+  for (const [name, part] of chosen('part', values.only, PARTS)) {
+    console.log(`${name} …`);
+    Object.assign(figures, await part());
   }
-  console.log(`${name} …`);
-  Object.assign(figures, await part());
+  const missed = printFigures('', figures, BARS);
+  writeJson(values.json, figures);
+  // A quick run is too short for a verdict.
+  return missed.length === 0 || values.quick;
 }
-const table = new Table({ head: ['', 'value', 'bar', ''] });
-let missed = 0;
-for (const [figure, value] of Object.entries(figures)) {
-  const bar = BARS[figure];
-  if (bar !== undefined && !bar.met(value)) missed += 1;
-  const verdict = bar === undefined ? '' : bar.met(value) ? 'met' : 'missed';
-  table.push([figure, rounded(value), bar?.text ?? '', verdict]);
-}
-console.log(table.toString());
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(figures, null, 2)}\n`);
-// A quick run is too short for a verdict.
-process.exit(missed === 0 || values.quick ? 0 : 1);

@@ -7,9 +7,10 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { Figures } from '../lib/figures.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { createTopic, deleteTopic } from './kafka-admin.ts';
-import { output, type Figures } from './programs.ts';
+import { output } from './programs.ts';
 import { KIB, LATENCY_RECORD_BYTES, PARTITIONS, type Load, type System } from './systems.ts';
 
 /** The files of a deleted topic go at once, and not while another system is measured. */

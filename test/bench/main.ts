@@ -1,163 +1,29 @@
 /**
- * `npm run bench -- [--quick] [--rounds N] [--only a,b] [--json FILE]`
+ * `npm run bench -- [NAME] [options]`, or `npm run bench:NAME -- [options]`
  *
- * Compares Relevo's throughput with that of a plain @grpc/grpc-js stream between two processes on
- * the same machine. Both run in turn, and the result is the median ratio over the rounds. Also
- * measures end-to-end latency at 1,000 records/s.
+ * Runs one benchmark; default: throughput. The head of its file lists its options. Exits with 1 if
+ * it fails, and with 2 if the command line is wrong.
  */
-import { writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import { parseArgs } from 'node:util';
-import { Relevo } from '@relevo/client';
-import Table from 'cli-table3';
-import { TestCluster } from '../lib/cluster.ts';
-import { sinkMbPerS, sourceMbPerS } from './baseline.ts';
-import { at, cliBench, measured, median, rounded, source, type Figures } from './programs.ts';
+import { refuseUnknown } from '../lib/command.ts';
 
-const { values } = parseArgs({
-  options: {
-    quick: { type: 'boolean', default: false },
-    rounds: { type: 'string' },
-    only: { type: 'string' },
-    json: { type: 'string' },
-  },
-});
+/** Each reads its options when it is loaded. `run` returns whether it has passed. */
+const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }>>([
+  ['throughput', () => import('./throughput.ts')],
+  ['scale', () => import('./scale.ts')],
+  ['compaction', () => import('./compaction.ts')],
+  ['recovery', () => import('./recovery.ts')],
+  ['peers', () => import('./peers.ts')],
+  ['groups', () => import('./groups.ts')],
+  ['group-peers', () => import('./group-peers.ts')],
+  ['delivery-peers', () => import('./delivery-peers.ts')],
+  ['queue-peers', () => import('./queue-peers.ts')],
+  ['delays', () => import('./delays.ts')],
+  ['failover', () => import('./failover.ts')],
+  ['testing', () => import('./testing.ts')],
+]);
 
-const rounds = Number(values.rounds ?? (values.quick ? 1 : 3));
-const seconds = values.quick ? 1 : 3;
-/** MB written per produce run. Enough for a stable rate. */
-const produceMb = values.quick ? 150 : 1000;
-const KIB = 1024;
-const SMALL_RECORDS = fileURLToPath(new URL('./small-records.ts', import.meta.url));
-
-/** Produces 1 KiB records in 64 KiB batches, then optionally reads them back. */
-async function throughput(
-  brokers: number,
-  read: boolean,
-): Promise<{ produce: number; consume: number }> {
-  const cluster = await TestCluster.start({ brokers });
-  try {
-    const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
-    const topic = 'bench';
-    await relevo.admin.createTopic({ topic, partitions: 6, replicationFactor: brokers });
-    await relevo.close();
-    const count = String(Math.round((produceMb * 1e6) / KIB));
-    const load = ['--topic', topic, '--record-bytes', String(KIB)];
-    // The first run warms up the brokers' code.
-    await cliBench(cluster, 'produce', ...load, '--records', '50000');
-    const produced = await cliBench(cluster, 'produce', ...load, '--records', count);
-    if (!read) return { produce: at(produced, 'mbPerS'), consume: NaN };
-    const consumed = await cliBench(cluster, 'consume', '--topic', topic, '--records', count);
-    return { produce: at(produced, 'mbPerS'), consume: at(consumed, 'mbPerS') };
-  } finally {
-    await cluster.destroy();
-  }
-}
-
-/**
- * Measures both directions: grpc-js keeps a server's HTTP/2 windows at 64 KiB, so a plain stream is
- * slower to the server than from it. Relevo is compared with the faster one.
- */
-async function baseline64Kib(): Promise<{ up: number; down: number }> {
-  const up = await sinkMbPerS(64 * KIB, seconds);
-  return { up, down: await sourceMbPerS(64 * KIB, seconds) };
-}
-
-const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
-  async rf1() {
-    const baseline = await baseline64Kib();
-    const sources = [];
-    for (const size of [256 * KIB, 1024 * KIB]) sources.push(await sourceMbPerS(size, seconds));
-    const best = Math.max(...sources);
-    const { produce, consume } = await throughput(1, true);
-    return {
-      baseline64KibUpMbPerS: baseline.up,
-      baseline64KibDownMbPerS: baseline.down,
-      produceRf1MbPerS: produce,
-      produceRf1Ratio: produce / Math.max(baseline.up, baseline.down),
-      baselineBestReadMbPerS: best,
-      consumeMbPerS: consume,
-      consumeRatio: consume / best,
-    };
-  },
-  async rf3() {
-    const baseline = await baseline64Kib();
-    const { produce } = await throughput(3, false);
-    return {
-      produceRf3MbPerS: produce,
-      produceRf3Ratio: produce / Math.max(baseline.up, baseline.down),
-    };
-  },
-  async small() {
-    const cluster = await TestCluster.start({ brokers: 1 });
-    try {
-      const address = cluster.bootstrap.join(',');
-      return await measured([...source(SMALL_RECORDS), address, String(seconds)]);
-    } finally {
-      await cluster.destroy();
-    }
-  },
-  async latency() {
-    const cluster = await TestCluster.start({ brokers: 3 });
-    try {
-      const duration = values.quick ? '5' : '15';
-      const figures = await cliBench(
-        cluster,
-        ...['end-to-end', '--rate', '1000', '--record-bytes', '100', '--linger', '0'],
-        ...['--duration', duration, '--warm-up', '3', '--replication-factor', '3'],
-      );
-      return {
-        endToEndP50Ms: at(figures, 'p50Ms'),
-        endToEndP99Ms: at(figures, 'p99Ms'),
-        endToEndP999Ms: at(figures, 'p999Ms'),
-        endToEndMaxMs: at(figures, 'maxMs'),
-        ackP50Ms: at(figures, 'ackP50Ms'),
-        ackP99Ms: at(figures, 'ackP99Ms'),
-      };
-    } finally {
-      await cluster.destroy();
-    }
-  },
-};
-
-const BARS: Readonly<Record<string, { text: string; met: (value: number) => boolean }>> = {
-  produceRf1Ratio: { text: '≥ 0.5', met: (value) => value >= 0.5 },
-  produceRf3Ratio: { text: '≥ 0.2', met: (value) => value >= 0.2 },
-  consumeRatio: { text: '≥ 0.7', met: (value) => value >= 0.7 },
-  smallRecordsRatio: { text: '≥ 0.5', met: (value) => value >= 0.5 },
-  endToEndP50Ms: { text: '≤ 2.5', met: (value) => value <= 2.5 },
-  endToEndP99Ms: { text: '≤ 10', met: (value) => value <= 10 },
-};
-
-const names = values.only?.split(',') ?? Object.keys(PARTS);
-const seen = new Map<string, number[]>();
-for (let round = 1; round <= rounds; round++) {
-  for (const name of names) {
-    const part = PARTS[name];
-    if (part === undefined) {
-      console.error(`unknown part "${name}"; use one of: ${Object.keys(PARTS).join(', ')}`);
-      process.exit(2);
-    }
-    console.log(`round ${round} of ${rounds}: ${name} …`);
-    for (const [figure, value] of Object.entries(await part())) {
-      seen.set(figure, [...(seen.get(figure) ?? []), value]);
-    }
-  }
-}
-
-const table = new Table({ head: ['', 'median', 'least', 'most', 'bar', ''] });
-const figures: Figures = {};
-let missed = 0;
-for (const [figure, list] of seen) {
-  const value = median(list);
-  figures[figure] = value;
-  const bar = BARS[figure];
-  if (bar !== undefined && !bar.met(value)) missed++;
-  const verdict = bar === undefined ? '' : bar.met(value) ? 'met' : 'missed';
-  const [least, most] = [Math.min(...list), Math.max(...list)];
-  table.push([figure, ...[value, least, most].map(rounded), bar?.text ?? '', verdict]);
-}
-console.log(table.toString());
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(figures, null, 2)}\n`);
-// A quick run is too short for a verdict.
-process.exit(missed === 0 || values.quick ? 0 : 1);
+const isNamed = process.argv[2]?.startsWith('-') === false;
+const [name = 'throughput'] = isNamed ? process.argv.splice(2, 1) : [];
+const load = BENCHMARKS.get(name) ?? refuseUnknown('benchmark', name, [...BENCHMARKS.keys()]);
+const { run } = await load();
+process.exit((await run()) ? 0 : 1);

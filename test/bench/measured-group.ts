@@ -1,8 +1,8 @@
+import type { Figures } from '../lib/figures.ts';
 import { clockMs, longestPauseMs, shareMs, takeoverMs } from '../faults/chaos/group-events.ts';
 import type { GroupEvent } from '../faults/chaos/group-events.ts';
 import type { GroupProcess } from '../faults/chaos/group-process.ts';
 import { pause, until } from '../lib/wait.ts';
-import type { Figures } from './programs.ts';
 
 export const PARTITIONS = 12;
 const MEMBERS = 3;

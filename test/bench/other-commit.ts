@@ -2,9 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { cpSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { ROOT } from '../lib/paths.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { output } from './programs.ts';
-import { ROOT } from './systems.ts';
 
 /**
  * Builds a commit in a git worktree that is removed when this process ends. Returns its folder. It

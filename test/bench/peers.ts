@@ -16,19 +16,21 @@
  * comparison is skipped; with --required or CI=true this is a failure. A missed bar is only a
  * failure with --strict.
  */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { atExit } from '../lib/at-exit.ts';
+import { ROOT, PEERS } from '../lib/paths.ts';
+import type { Figures } from '../lib/figures.ts';
+import { chosen } from '../lib/command.ts';
 import { fileMbPerS } from './baseline-file.ts';
 import { sourceMbPerS } from './baseline.ts';
-import { atLeast, atMost, Comparison, tableOf } from './comparison.ts';
+import { atLeast, atMost, compared, type Comparison } from './comparison.ts';
 import type { Bar, Row, Run } from './comparison.ts';
 import { KafkaTopics, installKafka } from './kafka.ts';
 import { buildCommit } from './other-commit.ts';
-import { at, output, source, type Figures } from './programs.ts';
-import { KIB, RelevoSystem, ROOT, type Load, type System } from './systems.ts';
+import { at, output, source } from './programs.ts';
+import { KIB, RelevoSystem, type Load, type System } from './systems.ts';
 
 const { values } = parseArgs({
   options: {
@@ -37,7 +39,7 @@ const { values } = parseArgs({
     only: { type: 'string' },
     json: { type: 'string' },
     strict: { type: 'boolean', default: false },
-    kafka: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+    kafka: { type: 'string', default: PEERS },
     required: { type: 'boolean', default: false },
     before: { type: 'string' },
   },
@@ -145,10 +147,10 @@ const AGAINST_BEFORE: Plan<WithBefore> = {
 
 function eachOf(
   systems: Readonly<Record<string, System>>,
-  run: (system: System, share: number) => Promise<Figures>,
+  measure: (system: System, share: number) => Promise<Figures>,
 ): Record<string, Run> {
   return Object.fromEntries(
-    Object.entries(systems).map(([name, system]) => [name, (share) => run(system, share)]),
+    Object.entries(systems).map(([name, system]) => [name, (share) => measure(system, share)]),
   );
 }
 
@@ -214,35 +216,13 @@ async function compareWithCommit(commit: string, comparison: Comparison): Promis
   await Promise.all([Relevo.stop(), before.stop()]);
 }
 
-async function main(): Promise<number> {
+export function run(): Promise<boolean> {
   const withKafka = { ...AGAINST_KAFKA, ...ONE_BROKER };
-  const known = { ...withKafka, ...(values.before !== undefined && AGAINST_BEFORE) };
-  const unknown = asked?.filter((name) => !(name in known)) ?? [];
-  if (unknown.length > 0) {
-    console.error(`unknown: ${unknown.join(', ')}; use some of: ${Object.keys(known).join(',')}`);
-    return 2;
-  }
-  // All data is here, also that of the programs that this one starts.
-  const directory = mkdtempSync(join(tmpdir(), 'relevo-peers-'));
-  atExit(() => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
-  process.env['TMPDIR'] = directory;
-
-  const comparison = new Comparison();
-  let failed = false;
-  try {
-    if (namesIn(withKafka).length > 0 && !(await compareWithKafka(comparison)))
-      failed = values.required || process.env['CI'] === 'true';
+  chosen('row', values.only, { ...withKafka, ...(values.before !== undefined && AGAINST_BEFORE) });
+  return compared(values, async (comparison) => {
+    const isSkipped = namesIn(withKafka).length > 0 && !(await compareWithKafka(comparison));
     if (values.before !== undefined && namesIn(AGAINST_BEFORE).length > 0)
       await compareWithCommit(values.before, comparison);
-  } catch (error) {
-    // The rounds before it are still worth printing.
-    console.error(error);
-    failed = true;
-  }
-  const lines = comparison.lines();
-  if (lines.length > 0) console.log(tableOf(lines));
-  if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(lines, null, 2)}\n`);
-  return failed || (values.strict && lines.some(({ isMet }) => !isMet)) ? 1 : 0;
+    return !isSkipped || !(values.required || process.env['CI'] === 'true');
+  });
 }
-
-process.exit(await main());

@@ -1,9 +1,8 @@
 /** Runs programs that measure something and print the result. */
 import { spawn } from 'node:child_process';
+import type { Figures } from '../lib/figures.ts';
 import { atExit } from '../lib/at-exit.ts';
 import type { TestCluster } from '../lib/cluster.ts';
-
-export type Figures = Record<string, number>;
 
 interface Surroundings {
   readonly cwd?: string;
@@ -77,13 +76,3 @@ export function at(figures: Figures, name: string): number {
     throw new Error(`the figure ${name} is missing in ${JSON.stringify(figures)}`);
   return value;
 }
-
-export function median(list: readonly number[]): number {
-  const sorted = list.toSorted((a, b) => a - b);
-  const middle = [sorted[(sorted.length - 1) >> 1], sorted[sorted.length >> 1]];
-  return middle.reduce((sum: number, value = NaN) => sum + value / 2, 0);
-}
-
-/** Three digits are enough for a table. */
-export const rounded = (value: number): string =>
-  value >= 1000 ? value.toFixed(0) : value.toPrecision(3);

@@ -7,17 +7,16 @@
  *
  * Needs redis-server, and Go for the script DIR/nats (default: ../shared/peers). Fails if Relevo loses a job.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import Table from 'cli-table3';
-import { atExit } from '../lib/at-exit.ts';
+import { PEERS } from '../lib/paths.ts';
+import { median, rounded } from '../lib/figures.ts';
+import { useOwnTmpdir } from '../lib/command.ts';
 import { LineProcess } from '../lib/line-process.ts';
 import { pause } from '../lib/wait.ts';
-import { median, rounded } from './programs.ts';
 import { startNats, startRedis, startRelevo, type QueueServers } from './queues/servers.ts';
-import { ROOT } from './systems.ts';
 
 const KILL_AFTER_MS = 2000;
 
@@ -25,7 +24,7 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '4' },
     jobs: { type: 'string', default: '30000' },
-    nats: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+    nats: { type: 'string', default: PEERS },
   },
 });
 
@@ -77,38 +76,37 @@ class MeasuredQueue {
   }
 }
 
-const peers = join(tmpdir(), 'relevo-peers');
-const directory = mkdtempSync(join(tmpdir(), 'relevo-queue-peers-'));
-atExit(() => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
-process.env['TMPDIR'] = directory;
+export async function run(): Promise<boolean> {
+  const peers = join(tmpdir(), 'relevo-peers');
+  const directory = useOwnTmpdir('queue-peers');
+  const ALWAYS_SYNCED = ['--appendonly', 'yes', '--appendfsync', 'always'];
+  const systems = Object.entries({
+    'Relevo, 3 brokers, fsync': await startRelevo(3),
+    'Relevo, 1 broker, fsync': await startRelevo(1),
+    'BullMQ, Redis as shipped': await startRedis(join(directory, 'redis')),
+    'BullMQ, Redis with fsync': await startRedis(join(directory, 'synced'), ...ALWAYS_SYNCED),
+    'NATS, 3 servers, as shipped': await startNats(resolve(values.nats, 'nats'), peers),
+  }).map(([name, servers]) => ({ name, queue: new MeasuredQueue(servers) }));
 
-const ALWAYS_SYNCED = ['--appendonly', 'yes', '--appendfsync', 'always'];
-const systems = Object.entries({
-  'Relevo, 3 brokers, fsync': await startRelevo(3),
-  'Relevo, 1 broker, fsync': await startRelevo(1),
-  'BullMQ, Redis as shipped': await startRedis(join(directory, 'redis')),
-  'BullMQ, Redis with fsync': await startRedis(join(directory, 'synced'), ...ALWAYS_SYNCED),
-  'NATS, 3 servers, as shipped': await startNats(resolve(values.nats, 'nats'), peers),
-}).map(([name, servers]) => ({ name, queue: new MeasuredQueue(servers) }));
-
-for (let round = 0; round <= Number(values.rounds); round++) {
-  console.log(round === 0 ? 'warm-up' : `round ${round} of ${values.rounds}`);
-  for (const { queue } of round % 2 === 0 ? systems : systems.toReversed())
-    await queue.measure(round);
+  for (let round = 0; round <= Number(values.rounds); round++) {
+    console.log(round === 0 ? 'warm-up' : `round ${round} of ${values.rounds}`);
+    for (const { queue } of round % 2 === 0 ? systems : systems.toReversed())
+      await queue.measure(round);
+  }
+  const table = new Table({
+    head: ['medians', 'added/s', 'done/s', 'confirmed jobs lost by SIGKILL'],
+  });
+  let hasFailed = false;
+  for (const { name, queue } of systems) {
+    const { confirmed, lost } = await queue.kill();
+    hasFailed ||= name.startsWith('Relevo') && (lost > 0 || confirmed === 0);
+    table.push([
+      name,
+      rounded(median(queue.added)),
+      rounded(median(queue.done)),
+      `${lost} of ${confirmed}`,
+    ]);
+  }
+  console.log(table.toString());
+  return !hasFailed;
 }
-const table = new Table({
-  head: ['medians', 'added/s', 'done/s', 'confirmed jobs lost by SIGKILL'],
-});
-let hasFailed = false;
-for (const { name, queue } of systems) {
-  const { confirmed, lost } = await queue.kill();
-  hasFailed ||= name.startsWith('Relevo') && (lost > 0 || confirmed === 0);
-  table.push([
-    name,
-    rounded(median(queue.added)),
-    rounded(median(queue.done)),
-    `${lost} of ${confirmed}`,
-  ]);
-}
-console.log(table.toString());
-process.exit(hasFailed ? 1 : 0);

@@ -19,7 +19,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import Table from 'cli-table3';
+import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
+import { writeJson } from '../lib/command.ts';
 import { nowMs, TestCluster } from '../lib/cluster.ts';
 
 const { values } = parseArgs({
@@ -48,15 +49,8 @@ const TOPIC = 'recovered';
 const gib = values.quick ? 0.3 : Number(values.gib);
 const partitions = values.quick ? 12 : Number(values.partitions);
 
-interface Figures {
-  readonly firstAckMs: number;
-  readonly allAckedMs: number;
-  readonly heartbeatLateMsMax: number;
-  readonly brokersFenced: number;
-}
-
 /** Brokers log heartbeats that are later than this. */
-const BARS: Partial<Figures> = { firstAckMs: 15_000, heartbeatLateMsMax: 300 };
+const BARS: Bars = { firstAckMs: 15_000, heartbeatLateMsMax: 300 };
 
 function assertRoom(): void {
   const { bavail, bsize } = statfsSync(tmpdir());
@@ -163,37 +157,24 @@ async function measure(cluster: TestCluster): Promise<Figures> {
   return { firstAckMs, allAckedMs, heartbeatLateMsMax: Math.max(0, ...lateMs), brokersFenced };
 }
 
-assertRoom();
-const cluster = await TestCluster.start();
-let missed = 0;
-try {
-  const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
-  await relevo.admin.createTopic({ topic: TOPIC, partitions, replicationFactor: REPLICAS });
-  console.log(`filling ${partitions} partitions with ${gib} GiB on three brokers …`);
-  await fill(relevo);
-  const acknowledged = await loadUntilKilled(relevo, async () => {
-    await Promise.all(cluster.brokers.map((broker) => broker.kill()));
-  });
-  await relevo.close();
-  const cache = emptyPageCache(cluster.directory);
-  console.log(`killed after ${acknowledged} more records; the page cache is ${cache}`);
-  const figures = await measure(cluster);
-  const table = new Table({ head: [`${gib} GiB, ${partitions} partitions`, 'seen', 'bar', ''] });
-  for (const [name, value] of Object.entries(figures) as [keyof Figures, number][]) {
-    const bar = BARS[name];
-    const isMet = bar === undefined || value <= bar;
-    if (!isMet) missed++;
-    table.push([
-      name,
-      Math.round(value),
-      bar === undefined ? '' : `≤ ${bar}`,
-      isMet ? '' : 'missed',
-    ]);
+export async function run(): Promise<boolean> {
+  assertRoom();
+  const cluster = await TestCluster.start();
+  try {
+    const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
+    await relevo.admin.createTopic({ topic: TOPIC, partitions, replicationFactor: REPLICAS });
+    console.log(`filling ${partitions} partitions with ${gib} GiB on three brokers …`);
+    await fill(relevo);
+    const acknowledged = await loadUntilKilled(relevo, async () => {
+      await Promise.all(cluster.brokers.map((broker) => broker.kill()));
+    });
+    await relevo.close();
+    const cache = emptyPageCache(cluster.directory);
+    console.log(`killed after ${acknowledged} more records; the page cache is ${cache}`);
+    const figures = await measure(cluster);
+    writeJson(values.json, figures);
+    return printFigures(`${gib} GiB, ${partitions} partitions`, figures, BARS).length === 0;
+  } finally {
+    await cluster.destroy();
   }
-  console.log(table.toString());
-  if (values.json !== undefined)
-    writeFileSync(values.json, `${JSON.stringify(figures, null, 2)}\n`);
-} finally {
-  await cluster.destroy();
 }
-process.exit(missed === 0 ? 0 : 1);

@@ -7,10 +7,10 @@
  * brokers are fenced in that time, what idle brokers use, and how long the leaders of a killed
  * broker take to move.
  */
-import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import Table from 'cli-table3';
+import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
+import { writeJson } from '../lib/command.ts';
 import { nowMs, processCost, TestCluster } from '../lib/cluster.ts';
 import { pause, until } from '../lib/wait.ts';
 import { leaderTable } from '../lib/workload.ts';
@@ -27,51 +27,23 @@ const MB = 1_000_000;
 /** Longer than any bar, so that a late send is measured and only a lost one counts as a failure. */
 const DELIVERY_TIMEOUT_MS = 120_000;
 
-interface Cost {
-  readonly createdMs: number;
-  readonly firstAckMs: number;
-  readonly allAckedMs: number;
-  readonly unacknowledged: number;
-  readonly inSyncSetsShrunk: number;
-  readonly brokersFenced: number;
-  readonly idleCpuPercentOfACore: number;
-  readonly rssMbPerBrokerMax: number;
-  readonly leadersMovedMs: number;
-}
-
-/** The bars for up to this many partitions. Sizes between two rows use the larger one. */
-const BARS: readonly (readonly [number, Cost])[] = [
-  [1000, bars({ allAckedMs: 2000, leadersMovedMs: 500, idle: 10, rssMb: 250 })],
-  [5000, bars({ allAckedMs: 10_000, leadersMovedMs: 1000, idle: 15, rssMb: 600 })],
-  [10_000, bars({ allAckedMs: 20_000, leadersMovedMs: 2000, idle: 20, rssMb: 1000 })],
-];
-
-function bars(of: {
-  readonly allAckedMs: number;
-  readonly leadersMovedMs: number;
-  readonly idle: number;
-  readonly rssMb: number;
-}): Cost {
+/** The bars for up to 1,000, 5,000 and 10,000 partitions. Sizes between two use the larger one. */
+function barsFor(partitions: number): Bars {
+  const size = partitions <= 1000 ? 0 : partitions <= 5000 ? 1 : 2;
   return {
     createdMs: 1000,
     firstAckMs: 1000,
-    allAckedMs: of.allAckedMs,
+    allAckedMs: [2000, 10_000, 20_000][size],
     unacknowledged: 0,
     inSyncSetsShrunk: 0,
     brokersFenced: 0,
-    idleCpuPercentOfACore: of.idle,
-    rssMbPerBrokerMax: of.rssMb,
-    leadersMovedMs: of.leadersMovedMs,
+    idleCpuPercentOfACore: [10, 15, 20][size],
+    rssMbPerBrokerMax: [250, 600, 1000][size],
+    leadersMovedMs: [500, 1000, 2000][size],
   };
 }
 
-function barsFor(partitions: number): Cost {
-  const row = BARS.find(([upTo]) => partitions <= upTo) ?? BARS.at(-1);
-  if (row === undefined) throw new Error('no bars are defined');
-  return row[1];
-}
-
-async function measure(partitions: number): Promise<Cost> {
+async function measure(partitions: number): Promise<Figures> {
   const cluster = await TestCluster.start();
   try {
     const topic = 'wide';
@@ -104,7 +76,7 @@ async function produceToAll(
   cluster: TestCluster,
   topic: string,
   partitions: number,
-): Promise<Pick<Cost, 'createdMs' | 'firstAckMs' | 'allAckedMs' | 'unacknowledged'>> {
+): Promise<Figures> {
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   const startMs = nowMs();
   const sinceStart = (): number => nowMs() - startMs;
@@ -159,19 +131,14 @@ async function killOne(cluster: TestCluster, topic: string): Promise<number> {
   return movedMs;
 }
 
-const figures: Record<string, number> = {};
-let missed = 0;
-for (const partitions of values.partitions.split(',').map(Number)) {
-  const cost = await measure(partitions);
-  const barsOfThese = barsFor(partitions);
-  const table = new Table({ head: [`${partitions} partitions`, 'seen', 'bar', ''] });
-  for (const [name, value] of Object.entries(cost) as [keyof Cost, number][]) {
-    const bar = barsOfThese[name];
-    if (value > bar) missed++;
-    table.push([name, Math.round(value * 10) / 10, `≤ ${bar}`, value <= bar ? 'met' : 'missed']);
-    figures[`${name}With${partitions}`] = value;
+export async function run(): Promise<boolean> {
+  const figures: Figures = {};
+  let missed = 0;
+  for (const partitions of values.partitions.split(',').map(Number)) {
+    const cost = await measure(partitions);
+    missed += printFigures(`${partitions} partitions`, cost, barsFor(partitions)).length;
+    for (const [name, value] of Object.entries(cost)) figures[`${name}With${partitions}`] = value;
   }
-  console.log(table.toString());
+  writeJson(values.json, figures);
+  return missed === 0;
 }
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(figures, null, 2)}\n`);
-process.exit(missed === 0 ? 0 : 1);

@@ -1,11 +1,10 @@
 /** The clusters that peers.ts compares. Each has three brokers, and topics have six partitions. */
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { Relevo } from '@relevo/client';
+import type { Figures } from '../lib/figures.ts';
 import { TestCluster } from '../lib/cluster.ts';
-import { at, cliBench, type Figures } from './programs.ts';
+import { at, cliBench } from './programs.ts';
 
-export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 export const KIB = 1024;
 export const PARTITIONS = 6;
 export const LATENCY_RECORD_BYTES = 100;

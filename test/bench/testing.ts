@@ -5,13 +5,13 @@
  * topic has its first record, and how long `stop` takes. The first cluster of a process is slower,
  * because the code is not compiled yet; it is shown on its own.
  */
-import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import Table from 'cli-table3';
+import { median, rounded, type Figures } from '../lib/figures.ts';
+import { writeJson } from '../lib/command.ts';
 import { nowMs } from '../lib/cluster.ts';
-import { median, rounded, type Figures } from './programs.ts';
 
 const { values } = parseArgs({
   options: {
@@ -36,18 +36,20 @@ async function round(): Promise<Readonly<Record<'readyMs' | 'writtenMs' | 'stopM
   return { readyMs, writtenMs, stopMs: nowMs() - stoppingMs };
 }
 
-const first = await round();
-const rounds = [];
-for (let count = 0; count < Number(values.rounds); count++) rounds.push(await round());
+export async function run(): Promise<boolean> {
+  const first = await round();
+  const rounds = [];
+  for (let count = 0; count < Number(values.rounds); count++) rounds.push(await round());
 
-const table = new Table({ head: ['ms', 'first', 'median', 'least', 'most'] });
-const figures: Figures = { firstReadyMs: first.readyMs };
-for (const name of ['readyMs', 'writtenMs', 'stopMs'] as const) {
-  const list = rounds.map((one) => one[name]);
-  figures[name] = median(list);
-  const row = [first[name], median(list), Math.min(...list), Math.max(...list)];
-  table.push([name.replace(/Ms$/, ''), ...row.map(rounded)]);
+  const table = new Table({ head: ['ms', 'first', 'median', 'least', 'most'] });
+  const figures: Figures = { firstReadyMs: first.readyMs };
+  for (const name of ['readyMs', 'writtenMs', 'stopMs'] as const) {
+    const list = rounds.map((one) => one[name]);
+    figures[name] = median(list);
+    const row = [first[name], median(list), Math.min(...list), Math.max(...list)];
+    table.push([name.replace(/Ms$/, ''), ...row.map(rounded)]);
+  }
+  console.log(table.toString());
+  writeJson(values.json, figures);
+  return median(rounds.map(({ readyMs }) => readyMs)) <= READY_MS_MAX;
 }
-console.log(table.toString());
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(figures, null, 2)}\n`);
-process.exitCode = median(rounds.map(({ readyMs }) => readyMs)) <= READY_MS_MAX ? 0 : 1;

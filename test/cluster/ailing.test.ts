@@ -6,14 +6,12 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { Relevo } from '@relevo/client';
 import type { Stall } from '@relevo/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { CLI } from '../lib/paths.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
-
-const CLI = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.meta.url));
 
 interface Ended {
   readonly exitCode: number | null;

@@ -5,13 +5,12 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
-import { fileURLToPath } from 'node:url';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { CLI } from '../lib/paths.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 
-const CLI = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.meta.url));
 const IDS = [1, 2, 3];
 /** Listeners whose advertised addresses are wrong, each in a different way. */
 const WRONG = ['swapped', 'shared', 'lost'];

@@ -5,7 +5,8 @@
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import type { Context, Figures } from '../faults/chaos/figures.ts';
+import type { Figures } from '../lib/figures.ts';
+import type { Context } from '../faults/chaos/figures.ts';
 import { freeze } from '../faults/chaos/freeze.ts';
 import { leaderKills } from '../faults/chaos/leader-kills.ts';
 import { rollingRestart } from '../faults/chaos/rolling-restart.ts';

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, ProducerEpoch, ProducerId } from '@relevo/base/ids';
@@ -15,6 +15,7 @@ import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test, type TestContext } from 'vitest';
+import { PEERS } from '../lib/paths.ts';
 import { ClassicConsumer } from '../../packages/coordination/test/classic-consumer.ts';
 import { Coordinator, START_MS } from '../../packages/coordination/test/coordinator.ts';
 import { Member } from '../../packages/coordination/test/member.ts';
@@ -24,8 +25,7 @@ import { TestCluster } from '../lib/cluster.ts';
 import { GroupConnections, GroupMember } from '../lib/group-members.ts';
 import { until } from '../lib/wait.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..');
-const SCRIPT = join(process.env['RELEVO_PEERS'] ?? join(ROOT, '..', 'shared', 'peers'), 'kafka');
+const SCRIPT = join(process.env['RELEVO_PEERS'] ?? PEERS, 'kafka');
 
 const folder = mkdtempSync(join(tmpdir(), 'relevo-dump-'));
 let kafka: KafkaCluster;

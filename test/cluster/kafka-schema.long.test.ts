@@ -3,8 +3,9 @@
  * encoders. For a newer Kafka, set KAFKA_VERSION: the failures say what has changed.
  */
 import { readFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { beforeAll, expect, test, type TestContext } from 'vitest';
+import { PEERS } from '../lib/paths.ts';
 import { readSchema, versionsWithin, parseVersions } from '../../packages/kafka/schema.ts';
 import type { SchemaField, SchemaMessage } from '../../packages/kafka/schema.ts';
 import { ENCODED, encodedByKafka } from '../../packages/kafka/test/java/encode.ts';
@@ -12,8 +13,7 @@ import { runJava } from '../../packages/kafka/test/java/run-java.ts';
 import { KafkaCluster } from '../bench/kafka.ts';
 import { output } from '../bench/programs.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..');
-const SCRIPT = join(process.env['RELEVO_PEERS'] ?? join(ROOT, '..', 'shared', 'peers'), 'kafka');
+const SCRIPT = join(process.env['RELEVO_PEERS'] ?? PEERS, 'kafka');
 
 type Value = string | number;
 

@@ -5,7 +5,6 @@
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -14,6 +13,7 @@ import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { ROOT } from '../lib/paths.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { consumeRaw, produceRaw } from '../lib/raw-records.ts';
@@ -22,7 +22,6 @@ import { until } from '../lib/wait.ts';
 const MIB = 1024 * 1024;
 const CAP_MIB = 1024;
 const AT_ONCE = 64;
-const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const IMAGE = process.env['BASE_IMAGE'];
 const docker = (...args: string[]): string =>
   execFileSync('docker', args, { encoding: 'utf8' }).trim();

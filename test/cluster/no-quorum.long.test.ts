@@ -1,13 +1,11 @@
 /** Two of three nodes are down, so there is no active controller. The third says so, and what it knows. */
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { Client, credentials } from '@grpc/grpc-js';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { CLI } from '../lib/paths.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
-
-const PROGRAM = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.meta.url));
 
 let cluster: TestCluster;
 
@@ -25,7 +23,7 @@ afterAll(() => cluster.destroy());
 const relevo = (line: string): Promise<string> =>
   new Promise((resolve) => {
     const env = { ...process.env, RELEVO_BOOTSTRAP: cluster.bootstrap.join(',') };
-    execFile(process.execPath, [PROGRAM, ...line.split(' ')], { env }, (_, stdout, stderr) =>
+    execFile(process.execPath, [CLI, ...line.split(' ')], { env }, (_, stdout, stderr) =>
       resolve(stdout + stderr),
     );
   });

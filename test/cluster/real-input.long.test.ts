@@ -4,15 +4,14 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { fileURLToPath } from 'node:url';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { CLI } from '../lib/paths.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { realInput, type InputFile } from '../lib/real-input.ts';
 import { until } from '../lib/wait.ts';
 import { leaderTable, untilHandedBack } from '../lib/workload.ts';
 
-const CLI = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.meta.url));
 const PARTITIONS = 6;
 const KILLS = 3;
 

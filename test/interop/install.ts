@@ -4,9 +4,9 @@
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
+import { ROOT } from '../lib/paths.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..');
 const CACHE = join(ROOT, 'node_modules', '.cache', 'interop');
 const PROGRAMS = join(import.meta.dirname, 'programs');
 const INSTALL_MS_MAX = 300_000;

@@ -3,15 +3,15 @@
  * They are started by the script `kafka` in RELEVO_PEERS (default: ../shared/peers); without it, the tests are skipped.
  */
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { PEERS } from '../lib/paths.ts';
 import { KafkaCluster } from '../bench/kafka.ts';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
 import { LineProcess } from '../lib/line-process.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..');
-const SCRIPT = join(process.env['RELEVO_PEERS'] ?? join(ROOT, '..', 'shared', 'peers'), 'kafka');
+const SCRIPT = join(process.env['RELEVO_PEERS'] ?? PEERS, 'kafka');
 /** They are started once, and each tool runs for a moment: a quick start counts more than speed. */
 const JAVA_OPTIONS = ['-Xmx256m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'];
 

@@ -1,12 +1,11 @@
 /** The Python examples, which use gRPC without an SDK. */
 import { spawn } from 'node:child_process';
-import { resolve } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { expect, test } from 'vitest';
+import { ROOT } from '../lib/paths.ts';
 import { fromPypi, installed } from './install.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..');
 const PATIENCE = { timeout: 60_000 };
 
 test('consumer.py and worker.py print every record, and the worker accepts its jobs', async ({

@@ -15,11 +15,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { fileURLToPath } from 'node:url';
+import { CLI } from './paths.ts';
 import { atExit } from './at-exit.ts';
 import { freePorts } from './ports.ts';
 import { DEADLINE_MS, until } from './wait.ts';
 
-const CLI = fileURLToPath(new URL('../../packages/cli/bin/launch.cjs', import.meta.url));
 /** The benchmarks also run these files with earlier versions, which do not have the setting. */
 const KNOWS_KAFKA = existsSync(
   fileURLToPath(new URL('../../packages/server/src/doors/kafka', import.meta.url)),

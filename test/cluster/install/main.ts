@@ -19,15 +19,15 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs, promisify } from 'node:util';
 import { transformSync } from 'esbuild';
+import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { freeStartPort } from '../../lib/ports.ts';
 import { until } from '../../lib/wait.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..', '..');
 const PROGRAMS = import.meta.dirname;
 const TARBALLS = join(ROOT, 'dist');
 

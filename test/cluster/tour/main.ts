@@ -8,11 +8,11 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join, resolve } from 'node:path';
+import { delimiter, join } from 'node:path';
+import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { until } from '../../lib/wait.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..', '..');
 const GO_TOOLS = join(ROOT, 'node_modules', '.cache', 'go');
 const SECTION = /^## A tour in ten minutes\n([\s\S]*?)^## /m;
 const BLOCK = /^```sh\n([\s\S]*?)^```/gm;

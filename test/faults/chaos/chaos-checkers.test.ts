@@ -1,15 +1,16 @@
 /** The checkers of `npm run chaos -- --transactions` and `--queues` find each anomaly, and allow what faults may cause. */
 import { describe, expect, test } from 'vitest';
+import { judge } from '../../lib/figures.ts';
 import { checkCopy } from './copy-checker.ts';
 import { deliveriesOf } from './deliveries.ts';
-import { anomalyFigures, judge } from './figures.ts';
+import { anomalyFigures, bars } from './figures.ts';
 import { checkQueue } from './queue-checker.ts';
 import type { DeadLetter, QueueVerdict } from './queue-checker.ts';
 
 /** The anomalies that make a run fail, without the prefix. */
 const failing = (prefix: string, anomalies: Record<string, string[]>): string[] =>
   Object.entries(anomalyFigures(prefix, anomalies, () => undefined))
-    .filter(([figure, value]) => judge(figure, value) !== 'met')
+    .filter(([figure, value]) => judge(value, bars[figure]) !== 'met')
     .map(([figure]) => figure.slice(prefix.length));
 
 describe.each(['transaction', 'liveReader'])('a copy of a1 b2 a3 (%s)', (prefix) => {

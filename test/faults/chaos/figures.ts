@@ -1,4 +1,5 @@
 import type { Relevo } from '@relevo/client';
+import type { Figures, Bars } from '../../lib/figures.ts';
 import type { HistoryFile } from '../history/history-file.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
 import { Workload, untilHandedBack } from '../../lib/workload.ts';
@@ -15,55 +16,37 @@ export interface Context {
   readonly say: (line: string) => void;
 }
 
-/**
- * Names include the scenario and the unit, so the figures of all scenarios fit into one flat
- * object.
- */
-export type Figures = Record<string, number>;
-
-interface Bar {
-  readonly text: string;
-  readonly met: (value: number) => boolean;
-}
-
 const EXAMPLES_SHOWN = 3;
 
-const atMost = (limit: number): Bar => ({
-  text: `≤ ${limit}`,
-  met: (value) => value <= limit,
-});
-
-const never = (prefixes: readonly string[], names: readonly string[]): Record<string, Bar> =>
-  Object.fromEntries(
-    prefixes.flatMap((prefix) => names.map((name) => [named(prefix, name), atMost(0)])),
-  );
+const never = (prefixes: readonly string[], names: readonly string[]): Bars =>
+  Object.fromEntries(prefixes.flatMap((prefix) => names.map((name) => [named(prefix, name), 0])));
 
 /** The limit for each figure. */
-export const bars: Readonly<Record<string, Bar>> = {
-  failoverMsP50: atMost(150),
-  failoverMsMax: atMost(1000),
-  controllerFailoverMsP50: atMost(500),
-  controllerFailoverMsMax: atMost(2000),
-  freezeFailoverMsMax: atMost(3000),
-  freezeStaleAcks: atMost(0),
-  handBackMsMax: atMost(10_000),
-  controllerHandBackMsMax: atMost(10_000),
-  handBackProducerStallMsMax: atMost(500),
-  handBackConsumerStallMsMax: atMost(500),
-  controllerHandBackProducerStallMsMax: atMost(500),
-  controllerHandBackConsumerStallMsMax: atMost(500),
-  leaderSpreadMax: atMost(1),
-  controllerLeaderSpreadMax: atMost(1),
-  rollingProducerStallMsMax: atMost(500),
-  rollingConsumerStallMsMax: atMost(500),
-  groupFailedSends: atMost(0),
-  groupSkipped: atMost(0),
-  groupAnomalies: atMost(0),
-  groupRepeatedInVain: atMost(0),
-  groupKilledTakeoverMsMax: atMost(5000),
-  groupFrozenTakeoverMsMax: atMost(11_000),
-  groupOthersPauseMsMax: atMost(200),
-  groupCoordinatorFailoverMsMax: atMost(1000),
+export const bars: Bars = {
+  failoverMsP50: 150,
+  failoverMsMax: 1000,
+  controllerFailoverMsP50: 500,
+  controllerFailoverMsMax: 2000,
+  freezeFailoverMsMax: 3000,
+  freezeStaleAcks: 0,
+  handBackMsMax: 10_000,
+  controllerHandBackMsMax: 10_000,
+  handBackProducerStallMsMax: 500,
+  handBackConsumerStallMsMax: 500,
+  controllerHandBackProducerStallMsMax: 500,
+  controllerHandBackConsumerStallMsMax: 500,
+  leaderSpreadMax: 1,
+  controllerLeaderSpreadMax: 1,
+  rollingProducerStallMsMax: 500,
+  rollingConsumerStallMsMax: 500,
+  groupFailedSends: 0,
+  groupSkipped: 0,
+  groupAnomalies: 0,
+  groupRepeatedInVain: 0,
+  groupKilledTakeoverMsMax: 5000,
+  groupFrozenTakeoverMsMax: 11_000,
+  groupOthersPauseMsMax: 200,
+  groupCoordinatorFailoverMsMax: 1000,
   ...never(
     ['', 'controller', 'freeze', 'rolling', 'whole'],
     [
@@ -82,16 +65,10 @@ export const bars: Readonly<Record<string, Bar>> = {
     ['queue', 'ordered'],
     ['lost', 'endedTwice', 'deliveredAfterEnd', 'heldTwice', 'wrongAttempts', 'reordered'],
   ),
-  workersSpeedup: { text: '≥ 7', met: (value) => value >= 7 },
+  workersSpeedup: { least: 7 },
 };
 
 export const isAboutSpeed = (figure: string): boolean => /Ms|Speedup/.test(figure);
-
-export const judge = (figure: string, value: number): 'met' | 'missed' | '' => {
-  const bar = bars[figure];
-  if (bar === undefined) return '';
-  return bar.met(value) ? 'met' : 'missed';
-};
 
 export function named(prefix: string, name: string): string {
   return prefix === '' ? name : `${prefix}${name.charAt(0).toUpperCase()}${name.slice(1)}`;
@@ -126,11 +103,6 @@ export function anomalyFigures(
     for (const each of cases.slice(0, EXAMPLES_SHOWN)) say(`${named(prefix, name)}: ${each}`);
   }
   return figures;
-}
-
-export function percentile(values: readonly number[], share: number): number {
-  const sorted = values.toSorted((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.ceil(sorted.length * share) - 1)] ?? NaN;
 }
 
 /**

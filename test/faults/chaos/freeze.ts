@@ -1,7 +1,8 @@
+import type { Figures } from '../../lib/figures.ts';
 import { nowMs } from '../../lib/cluster.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { leaderTable, untilHandedBack } from '../../lib/workload.ts';
-import { underLoad, verdictFigures, type Context, type Figures } from './figures.ts';
+import { underLoad, verdictFigures, type Context } from './figures.ts';
 
 /**
  * Freezes a leader with SIGSTOP for longer than its session timeout, then lets it continue. Checks

@@ -3,9 +3,10 @@
  * and frozen, and so are brokers and the coordinator. The instances' own records of events show what happened.
  */
 import { join } from 'node:path';
+import type { Figures } from '../../lib/figures.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { untilHandedBack } from '../../lib/workload.ts';
-import type { Context, Figures } from './figures.ts';
+import type { Context } from './figures.ts';
 import {
   clockMs,
   judgeEvents,

@@ -1,14 +1,8 @@
+import { type Figures, percentile } from '../../lib/figures.ts';
 import { nowMs } from '../../lib/cluster.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { leaderSpread, leaderTable, untilHandedBack } from '../../lib/workload.ts';
-import {
-  named,
-  percentile,
-  underLoad,
-  verdictFigures,
-  type Context,
-  type Figures,
-} from './figures.ts';
+import { named, underLoad, verdictFigures, type Context } from './figures.ts';
 
 /**
  * Kills a broker that leads partitions with SIGKILL (with `controllerToo`: one that is also the

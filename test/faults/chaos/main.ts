@@ -8,18 +8,18 @@
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
  * `--transactions` and `--queues`.
  */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import Table from 'cli-table3';
+import { printFigures, type Figures } from '../../lib/figures.ts';
+import { refuse, refuseUnknown, chosen, countOf, writeJson } from '../../lib/command.ts';
 import { HistoryFile } from '../history/history-file.ts';
 import { TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
 import { rollingRestart } from './rolling-restart.ts';
 import { wholeClusterKill } from './whole-cluster-kill.ts';
-import { bars, isAboutSpeed, judge, type Context, type Figures } from './figures.ts';
+import { bars, isAboutSpeed, type Context } from './figures.ts';
 
 const { values } = parseArgs({
   options: {
@@ -47,6 +47,7 @@ interface Suite {
   readonly settings?: ClusterOptions['settings'];
 }
 
+const COUNT_MAX = 9_999_999;
 const kills = Number(values.kills);
 const SCENARIOS: Suite['scenarios'] = {
   leader: (context) => leaderKills(context, { kills, controllerToo: false }),
@@ -57,11 +58,9 @@ const SCENARIOS: Suite['scenarios'] = {
 };
 
 const { scenarios, settings = {} } = await chosenSuite();
-const names = values.only?.split(',') ?? Object.keys(scenarios);
 const all: Record<string, number> = {};
 let missed = 0;
-for (const name of names) {
-  const scenario = scenarios[name] ?? unknown('scenario', name, Object.keys(scenarios));
+for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
   console.log(`\n${name} …`);
   const cluster = await TestCluster.start({ settings });
   let failed = false;
@@ -77,10 +76,10 @@ for (const name of names) {
       history: new HistoryFile(join(cluster.directory, 'history.jsonl')),
       say: (line) => console.log(`  ${line}`),
     });
-    missed += print(name, figures);
-    failed = Object.entries(figures).some(
-      ([figure, value]) => !isAboutSpeed(figure) && judge(figure, value) === 'missed',
-    );
+    const misses = printFigures(name, figures, bars);
+    const losses = misses.filter((figure) => !isAboutSpeed(figure));
+    missed += (values['losses-only'] ? losses : misses).length;
+    failed = losses.length > 0;
     Object.assign(all, figures);
   } catch (error) {
     failed = true;
@@ -109,7 +108,11 @@ async function chosenSuite(): Promise<Suite> {
   if (values.transactions) {
     const { transactions, TRANSACTION_SETTINGS } = await import('./transactions.ts');
     const client = clientAmong(['sdk', 'java', 'librdkafka', 'copier']);
-    const options = { client, records: count('records'), faults: count('faults') };
+    const options = {
+      client,
+      records: countOf('records', values.records, COUNT_MAX),
+      faults: countOf('faults', values.faults, COUNT_MAX),
+    };
     return {
       scenarios: { transactions: (context) => transactions(context, options) },
       settings: TRANSACTION_SETTINGS,
@@ -118,7 +121,11 @@ async function chosenSuite(): Promise<Suite> {
   if (values.queues) {
     const { queues, queueScaling } = await import('./queues.ts');
     const client = clientAmong(['sdk', 'java']);
-    const options = { client, jobs: count('jobs'), faults: count('faults') };
+    const options = {
+      client,
+      jobs: countOf('jobs', values.jobs, COUNT_MAX),
+      faults: countOf('faults', values.faults, COUNT_MAX),
+    };
     return {
       scenarios: {
         unordered: (context) => queues(context, { ...options, ordering: 'none' }),
@@ -131,37 +138,11 @@ async function chosenSuite(): Promise<Suite> {
 }
 
 function clientAmong<const Name extends string>(known: readonly Name[]): Name {
-  return known.find((name) => name === values.client) ?? unknown('client', values.client, known);
+  return (
+    known.find((name) => name === values.client) ?? refuseUnknown('client', values.client, known)
+  );
 }
 
-function count(option: 'records' | 'jobs' | 'faults'): number {
-  const text = values[option];
-  if (/^[1-9]\d{0,6}$/.test(text)) return Number(text);
-  return refuse(`--${option} must be a number from 1 to 9999999, but is "${text}"`);
-}
-
-function unknown(what: string, name: string, known: readonly string[]): never {
-  return refuse(`unknown ${what} "${name}"; use one of: ${known.join(', ')}`);
-}
-
-function refuse(message: string): never {
-  console.error(message);
-  process.exit(2);
-}
-
-function print(name: string, figures: Figures): number {
-  const table = new Table({ head: [name, 'seen', 'bar', ''] });
-  let misses = 0;
-  for (const [figure, value] of Object.entries(figures)) {
-    const verdict = judge(figure, value);
-    const counts = !values['losses-only'] || !isAboutSpeed(figure);
-    if (verdict === 'missed' && counts) misses++;
-    table.push([figure, Math.round(value * 10) / 10, bars[figure]?.text ?? '', verdict]);
-  }
-  console.log(table.toString());
-  return misses;
-}
-
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(all, null, 2)}\n`);
+writeJson(values.json, all);
 console.log(missed === 0 ? '\nall bars were met' : `\n${missed} bar(s) were missed`);
 process.exit(missed === 0 ? 0 : 1);

@@ -1,5 +1,6 @@
 /** The commands that run `programs/`. Other clients are installed in the same way as for `test/interop`. */
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
+import { PEERS } from '../../lib/paths.ts';
 import { KafkaCluster } from '../../bench/kafka.ts';
 import { CONFLUENT_KAFKA_PACKAGE } from '../../interop/clients.ts';
 import { QUICK_JAVA, fromMaven, fromPypi, installed } from '../../interop/install.ts';
@@ -23,8 +24,7 @@ export const withLibrdkafka = (program: string): Command =>
 
 /** Needs the script `kafka` in RELEVO_PEERS (default: ../shared/peers). */
 export async function kafkaTool(name: string): Promise<Command> {
-  const peers =
-    process.env['RELEVO_PEERS'] ?? resolve(import.meta.dirname, '../../../../shared/peers');
+  const peers = process.env['RELEVO_PEERS'] ?? PEERS;
   const classPath = await new KafkaCluster(join(peers, 'kafka')).classPath();
   return [...QUICK_JAVA, '-cp', classPath, `org.apache.kafka.tools.${name}`];
 }

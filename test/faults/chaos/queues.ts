@@ -2,13 +2,14 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
+import type { Figures } from '../../lib/figures.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { deliveriesOf } from './deliveries.ts';
 import type { Delivery } from './deliveries.ts';
 import { TIMEOUT_MS, drain, leaderOf, sendUnderFaults } from './fault-rounds.ts';
 import type { FaultPlan, Input } from './fault-rounds.ts';
 import { anomalyFigures, prefixed } from './figures.ts';
-import type { Context, Figures } from './figures.ts';
+import type { Context } from './figures.ts';
 import { Fleet } from './fleet.ts';
 import { clockMs } from './group-events.ts';
 import { withJava, withSdk } from './programs.ts';

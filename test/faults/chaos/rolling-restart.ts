@@ -1,7 +1,8 @@
+import type { Figures } from '../../lib/figures.ts';
 import { nowMs } from '../../lib/cluster.ts';
 import { pause } from '../../lib/wait.ts';
 import { untilHandedBack } from '../../lib/workload.ts';
-import { underLoad, verdictFigures, type Context, type Figures } from './figures.ts';
+import { underLoad, verdictFigures, type Context } from './figures.ts';
 
 /** Stops every broker with SIGTERM and restarts it, one after the other, under load. */
 export async function rollingRestart(context: Context): Promise<Figures> {

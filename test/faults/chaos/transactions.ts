@@ -1,12 +1,13 @@
 /** Three instances copy a topic in transactions, while brokers and instances are killed and frozen. */
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import type { Figures } from '../../lib/figures.ts';
 import type { Command } from '../../interop/install.ts';
 import { checkCopy } from './copy-checker.ts';
 import { TIMEOUT_MS, anyOf, drain, leaderOf, sendUnderFaults } from './fault-rounds.ts';
 import type { FaultPlan } from './fault-rounds.ts';
 import { anomalyFigures } from './figures.ts';
-import type { Context, Figures } from './figures.ts';
+import type { Context } from './figures.ts';
 import { Fleet } from './fleet.ts';
 import { clockMs } from './group-events.ts';
 import { kafkaTool, withJava, withLibrdkafka, withSdk } from './programs.ts';

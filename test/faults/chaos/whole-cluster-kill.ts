@@ -1,7 +1,8 @@
+import type { Figures } from '../../lib/figures.ts';
 import { nowMs } from '../../lib/cluster.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { untilHandedBack } from '../../lib/workload.ts';
-import { underLoad, verdictFigures, type Context, type Figures } from './figures.ts';
+import { underLoad, verdictFigures, type Context } from './figures.ts';
 
 /**
  * Kills all brokers at once with SIGKILL under load and restarts them. Every acknowledged record

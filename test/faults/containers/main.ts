@@ -10,10 +10,10 @@
  * The image is `relevo:local` or RELEVO_IMAGE. --previous is the image that a rolling upgrade
  * starts from. --logs keeps the brokers' logs even if there are no problems.
  */
-import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { messageOf } from '@relevo/base/errors';
 import Table from 'cli-table3';
+import { refuse, writeJson } from '../../lib/command.ts';
 import { chaos, type ChaosResult, type FaultOutcome, type Totals } from './lib/chaos.ts';
 import { assertEngine } from './lib/engine.ts';
 import type { FaultKind, Setting } from './lib/faults.ts';
@@ -106,9 +106,7 @@ function report(): never {
     console.log('no faults were run');
     process.exit(2);
   }
-  if (values.json !== undefined) {
-    writeFileSync(values.json, `${JSON.stringify(figures, null, 2)}\n`);
-  }
+  writeJson(values.json, figures);
   const failed = anomalies.length + problems.length;
   console.log(
     failed === 0 ? 'no anomalies, and all limits met' : `${failed} anomalies and problems`,
@@ -130,16 +128,13 @@ function chosenFaults(): readonly FaultKind[] {
   try {
     return faultsNamed(values.only?.split(','));
   } catch (error) {
-    console.error(messageOf(error));
-    process.exit(2);
+    return refuse(messageOf(error));
   }
 }
 
 function positive(name: string, text: string): number {
   const value = Number(text);
-  if (value > 0) return value;
-  console.error(`--${name} must be a number above 0, got "${text}"`);
-  process.exit(2);
+  return value > 0 ? value : refuse(`--${name} must be a number above 0, got "${text}"`);
 }
 
 function grouped(faults: readonly FaultOutcome[]): Map<string, FaultOutcome[]> {

@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { inspect, parseArgs } from 'node:util';
 import { Prng } from '@relevo/simulation/prng';
+import { refuse, chosen, countOf } from '../../lib/command.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import type { ClusterOptions } from '../../lib/cluster.ts';
 import { FAILING_SETTINGS, failingDisks } from './failing-disks.ts';
@@ -32,8 +33,8 @@ const { values } = parseArgs({
     'mount-at': { type: 'string' },
   },
 });
-const cuts = count('cuts');
-const faults = count('faults');
+const cuts = countOf('cuts', values.cuts, 999);
+const faults = countOf('faults', values.faults, 999);
 
 interface Scenario {
   readonly run: (stage: Stage, directory: string) => Promise<void>;
@@ -53,11 +54,8 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
 };
 
 if (process.platform !== 'linux') refuse('these tests need Linux, for FUSE and mount namespaces');
-const known = Object.keys(SCENARIOS);
 let hasFailed = false;
-for (const name of values.only?.split(',') ?? known) {
-  const scenario =
-    SCENARIOS[name] ?? refuse(`unknown scenario "${name}"; use one of: ${known.join(', ')}`);
+for (const [name, scenario] of chosen('scenario', values.only, SCENARIOS)) {
   const directory = values['mount-at'];
   const passed = await (directory === undefined ? runInNamespace(name) : run(scenario, directory));
   hasFailed ||= !passed;
@@ -106,15 +104,4 @@ function onFuse(play: (stage: Stage, disks: FaultyDisks) => Promise<void>): Scen
       await disks.cutPower(stage.cluster.brokers, () => 1);
     }
   };
-}
-
-function count(option: 'cuts' | 'faults'): number {
-  const text = values[option];
-  if (/^[1-9]\d{0,2}$/.test(text)) return Number(text);
-  return refuse(`--${option} must be a number from 1 to 999, but is "${text}"`);
-}
-
-function refuse(message: string): never {
-  console.error(message);
-  process.exit(2);
 }

@@ -7,16 +7,17 @@
  * served, and no acknowledged record may be lost. Prints the times to heal.
  */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { fileURLToPath } from 'node:url';
 import { Relevo } from '@relevo/client';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { createPorts } from '@relevo/runtime/ports';
 import { Prng } from '@relevo/simulation/prng';
 import Table from 'cli-table3';
+import { CLI } from '../../lib/paths.ts';
+import { writeJson } from '../../lib/command.ts';
 import { TestCluster, nowMs, type BrokerProcess } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';
 import { Workload, untilHandedBack } from '../../lib/workload.ts';
@@ -34,7 +35,6 @@ const PASS_MS = 3_000;
  * copied again only after increasing delays.
  */
 const WHOLE_MS = 240_000;
-const CLI = fileURLToPath(new URL('../../../packages/cli/bin/launch.cjs', import.meta.url));
 
 const { values } = parseArgs({
   options: {
@@ -141,9 +141,7 @@ try {
 }
 for (const problem of problems) console.error(`PROBLEM ${problem}`);
 if (problems.length > 0) console.error(`data and logs were kept in ${cluster.directory}`);
-if (values.json !== undefined) {
-  writeFileSync(values.json, `${JSON.stringify({ healings, rows, problems }, null, 2)}\n`);
-}
+writeJson(values.json, { healings, rows, problems });
 process.exit(problems.length > 0 ? 1 : 0);
 
 async function injureOne(random: Prng, round: number): Promise<Row> {

@@ -15,9 +15,9 @@ import type {
 import type { Relevo } from '@relevo/client';
 import { Prng } from '@relevo/simulation/prng';
 import protobuf from 'protobufjs';
+import { type Figures, percentile } from '../../lib/figures.ts';
 import { loadRoot } from '../../../packages/rpc/proto-files.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
-import { percentile, type Figures } from '../chaos/figures.ts';
 import { ReadinessProbe, fencings, memoryOver, residentBytes } from './probe.ts';
 
 const TOPIC = 'fuzzed';

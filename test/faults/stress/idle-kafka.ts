@@ -1,7 +1,7 @@
 /** What idle connections of Kafka clients cost a broker. */
 import { MetadataRequestCodec, metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
-import type { Figures } from '../chaos/figures.ts';
+import type { Figures } from '../../lib/figures.ts';
 import { nowMs, processCost } from '../../lib/cluster.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';

@@ -7,10 +7,10 @@ import type { Relevo } from '@relevo/client';
 import { FetchService, consumeRequest, type ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
+import { type Figures, percentile } from '../../lib/figures.ts';
 import type { BrokerProcess, TestCluster } from '../../lib/cluster.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { Workload } from '../../lib/workload.ts';
-import { percentile, type Figures } from '../chaos/figures.ts';
 import { ReadinessProbe, fencings, memoryOver, residentBytes } from './probe.ts';
 
 const TOPIC = 'stress';

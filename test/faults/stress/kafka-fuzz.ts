@@ -22,7 +22,7 @@ import { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import { KafkaReader } from '@relevo/simulation/kafka/kafka-reader';
 import { Prng } from '@relevo/simulation/prng';
-import { percentile, type Figures } from '../chaos/figures.ts';
+import { type Figures, percentile } from '../../lib/figures.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';
 import { KafkaRequests } from './kafka-requests.ts';

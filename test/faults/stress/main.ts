@@ -6,12 +6,11 @@
  * connections, follows one topic hundreds of times, or sends invalid messages. No broker may be
  * fenced, brokers must stay ready, and memory must go down again.
  */
-import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';
-import Table from 'cli-table3';
-import type { Figures } from '../chaos/figures.ts';
+import { printFigures, type Figures, type Bars } from '../../lib/figures.ts';
+import { chosen, writeJson } from '../../lib/command.ts';
 import { TestCluster } from '../../lib/cluster.ts';
 import { fuzz } from './fuzz.ts';
 import { followers, idleClients } from './idle.ts';
@@ -21,7 +20,7 @@ import { MEMORY_SLACK_BYTES } from './probe.ts';
 
 const { values } = parseArgs({
   options: {
-    only: { type: 'string', default: 'idle,idle-kafka,followers,fuzz,fuzz-open,fuzz-kafka' },
+    only: { type: 'string' },
     streams: { type: 'string', default: '3000' },
     connections: { type: 'string', default: '2000' },
     followers: { type: 'string', default: '500' },
@@ -33,8 +32,7 @@ const { values } = parseArgs({
   },
 });
 
-/** The highest allowed value of each figure. Figures without one are only printed. */
-const BARS: Readonly<Record<string, number>> = {
+const BARS: Bars = {
   idleReadyzMsMax: 100,
   idleUnready: 0,
   idleFenced: 0,
@@ -61,7 +59,7 @@ const BARS: Readonly<Record<string, number>> = {
   fuzzOpenMemoryOverMiB: MEMORY_SLACK_BYTES / 2 ** 20,
   ...FUZZ_KAFKA_BARS,
 };
-/** With --quick, the machine may be busy with other work, so times are printed but not judged. */
+/** With --quick, the machine may be busy with other work, so a missed time is no failure. */
 const isJudged = (figure: string): boolean => !(values.quick && figure.includes('Ms'));
 
 const quickly = (full: string, quick: number): number => (values.quick ? quick : Number(full));
@@ -117,12 +115,7 @@ const WITHOUT_SECRET: ReadonlySet<string> = new Set(['fuzz-open']);
 const brokers = Number(values.brokers);
 const all: Record<string, number> = {};
 let missed = 0;
-for (const name of values.only.split(',')) {
-  const scenario = SCENARIOS[name];
-  if (scenario === undefined) {
-    console.error(`unknown scenario "${name}"; use one of: ${Object.keys(SCENARIOS).join(', ')}`);
-    process.exit(2);
-  }
+for (const [name, scenario] of chosen('scenario', values.only, SCENARIOS)) {
   console.log(`\n${name} …`);
   const cluster = await TestCluster.start({
     brokers,
@@ -134,7 +127,7 @@ for (const name of values.only.split(',')) {
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     const figures = await scenario(cluster, relevo);
     await relevo.close();
-    missed += print(name, figures);
+    missed += printFigures(name, figures, BARS).filter(isJudged).length;
     Object.assign(all, figures);
   } catch (error) {
     failed = true;
@@ -146,19 +139,6 @@ for (const name of values.only.split(',')) {
   }
 }
 
-function print(name: string, figures: Figures): number {
-  const table = new Table({ head: [name, 'seen', 'bar', ''] });
-  let misses = 0;
-  for (const [figure, value] of Object.entries(figures)) {
-    const bar = isJudged(figure) ? BARS[figure] : undefined;
-    const verdict = bar === undefined ? '' : value <= bar ? 'met' : 'missed';
-    if (verdict === 'missed') misses++;
-    table.push([figure, Math.round(value * 10) / 10, bar === undefined ? '' : `≤ ${bar}`, verdict]);
-  }
-  console.log(table.toString());
-  return misses;
-}
-
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(all, null, 2)}\n`);
+writeJson(values.json, all);
 console.log(missed === 0 ? '\nall bars were met' : `\n${missed} bar(s) were missed`);
 process.exit(missed === 0 ? 0 : 1);

@@ -13,11 +13,11 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { ROOT, PEERS } from '../../lib/paths.ts';
 import { KafkaCluster } from '../../bench/kafka.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { RecordingProxy, type Exchange } from './recording-proxy.ts';
 
-const ROOT = resolve(import.meta.dirname, '..', '..', '..');
 const OUTPUT = join(ROOT, 'packages', 'server', 'test', 'kafka', 'recordings');
 /** Kafka's port, and the one that it tells its clients. */
 const KAFKA_PORT = 19_092;
@@ -26,7 +26,7 @@ const PROXY_PORT = 19_099;
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    kafka: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+    kafka: { type: 'string', default: PEERS },
     python: { type: 'string', default: 'python3' },
     kafkajs: { type: 'string', default: ROOT },
   },

@@ -18,19 +18,19 @@ import {
 } from '@relevo/kafka/gen/find-coordinator-request';
 import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
 import Table from 'cli-table3';
-import { installKafka } from '../bench/kafka.ts';
-import type { KafkaCluster } from '../bench/kafka.ts';
-import { median } from '../bench/programs.ts';
-import { ROOT } from '../bench/systems.ts';
+import { PEERS } from '../lib/paths.ts';
+import { median } from '../lib/figures.ts';
+import { installKafka } from './kafka.ts';
+import type { KafkaCluster } from './kafka.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { CREATE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { pause, until } from '../lib/wait.ts';
-import { CLIENTS } from './clients.ts';
-import { installed } from './install.ts';
-import type { Command } from './install.ts';
-import { Program } from './program.ts';
-import type { Gaps } from './program.ts';
+import { CLIENTS } from '../interop/clients.ts';
+import { installed } from '../interop/install.ts';
+import type { Command } from '../interop/install.ts';
+import { Program } from '../interop/program.ts';
+import type { Gaps } from '../interop/program.ts';
 
 /** The clients join their groups within this time. */
 const BEFORE_MS = 20_000;
@@ -48,7 +48,7 @@ const NAMES = 60;
 const { values } = parseArgs({
   options: {
     peers: { type: 'boolean', default: false },
-    kafka: { type: 'string', default: join(ROOT, '..', 'shared', 'peers') },
+    kafka: { type: 'string', default: PEERS },
     rounds: { type: 'string', default: '1' },
     only: { type: 'string' },
   },
@@ -195,11 +195,15 @@ async function measure(systems: readonly System[]): Promise<void> {
 }
 
 const only = values.only?.split(',');
-const systems = [await startRelevo()];
-try {
-  const kafka = values.peers ? await installKafka(join(values.kafka, 'kafka')) : undefined;
-  if (kafka !== undefined) systems.push(await startKafka(kafka));
-  await measure(systems);
-} finally {
-  for (const system of systems) await system.stop();
+
+export async function run(): Promise<boolean> {
+  const systems = [await startRelevo()];
+  try {
+    const kafka = values.peers ? await installKafka(join(values.kafka, 'kafka')) : undefined;
+    if (kafka !== undefined) systems.push(await startKafka(kafka));
+    await measure(systems);
+    return true;
+  } finally {
+    for (const system of systems) await system.stop();
+  }
 }
