@@ -12,18 +12,14 @@ import {
   creatableTopic,
   createTopicsRequest,
 } from '@relevo/kafka/gen/create-topics-request';
-import {
-  FindCoordinatorRequestCodec,
-  findCoordinatorRequest,
-} from '@relevo/kafka/gen/find-coordinator-request';
-import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import Table from 'cli-table3';
 import { PEERS } from '../lib/paths.ts';
 import { median } from '../lib/figures.ts';
 import { installKafka } from './kafka.ts';
 import type { KafkaCluster } from './kafka.ts';
 import { TestCluster } from '../lib/cluster.ts';
-import { CREATE } from '../lib/kafka-apis.ts';
+import { CREATE, FIND_COORDINATOR } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { pause, until } from '../lib/wait.ts';
 import { CLIENTS } from '../interop/clients.ts';
@@ -150,12 +146,9 @@ async function prepare({ servers }: System, topic: string): Promise<readonly str
   const topics = [creatableTopic({ name: topic, ...counts, assignments })];
   await connection.call(CREATE, createTopicsRequest({ topics }));
   const coordinatorKeys = Array.from({ length: NAMES }, (_, at) => `${topic}-${at}`);
-  const find = {
-    ...{ key: 10, request: FindCoordinatorRequestCodec, response: FindCoordinatorResponseCodec },
-  };
   const groups = await until('the coordinators', async () => {
     const request = findCoordinatorRequest({ coordinatorKeys });
-    const { coordinators } = await connection.call(find, request);
+    const { coordinators } = await connection.call(FIND_COORDINATOR, request);
     const isComplete = coordinators.every(({ errorCode }) => errorCode === 0);
     const wanted = coordinators.filter(({ nodeId }) => nodeId === ROLES.coordinator);
     return isComplete && wanted.map(({ key }) => key);

@@ -1,12 +1,6 @@
 /** A broker takes the streams that Kafka 4.3 takes, and stores them so that every client can read them. */
 import { Relevo } from '@relevo/client';
-import {
-  FetchRequestCodec,
-  fetchPartition,
-  fetchRequest,
-  fetchTopic,
-} from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { openRecords } from '@relevo/record/records';
 import { codecs } from '@relevo/runtime/compression';
@@ -18,11 +12,11 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { sentBatch } from '../../packages/server/test/partitions/sent-batches.ts';
 import { CODEC_STREAMS } from '../../packages/runtime/test/codec-streams.ts';
 import type { CodecStream } from '../../packages/runtime/test/codec-streams.ts';
+import { FETCH } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { consumeRaw, produceRaw } from '../lib/raw-records.ts';
 import { until } from '../lib/wait.ts';
 
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
 
 const REFUSED_BY_KAFKA: Readonly<Record<string, readonly string[]>> = {
   gzip: [

@@ -1,20 +1,12 @@
 /** `docs/coming-from-kafka.md` lists what Kafka clients can ask for. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import {
-  ApiVersionsRequestCodec,
-  apiVersionsRequest,
-} from '@relevo/kafka/gen/api-versions-request';
-import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
+import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import { startCluster } from '@relevo/testing';
 import { expect, test } from 'vitest';
+import { API_VERSIONS } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
-const API_VERSIONS = {
-  key: 18,
-  request: ApiVersionsRequestCodec,
-  response: ApiVersionsResponseCodec,
-};
 
 test('the page has the APIs and versions that brokers announce', async () => {
   const page = readFileSync(join(import.meta.dirname, '../../docs/coming-from-kafka.md'), 'utf8');

@@ -5,11 +5,7 @@ import { decodeAssignment } from '@relevo/kafka/consumer-protocol';
 import { consumerGroupHeartbeatRequest } from '@relevo/kafka/gen/consumer-group-heartbeat-request';
 import type { TopicPartitions } from '@relevo/kafka/gen/consumer-group-heartbeat-response';
 import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka/gen/consumer-protocol-subscription';
-import {
-  FindCoordinatorRequestCodec,
-  findCoordinatorRequest,
-} from '@relevo/kafka/gen/find-coordinator-request';
-import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
 import { joinGroupRequest } from '@relevo/kafka/gen/join-group-request';
 import type { JoinGroupResponse } from '@relevo/kafka/gen/join-group-response';
@@ -20,17 +16,13 @@ import { SYNC_GROUP } from '@relevo/server/doors/kafka/apis/14-sync-group';
 import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/server/doors/kafka/apis/68-consumer-group-heartbeat';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { FIND_COORDINATOR } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
 const GROUP = 'billing';
 const PARTITIONS = 6;
 const SUBSCRIPTION_VERSION = 3;
-const FIND_COORDINATOR = {
-  key: 10,
-  request: FindCoordinatorRequestCodec,
-  response: FindCoordinatorResponseCodec,
-};
 
 let cluster: TestCluster;
 let relevo: Relevo;

@@ -3,22 +3,11 @@ import { ZERO_UUID, producerEpoch, producerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
 import { requestFrame } from '@relevo/kafka/frames';
 import { describeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
-import {
-  FetchRequestCodec,
-  fetchPartition,
-  fetchRequest,
-  fetchTopic,
-} from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
-import {
-  ProduceRequestCodec,
-  produceRequest,
-  topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
+import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
 import type { MessageCodec } from '@relevo/kafka/wire';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { nextOffsetAt } from '@relevo/record/batch-header';
@@ -29,12 +18,10 @@ import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { METADATA, PARTITIONS } from '../lib/kafka-apis.ts';
+import { FETCH, METADATA, PARTITIONS, PRODUCE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
 /** The last version with the names of topics. */
 const BY_NAME = 12;
 

@@ -5,58 +5,15 @@ import type { AddressInfo, Socket } from 'node:net';
 import { ERRORS } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
-import {
-  FetchRequestCodec,
-  fetchPartition,
-  fetchRequest,
-  fetchTopic,
-} from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
-import {
-  FindCoordinatorRequestCodec,
-  findCoordinatorRequest,
-} from '@relevo/kafka/gen/find-coordinator-request';
-import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
-import {
-  InitProducerIdRequestCodec,
-  initProducerIdRequest,
-} from '@relevo/kafka/gen/init-producer-id-request';
-import { InitProducerIdResponseCodec } from '@relevo/kafka/gen/init-producer-id-response';
-import { ListGroupsRequestCodec, listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
-import { ListGroupsResponseCodec } from '@relevo/kafka/gen/list-groups-response';
-import {
-  ListOffsetsRequestCodec,
-  listOffsetsPartition,
-  listOffsetsRequest,
-  listOffsetsTopic,
-} from '@relevo/kafka/gen/list-offsets-request';
-import { ListOffsetsResponseCodec } from '@relevo/kafka/gen/list-offsets-response';
-import {
-  MetadataRequestCodec,
-  metadataRequest,
-  metadataRequestTopic,
-} from '@relevo/kafka/gen/metadata-request';
-import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
-import {
-  OffsetCommitRequestCodec,
-  offsetCommitRequest,
-  offsetCommitRequestPartition,
-  offsetCommitRequestTopic,
-} from '@relevo/kafka/gen/offset-commit-request';
-import { OffsetCommitResponseCodec } from '@relevo/kafka/gen/offset-commit-response';
-import {
-  OffsetFetchRequestCodec,
-  offsetFetchRequest,
-  offsetFetchRequestGroup,
-} from '@relevo/kafka/gen/offset-fetch-request';
-import { OffsetFetchResponseCodec } from '@relevo/kafka/gen/offset-fetch-response';
-import {
-  ProduceRequestCodec,
-  partitionProduceData,
-  produceRequest,
-  topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
+import { listOffsetsPartition, listOffsetsRequest, listOffsetsTopic } from '@relevo/kafka/gen/list-offsets-request';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
+import { offsetCommitRequest, offsetCommitRequestPartition, offsetCommitRequestTopic } from '@relevo/kafka/gen/offset-commit-request';
+import { offsetFetchRequest, offsetFetchRequestGroup } from '@relevo/kafka/gen/offset-fetch-request';
+import { partitionProduceData, produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { sizeInBytesAt } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
@@ -64,38 +21,10 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { FETCH, FIND_COORDINATOR, INIT_PRODUCER_ID, LIST_GROUPS, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH, PRODUCE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
-const LIST_OFFSETS = {
-  key: 2,
-  request: ListOffsetsRequestCodec,
-  response: ListOffsetsResponseCodec,
-};
-const METADATA = { key: 3, request: MetadataRequestCodec, response: MetadataResponseCodec };
-const OFFSET_COMMIT = {
-  key: 8,
-  request: OffsetCommitRequestCodec,
-  response: OffsetCommitResponseCodec,
-};
-const OFFSET_FETCH = {
-  key: 9,
-  request: OffsetFetchRequestCodec,
-  response: OffsetFetchResponseCodec,
-};
-const FIND_COORDINATOR = {
-  key: 10,
-  request: FindCoordinatorRequestCodec,
-  response: FindCoordinatorResponseCodec,
-};
-const LIST_GROUPS = { key: 16, request: ListGroupsRequestCodec, response: ListGroupsResponseCodec };
-const INIT_PRODUCER_ID = {
-  key: 22,
-  request: InitProducerIdRequestCodec,
-  response: InitProducerIdResponseCodec,
-};
 
 const TOPIC = 'orders';
 const PARTITIONS = [0, 1, 2, 3, 4, 5];

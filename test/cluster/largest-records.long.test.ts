@@ -12,20 +12,8 @@ import { ERRORS } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import {
-  FetchRequestCodec,
-  fetchPartition,
-  fetchRequest,
-  fetchTopic,
-} from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
-import {
-  ProduceRequestCodec,
-  partitionProduceData,
-  produceRequest,
-  topicProduceData,
-} from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import { partitionProduceData, produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { decodeRecords } from '@relevo/record/records';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
@@ -35,11 +23,10 @@ import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import type { BrokerProcess } from '../lib/cluster.ts';
+import { FETCH, PRODUCE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
 const MIB = 1024 * 1024;
 /** With the headers of the batch and the record, it has exactly the largest size. */
 const LARGEST = randomBytes(BATCH_BYTES_MAX - 74);

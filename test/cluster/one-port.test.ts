@@ -1,12 +1,11 @@
 /** Brokers that serve gRPC, HTTP and Kafka clients, and each other, on one port (`listener.any`). */
 import { Relevo } from '@relevo/client';
-import { MetadataRequestCodec, metadataRequest } from '@relevo/kafka/gen/metadata-request';
-import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
+import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
+import { METADATA } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
-const METADATA = { key: 3, request: MetadataRequestCodec, response: MetadataResponseCodec };
 
 let cluster: TestCluster;
 beforeAll(async () => {

@@ -1,10 +1,9 @@
-import { HeartbeatRequestCodec, heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
-import { HeartbeatResponseCodec } from '@relevo/kafka/gen/heartbeat-response';
+import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
 import type { TestCluster } from '../../lib/cluster.ts';
+import { HEARTBEAT } from '../../lib/kafka-apis.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { pause } from '../../lib/wait.ts';
 
-const HEARTBEAT = { key: 12, request: HeartbeatRequestCodec, response: HeartbeatResponseCodec };
 const EVERY_MS = 200;
 
 /** Clients of the Kafka protocol at all brokers, whose requests are answered with an error. */

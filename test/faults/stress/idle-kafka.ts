@@ -1,13 +1,12 @@
 /** What idle connections of Kafka clients cost a broker. */
-import { MetadataRequestCodec, metadataRequest } from '@relevo/kafka/gen/metadata-request';
-import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
+import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { Figures } from '../../lib/figures.ts';
 import { nowMs, processCost } from '../../lib/cluster.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
+import { METADATA } from '../../lib/kafka-apis.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { pause } from '../../lib/wait.ts';
 
-const METADATA = { key: 3, request: MetadataRequestCodec, response: MetadataResponseCodec };
 /** Connections that are opened at the same time. */
 const TOGETHER = 50;
 
