@@ -17,7 +17,6 @@ import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { consumeRaw, produceRaw } from '../lib/raw-records.ts';
 import { until } from '../lib/wait.ts';
 
-
 const REFUSED_BY_KAFKA: Readonly<Record<string, readonly string[]>> = {
   gzip: [
     'zeros between members',

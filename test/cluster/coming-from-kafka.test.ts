@@ -7,7 +7,6 @@ import { expect, test } from 'vitest';
 import { API_VERSIONS } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
-
 test('the page has the APIs and versions that brokers announce', async () => {
   const page = readFileSync(join(import.meta.dirname, '../../docs/coming-from-kafka.md'), 'utf8');
   const listed = [...page.matchAll(/^\| +(\d+) +\| \w+ +\| (\d+) to (\d+) +\|/gm)];

@@ -9,11 +9,26 @@ import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetc
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
 import { listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
-import { listOffsetsPartition, listOffsetsRequest, listOffsetsTopic } from '@relevo/kafka/gen/list-offsets-request';
+import {
+  listOffsetsPartition,
+  listOffsetsRequest,
+  listOffsetsTopic,
+} from '@relevo/kafka/gen/list-offsets-request';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
-import { offsetCommitRequest, offsetCommitRequestPartition, offsetCommitRequestTopic } from '@relevo/kafka/gen/offset-commit-request';
-import { offsetFetchRequest, offsetFetchRequestGroup } from '@relevo/kafka/gen/offset-fetch-request';
-import { partitionProduceData, produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
+import {
+  offsetCommitRequest,
+  offsetCommitRequestPartition,
+  offsetCommitRequestTopic,
+} from '@relevo/kafka/gen/offset-commit-request';
+import {
+  offsetFetchRequest,
+  offsetFetchRequestGroup,
+} from '@relevo/kafka/gen/offset-fetch-request';
+import {
+  partitionProduceData,
+  produceRequest,
+  topicProduceData,
+} from '@relevo/kafka/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { sizeInBytesAt } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
@@ -21,10 +36,19 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { FETCH, FIND_COORDINATOR, INIT_PRODUCER_ID, LIST_GROUPS, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH, PRODUCE } from '../lib/kafka-apis.ts';
+import {
+  FETCH,
+  FIND_COORDINATOR,
+  INIT_PRODUCER_ID,
+  LIST_GROUPS,
+  LIST_OFFSETS,
+  METADATA,
+  OFFSET_COMMIT,
+  OFFSET_FETCH,
+  PRODUCE,
+} from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
-
 
 const TOPIC = 'orders';
 const PARTITIONS = [0, 1, 2, 3, 4, 5];

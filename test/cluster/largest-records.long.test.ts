@@ -13,7 +13,11 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
-import { partitionProduceData, produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
+import {
+  partitionProduceData,
+  produceRequest,
+  topicProduceData,
+} from '@relevo/kafka/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { decodeRecords } from '@relevo/record/records';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';

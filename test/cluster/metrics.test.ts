@@ -32,10 +32,7 @@ beforeAll(async () => {
   const commit = await stallTransaction(relevo);
   const kafka = await KafkaConnection.open(cluster.broker(1).kafkaAddress);
   const asked = metadataRequest({ topics: [metadataRequestTopic({ name: 'no such name' })] });
-  await kafka.call(
-    METADATA,
-    asked,
-  );
+  await kafka.call(METADATA, asked);
   exposition = await until('reports on the voters, the topic and the groups', async () => {
     const texts = await Promise.all(
       cluster.brokers.map(async ({ httpAddress }) =>

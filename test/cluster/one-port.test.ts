@@ -6,7 +6,6 @@ import { TestCluster } from '../lib/cluster.ts';
 import { METADATA } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
-
 let cluster: TestCluster;
 beforeAll(async () => {
   cluster = await TestCluster.start({ onePort: true });

@@ -49,7 +49,11 @@ import { UnregisterBrokerRequestCodec } from '@relevo/kafka/gen/unregister-broke
 import { UnregisterBrokerResponseCodec } from '@relevo/kafka/gen/unregister-broker-response';
 import type { MessageCodec } from '@relevo/kafka/wire';
 
-const api = <In, Out>(key: number, request: MessageCodec<In>, response: MessageCodec<Out>) => ({ key, request, response });
+const api = <In, Out>(key: number, request: MessageCodec<In>, response: MessageCodec<Out>) => ({
+  key,
+  request,
+  response,
+});
 
 export const PRODUCE = api(0, ProduceRequestCodec, ProduceResponseCodec);
 export const FETCH = api(1, FetchRequestCodec, FetchResponseCodec);
@@ -69,9 +73,17 @@ export const ALTER = api(33, AlterConfigsRequestCodec, AlterConfigsResponseCodec
 export const LOG_DIRS = api(35, DescribeLogDirsRequestCodec, DescribeLogDirsResponseCodec);
 export const GROW = api(37, CreatePartitionsRequestCodec, CreatePartitionsResponseCodec);
 export const ELECT = api(43, ElectLeadersRequestCodec, ElectLeadersResponseCodec);
-export const CHANGE = api(44, IncrementalAlterConfigsRequestCodec, IncrementalAlterConfigsResponseCodec);
+export const CHANGE = api(
+  44,
+  IncrementalAlterConfigsRequestCodec,
+  IncrementalAlterConfigsResponseCodec,
+);
 export const QUORUM = api(55, DescribeQuorumRequestCodec, DescribeQuorumResponseCodec);
 export const CLUSTER = api(60, DescribeClusterRequestCodec, DescribeClusterResponseCodec);
 export const UNREGISTER = api(64, UnregisterBrokerRequestCodec, UnregisterBrokerResponseCodec);
 export const RESOURCES = api(74, ListConfigResourcesRequestCodec, ListConfigResourcesResponseCodec);
-export const PARTITIONS = api(75, DescribeTopicPartitionsRequestCodec, DescribeTopicPartitionsResponseCodec);
+export const PARTITIONS = api(
+  75,
+  DescribeTopicPartitionsRequestCodec,
+  DescribeTopicPartitionsResponseCodec,
+);

@@ -44,6 +44,14 @@ export interface Logger {
   child(fields: LogFields): Logger;
 }
 
+export const SILENT_LOGGER: Logger = {
+  debug: () => undefined,
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
+  child: () => SILENT_LOGGER,
+};
+
 /** CRC-32C (Castagnoli) of `bytes`, as an unsigned 32-bit number. */
 export type Crc32c = (bytes: Uint8Array) => number;
 

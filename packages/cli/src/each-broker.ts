@@ -1,6 +1,6 @@
 /** Calls every broker itself. The SDK asks any one of them, which knows only what all of them know. */
-import { RpcError } from '@relevo/base/ports';
-import type { Logger, Method } from '@relevo/base/ports';
+import { RpcError, SILENT_LOGGER } from '@relevo/base/ports';
+import type { Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
 /** A broker that takes longer is missing in the result. */
@@ -20,7 +20,7 @@ export async function askEachBroker<Request, Response>(
   method: Method<Request, Response, 'unary'>,
   request: Request,
 ): Promise<readonly BrokerAnswer<Response>[]> {
-  const transport = new GrpcTransport({ logger: SILENT });
+  const transport = new GrpcTransport({ logger: SILENT_LOGGER });
   return Promise.all(
     brokers.map(async ({ id, address }) => {
       const channel = transport.dial(address);
@@ -38,10 +38,3 @@ export async function askEachBroker<Request, Response>(
 }
 
 /** Problems are results of the commands, so nothing is logged. */
-export const SILENT: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};

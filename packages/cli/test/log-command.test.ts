@@ -11,9 +11,9 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -22,13 +22,6 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { relevo } from './host.ts';
 
-const SILENT: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};
 const NOW_MS = 1_700_000_000_000;
 
 let root: string;
@@ -47,7 +40,7 @@ const openDirectory = (path: string): LogDirectory =>
       newDirectoryId: () => uuid('DDDDDDDDDDDDDDDDDDDDDD'),
       youngBytesMax: 0,
     },
-    { disk: new NodeDisk(), crc32c, logger: SILENT, clock: { monotonicMs: () => 0 } },
+    { disk: new NodeDisk(), crc32c, logger: SILENT_LOGGER, clock: { monotonicMs: () => 0 } },
   );
 beforeEach(async () => {
   root = mkdtempSync(join(tmpdir(), 'relevo-log-'));
@@ -88,7 +81,7 @@ async function writeYoungLogs(): Promise<string> {
       clusterId: 'one',
       newDirectoryId: () => uuid('DDDDDDDDDDDDDDDDDDDDDD'),
     },
-    { disk: new NodeDisk(), crc32c, logger: SILENT, clock: { monotonicMs: () => 0 } },
+    { disk: new NodeDisk(), crc32c, logger: SILENT_LOGGER, clock: { monotonicMs: () => 0 } },
   );
   for (const partition of [0, 1]) {
     const facts = { topic: 'orders', topicId: uuid('AAAAAAAAAAAAAAAAAAAAAA'), nowMs: NOW_MS };

@@ -1,13 +1,14 @@
 import { describe, expect, test } from 'vitest';
-import { RelevoError, serializers } from '@relevo/client';
-import type { Consumer, Gap, Relevo } from '@relevo/client';
+import { serializers } from '@relevo/client';
+import type { Gap, Relevo } from '@relevo/client';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import { crc32c } from '@relevo/record/crc32c';
 import { codecs } from '@relevo/runtime/compression';
 import { compacted } from '@relevo/simulation/compaction';
-import { World } from '@relevo/simulation/world';
-import { ModelCluster } from './model-cluster.ts';
+import type { World } from '@relevo/simulation/world';
+import type { ModelCluster } from './model-cluster.ts';
+import { failure, onOrders, take } from './support.ts';
 
 interface Scene {
   readonly cluster: ModelCluster;
@@ -16,16 +17,11 @@ interface Scene {
 }
 
 /** Runs a scenario on a cluster with the topic "orders". */
-function scenario(run: (scene: Scene) => Promise<void>, partitions = 1): () => Promise<void> {
-  return async () => {
-    const world = new World({ seed: 1, limitMs: 600_000 });
-    await world.run(async () => {
-      const cluster = new ModelCluster(world);
-      cluster.createTopic('orders', partitions);
-      await run({ cluster, world, client: await cluster.connect() });
-    });
-  };
-}
+const scenario = (run: (scene: Scene) => Promise<void>, partitions = 1) =>
+  onOrders(
+    async (cluster, world) => run({ cluster, world, client: await cluster.connect() }),
+    partitions,
+  );
 
 /** Writes batches of `batchOf` records directly to the log. */
 function fill(cluster: ModelCluster, count: number, batchOf = 10, partition = 0): void {
@@ -37,29 +33,8 @@ function fill(cluster: ModelCluster, count: number, batchOf = 10, partition = 0)
   }
 }
 
-async function take(consumer: Consumer, count: number): Promise<string[]> {
-  const values: string[] = [];
-  const iterator = consumer[Symbol.asyncIterator]();
-  while (values.length < count) {
-    const { value, done } = await iterator.next();
-    if (done === true) break;
-    values.push(String(value.value));
-  }
-  return values;
-}
-
 const numbered = (from: number, to: number): string[] =>
   Array.from({ length: to - from }, (_, index) => `v${from + index}`);
-
-async function failure(promise: Promise<unknown>): Promise<RelevoError> {
-  try {
-    await promise;
-  } catch (error) {
-    if (error instanceof RelevoError) return error;
-    throw error;
-  }
-  throw new Error('it did not reject');
-}
 
 describe('the start position', () => {
   test(

@@ -4,34 +4,7 @@ import { RelevoError } from '@relevo/client';
 import type { Delivery, Receipt } from '@relevo/client';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
-import { World } from '@relevo/simulation/world';
-import { ModelCluster } from './model-cluster.ts';
-
-/** Runs a scenario on a cluster with the topic "orders". */
-function scenario(
-  run: (cluster: ModelCluster, world: World) => Promise<void>,
-  partitions = 1,
-): () => Promise<void> {
-  return async () => {
-    const world = new World({ seed: 1, limitMs: 600_000 });
-    await world.run(async () => {
-      const cluster = new ModelCluster(world);
-      cluster.createTopic('orders', partitions);
-      await run(cluster, world);
-    });
-  };
-}
-
-/** The error that the promise rejects with. */
-async function failure(promise: Promise<unknown>): Promise<RelevoError> {
-  try {
-    await promise;
-  } catch (error) {
-    if (error instanceof RelevoError) return error;
-    throw error;
-  }
-  throw new Error('it did not reject');
-}
+import { failure, onOrders as scenario } from './support.ts';
 
 describe('send', () => {
   test(

@@ -3,23 +3,10 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { serializers } from '@relevo/client';
 import type { ProducerRecord } from '@relevo/client';
-import { World } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
-import { ModelCluster } from './model-cluster.ts';
+import { onOrders } from './support.ts';
 
-function scenario(
-  run: (cluster: ModelCluster) => Promise<void>,
-  partitions = 1,
-): () => Promise<void> {
-  return async () => {
-    const world = new World({ seed: 10, limitMs: 600_000 });
-    await world.run(async () => {
-      const cluster = new ModelCluster(world);
-      cluster.createTopic('orders', partitions);
-      await run(cluster);
-    });
-  };
-}
+const scenario: typeof onOrders = (run, partitions) => onOrders(run, partitions, 10);
 
 const numbered = (count: number): ProducerRecord<string, string>[] =>
   Array.from({ length: count }, (_, index) => ({ topic: 'orders', value: `v${index}` }));

@@ -5,6 +5,7 @@ import { BatchBuilder } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { World } from '@relevo/simulation/world';
 import { ModelCluster } from './model-cluster.ts';
+import { take } from './support.ts';
 
 const PLACE = { topic: 'orders', partition: 0 };
 
@@ -14,17 +15,6 @@ function write(cluster: ModelCluster, ...values: string[]): void {
     builder.append(null, value, [], 1000);
     cluster.write('orders', 0, builder.build({}, crc32c));
   }
-}
-
-async function take(consumer: Consumer, count: number): Promise<string[]> {
-  const values: string[] = [];
-  const iterator = consumer[Symbol.asyncIterator]();
-  while (values.length < count) {
-    const { value, done } = await iterator.next();
-    if (done === true) break;
-    values.push(String(value.value));
-  }
-  return values;
 }
 
 /** The consumer has read a to d. Then another broker leads, which lacks c and d and has e and f. */

@@ -15,11 +15,12 @@
  *
  * See https://kafka.apache.org/protocol
  */
+import { utf8Length } from '@relevo/base/bytes';
 import { allocateUnsafe } from '@relevo/base/allocation';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { base64UrlValue } from './base64-url.ts';
 import { checkResponseBytes } from './client-limits.ts';
-import { utf8Length, varintSize } from './sizes.ts';
+import { varintSize } from './sizes.ts';
 import { MalformedMessage } from './versioned.ts';
 import type { MessageCodec } from './versioned.ts';
 

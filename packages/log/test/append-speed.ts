@@ -5,9 +5,9 @@
  *     node --expose-gc --import tsx --conditions=@relevo/source packages/log/test/append-speed.ts /dev/shm
  */
 import process from 'node:process';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -21,13 +21,6 @@ const BATCHES = 1000;
 const LOGS = 2000;
 const NOW_MS = 1_700_000_000_000;
 const LIMITS = { maxBytes: 2 ** 20, records: 'whole' } as const;
-const SILENT: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};
 
 const disk = new NodeDisk();
 const root = `${process.argv[2] ?? '/dev/shm'}/relevo-append-speed`;
@@ -43,7 +36,7 @@ const open = (name: string): PartitionLog =>
       cleanShutdown: false,
       nowMs: NOW_MS,
     },
-    { disk, crc32c, logger: SILENT },
+    { disk, crc32c, logger: SILENT_LOGGER },
   );
 
 function makeBatch(salt: number): Uint8Array {

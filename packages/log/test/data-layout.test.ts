@@ -1,23 +1,23 @@
 /** Migration of data directories with an old layout, with power cuts. */
 import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { QUORUM_LOG_ID, brokerId, uuid } from '@relevo/base/ids';
+import { QUORUM_LOG_ID } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { identifyPartition, partitionDirectory } from '@relevo/log/files/partition-directory';
 import { writeTopicId } from '@relevo/log/files/partition-metadata';
-import { crc32c } from '@relevo/record/crc32c';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import { OTHER_TOPIC_ID, messageOf, recordingLogger } from './support.ts';
-
-const DIRECTORY_ID = uuid('DDDDDDDDDDDDDDDDDDDDDD');
+import {
+  OTHER_TOPIC_ID,
+  messageOf,
+  recordingLogger,
+  openDirectory,
+  DIRECTORY_ID,
+} from './support.ts';
 
 const open = (disk: Disk, logger = recordingLogger()): LogDirectory =>
-  LogDirectory.open(
-    { root: '/data', brokerId: brokerId(1), clusterId: 'one', newDirectoryId: () => DIRECTORY_ID },
-    { disk, crc32c, clock: { monotonicMs: () => 0 }, logger },
-  );
+  openDirectory(disk, { youngBytesMax: undefined }, logger);
 
 const newDisk = (seed = 1): SimulatedDisk => new SimulatedDisk({ prng: new Prng(seed) });
 

@@ -1,12 +1,11 @@
 /** Topics whose names mean the same, or a device, on macOS and Windows. */
 import { describe, expect, test } from 'vitest';
-import { brokerId, uuid } from '@relevo/base/ids';
+import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import { NOW_MS, appendValues, config, newDisk, readValues, recordingLogger } from './support.ts';
+import { NOW_MS, appendValues, config, newDisk, readValues, openDirectory } from './support.ts';
 
 const IDS: Readonly<Record<string, Uuid>> = {
   orders: uuid('A'.repeat(22)),
@@ -25,11 +24,7 @@ function diskThat(ignoresCase: boolean): SimulatedDisk {
 /** Starts after a power cut. */
 function start(disk: SimulatedDisk, youngBytesMax = 0): LogDirectory {
   disk.crash();
-  const owner = { brokerId: brokerId(1), clusterId: 'one', newDirectoryId: () => OTHER_ID };
-  return LogDirectory.open(
-    { root: '/data', ...owner, youngBytesMax },
-    { disk: disk.port(), crc32c, logger: recordingLogger(), clock: { monotonicMs: () => 0 } },
-  );
+  return openDirectory(disk, { youngBytesMax });
 }
 
 const open = (directory: LogDirectory, topic: string): PartitionLog =>

@@ -3,12 +3,10 @@
  * the disk.
  */
 import { describe, expect, test } from 'vitest';
-import { brokerId, uuid } from '@relevo/base/ids';
 import { acceptLoss } from '@relevo/log/tools/accept-loss';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { crc32c } from '@relevo/record/crc32c';
 import type { EventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -20,7 +18,7 @@ import {
   config,
   newDisk,
   readValues,
-  recordingLogger,
+  openDirectory,
 } from './support.ts';
 
 interface Broker {
@@ -31,22 +29,7 @@ interface Broker {
 
 function start(disk: SimulatedDisk): Broker {
   const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
-  const directory = LogDirectory.open(
-    {
-      root: '/data',
-      brokerId: brokerId(1),
-      clusterId: 'one',
-      newDirectoryId: () => uuid('DDDDDDDDDDDDDDDDDDDDDD'),
-      // No journal: the tests manipulate the logs' own files.
-      youngBytesMax: 0,
-    },
-    {
-      disk: disk.port(owner),
-      crc32c,
-      logger: recordingLogger(),
-      clock: { monotonicMs: () => 0 },
-    },
-  );
+  const directory = openDirectory(disk.port(owner));
   return {
     directory,
     open: (name = 'orders-0', topicId = TOPIC_ID) =>

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { FreeSpace } from '@relevo/log/files/free-space';
@@ -19,14 +20,6 @@ import {
   readAll,
   readValues,
 } from './support.ts';
-
-const silentLogger: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => silentLogger,
-};
 
 describe('sync', () => {
   test('covers everything appended before the call', async () => {
@@ -223,7 +216,7 @@ describe('a full disk', () => {
     const disk = newDisk();
     const logged: string[] = [];
     const logger: Logger = {
-      ...silentLogger,
+      ...SILENT_LOGGER,
       warn: (event) => logged.push(event.slice(0, 'appends are refused'.length)),
     };
     disk.capacityBytes = disk.usedBytes + 3_000_000;

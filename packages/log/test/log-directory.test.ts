@@ -1,13 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { brokerId, uuid } from '@relevo/base/ids';
+import { brokerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Disk } from '@relevo/base/ports';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { LogDirectoryOptions } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { readMetaProperties } from '@relevo/log/directory/meta-properties';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
   NOW_MS,
@@ -19,28 +16,9 @@ import {
   messageOf,
   newDisk,
   readValues,
-  recordingLogger,
+  DIRECTORY_ID,
+  openDirectory as open,
 } from './support.ts';
-
-const DIRECTORY_ID = uuid('DDDDDDDDDDDDDDDDDDDDDD');
-
-const open = (disk: SimulatedDisk, changes: Partial<LogDirectoryOptions> = {}): LogDirectory =>
-  openOn(disk.port(), changes);
-
-function openOn(disk: Disk, changes: Partial<LogDirectoryOptions> = {}): LogDirectory {
-  return LogDirectory.open(
-    {
-      root: '/data',
-      brokerId: brokerId(1),
-      clusterId: 'one',
-      newDirectoryId: () => DIRECTORY_ID,
-      // No journal: the tests manipulate the logs' own files.
-      youngBytesMax: 0,
-      ...changes,
-    },
-    { disk, crc32c, logger: recordingLogger(), clock: { monotonicMs: () => 0 } },
-  );
-}
 
 const openLog = (
   directory: LogDirectory,
@@ -497,7 +475,7 @@ describe('the content of a data directory', () => {
       },
     });
     let isRemoving = true;
-    const second = openOn(slow);
+    const second = open(slow);
     isRemoving = false;
     const [leftover] = second.leftovers();
     const removing = leftover && second.removeLeftover(leftover);

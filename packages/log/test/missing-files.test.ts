@@ -3,9 +3,8 @@
  * or a power cut during one leaves behind is not damage.
  */
 import { describe, expect, test } from 'vitest';
-import { brokerId, uuid } from '@relevo/base/ids';
 import { notedLog } from '@relevo/log/directory/durable-logs';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
@@ -21,7 +20,7 @@ import {
   config,
   newDisk,
   readValues,
-  recordingLogger,
+  openDirectory,
 } from './support.ts';
 
 const NAME = 'orders-0';
@@ -36,17 +35,7 @@ interface Broker {
 
 function start(disk: SimulatedDisk): Broker {
   const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
-  const directory = LogDirectory.open(
-    {
-      root: '/data',
-      brokerId: brokerId(1),
-      clusterId: 'one',
-      newDirectoryId: () => uuid('DDDDDDDDDDDDDDDDDDDDDD'),
-      // No journal: the tests manipulate the logs' own files.
-      youngBytesMax: 0,
-    },
-    { disk: disk.port(owner), crc32c, logger: recordingLogger(), clock: { monotonicMs: () => 0 } },
-  );
+  const directory = openDirectory(disk.port(owner));
   const die = (): void => {
     owner.alive = false;
     disk.releaseLocks(owner);

@@ -1,9 +1,8 @@
 /** Directory names of partitions, for all possible topic names. */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { brokerId } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import {
   ORDINARY_TOPIC_MAX,
   deletedDirectory,
@@ -25,7 +24,7 @@ import {
   messageOf,
   newDisk,
   readValues,
-  recordingLogger,
+  openDirectory,
 } from './support.ts';
 
 const legal = fc.stringMatching(/^[A-Za-z0-9._-]{1,249}$/);
@@ -83,18 +82,6 @@ const LONG = `orders.${'x'.repeat(242)}`;
 const NAME = `${LONG}-3`;
 const PATH = `/data/${partitionDirectory(LONG, 3)}`;
 
-const open = (disk: SimulatedDisk): LogDirectory =>
-  LogDirectory.open(
-    {
-      root: '/data',
-      brokerId: brokerId(1),
-      clusterId: 'one',
-      newDirectoryId: () => TOPIC_ID,
-      youngBytesMax: 0,
-    },
-    { disk: disk.port(), crc32c, logger: recordingLogger(), clock: { monotonicMs: () => 0 } },
-  );
-
 const openLog = (
   directory: LogDirectory,
   topicId = OTHER_TOPIC_ID,
@@ -102,7 +89,7 @@ const openLog = (
   directory.openLog({ topic: LONG, partition: 3, topicId, config: config(), nowMs: NOW_MS });
 
 async function written(disk: SimulatedDisk): Promise<void> {
-  const directory = open(disk);
+  const directory = openDirectory(disk);
   const log = openLog(directory);
   appendValues(log, ['a', 'b']);
   await log.sync();
@@ -114,7 +101,7 @@ describe('the log of a topic with the longest name', () => {
     const disk = newDisk();
     await written(disk);
     disk.crash();
-    const directory = open(disk);
+    const directory = openDirectory(disk);
     expect(directory.partitions).toMatchObject([
       { name: NAME, topic: LONG, partition: 3, topicId: OTHER_TOPIC_ID },
     ]);
@@ -126,11 +113,11 @@ describe('the log of a topic with the longest name', () => {
     const disk = newDisk();
     await written(disk);
     disk.crash();
-    const directory = open(disk);
+    const directory = openDirectory(disk);
     if (when.startsWith('while')) openLog(directory);
     await directory.delete(NAME, OTHER_TOPIC_ID);
     disk.crash();
-    const again = open(disk);
+    const again = openDirectory(disk);
     expect(again.partitions).toEqual([]);
     expect(again.lost).toEqual([]);
     expect(disk.port().exists(PATH)).toBe(false);
@@ -141,7 +128,7 @@ describe('the log of a topic with the longest name', () => {
     await written(disk);
     disk.crash();
     disk.port().removeTree(PATH);
-    const directory = open(disk);
+    const directory = openDirectory(disk);
     expect(directory.lost).toMatchObject([{ name: NAME, topic: LONG, recoveryPoint: 2 }]);
     expect(messageOf(() => openLog(directory))).toMatch(
       /^corrupt: .*is lost: the directory is missing/,
@@ -152,7 +139,7 @@ describe('the log of a topic with the longest name', () => {
     const disk = newDisk();
     await written(disk);
     disk.crash();
-    expect(messageOf(() => openLog(open(disk), TOPIC_ID))).toMatch(
+    expect(messageOf(() => openLog(openDirectory(disk), TOPIC_ID))).toMatch(
       /^foreign: .*belongs to topic id/,
     );
   });
@@ -164,7 +151,9 @@ describe('the log of a topic with the longest name', () => {
     const port = disk.port();
     port.remove(`${PATH}/partition.metadata`);
     expect(identifyPartition(port, '/data', PATH.slice(6), [NAME])).toMatchObject({ name: NAME });
-    expect(open(disk).partitions).toMatchObject([{ name: NAME, topic: LONG, topicId: undefined }]);
+    expect(openDirectory(disk).partitions).toMatchObject([
+      { name: NAME, topic: LONG, topicId: undefined },
+    ]);
     const known = knownExtentOf(port, PATH);
     expect(known.recoveryPoint).toBe(2);
     const report = verifyLog({ directory: PATH, known }, { disk: port, crc32c });
@@ -172,7 +161,7 @@ describe('the log of a topic with the longest name', () => {
   });
 
   test('is rejected for an invalid topic name', () => {
-    const directory = open(newDisk());
+    const directory = openDirectory(newDisk());
     const options = { partition: 0, topicId: TOPIC_ID, config: config(), nowMs: NOW_MS };
     expect(messageOf(() => directory.openLog({ ...options, topic: '../orders' }))).toMatch(
       /^foreign: "\.\.\/orders" is not a valid topic name/,

@@ -1,9 +1,10 @@
 /** Helpers for the tests of this package: batches, disks and logs. */
-import { uuid } from '@relevo/base/ids';
+import { brokerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Disk, LogFields, Logger } from '@relevo/base/ports';
 import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
+import { LogDirectory, type LogDirectoryOptions } from '@relevo/log/directory/log-directory';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { LogConfig } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
@@ -20,6 +21,7 @@ import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 
 export const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 export const OTHER_TOPIC_ID = uuid('BBBBBBBBBBBBBBBBBBBBBB');
+export const DIRECTORY_ID = uuid('DDDDDDDDDDDDDDDDDDDDDD');
 export const DIRECTORY = '/data/orders-0';
 export const NOW_MS = 1_700_000_000_000;
 
@@ -126,6 +128,20 @@ export function openLog(
       ...options,
     },
     { disk: port, crc32c, logger: recordingLogger(), ...deps },
+  );
+}
+
+/** Opens `/data`. By default without a journal, so that tests can manipulate the logs' own files. */
+export function openDirectory(
+  disk: SimulatedDisk | Disk,
+  changes: Partial<LogDirectoryOptions> = {},
+  logger: Logger = recordingLogger(),
+): LogDirectory {
+  const port = disk instanceof SimulatedDisk ? disk.port() : disk;
+  const owner = { brokerId: brokerId(1), clusterId: 'one', newDirectoryId: () => DIRECTORY_ID };
+  return LogDirectory.open(
+    { root: '/data', ...owner, youngBytesMax: 0, ...changes },
+    { disk: port, crc32c, logger, clock: { monotonicMs: () => 0 } },
   );
 }
 

@@ -4,11 +4,10 @@
  * reported.
  */
 import { describe, expect, test } from 'vitest';
-import { brokerId, uuid } from '@relevo/base/ids';
+import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { crc32c } from '@relevo/record/crc32c';
 import { Prng } from '@relevo/simulation/prng';
 import type { EventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -21,7 +20,7 @@ import {
   kindOf,
   newDisk,
   readValues,
-  recordingLogger,
+  openDirectory,
 } from './support.ts';
 
 const IDS = ['A', 'B', 'C', 'D', 'E', 'F', 'G', 'H'].map((letter) => uuid(letter.repeat(22)));
@@ -35,15 +34,7 @@ interface Life {
 
 function begin(disk: SimulatedDisk): Life {
   const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
-  const directory = LogDirectory.open(
-    {
-      root: '/data',
-      brokerId: brokerId(1),
-      clusterId: 'one',
-      newDirectoryId: () => uuid('DDDDDDDDDDDDDDDDDDDDDD'),
-    },
-    { disk: disk.port(owner), crc32c, logger: recordingLogger(), clock: { monotonicMs: () => 0 } },
-  );
+  const directory = openDirectory(disk.port(owner), { youngBytesMax: undefined });
   return { directory, owner, disk };
 }
 

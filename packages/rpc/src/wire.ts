@@ -6,6 +6,7 @@
  *
  * See https://protobuf.dev/programming-guides/encoding/
  */
+import { utf8Length } from '@relevo/base/bytes';
 import { allocateUnsafe } from '@relevo/base/allocation';
 import type { Codec } from '@relevo/base/ports';
 
@@ -64,20 +65,6 @@ export function sint64Size(value: number): number {
 
 /** Includes the length prefix. */
 export const bytesSize = (bytes: Uint8Array): number => varintSize(bytes.length) + bytes.length;
-
-function utf8Length(text: string): number {
-  let length = text.length;
-  for (let i = 0; i < text.length; i++) {
-    const unit = text.charCodeAt(i);
-    if (unit < 0x80) continue;
-    length += unit < 0x800 ? 1 : 2;
-    // A surrogate pair has two units and takes four bytes. Half of one is written as U+FFFD, in three bytes.
-    if (unit >= 0xd800 && unit < 0xdc00 && isLowSurrogate(text.charCodeAt(i + 1))) i++;
-  }
-  return length;
-}
-
-const isLowSurrogate = (unit: number): boolean => unit >= 0xdc00 && unit < 0xe000;
 
 // -------------------------------------------------------------------------------------------- encoder
 

@@ -1,10 +1,10 @@
 /** The limits for clients with real connections. */
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, StreamEvents } from '@relevo/base/ports';
 import { ClientBook } from '@relevo/runtime/client-limits';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { echo, echoStream, silentLogger } from './transport-peer.ts';
+import { echo, echoStream } from './transport-peer.ts';
 
 const internalStream: Method<string, string, 'bidi'> = {
   ...echoStream,
@@ -15,7 +15,7 @@ const refusals: string[] = [];
 const book = new ClientBook({ connections: 4, calls: 12, callsPerConnection: 5 }, (why) =>
   refusals.push(why),
 );
-const transport = new GrpcTransport({ logger: silentLogger, clients: book });
+const transport = new GrpcTransport({ logger: SILENT_LOGGER, clients: book });
 const channels: Channel[] = [];
 let address = '';
 let close: () => Promise<void>;

@@ -2,7 +2,7 @@ import { credentials, loadPackageDefinition } from '@grpc/grpc-js';
 import type { Client, GrpcObject } from '@grpc/grpc-js';
 import { loadFileDescriptorSetFromBuffer, loadSync } from '@grpc/proto-loader';
 import type { Listener, Logger } from '@relevo/base/ports';
-import { route } from '@relevo/base/ports';
+import { route, SILENT_LOGGER } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { SERVICES } from '@relevo/rpc/gen/descriptor';
@@ -13,7 +13,6 @@ import { dirname, join } from 'node:path';
 import descriptor from 'protobufjs/ext/descriptor/index.js';
 import type { IDescriptorProto, IFileDescriptorProto } from 'protobufjs/ext/descriptor/index.js';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { silentLogger } from './transport-peer.ts';
 
 const require = createRequire(import.meta.url);
 const proto = (package_: string, path: string): GrpcObject => {
@@ -26,7 +25,7 @@ let listener: Listener;
 let ready = true;
 const isReady = () => ready;
 beforeAll(async () => {
-  const transport = new GrpcTransport({ logger: silentLogger, describe: { isReady } });
+  const transport = new GrpcTransport({ logger: SILENT_LOGGER, describe: { isReady } });
   listener = await transport.listen('127.0.0.1:0', [
     route(ProduceService.send, () => Promise.resolve({ receipts: [] })),
     route(MetadataService.getMetadata, () => Promise.reject(new Error('not asked here'))),
@@ -196,7 +195,7 @@ function namedIn({ messageType = [], service = [] }: IFileDescriptorProto): read
 
 test('if the packages cannot be loaded, only the call fails, with one log line', async () => {
   const lines: string[] = [];
-  const logger: Logger = { ...silentLogger, error: (event) => void lines.push(event) };
+  const logger: Logger = { ...SILENT_LOGGER, error: (event) => void lines.push(event) };
   const load = (): Promise<never> => Promise.reject(new Error('no such package'));
   const whole = listener;
   listener = await new GrpcTransport({ logger }).listen(

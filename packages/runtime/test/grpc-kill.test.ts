@@ -3,13 +3,14 @@ import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, RpcError } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, expect, test } from 'vitest';
-import { echo, echoStream, silentLogger } from './transport-peer.ts';
+import { echo, echoStream } from './transport-peer.ts';
 
 const PEER = fileURLToPath(new URL('./transport-peer.ts', import.meta.url));
-const transport = new GrpcTransport({ logger: silentLogger });
+const transport = new GrpcTransport({ logger: SILENT_LOGGER });
 const children: ChildProcess[] = [];
 const channels: Channel[] = [];
 

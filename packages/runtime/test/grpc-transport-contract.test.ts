@@ -1,9 +1,10 @@
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Transport } from '@relevo/base/ports';
 import { NodeTimers } from '@relevo/runtime/clock';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { transportContract } from '../../base/test/transport-contract.ts';
 import type { TransportWorld } from '../../base/test/transport-contract.ts';
-import { silentLogger, unusedAddress } from './transport-peer.ts';
+import { unusedAddress } from './transport-peer.ts';
 
 /** Closes everything that was opened through it. */
 class TidyTransport extends GrpcTransport {
@@ -29,8 +30,8 @@ class TidyTransport extends GrpcTransport {
 }
 
 async function makeWorld(): Promise<TransportWorld> {
-  const server = new TidyTransport({ logger: silentLogger });
-  const client = new TidyTransport({ logger: silentLogger });
+  const server = new TidyTransport({ logger: SILENT_LOGGER });
+  const client = new TidyTransport({ logger: SILENT_LOGGER });
   return {
     server,
     client,

@@ -5,7 +5,7 @@ import { createServer, connect as connectTcp } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { Client, credentials, status as grpcStatus } from '@grpc/grpc-js';
 import { ApiError } from '@relevo/base/errors';
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
 import type {
   Channel,
   Codec,
@@ -19,12 +19,12 @@ import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WINDOW_BYTES } from '@relevo/runtime/grpc-options';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { echo, echoStream, silentLogger, textCodec } from './transport-peer.ts';
+import { echo, echoStream, textCodec } from './transport-peer.ts';
 
 const LOCAL = '127.0.0.1:0';
 const errors: string[] = [];
 const logger = {
-  ...silentLogger,
+  ...SILENT_LOGGER,
   error: (event: string, fields?: object) => void errors.push(event + JSON.stringify(fields)),
 };
 const transport = new GrpcTransport({ logger });

@@ -4,11 +4,10 @@ import type { ClientHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { route } from '@relevo/base/ports';
+import { route, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { silentLogger } from './transport-peer.ts';
 
 const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 const METHOD: Method<Uint8Array, Uint8Array, 'bidi'> = {
@@ -18,7 +17,7 @@ const METHOD: Method<Uint8Array, Uint8Array, 'bidi'> = {
 const IGNORE = { onMessage: () => undefined, onEnd: () => undefined };
 const GRPC = { 'content-type': 'application/grpc' };
 const PATIENTLY = { timeout: 60_000 };
-const transport = new GrpcTransport({ logger: silentLogger });
+const transport = new GrpcTransport({ logger: SILENT_LOGGER });
 
 /** The header of a message of this size, and its first byte. */
 function beginning(bytes: number): Buffer {

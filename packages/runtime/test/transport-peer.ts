@@ -1,8 +1,8 @@
 /** A server in its own process, for tests that kill it. Argument: the address to listen on. */
 import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
-import { route } from '@relevo/base/ports';
-import type { Codec, Logger, Method } from '@relevo/base/ports';
+import { route, SILENT_LOGGER } from '@relevo/base/ports';
+import type { Codec, Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
 export const textCodec: Codec<string> = {
@@ -24,17 +24,9 @@ export const echo: Method<string, string, 'unary'> = {
   response: textCodec,
 };
 
-export const silentLogger: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => silentLogger,
-};
-
 const [address] = process.argv.slice(2);
 if (address !== undefined && process.send !== undefined) {
-  const transport = new GrpcTransport({ logger: silentLogger });
+  const transport = new GrpcTransport({ logger: SILENT_LOGGER });
   const listener = await transport.listen(address, [
     route(echoStream, (stream) => ({
       onMessage: (text) => void stream.send(text),

@@ -1,15 +1,15 @@
-import { route } from '@relevo/base/ports';
+import { route, SILENT_LOGGER } from '@relevo/base/ports';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { expect, test } from 'vitest';
-import { echo, silentLogger } from './transport-peer.ts';
+import { echo } from './transport-peer.ts';
 
 test('the log of a failed call says who called', async () => {
   const agents: unknown[] = [];
   const error = (_event: string, fields: object = {}): void => {
     agents.push('userAgent' in fields ? fields.userAgent : undefined);
   };
-  const transport = new GrpcTransport({ logger: { ...silentLogger, error } });
+  const transport = new GrpcTransport({ logger: { ...SILENT_LOGGER, error } });
   const failing = route(echo, () => Promise.reject(new TypeError('a bug')));
   const listener = await transport.listen('127.0.0.1:0', [failing]);
   const channel = new GrpcDialer('billing relevo/1.2.3').dial(listener.address);

@@ -1,5 +1,5 @@
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { createLogger } from '@relevo/runtime/logger';
-import type { Logger } from '@relevo/base/ports';
 import { Broker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';
 import { openDataDirectory } from './data-directory.ts';
@@ -44,19 +44,11 @@ function brokersIn(data: DataDirectory, options: CheckedOptions): readonly Broke
   const { flush, startTimeoutMs, logLevel } = options;
   const logger =
     options.logger ??
-    (logLevel === 'silent' ? SILENT : createLogger({ level: logLevel, pretty: true }));
+    (logLevel === 'silent' ? SILENT_LOGGER : createLogger({ level: logLevel, pretty: true }));
   return brokerConfigs(data, options.settings).map(
     (config) => new Broker({ config, flush, logger, startTimeoutMs }),
   );
 }
-
-const SILENT: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};
 
 function isPortTaken(error: unknown): boolean {
   if (!(error instanceof Error)) return false;

@@ -2,7 +2,7 @@
  * Examines the given addresses and every address that the brokers behind them advertise. Each address is
  * examined once, all in parallel.
  */
-import { RpcError } from '@relevo/base/ports';
+import { RpcError, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, Method, Transport } from '@relevo/base/ports';
 import {
   AdminService,
@@ -21,7 +21,6 @@ import type {
 } from '@relevo/rpc/gen/client/metadata';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { VERSION } from '@relevo/base/version';
-import { SILENT } from '../each-broker.ts';
 import type { AddressFacts, Answerer, Facts, GivenFacts, Sample, Service } from './facts.ts';
 import {
   CALL_MS,
@@ -56,7 +55,7 @@ export async function examine(given: readonly string[]): Promise<Facts> {
 class Examination {
   readonly minInSync = new Map<string, number>();
   readonly #deadline = new Deadline(RUN_MS);
-  readonly #transport: Transport = new GrpcTransport({ logger: SILENT });
+  readonly #transport: Transport = new GrpcTransport({ logger: SILENT_LOGGER });
   readonly #looks = new Map<string, Promise<AddressFacts>>();
 
   /** Examines `address` and every broker listed by the broker there. */
