@@ -1,7 +1,6 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, test } from 'vitest';
-import { RelevoError } from '@relevo/client';
-import type { Delivery, Receipt } from '@relevo/client';
+import type { Delivery, Receipt, RelevoError } from '@relevo/client';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { failure, onOrders as scenario } from './support.ts';

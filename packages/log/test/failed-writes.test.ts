@@ -332,9 +332,9 @@ describe('a log that was truncated by recovery', () => {
       const broker = start(disk);
       expect(outcome(() => broker.open())).toBe('ends at 1');
       broker.open('orders-1');
-      expect(broker.directory.isCut('orders-0', TOPIC_ID)).toBe(true);
-      expect(broker.directory.isCut('orders-0', OTHER_TOPIC_ID)).toBe(false);
-      expect(broker.directory.isCut('orders-1', TOPIC_ID)).toBe(false);
+      expect(broker.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(true);
+      expect(broker.directory.wasTruncated('orders-0', OTHER_TOPIC_ID)).toBe(false);
+      expect(broker.directory.wasTruncated('orders-1', TOPIC_ID)).toBe(false);
       broker.directory.settled('orders-0');
       if (attempt === 1) await broker.directory.close(new Map());
       broker.kill();
@@ -342,8 +342,8 @@ describe('a log that was truncated by recovery', () => {
     }
     const broker = start(disk);
     broker.open();
-    broker.directory.mended('orders-0');
-    expect(broker.directory.isCut('orders-0', TOPIC_ID)).toBe(false);
+    broker.directory.clearTruncated('orders-0');
+    expect(broker.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
     // The cluster metadata may still say that it is offline, but the reason is known here.
     expect(broker.directory.isNoted('orders-0', TOPIC_ID)).toBe(true);
     broker.directory.settled('orders-0');
@@ -362,7 +362,7 @@ describe('a log that was truncated by recovery', () => {
     broker.kill();
     const next = start(disk);
     expect(outcome(() => next.open())).toBe('ends at 1');
-    expect(next.directory.isCut('orders-0', TOPIC_ID)).toBe(true);
+    expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(true);
   });
 });
 

@@ -64,7 +64,7 @@ const directories = (disk: SimulatedDisk): string[] =>
     .flatMap(({ name }) => (name.startsWith('orders-') ? [name] : []));
 
 const settled = async (log: PartitionLog): Promise<void> => {
-  await log.settle();
+  await log.materialize();
   expect(log.isInJournal).toBe(false);
 };
 
@@ -127,14 +127,14 @@ describe('a young log', () => {
     ]);
   });
 
-  test('gets its files from settleSome: first a hundred logs, then a few per call', async () => {
+  test('gets its files from materializeSome: first a hundred logs, then a few per call', async () => {
     const life = begin(newDisk());
     const logs = Array.from({ length: 120 }, (_, partition) => open(life, partition));
     for (const log of logs) appendValues(log, ['a']);
     await Promise.all(logs.map((log) => log.sync()));
     const own: number[] = [];
     for (let call = 0; call < 4; call++) {
-      life.directory.settleSome();
+      life.directory.materializeSome();
       await new Promise(setImmediate);
       own.push(directories(life.disk).length);
     }
@@ -252,11 +252,11 @@ test('incomplete files of a log are deleted immediately when the disk is full', 
   const life = await young();
   const log = life.directory.log('orders-0');
   life.disk.fail({ operation: 'write', path: /orders-0.*tmp/, code: 'FULL', times: 2 });
-  await log?.settle();
+  await log?.materialize();
   expect(log?.isInJournal).toBe(true);
   expect(directories(life.disk)).toEqual([]);
   life.disk.clearFaults();
-  await log?.settle();
+  await log?.materialize();
   expect(directories(life.disk)).toEqual(['orders-0']);
 });
 
@@ -346,7 +346,10 @@ describe('missing or damaged journal data', () => {
     const next = begin(life.disk);
     open(next, 0);
     open(next, 1);
-    expect([0, 1].map((n) => next.directory.isCut(`orders-${n}`, owner))).toEqual([true, true]);
+    expect([0, 1].map((n) => next.directory.wasTruncated(`orders-${n}`, owner))).toEqual([
+      true,
+      true,
+    ]);
   });
 });
 
@@ -387,10 +390,10 @@ class History {
       case 0:
         // The files stay incomplete until a step waits for the disk.
         this.#disk.hang();
-        void log.settle();
+        void log.materialize();
         return;
       case 1:
-        await log.settle();
+        await log.materialize();
         return;
       case 2:
         this.#truncate(log, model);

@@ -224,13 +224,13 @@ export class FailedLogs {
   }
 
   /** See `cut` at the top of this file. */
-  isCut(name: string, topicId: Uuid): boolean {
+  wasTruncated(name: string, topicId: Uuid): boolean {
     const log = this.#logs.get(name);
     return log?.topicId === topicId && log.why === 'cut';
   }
 
   /** The truncation can do no harm any more. The log keeps a line until `settled`. */
-  mended(name: string): void {
+  clearTruncated(name: string): void {
     const log = this.#logs.get(name);
     if (log?.why !== 'cut') return;
     this.#logs.set(name, { ...log, why: 'other' });

@@ -82,7 +82,7 @@ export class JournalBackedLogs {
   }
 
   async #materialize(name: string, log: PartitionLog): Promise<void> {
-    await log.settle();
+    await log.materialize();
     const mustTryAgain =
       log.isInJournal && log.state === 'online' && this.#parts.logs.get(name) === log;
     if (mustTryAgain) this.#waiting.set(name, this.#steps + RETRY_WAIT);

@@ -270,7 +270,7 @@ export class LogDirectory {
     yield* this.#journalBacked.materializeFound(name);
     const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
     const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
-    const beforeCut = (): Step => {
+    const beforeTruncation = (): Step => {
       this.#failedLogs.note(name, topicId, 'cut');
       return this.#failedLogs.writeStep();
     };
@@ -304,7 +304,7 @@ export class LogDirectory {
         holdsRecords,
         beginsAt,
         // The line `accepted` must stay until the log has been opened.
-        ...(!acceptsLoss && { beforeCut }),
+        ...(!acceptsLoss && { beforeTruncation }),
         writeFailed,
         ...(onOffline && { onOffline }),
         ...(goesOnDamaged && { goesOnDamaged }),
@@ -381,18 +381,18 @@ export class LogDirectory {
 
   /**
    * Recovery has truncated the log, now or before a restart, so it may lack synced records. True
-   * until `mended` is called.
+   * until `clearTruncated` is called.
    */
-  isCut(name: string, topicId: Uuid): boolean {
-    return this.#failedLogs.isCut(name, topicId);
+  wasTruncated(name: string, topicId: Uuid): boolean {
+    return this.#failedLogs.wasTruncated(name, topicId);
   }
 
   /**
-   * The log has caught up with the other replicas, or no other replica has more. `isCut` becomes
+   * The log has caught up with the other replicas, or no other replica has more. `wasTruncated` becomes
    * false.
    */
-  mended(name: string): void {
-    this.#failedLogs.mended(name);
+  clearTruncated(name: string): void {
+    this.#failedLogs.clearTruncated(name);
   }
 
   /** Whether this log has had durable records. */
@@ -442,7 +442,7 @@ export class LogDirectory {
    * second. About a hundred logs get files soon, thousands only gradually, because that costs more
    * than writing their records.
    */
-  settleSome(): void {
+  materializeSome(): void {
     this.#journalBacked.step();
   }
 

@@ -1,16 +1,7 @@
-/**
- * The state of an open log, and the parts that work on it:
- *
- *     writer        appends at the end, and starts new segments
- *     truncation    moves the end back
- *     retention     moves the start forward
- *     checkpoints   raises the recovery point
- *     reads, compaction, repair
- */
+/** The state and the files of an open log, which everything that works on the log shares. */
 import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { Durability } from '../segment/durability.ts';
 import { EpochFile } from './epoch-file.ts';
 import { GapsFile } from '../compaction/gaps-file.ts';
@@ -18,13 +9,9 @@ import { GroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
-import { LogCompaction } from '../compaction/log-compaction.ts';
-import { LogCheckpoints } from './log-checkpoints.ts';
 import { LogFiles } from '../segment/log-files.ts';
 import { LogHealth } from '../segment/log-health.ts';
-import { LogReads } from '../segment/log-reads.ts';
 import type { ReadHost } from '../segment/log-reads.ts';
-import { LogRepair } from '../repair/log-repair.ts';
 import type { ScrubHost } from '../segment/log-scrub.ts';
 import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';
 import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
@@ -34,15 +21,12 @@ import { RecoveryPoint } from '../recovery/recovery-point.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
 import type { SegmentCache } from '../segment/segment-cache.ts';
 import { SegmentList } from '../segment/segment-list.ts';
-import { SegmentWriter } from './segment-writer.ts';
 import { Segment } from '../segment/segment.ts';
 import { SyncedSegment } from '../files/synced-segment.ts';
 import { replaceFileNow } from '../files/checkpoint-file.ts';
 import { EPOCH_FILE, METADATA_FILE } from '../files/file-names.ts';
 import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
 import type { RecoveryStarts } from '../files/recovery-start.ts';
-import { LogRetention } from './log-retention.ts';
-import { LogTruncation } from './log-truncation.ts';
 
 export class LogParts {
   config: LogConfig;
@@ -66,14 +50,6 @@ export class LogParts {
   readonly epochFile: EpochFile;
   readonly recent: RecentWrites;
   readonly commit: GroupCommit = new GroupCommit(() => this.#sync());
-  readonly writer: SegmentWriter = new SegmentWriter(this);
-  readonly truncation: LogTruncation = new LogTruncation(this);
-  readonly retention: LogRetention = new LogRetention(this);
-  readonly checkpoints: LogCheckpoints = new LogCheckpoints(this);
-  readonly readHost: ReadHost & ScrubHost;
-  readonly reads: LogReads;
-  readonly compaction: LogCompaction;
-  readonly repair: LogRepair;
 
   constructor(
     options: PartitionLogOptions,
@@ -119,14 +95,9 @@ export class LogParts {
     this.gapsFile = new GapsFile({ disk, directory, gaps, files: this.files, health });
     this.epochFile = new EpochFile(disk, directory, this.epochs, health);
     this.recent = new RecentWrites(deps.writes ?? new WriteCount());
-    this.readHost = this.#readHost(options);
-    this.reads = new LogReads(this.readHost);
-    const rewrites = this.#rewriteHost();
-    this.compaction = new LogCompaction(rewrites);
-    this.repair = new LogRepair(rewrites, this.compaction, this.reads);
   }
 
-  /** See `PartitionLog.settle`. */
+  /** See `PartitionLog.materialize`. */
   async materialize(): Promise<void> {
     if (!this.files.isYoung || this.health.state !== 'online') return;
     try {
@@ -158,7 +129,11 @@ export class LogParts {
     this.commit.request().catch(() => undefined);
   }
 
-  #readHost(options: PartitionLogOptions): ReadHost & ScrubHost {
+  /** What reads and scrubs need. `onDamage` is called before the log's health changes. */
+  readHost(
+    options: PartitionLogOptions,
+    onDamage: (segment: Segment) => void,
+  ): ReadHost & ScrubHost {
     const { directory, segments, recent, deps, health } = this;
     return {
       ...{ directory, segments, recent, deps },
@@ -171,23 +146,10 @@ export class LogParts {
       generation: () => this.generation,
       epochAt: (offset) => this.epochs.epochAt(offset),
       damaged: (what, cause, segment) => {
-        this.repair.note(segment);
+        onDamage(segment);
         return health.damaged(what, cause);
       },
       repairFiles: () => this.#repairSmallFiles(options),
-    };
-  }
-
-  #rewriteHost(): CompactionHost {
-    const { health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment } = this;
-    return {
-      ...this.readHost,
-      ...{ health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment },
-      config: () => this.config,
-      sync: () => this.commit.request(),
-      roll: () => this.writer.roll(),
-      replaced: () => this.generation++,
-      dropAbortedBelow: (offset) => this.checkpoints.dropAbortedBelow(offset),
     };
   }
 

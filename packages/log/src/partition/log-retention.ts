@@ -12,15 +12,21 @@ import { LogError } from '../files/log-error.ts';
 import type { LogParts } from './log-parts.ts';
 import { isOverAge, segmentsToDrop } from './retention.ts';
 import type { RetentionHold } from './retention.ts';
+import type { LogCheckpoints } from './log-checkpoints.ts';
+import type { SegmentWriter } from './segment-writer.ts';
 
 const ZERO = 0 as Offset;
 
 export class LogRetention {
   readonly #log: LogParts;
+  readonly #checkpoints: LogCheckpoints;
+  readonly #writer: SegmentWriter;
   #isWaiting = false;
 
-  constructor(log: LogParts) {
+  constructor(log: LogParts, checkpoints: LogCheckpoints, writer: SegmentWriter) {
     this.#log = log;
+    this.#checkpoints = checkpoints;
+    this.#writer = writer;
   }
 
   deleteRecordsBefore(offset: Offset): void {
@@ -38,31 +44,18 @@ export class LogRetention {
   apply(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {
     const log = this.#log;
     log.health.assertOnline();
-    log.checkpoints.noteHighWatermark(highWatermark);
+    this.#checkpoints.noteHighWatermark(highWatermark);
     log.producers.sweep();
     const count = log.health.reading(() => {
       const config = log.config;
       const { active } = log.segments;
       const isCommitted = active.sizeBytes > 0 && log.endOffset <= highWatermark;
-      if (isCommitted && isOverAge(active, config, nowMs)) log.writer.roll();
+      if (isCommitted && isOverAge(active, config, nowMs)) this.#writer.roll();
       const limits = { config, nowMs, highWatermark, logStartOffset: log.startOffset, hold };
       return segmentsToDrop(log.segments.all, limits);
     });
     if (count > 0) this.#dropOldest(count);
     return count;
-  }
-
-  /**
-   * The log start must be recorded as soon as there are two segments: then the loss of the first
-   * one could go unnoticed.
-   */
-  noteStart(): void {
-    const { beginsAt, logger } = this.#log.deps;
-    const start = this.#log.startOffset;
-    beginsAt?.(start).catch((error: unknown) => {
-      const facts = { start, why: messageOf(error) };
-      logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
-    });
   }
 
   #advanceStart(offset: Offset): void {
@@ -77,7 +70,7 @@ export class LogRetention {
     try {
       // A snapshot must preserve the producer state of the deleted batches.
       const start = defined(log.segments.all[count], 'a remaining segment').baseOffset;
-      if ((log.snapshots.latest ?? ZERO) < start) log.checkpoints.writeSnapshot();
+      if ((log.snapshots.latest ?? ZERO) < start) this.#checkpoints.writeSnapshot();
       this.#advanceStart(start);
     } catch (error) {
       throw log.health.fail('could not delete old segments', error);
@@ -117,7 +110,7 @@ export class LogRetention {
   }
 
   #remove(start: Offset): void {
-    const { segments, syncedSegment, directory, health, checkpoints } = this.#log;
+    const { segments, syncedSegment, directory, health } = this.#log;
     const { logger, beginsAt } = this.#log.deps;
     const { all, active, first } = segments;
     const count = all.filter((one) => one !== active && one.nextOffset <= start).length;
@@ -126,7 +119,7 @@ export class LogRetention {
     try {
       syncedSegment.beforeDeletingBelow(defined(all[count], 'a remaining segment').baseOffset);
       segments.dropOldest(count, beginsAt === undefined);
-      checkpoints.prune();
+      this.#checkpoints.prune();
       this.#log.syncLater();
     } catch (error) {
       throw health.fail('could not delete old segments', error);

@@ -3,14 +3,28 @@ import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import { decodeSnapshot } from '../producers/producer-snapshot.ts';
 import type { LogParts } from './log-parts.ts';
+import type { LogCheckpoints } from './log-checkpoints.ts';
+import type { LogCompaction } from '../compaction/log-compaction.ts';
+import type { LogRepair } from '../repair/log-repair.ts';
 
 const ZERO = 0 as Offset;
 
 export class LogTruncation {
   readonly #log: LogParts;
+  readonly #checkpoints: LogCheckpoints;
+  readonly #compaction: LogCompaction;
+  readonly #repair: LogRepair;
 
-  constructor(log: LogParts) {
+  constructor(
+    log: LogParts,
+    checkpoints: LogCheckpoints,
+    compaction: LogCompaction,
+    repair: LogRepair,
+  ) {
     this.#log = log;
+    this.#checkpoints = checkpoints;
+    this.#compaction = compaction;
+    this.#repair = repair;
   }
 
   truncateTo(offset: Offset): Offset {
@@ -27,8 +41,8 @@ export class LogTruncation {
     }
     const from = log.endOffset;
     try {
-      log.repair.beforeTruncatingTo(offset);
-      log.compaction.beforeTruncatingTo(offset);
+      this.#repair.beforeTruncatingTo(offset);
+      this.#compaction.beforeTruncatingTo(offset);
       const end = log.segments.endBelow(offset, log.deps.crc32c);
       // The file that permits synced records to be missing is in the log's directory, so that must
       // exist.
@@ -51,11 +65,11 @@ export class LogTruncation {
     const facts = { directory: log.directory, from: log.endOffset, to: offset };
     log.files.makeNow();
     try {
-      log.compaction.beforeTruncatingTo(ZERO);
+      this.#compaction.beforeTruncatingTo(ZERO);
       log.recoveryPoint.beforeEmptying();
       log.syncedSegment.truncatedTo(ZERO);
       log.generation++;
-      log.checkpoints.emptied();
+      this.#checkpoints.emptied();
       log.segments.restartAt(offset);
     } catch (error) {
       if (error instanceof LogError && error.kind === 'diskFull') throw error;
@@ -71,7 +85,7 @@ export class LogTruncation {
     if (known !== undefined && known.length > 0) {
       log.producers.restore(known);
       try {
-        log.checkpoints.writeSnapshot();
+        this.#checkpoints.writeSnapshot();
       } catch (error) {
         throw log.health.fail('could not write the producer snapshot', error);
       }
@@ -84,12 +98,12 @@ export class LogTruncation {
   #removeFrom(offset: Offset): void {
     const log = this.#log;
     log.generation++;
-    log.checkpoints.truncatedTo(offset);
+    this.#checkpoints.truncatedTo(offset);
     log.segments.truncateTo(offset);
     log.endOffset = offset;
     log.epochs.truncateTo(offset);
     log.recent.truncateTo(offset);
-    log.checkpoints.reloadProducers();
+    this.#checkpoints.reloadProducers();
     if (!log.files.isYoung) log.durability.namesChanged();
   }
 }

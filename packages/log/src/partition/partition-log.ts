@@ -8,7 +8,9 @@
  * fails and leaves the state of a file unknown, the log goes offline (L3). It must then be opened
  * again and recovered, or rebuilt from another replica.
  *
- * This class is what the owner of a log sees. `log-parts.ts` lists the parts that do the work.
+ * The owner of a log sees only this class. `LogParts` is the shared state; `SegmentWriter` moves the
+ * end forward, `LogTruncation` moves it back, `LogRetention` moves the start, and `LogCheckpoints`
+ * the recovery point.
  */
 import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
@@ -19,10 +21,10 @@ import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
 import { prepareBatch } from './leader-batch.ts';
 import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError, cannotOpen, isDiskError } from '../files/log-error.ts';
-import type { LogCompaction } from '../compaction/log-compaction.ts';
+import { cannotOpen, isDiskError, type LogError } from '../files/log-error.ts';
+import { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogState } from '../segment/log-health.ts';
-import type { LogRepair } from '../repair/log-repair.ts';
+import { LogRepair } from '../repair/log-repair.ts';
 import { LogScrub } from '../segment/log-scrub.ts';
 import { appended } from '../segment/log-types.ts';
 import type {
@@ -45,6 +47,13 @@ import type { Steps } from '../files/steps.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
 import type { TransactionState } from '../producers/transaction-state.ts';
 import { LogParts } from './log-parts.ts';
+import type { CompactionHost } from '../compaction/compaction-pass.ts';
+import { LogReads } from '../segment/log-reads.ts';
+import type { ScrubHost } from '../segment/log-scrub.ts';
+import { LogCheckpoints } from './log-checkpoints.ts';
+import { LogRetention } from './log-retention.ts';
+import { LogTruncation } from './log-truncation.ts';
+import { SegmentWriter } from './segment-writer.ts';
 
 const ZERO = 0 as Offset;
 const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
@@ -59,6 +68,12 @@ export class PartitionLog {
   /** See `RecoveryOptions.acceptsLoss`. */
   readonly acceptsLoss: boolean;
   readonly #parts: LogParts;
+  readonly #writer: SegmentWriter;
+  readonly #truncation: LogTruncation;
+  readonly #retention: LogRetention;
+  readonly #checkpoints: LogCheckpoints;
+  readonly #reads: LogReads;
+  readonly #scrubHost: ScrubHost;
 
   /**
    * Opens the log in `directory`, or creates it. Blocking, including recovery. A torn tail is
@@ -85,11 +100,28 @@ export class PartitionLog {
     this.directory = options.directory;
     this.topicId = options.topicId;
     this.acceptsLoss = options.acceptsLoss === true;
-    this.compaction = parts.compaction;
-    this.repair = parts.repair;
     this.producers = parts.producers;
     this.transactions = parts.producers.transactions;
     this.#parts = parts;
+    this.#checkpoints = new LogCheckpoints(parts);
+    this.#writer = new SegmentWriter(parts, this.#checkpoints);
+    this.#retention = new LogRetention(parts, this.#checkpoints, this.#writer);
+    const host = parts.readHost(options, (segment) => this.repair.note(segment));
+    this.#scrubHost = host;
+    this.#reads = new LogReads(host);
+    const { health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment } = parts;
+    const rewrites: CompactionHost = {
+      ...host,
+      ...{ health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment },
+      config: () => parts.config,
+      sync: () => parts.commit.request(),
+      roll: () => this.#writer.roll(),
+      replaced: () => parts.generation++,
+      dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
+    };
+    this.compaction = new LogCompaction(rewrites);
+    this.repair = new LogRepair(rewrites, this.compaction, this.#reads);
+    this.#truncation = new LogTruncation(parts, this.#checkpoints, this.compaction, this.repair);
   }
 
   // ----------------------------------------------------------------------------------------- state
@@ -203,7 +235,7 @@ export class PartitionLog {
   }
 
   /** Creates files for a young log, asynchronously. Errors are ignored: it will be tried again. */
-  settle(): Promise<void> {
+  materialize(): Promise<void> {
     return this.#parts.materialize();
   }
 
@@ -240,7 +272,7 @@ export class PartitionLog {
     const header = prepareBatch(batch, place, nowMs, this.#parts.config, this.#parts.deps.crc32c);
     const repeat = this.#parts.producers.check(header);
     if (repeat !== undefined) return duplicateOf(repeat);
-    this.#parts.writer.append(batch, [header], nowMs);
+    this.#writer.append(batch, [header], nowMs);
     return appended(header.baseOffset, header.nextOffset, batch.length);
   }
 
@@ -264,7 +296,7 @@ export class PartitionLog {
     const fits = (bytes: number, lastOffset: Offset): boolean =>
       this.#parts.segments.active.hasRoomFor(bytes, lastOffset, segmentBytes);
     for (const run of segmentRuns(batches, headers, fits))
-      this.#parts.writer.append(run.bytes, run.headers, nowMs);
+      this.#writer.append(run.bytes, run.headers, nowMs);
     return appended(baseOffset, this.#parts.endOffset, batches.length);
   }
 
@@ -292,12 +324,12 @@ export class PartitionLog {
    * truncated below the high watermark, and so rarely below the recovery point.
    */
   advanceRecoveryPoint(highWatermark: Offset): Promise<void> {
-    return this.#parts.checkpoints.advance(highWatermark);
+    return this.#checkpoints.advance(highWatermark);
   }
 
   /** Values for the checkpoints of the data directory. */
   checkpoint(): LogCheckpoint {
-    return this.#parts.checkpoints.checkpoint();
+    return this.#checkpoints.checkpoint();
   }
 
   // --------------------------------------------------------------------------------------- reading
@@ -316,15 +348,15 @@ export class PartitionLog {
     atLeastOne: boolean,
     allocate?: Allocate,
   ): Uint8Array | Promise<Uint8Array> {
-    return this.#parts.reads.read({ from, maxBytes, upTo, atLeastOne, allocate });
+    return this.#reads.read({ from, maxBytes, upTo, atLeastOne, allocate });
   }
 
   /**
    * Reads the batch with `offset`, or the one after its gap. It opens the file by name, so it notices
-   * a removed or replaced one. A young log must `settle` first. Rejects like `read`.
+   * a removed or replaced one. A young log must `materialize` first. Rejects like `read`.
    */
   readStored(offset: Offset): Promise<Uint8Array> {
-    return this.#parts.reads.readStored(offset);
+    return this.#reads.readStored(offset);
   }
 
   /**
@@ -332,7 +364,7 @@ export class PartitionLog {
    * the log offline.
    */
   check(offset: Offset, maxBytes: number): Promise<void> {
-    return this.#parts.reads.check(offset, maxBytes);
+    return this.#reads.check(offset, maxBytes);
   }
 
   /**
@@ -340,7 +372,7 @@ export class PartitionLog {
    * below 1, selects the first segment. The caller must close it.
    */
   scrub(startAt: number): LogScrub {
-    return new LogScrub(this.#parts.readHost, startAt);
+    return new LogScrub(this.#scrubHost, startAt);
   }
 
   /** The largest epoch up to `epoch`, and the offset after its last record (KIP-101, KIP-279). */
@@ -353,7 +385,7 @@ export class PartitionLog {
     timestampMs: number | 'latest',
     upTo: Offset,
   ): Promise<TimestampedOffset | undefined> {
-    return this.#parts.reads.offsetForTimestamp(timestampMs, upTo);
+    return this.#reads.offsetForTimestamp(timestampMs, upTo);
   }
 
   /** The latest timestamp in the log. */
@@ -368,7 +400,7 @@ export class PartitionLog {
    * Returns the new end: where the last batch ends. Offsets above it no longer count as synced.
    */
   truncateTo(offset: Offset): Offset {
-    return this.#parts.truncation.truncateTo(offset);
+    return this.#truncation.truncateTo(offset);
   }
 
   /**
@@ -376,7 +408,7 @@ export class PartitionLog {
    * ignored if it is damaged.
    */
   truncateFullyAndStartAt(offset: Offset, producers?: Uint8Array): void {
-    this.#parts.truncation.restartAt(offset, producers);
+    this.#truncation.restartAt(offset, producers);
   }
 
   // -------------------------------------------------------------------------- truncating the start
@@ -386,7 +418,7 @@ export class PartitionLog {
    * segments.
    */
   deleteRecordsBefore(offset: Offset): void {
-    this.#parts.retention.deleteRecordsBefore(offset);
+    this.#retention.deleteRecordsBefore(offset);
   }
 
   /**
@@ -395,7 +427,7 @@ export class PartitionLog {
    * Returns the number of deleted segments.
    */
   applyRetention(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {
-    return this.#parts.retention.apply(nowMs, highWatermark, hold);
+    return this.#retention.apply(nowMs, highWatermark, hold);
   }
 
   // -------------------------------------------------------------------------- closing and deleting
@@ -405,7 +437,7 @@ export class PartitionLog {
    * all logs, the next start needs no recovery.
    */
   async close(): Promise<boolean> {
-    const { segments, health, durability, commit, recoveryPoint, files, checkpoints } = this.#parts;
+    const { segments, health, durability, commit, recoveryPoint, files } = this.#parts;
     if (health.state !== 'online') {
       await commit.idle();
       segments.close();
@@ -420,7 +452,7 @@ export class PartitionLog {
         await commit.idle();
       } else {
         if (!files.isMade) return true;
-        await checkpoints.writeAll();
+        await this.#checkpoints.writeAll();
       }
       recoveryPoint.raise(this.logEndOffset);
       return true;

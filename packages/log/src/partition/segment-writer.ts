@@ -14,12 +14,15 @@ import { YOUNG_LOG_BYTES } from '../journal/young-logs.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
 import type { LogParts } from './log-parts.ts';
+import type { LogCheckpoints } from './log-checkpoints.ts';
 
 export class SegmentWriter {
   readonly #log: LogParts;
+  readonly #checkpoints: LogCheckpoints;
 
-  constructor(log: LogParts) {
+  constructor(log: LogParts, checkpoints: LogCheckpoints) {
     this.#log = log;
+    this.#checkpoints = checkpoints;
   }
 
   /**
@@ -68,7 +71,7 @@ export class SegmentWriter {
 
   /** Starts a new segment. Throws like `append`. */
   roll(): void {
-    const { segments, files, deps, health, checkpoints } = this.#log;
+    const { segments, files, deps, health } = this.#log;
     files.makeNow();
     try {
       segments.add();
@@ -81,11 +84,24 @@ export class SegmentWriter {
     }
     try {
       segments.sealPrevious();
-      checkpoints.writeSnapshot();
+      this.#checkpoints.writeSnapshot();
     } catch (error) {
       throw health.fail('could not write the indexes', error);
     }
-    if (segments.all.length === 2) this.#log.retention.noteStart();
+    if (segments.all.length === 2) this.#saveStart();
+  }
+
+  /**
+   * The log start must be recorded as soon as there are two segments: then the loss of the first
+   * one could go unnoticed.
+   */
+  #saveStart(): void {
+    const { beginsAt, logger } = this.#log.deps;
+    const start = this.#log.startOffset;
+    beginsAt?.(start).catch((error: unknown) => {
+      const facts = { start, why: messageOf(error) };
+      logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
+    });
   }
 
   #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number, nowMs: number): void {

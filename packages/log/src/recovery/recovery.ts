@@ -61,7 +61,7 @@ export interface RecoveryDeps {
   /** For the expiration of producers. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
   /** See `PartitionLogDeps`. */
-  readonly beforeCut?: () => Step;
+  readonly beforeTruncation?: () => Step;
 }
 
 export interface RecoveredLog {
@@ -232,7 +232,7 @@ class Recovery {
       );
     }
     if (bases.length > 0) {
-      if (this.#deps.beforeCut !== undefined) yield this.#deps.beforeCut();
+      if (this.#deps.beforeTruncation !== undefined) yield this.#deps.beforeTruncation();
       logger.warn('removed a log that was never synced', { directory });
     }
     for (const base of bases) disk.remove(`${directory}/${offsetFileName(base, LOG_SUFFIX)}`);
@@ -378,7 +378,7 @@ class Recovery {
     }
     if (keptBytes < foundBytes) {
       const facts = { directory, fromBytes: foundBytes, toBytes: keptBytes, logEndOffset: end };
-      if (this.#deps.beforeCut !== undefined) yield this.#deps.beforeCut();
+      if (this.#deps.beforeTruncation !== undefined) yield this.#deps.beforeTruncation();
       logger.warn('removed an incomplete write at the end of a log', facts);
     }
     yield* this.#makeDurable(segments, kept, firstScanned, recoveryPoint);

@@ -82,7 +82,7 @@ export interface PartitionLogDeps {
    * Called before recovery truncates invalid data. The step must record durably that the log may
    * lack synced records. Default: nothing.
    */
-  readonly beforeCut?: () => Step;
+  readonly beforeTruncation?: () => Step;
   /** Called after a failed write or sync. Must record that durably. Default: nothing. */
   readonly writeFailed?: () => void;
   /**

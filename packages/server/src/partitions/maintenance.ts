@@ -84,7 +84,7 @@ export class Maintenance {
       this.#deps.directory.space.check();
       this.#deps.retention.reviewSpace();
     });
-    this.#every(SETTLE_INTERVAL_MS, () => this.#deps.directory.settleSome());
+    this.#every(SETTLE_INTERVAL_MS, () => this.#deps.directory.materializeSome());
     this.#every(this.#deps.retentionCheckMs, () => this.#deps.retention.run());
   }
 

@@ -325,7 +325,7 @@ export class Reconciler {
   #opened(partition: Partition, log: PartitionLog): void {
     const { directory } = this.#deps;
     const { name, topicId } = partition;
-    partition.opened(log, directory.highWatermark(name), directory.isCut(name, topicId));
+    partition.opened(log, directory.highWatermark(name), directory.wasTruncated(name, topicId));
     this.#waitingForSpace.delete(partition.name);
   }
 
@@ -401,7 +401,7 @@ export class Reconciler {
     const { localId, directory } = this.#deps;
     const { leader, leaderEpoch, replicas } = wanted;
     if (partition.reconciled()) {
-      directory.mended(partition.name);
+      directory.clearTruncated(partition.name);
       if (!wanted.offline.includes(localId)) directory.settled(partition.name);
     }
     if (!partition.state.mayLead && (leader === localId || leader === NO_BROKER)) {
