@@ -7,6 +7,7 @@
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { CreateTopicsApi, FindCoordinatorApi } from '@relevo/kafka/gen/apis';
 import {
   creatableReplicaAssignment,
   creatableTopic,
@@ -19,7 +20,6 @@ import { median } from '../lib/figures.ts';
 import { installKafka } from './kafka.ts';
 import type { KafkaCluster } from './kafka.ts';
 import { TestCluster } from '../lib/cluster.ts';
-import { CREATE, FIND_COORDINATOR } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { pause, until } from '../lib/wait.ts';
 import { CLIENTS } from '../interop/clients.ts';
@@ -144,11 +144,11 @@ async function prepare({ servers }: System, topic: string): Promise<readonly str
   const assignments = [creatableReplicaAssignment({ partitionIndex: 0, brokerIds })];
   const counts = { numPartitions: -1, replicationFactor: -1 };
   const topics = [creatableTopic({ name: topic, ...counts, assignments })];
-  await connection.call(CREATE, createTopicsRequest({ topics }));
+  await connection.call(CreateTopicsApi, createTopicsRequest({ topics }));
   const coordinatorKeys = Array.from({ length: NAMES }, (_, at) => `${topic}-${at}`);
   const groups = await until('the coordinators', async () => {
     const request = findCoordinatorRequest({ coordinatorKeys });
-    const { coordinators } = await connection.call(FIND_COORDINATOR, request);
+    const { coordinators } = await connection.call(FindCoordinatorApi, request);
     const isComplete = coordinators.every(({ errorCode }) => errorCode === 0);
     const wanted = coordinators.filter(({ nodeId }) => nodeId === ROLES.coordinator);
     return isComplete && wanted.map(({ key }) => key);

@@ -1,20 +1,23 @@
 /** Creates and deletes topics over the Kafka protocol. Kafka's own tool needs seconds to start. */
+import { CreateTopicsApi, DeleteTopicsApi } from '@relevo/kafka/gen/apis';
 import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
 import type { CreatableTopic } from '@relevo/kafka/gen/create-topics-request';
 import { deleteTopicState, deleteTopicsRequest } from '@relevo/kafka/gen/delete-topics-request';
-import { CREATE, DELETE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 const timeoutMs = 60_000;
 
 export function createTopic(bootstrap: string, topic: Partial<CreatableTopic>): Promise<void> {
   const request = createTopicsRequest({ topics: [creatableTopic(topic)], timeoutMs });
-  return change(bootstrap, async (broker) => (await broker.call(CREATE, request)).topics);
+  return change(bootstrap, async (broker) => (await broker.call(CreateTopicsApi, request)).topics);
 }
 
 export function deleteTopic(bootstrap: string, name: string): Promise<void> {
   const request = deleteTopicsRequest({ topics: [deleteTopicState({ name })], timeoutMs });
-  return change(bootstrap, async (broker) => (await broker.call(DELETE, request)).responses);
+  return change(
+    bootstrap,
+    async (broker) => (await broker.call(DeleteTopicsApi, request)).responses,
+  );
 }
 
 async function change(

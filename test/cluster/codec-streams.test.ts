@@ -1,5 +1,6 @@
 /** A broker takes the streams that Kafka 4.3 takes, and stores them so that every client can read them. */
 import { Relevo } from '@relevo/client';
+import { FetchApi } from '@relevo/kafka/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { openRecords } from '@relevo/record/records';
@@ -12,7 +13,6 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { sentBatch } from '../../packages/server/test/partitions/sent-batches.ts';
 import { CODEC_STREAMS } from '../../packages/runtime/test/codec-streams.ts';
 import type { CodecStream } from '../../packages/runtime/test/codec-streams.ts';
-import { FETCH } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { consumeRaw, produceRaw } from '../lib/raw-records.ts';
 import { until } from '../lib/wait.ts';
@@ -94,7 +94,7 @@ async function storedAt(fetchOffset: number): Promise<Uint8Array> {
   const connection = await KafkaConnection.open(kafka);
   const partitions = [fetchPartition({ fetchOffset, partitionMaxBytes: 1 })];
   const request = fetchRequest({ topics: [fetchTopic({ topic: 'streams', partitions })] });
-  const { responses } = await connection.call(FETCH, request, 12);
+  const { responses } = await connection.call(FetchApi, request, 12);
   connection.close();
   return responses[0]?.partitions[0]?.records ?? new Uint8Array(0);
 }

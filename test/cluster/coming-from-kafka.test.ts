@@ -1,10 +1,10 @@
 /** `docs/coming-from-kafka.md` lists what Kafka clients can ask for. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
 import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import { startCluster } from '@relevo/testing';
 import { expect, test } from 'vitest';
-import { API_VERSIONS } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 test('the page has the APIs and versions that brokers announce', async () => {
@@ -13,7 +13,7 @@ test('the page has the APIs and versions that brokers announce', async () => {
   await using cluster = await startCluster({ brokers: 1 });
   const client = await KafkaConnection.open(cluster.kafkaBootstrap[0] ?? '');
   const asked = apiVersionsRequest({ clientSoftwareName: 'test', clientSoftwareVersion: '1' });
-  const { apiKeys } = await client.call(API_VERSIONS, asked, 3);
+  const { apiKeys } = await client.call(ApiVersionsApi, asked, 3);
   client.close();
   const announced = apiKeys.map(({ apiKey, minVersion, maxVersion }) => [
     apiKey,

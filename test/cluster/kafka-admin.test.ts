@@ -3,6 +3,23 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import {
+  AlterConfigsApi,
+  ApiVersionsApi,
+  CreatePartitionsApi,
+  CreateTopicsApi,
+  DeleteTopicsApi,
+  DescribeClusterApi,
+  DescribeConfigsApi,
+  DescribeLogDirsApi,
+  DescribeQuorumApi,
+  DescribeTopicPartitionsApi,
+  ElectLeadersApi,
+  IncrementalAlterConfigsApi,
+  ListConfigResourcesApi,
+  MetadataApi,
+  UnregisterBrokerApi,
+} from '@relevo/kafka/gen/apis';
+import {
   alterConfigsRequest,
   alterConfigsResource as replacedResource,
   alterableConfig as replacedConfig,
@@ -52,23 +69,6 @@ import { unregisterBrokerRequest } from '@relevo/kafka/gen/unregister-broker-req
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import {
-  ALTER,
-  API_VERSIONS,
-  CHANGE,
-  CLUSTER,
-  CREATE,
-  DELETE,
-  DESCRIBE,
-  ELECT,
-  GROW,
-  LOG_DIRS,
-  METADATA,
-  PARTITIONS,
-  QUORUM,
-  RESOURCES,
-  UNREGISTER,
-} from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -109,7 +109,7 @@ async function create(
   const byDefault = { numPartitions: -1, replicationFactor: -1 };
   const topics = [creatableTopic({ ...byDefault, ...topic })];
   const request = createTopicsRequest({ topics, validateOnly: options.validateOnly ?? false });
-  const [result] = (await any().call(CREATE, request, options.version)).topics;
+  const [result] = (await any().call(CreateTopicsApi, request, options.version)).topics;
   if (result === undefined) throw new Error('there is no result');
   return result;
 }
@@ -120,7 +120,7 @@ const metadataOf = (
 ): Promise<MetadataResponse> => {
   const topics = names?.map((name) => metadataRequestTopic({ name })) ?? null;
   return any().call(
-    METADATA,
+    MetadataApi,
     metadataRequest({ topics, allowAutoTopicCreation: mayCreate }),
     version,
   );
@@ -133,7 +133,7 @@ async function settingsOf(
 ): Promise<DescribeConfigsResult> {
   const resources = [describeConfigsResource({ resourceType, resourceName })];
   const request = { resources, includeSynonyms: true, includeDocumentation: true };
-  const { results } = await client.call(DESCRIBE, describeConfigsRequest(request));
+  const { results } = await client.call(DescribeConfigsApi, describeConfigsRequest(request));
   if (results[0] === undefined) throw new Error('there is no result');
   return results[0];
 }
@@ -213,7 +213,7 @@ describe('topics', () => {
     const topics = ['one', 'two', 'two', '.'].map((name) =>
       creatableTopic({ name, numPartitions: 1, replicationFactor: 1 }),
     );
-    const response = await any().call(CREATE, createTopicsRequest({ topics }));
+    const response = await any().call(CreateTopicsApi, createTopicsRequest({ topics }));
     expect(response.topics.map(({ name, errorCode }) => [name, errorCode])).toEqual([
       ['one', 0],
       ['two', numberOf('INVALID_REQUEST')],
@@ -232,7 +232,7 @@ describe('topics', () => {
         chosen?.map((brokerIds) => createPartitionsAssignment({ brokerIds })) ?? null;
       const topics = [createPartitionsTopic({ name: 'growing', count, assignments })];
       const request = createPartitionsRequest({ topics, timeoutMs: 10_000, validateOnly });
-      const [result] = (await any().call(GROW, request)).results;
+      const [result] = (await any().call(CreatePartitionsApi, request)).results;
       return [result?.errorCode, result?.errorMessage];
     };
     const countOf = async (): Promise<number | undefined> =>
@@ -257,18 +257,22 @@ describe('topics', () => {
   test('are deleted by name or by id', async () => {
     await create({ name: 'by-name' });
     const { topicId } = await create({ name: 'by-id' });
-    const old = await any().call(DELETE, deleteTopicsRequest({ topicNames: ['by-name'] }), 5);
+    const old = await any().call(
+      DeleteTopicsApi,
+      deleteTopicsRequest({ topicNames: ['by-name'] }),
+      5,
+    );
     expect(old.responses).toMatchObject([{ name: 'by-name', errorCode: 0 }]);
     const request = deleteTopicsRequest({
       topics: [deleteTopicState({ topicId }), deleteTopicState({ name: 'by-name' })],
       timeoutMs: 10_000,
     });
-    const { responses } = await any().call(DELETE, request);
+    const { responses } = await any().call(DeleteTopicsApi, request);
     expect(responses).toMatchObject([
       { name: 'by-id', topicId, errorCode: 0 },
       { name: 'by-name', errorCode: numberOf('UNKNOWN_TOPIC_OR_PARTITION') },
     ]);
-    const again = await any().call(DELETE, request);
+    const again = await any().call(DeleteTopicsApi, request);
     expect(again.responses[0]).toMatchObject({
       name: null,
       errorCode: numberOf('UNKNOWN_TOPIC_ID'),
@@ -315,7 +319,7 @@ describe('metadata', () => {
     const topics = [topicId, 'A'.repeat(21) + 'g'].map((id) =>
       metadataRequestTopic({ topicId: id, name: null }),
     );
-    const response = await any().call(METADATA, metadataRequest({ topics }));
+    const response = await any().call(MetadataApi, metadataRequest({ topics }));
     expect(response.topics).toMatchObject([
       { name: 'with-id', topicId, errorCode: 0 },
       { name: null, errorCode: numberOf('UNKNOWN_TOPIC_ID') },
@@ -330,7 +334,7 @@ describe('metadata', () => {
     for (let page = 0; page < 10; page++) {
       const topics = [...names, 'page-missing'].map((name) => topicRequest({ name }));
       const request = describeTopicPartitionsRequest({ topics, responsePartitionLimit: 3, cursor });
-      const answer = await any().call(PARTITIONS, request);
+      const answer = await any().call(DescribeTopicPartitionsApi, request);
       for (const { name, errorCode, partitions } of answer.topics) {
         if (partitions.length === 0) seen.push(`${name}: ${errorCode}`);
         for (const { partitionIndex, eligibleLeaderReplicas, lastKnownElr } of partitions) {
@@ -385,7 +389,7 @@ describe('settings of a topic', () => {
       const resource = { resourceType: TOPIC, resourceName: 'changed', configs };
       const resources = [alterConfigsResource(resource)];
       const request = incrementalAlterConfigsRequest({ resources, validateOnly });
-      const [result] = (await any().call(CHANGE, request)).responses;
+      const [result] = (await any().call(IncrementalAlterConfigsApi, request)).responses;
       return [result?.errorCode, result?.errorMessage];
     };
     const present = async (name: string): Promise<string | null | undefined> =>
@@ -420,7 +424,7 @@ describe('settings of a topic', () => {
       configs: [replacedConfig({ name: 'segment.ms', value: '100' })],
     });
     const request = alterConfigsRequest({ resources: [resource] });
-    const { responses } = await any().call(ALTER, request);
+    const { responses } = await any().call(AlterConfigsApi, request);
     expect(responses).toMatchObject([{ errorCode: 0 }]);
     const described = await settingsOf(TOPIC, 'replaced');
     expect(valueIn(described, 'retention.ms')).toBe('604800000');
@@ -448,7 +452,7 @@ describe('settings of a broker', () => {
     const configs = [alterableConfig({ name: 'num.partitions', configOperation: SET, value: '9' })];
     const resources = [alterConfigsResource({ resourceType: BROKER, resourceName: '1', configs })];
     const request = incrementalAlterConfigsRequest({ resources });
-    const { responses } = await any().call(CHANGE, request);
+    const { responses } = await any().call(IncrementalAlterConfigsApi, request);
     expect(responses[0]).toMatchObject({
       errorCode: numberOf('INVALID_REQUEST'),
       errorMessage: expect.stringContaining('change the configuration of the broker'),
@@ -460,7 +464,7 @@ test('clients learn what has settings', async () => {
   await create({ name: 'configured' });
   const names = async (resourceTypes: readonly number[], version: number): Promise<string[]> => {
     const request = listConfigResourcesRequest({ resourceTypes });
-    const { configResources } = await any().call(RESOURCES, request, version);
+    const { configResources } = await any().call(ListConfigResourcesApi, request, version);
     return configResources.map(({ resourceName }) => resourceName);
   };
   expect(await names([TOPIC], 1)).toContain('configured');
@@ -472,9 +476,12 @@ test('clients learn what has settings', async () => {
 
 describe('the cluster', () => {
   test('is described with its brokers, controllers and logs', async () => {
-    const described = await any().call(CLUSTER, describeClusterRequest());
+    const described = await any().call(DescribeClusterApi, describeClusterRequest());
     expect(new Set(described.brokers.map(({ brokerId }) => brokerId))).toEqual(new Set([1, 2, 3]));
-    const controllers = await any().call(CLUSTER, describeClusterRequest({ endpointType: 2 }));
+    const controllers = await any().call(
+      DescribeClusterApi,
+      describeClusterRequest({ endpointType: 2 }),
+    );
     expect(controllers.errorMessage).toContain('use --bootstrap-server');
 
     const topics = [
@@ -483,7 +490,7 @@ describe('the cluster', () => {
         partitions: [partitionData({ partitionIndex: 0 })],
       }),
     ];
-    const quorum = await any().call(QUORUM, describeQuorumRequest({ topics }));
+    const quorum = await any().call(DescribeQuorumApi, describeQuorumRequest({ topics }));
     const [partition] = quorum.topics[0]?.partitions ?? [];
     expect(partition).toMatchObject({ errorCode: 0, leaderId: described.controllerId });
     expect(partition?.currentVoters.map(({ replicaId }) => replicaId).toSorted()).toEqual([
@@ -492,7 +499,7 @@ describe('the cluster', () => {
     expect(quorum.nodes.length).toBe(3);
 
     await create({ name: 'stored', replicationFactor: 3 });
-    const logs = await any().call(LOG_DIRS, describeLogDirsRequest({ topics: null }));
+    const logs = await any().call(DescribeLogDirsApi, describeLogDirsRequest({ topics: null }));
     const stored = logs.results[0]?.topics.find(({ name }) => name === 'stored');
     expect(stored?.partitions.length).toBe(2);
   });
@@ -501,7 +508,10 @@ describe('the cluster', () => {
     await create({ name: 'led' });
     const elect = (electionType: number, partitions: readonly number[]) => {
       const asked = [topicPartitions({ topic: 'led', partitions })];
-      return any().call(ELECT, electLeadersRequest({ electionType, topicPartitions: asked }));
+      return any().call(
+        ElectLeadersApi,
+        electLeadersRequest({ electionType, topicPartitions: asked }),
+      );
     };
     const preferred = await elect(0, [0, 7]);
     expect(preferred.replicaElectionResults[0]?.partitionResult).toMatchObject([
@@ -516,7 +526,7 @@ describe('the cluster', () => {
 
   test('forgets no broker that runs', async () => {
     const { errorCode, errorMessage } = await any().call(
-      UNREGISTER,
+      UnregisterBrokerApi,
       unregisterBrokerRequest({ brokerId: 2 }),
     );
     expect(errorCode).not.toBe(0);
@@ -529,7 +539,7 @@ test('clients learn which versions work, and old ones can read the answer', asyn
   for (let version = 0; version <= 4; version++) {
     const request = apiVersionsRequest(named);
     const { errorCode, apiKeys, supportedFeatures } = await any().call(
-      API_VERSIONS,
+      ApiVersionsApi,
       request,
       version,
     );
@@ -538,7 +548,7 @@ test('clients learn which versions work, and old ones can read the answer', asyn
     const least = { 3: [1, 1, 1], 4: [0, 0, 0] }[version] ?? [];
     expect(supportedFeatures.map(({ minVersion }) => minVersion)).toEqual(least);
   }
-  const refused = await any().call(API_VERSIONS, apiVersionsRequest({ clientSoftwareName: '!' }));
+  const refused = await any().call(ApiVersionsApi, apiVersionsRequest({ clientSoftwareName: '!' }));
   expect(refused.errorCode).toBe(numberOf('INVALID_REQUEST'));
 });
 
@@ -547,7 +557,7 @@ test('a missing topic is not created if auto.create.topics.enable is false', asy
   await using single = await startCluster({ brokers: 1, settings });
   const client = await KafkaConnection.open(single.kafkaBootstrap[0] ?? '');
   const topics = [metadataRequestTopic({ name: 'orders' })];
-  const response = await client.call(METADATA, metadataRequest({ topics }));
+  const response = await client.call(MetadataApi, metadataRequest({ topics }));
   expect(response.topics[0]?.errorCode).toBe(numberOf('UNKNOWN_TOPIC_OR_PARTITION'));
   client.close();
 });
@@ -560,7 +570,7 @@ test('a broker that is down is shown as such', async () => {
   if (client === undefined) throw new Error('there are no clients');
   const topics = [metadataRequestTopic({ name: 'degraded' })];
   const { brokers, topics: found } = await until('another leader', async () => {
-    const response = await client.call(METADATA, metadataRequest({ topics }));
+    const response = await client.call(MetadataApi, metadataRequest({ topics }));
     const leader = response.topics[0]?.partitions[0]?.leaderId;
     return (leader === 1 || leader === 2) && response;
   });
@@ -569,18 +579,21 @@ test('a broker that is down is shown as such', async () => {
     ...{ errorCode: 0, replicaNodes: [3, 1, 2], offlineReplicas: [3] },
   });
   const described = await client.call(
-    CLUSTER,
+    DescribeClusterApi,
     describeClusterRequest({ includeFencedBrokers: true }),
   );
   expect(described.brokers.find(({ isFenced }) => isFenced)?.brokerId).toBe(3);
   const asked = [topicPartitions({ topic: 'degraded', partitions: [0] })];
-  const elected = await client.call(ELECT, electLeadersRequest({ topicPartitions: asked }));
+  const elected = await client.call(
+    ElectLeadersApi,
+    electLeadersRequest({ topicPartitions: asked }),
+  );
   expect(elected.replicaElectionResults[0]?.partitionResult).toMatchObject([
     {
       errorCode: numberOf('PREFERRED_LEADER_NOT_AVAILABLE'),
       errorMessage: expect.stringContaining('broker 3'),
     },
   ]);
-  const refused = await client.call(UNREGISTER, unregisterBrokerRequest({ brokerId: 3 }));
+  const refused = await client.call(UnregisterBrokerApi, unregisterBrokerRequest({ brokerId: 3 }));
   expect(refused.errorMessage).toContain('replica');
 });

@@ -1,6 +1,7 @@
 /** Members of Kafka's protocols and consumers of the SDK share the partitions of a group. */
 import { ERRORS } from '@relevo/base/errors';
 import { Relevo } from '@relevo/client';
+import { FindCoordinatorApi } from '@relevo/kafka/gen/apis';
 import { decodeAssignment } from '@relevo/kafka/consumer-protocol';
 import { consumerGroupHeartbeatRequest } from '@relevo/kafka/gen/consumer-group-heartbeat-request';
 import type { TopicPartitions } from '@relevo/kafka/gen/consumer-group-heartbeat-response';
@@ -16,7 +17,6 @@ import { SYNC_GROUP } from '@relevo/server/doors/kafka/apis/14-sync-group';
 import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/server/doors/kafka/apis/68-consumer-group-heartbeat';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
-import { FIND_COORDINATOR } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -139,7 +139,7 @@ test('each partition is for one member, whatever protocol it uses', async () => 
   const [first] = cluster.brokers;
   const anyBroker = await connect(first?.kafkaAddress ?? '');
   const request = findCoordinatorRequest({ coordinatorKeys: [GROUP] });
-  const { coordinators } = await anyBroker.call(FIND_COORDINATOR, request);
+  const { coordinators } = await anyBroker.call(FindCoordinatorApi, request);
   const [{ nodeId, host, port } = expect.fail('no coordinator')] = coordinators;
   expect(`${host}:${port}`).toBe(cluster.broker(nodeId).kafkaAddress);
 

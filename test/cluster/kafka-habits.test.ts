@@ -1,6 +1,12 @@
 /** What widespread Kafka clients do and rely on, as raw requests: at the leader, and through `kafka.proxy`. */
 import { ZERO_UUID, producerEpoch, producerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
+import {
+  DescribeTopicPartitionsApi,
+  FetchApi,
+  MetadataApi,
+  ProduceApi,
+} from '@relevo/kafka/gen/apis';
 import { requestFrame } from '@relevo/kafka/frames';
 import { describeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
@@ -18,7 +24,6 @@ import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { FETCH, METADATA, PARTITIONS, PRODUCE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -81,7 +86,7 @@ describe.each([
     const leader = await cluster.partitionLeader(topic, 0);
     const client = await open('kafka.proxy' in proxy ? (leader % 3) + 1 : leader);
     await until('the topic', async () => {
-      const { responses } = await client.call(FETCH, fetching(topic, 0), BY_NAME);
+      const { responses } = await client.call(FetchApi, fetching(topic, 0), BY_NAME);
       return responses[0]?.partitions[0]?.errorCode === 0;
     });
     return client;
@@ -89,7 +94,7 @@ describe.each([
 
   const write = (client: KafkaConnection, request: ProduceRequest): Promise<unknown> =>
     until('the batch to be stored', async () => {
-      const { responses } = await client.call(PRODUCE, request, BY_NAME);
+      const { responses } = await client.call(ProduceApi, request, BY_NAME);
       return responses[0]?.partitionResponses[0]?.errorCode === 0;
     });
 
@@ -99,7 +104,7 @@ describe.each([
   test('Metadata finds a topic by its id, whatever name comes with it', async () => {
     const client = await withTopic('by-id');
     const ask = async (...topics: MetadataRequestTopic[]) =>
-      (await client.call(METADATA, metadataRequest({ topics }))).topics;
+      (await client.call(MetadataApi, metadataRequest({ topics }))).topics;
     const [found] = await ask({ name: 'by-id', topicId: ZERO_UUID });
     const topicId = found?.topicId ?? '';
     const unknown = 'AAAAAAAAAAAAAAAAAAAAAg';
@@ -121,7 +126,11 @@ describe.each([
     const read = async (maxBytes: number): Promise<string[][]> => {
       const all: string[][] = [];
       for (let offset = 0; ;) {
-        const { responses } = await client.call(FETCH, fetching(topic, offset, maxBytes), BY_NAME);
+        const { responses } = await client.call(
+          FetchApi,
+          fetching(topic, offset, maxBytes),
+          BY_NAME,
+        );
         const bytes = responses[0]?.partitions[0]?.records ?? new Uint8Array(0);
         if (bytes.length === 0) return all;
         const batches = [...batchesOf(bytes)].map(({ at }) => {
@@ -145,7 +154,7 @@ describe.each([
     for (const maxBytes of [1, 2 ** 20]) expect(await read(maxBytes)).toEqual([['b'], ['']]);
     // kafka-go cannot read it, and waits for a record instead.
     const waiting = client.call(
-      FETCH,
+      FetchApi,
       { ...fetching(topic, 2), minBytes: 1, maxWaitMs: 30_000 },
       10,
     );
@@ -177,11 +186,11 @@ describe.each([
       const topic = `closed-${api}-${size}`;
       const { socket } = await withTopic(topic);
       const request = producing(topic, [['k', 'x'.repeat(size)]], { acks: 0 });
-      const ten = Array.from({ length: 10 }, () => frameOf(PRODUCE, request));
+      const ten = Array.from({ length: 10 }, () => frameOf(ProduceApi, request));
       const between =
         api === 'Metadata'
-          ? frameOf(METADATA, metadataRequest({ topics: null }))
-          : frameOf(FETCH, { ...fetching(topic, 10), minBytes: 1, maxWaitMs: 600_000 });
+          ? frameOf(MetadataApi, metadataRequest({ topics: null }))
+          : frameOf(FetchApi, { ...fetching(topic, 10), minBytes: 1, maxWaitMs: 600_000 });
       socket.end(Buffer.concat([...ten, between, ...ten]));
       await until('20 records', async () => (await endOf(topic)) === 20, { deadlineMs: 20_000 });
     },
@@ -194,8 +203,11 @@ describe.each([
     const [one, other] = [await until('a listener', () => open(1)), await open(1)];
     // A broker that takes too long disconnects, and clients ask again.
     const lists = [
-      one.call(METADATA, metadataRequest({ topics: null })),
-      other.call(PARTITIONS, describeTopicPartitionsRequest({ responsePartitionLimit: 100 })),
+      one.call(MetadataApi, metadataRequest({ topics: null })),
+      other.call(
+        DescribeTopicPartitionsApi,
+        describeTopicPartitionsRequest({ responsePartitionLimit: 100 }),
+      ),
     ].map((asked) =>
       asked.then(
         ({ topics }) => topics.some(({ name }) => name === 'existing'),

@@ -5,6 +5,17 @@ import type { AddressInfo, Socket } from 'node:net';
 import { ERRORS } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
+import {
+  FetchApi,
+  FindCoordinatorApi,
+  InitProducerIdApi,
+  ListGroupsApi,
+  ListOffsetsApi,
+  MetadataApi,
+  OffsetCommitApi,
+  OffsetFetchApi,
+  ProduceApi,
+} from '@relevo/kafka/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
@@ -36,17 +47,6 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import {
-  FETCH,
-  FIND_COORDINATOR,
-  INIT_PRODUCER_ID,
-  LIST_GROUPS,
-  LIST_OFFSETS,
-  METADATA,
-  OFFSET_COMMIT,
-  OFFSET_FETCH,
-  PRODUCE,
-} from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -116,7 +116,7 @@ const valuesIn = (bytes: Uint8Array): string[] => {
 test('see a cluster of one broker', async () => {
   const client = await KafkaConnection.open(address);
   const asked = metadataRequest({ topics: [metadataRequestTopic({ name: TOPIC })] });
-  const { brokers, controllerId, topics } = await client.call(METADATA, asked);
+  const { brokers, controllerId, topics } = await client.call(MetadataApi, asked);
   const [host, at] = address.split(':');
   expect(brokers).toEqual([{ nodeId: 1, host, port: Number(at), rack: null }]);
   expect(controllerId).toBe(1);
@@ -132,7 +132,7 @@ test('see a cluster of one broker', async () => {
 test('write and read all partitions, each record once, although leaders die', async () => {
   const client = await KafkaConnection.open(address);
   const { producerId: id, producerEpoch: epoch } = await client.call(
-    INIT_PRODUCER_ID,
+    InitProducerIdApi,
     initProducerIdRequest({ transactionalId: null, producerId: -1, producerEpoch: -1 }),
   );
   let isDone = false;
@@ -152,7 +152,7 @@ test('write and read all partitions, each record once, although leaders die', as
         ...{ transactionalId: null, acks: -1, timeoutMs: 10_000 },
         topicData: [topicProduceData({ name: TOPIC, partitionData })],
       });
-      const { responses } = await client.call(PRODUCE, request, 12);
+      const { responses } = await client.call(ProduceApi, request, 12);
       const results = responses.flatMap(({ partitionResponses }) => partitionResponses);
       expect(new Set(results.map(({ index }) => index))).toEqual(new Set(unwritten));
       for (const { index, errorCode, currentLeader } of results) {
@@ -200,7 +200,7 @@ test('write and read all partitions, each record once, although leaders die', as
         topics: [fetchTopic({ topic: TOPIC, partitions })],
       },
     });
-    const { responses } = await client.call(FETCH, request, 12);
+    const { responses } = await client.call(FetchApi, request, 12);
     const found = responses.flatMap((topic) => topic.partitions);
     expect(found).toHaveLength(PARTITIONS.length);
     for (const { partitionIndex, records } of found) {
@@ -221,7 +221,7 @@ test('write and read all partitions, each record once, although leaders die', as
       }),
     ],
   });
-  const { topics } = await client.call(LIST_OFFSETS, latest, 7);
+  const { topics } = await client.call(ListOffsetsApi, latest, 7);
   const ends = topics
     .flatMap(({ partitions }) => partitions)
     .toSorted((a, b) => a.partitionIndex - b.partitionIndex);
@@ -246,7 +246,7 @@ test('a fetch that waits returns as soon as any leader has a record', async () =
       }),
     ];
     const request = fetchRequest({ maxWaitMs: 25_000, minBytes: 1, maxBytes: 2 ** 20, topics });
-    const fetched = client.call(FETCH, request, 12);
+    const fetched = client.call(FetchApi, request, 12);
     await relevo.producer().send({ topic: 'quiet', partition, value: `to ${partition}` });
     const found = (await fetched).responses.flatMap(({ partitions }) => partitions);
     expect(found).toHaveLength(PARTITIONS.length);
@@ -262,7 +262,7 @@ test('take this broker for the coordinator of all groups', async () => {
   const names = ['a', 'b', 'c', 'd', 'e', 'f'];
   const found = await until('the coordinators', async () => {
     const request = findCoordinatorRequest({ keyType: 0, coordinatorKeys: names });
-    const { coordinators } = await client.call(FIND_COORDINATOR, request);
+    const { coordinators } = await client.call(FindCoordinatorApi, request);
     return coordinators.every(({ errorCode }) => errorCode === 0) && coordinators;
   });
   expect(found.map(({ nodeId, host, port: at }) => [nodeId, `${host}:${at}`])).toEqual(
@@ -275,12 +275,12 @@ test('take this broker for the coordinator of all groups', async () => {
         ...{ groupId, generationIdOrMemberEpoch: -1, memberId: '' },
         topics: [offsetCommitRequestTopic({ name: TOPIC, partitions })],
       });
-      const { topics } = await client.call(OFFSET_COMMIT, request, 8);
+      const { topics } = await client.call(OffsetCommitApi, request, 8);
       return topics[0]?.partitions[0]?.errorCode === 0;
     });
   }
   const asked = names.map((groupId) => offsetFetchRequestGroup({ groupId, topics: null }));
-  const { groups } = await client.call(OFFSET_FETCH, offsetFetchRequest({ groups: asked }), 8);
+  const { groups } = await client.call(OffsetFetchApi, offsetFetchRequest({ groups: asked }), 8);
   const committed = groups.map(({ groupId, topics }) => [
     groupId,
     topics[0]?.partitions[0]?.committedOffset,
@@ -288,7 +288,7 @@ test('take this broker for the coordinator of all groups', async () => {
   expect(Object.fromEntries(committed)).toEqual(
     Object.fromEntries(names.map((name, at) => [name, at])),
   );
-  const listed = await client.call(LIST_GROUPS, listGroupsRequest({}));
+  const listed = await client.call(ListGroupsApi, listGroupsRequest({}));
   expect(listed.groups.map(({ groupId }) => groupId).toSorted()).toEqual(names);
   client.close();
 }, 30_000);

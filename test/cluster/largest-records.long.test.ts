@@ -12,6 +12,7 @@ import { ERRORS } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
+import { FetchApi, ProduceApi } from '@relevo/kafka/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import {
   partitionProduceData,
@@ -27,7 +28,6 @@ import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import type { BrokerProcess } from '../lib/cluster.ts';
-import { FETCH, PRODUCE } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -170,7 +170,7 @@ test.each(['leader', 'proxy'])('a Kafka client writes and reads it at the %s', a
       timeoutMs: 60_000,
       topicData,
     });
-    return (await client.call(PRODUCE, request, 12)).responses[0]?.partitionResponses[0];
+    return (await client.call(ProduceApi, request, 12)).responses[0]?.partitionResponses[0];
   };
   for (const value of [TOO_LARGE, Buffer.alloc(70 * MIB)]) {
     expect(await write(value)).toMatchObject({
@@ -180,7 +180,7 @@ test.each(['leader', 'proxy'])('a Kafka client writes and reads it at the %s', a
   }
   expect(await write(LARGEST)).toMatchObject({ errorCode: 0, baseOffset: 0 });
   const topics = [fetchTopic({ topic, partitions: [fetchPartition({ partitionMaxBytes: MIB })] })];
-  const { responses } = await client.call(FETCH, fetchRequest({ topics }), 12);
+  const { responses } = await client.call(FetchApi, fetchRequest({ topics }), 12);
   client.close();
   const records = decodeRecords(responses[0]?.partitions[0]?.records ?? Buffer.of(), 0);
   expectSame(

@@ -1,9 +1,9 @@
 /** Real brokers expose exactly the metrics in METRICS.md, and all that rules and dashboards use. */
 import { Relevo } from '@relevo/client';
+import { MetadataApi } from '@relevo/kafka/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
-import { METADATA } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 import { BusyGroups, SOON } from './observability/busy-groups.ts';
@@ -32,7 +32,7 @@ beforeAll(async () => {
   const commit = await stallTransaction(relevo);
   const kafka = await KafkaConnection.open(cluster.broker(1).kafkaAddress);
   const asked = metadataRequest({ topics: [metadataRequestTopic({ name: 'no such name' })] });
-  await kafka.call(METADATA, asked);
+  await kafka.call(MetadataApi, asked);
   exposition = await until('reports on the voters, the topic and the groups', async () => {
     const texts = await Promise.all(
       cluster.brokers.map(async ({ httpAddress }) =>

@@ -1,9 +1,9 @@
 /** Brokers that serve gRPC, HTTP and Kafka clients, and each other, on one port (`listener.any`). */
 import { Relevo } from '@relevo/client';
+import { MetadataApi } from '@relevo/kafka/gen/apis';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
-import { METADATA } from '../lib/kafka-apis.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 let cluster: TestCluster;
@@ -20,7 +20,7 @@ test('all clients use the same address of a broker', async () => {
   const receipt = await relevo.producer().send({ topic: 'orders', value: 'x'.repeat(500_000) });
   expect(receipt.syncedOn).toHaveLength(3);
   const kafka = await KafkaConnection.open(address);
-  const { brokers, topics } = await kafka.call(METADATA, metadataRequest({ topics: null }));
+  const { brokers, topics } = await kafka.call(MetadataApi, metadataRequest({ topics: null }));
   const told = brokers.map(({ host, port }) => `${host}:${port}`);
   expect(new Set(told)).toEqual(new Set(cluster.bootstrap));
   expect(topics.map(({ name }) => name)).toContain('orders');
@@ -34,7 +34,7 @@ test('a load balancer tells where the client has reached the broker', async () =
   const { address } = cluster.broker(1);
   const kafka = await KafkaConnection.open(address);
   kafka.socket.write('PROXY TCP4 198.51.100.7 203.0.113.5 51234 443\r\n');
-  const { brokers } = await kafka.call(METADATA, metadataRequest({ topics: [] }));
+  const { brokers } = await kafka.call(MetadataApi, metadataRequest({ topics: [] }));
   const told = brokers.find(({ nodeId }) => nodeId === 1);
   expect(told).toMatchObject({ host: '203.0.113.5', port: 443 });
   kafka.close();

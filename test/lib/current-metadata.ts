@@ -1,7 +1,7 @@
 import { ERRORS } from '@relevo/base/errors';
+import { MetadataApi } from '@relevo/kafka/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import type { BrokerProcess, TestCluster } from './cluster.ts';
-import { METADATA } from './kafka-apis.ts';
 import { KafkaConnection } from './kafka-connection.ts';
 import { until } from './wait.ts';
 
@@ -18,7 +18,7 @@ async function catchesUp({ kafkaAddress }: BrokerProcess): Promise<boolean> {
   const connection = await KafkaConnection.open(kafkaAddress);
   try {
     const request = metadataRequest({ topics, allowAutoTopicCreation: false });
-    const response = await connection.call(METADATA, request);
+    const response = await connection.call(MetadataApi, request);
     return response.topics[0]?.errorCode === ERRORS.UNKNOWN_TOPIC_OR_PARTITION.number;
   } finally {
     connection.close();

@@ -1,18 +1,15 @@
 /** Sends batches as they are, and reads plain records, without a client library in between. */
 import { errorCodeOf } from '@relevo/base/errors';
 import type { Transport } from '@relevo/base/ports';
+import { ProduceApi } from '@relevo/kafka/gen/apis';
 import {
-  ProduceRequestCodec,
   partitionProduceData,
   produceRequest,
   topicProduceData,
 } from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import { KafkaConnection } from './kafka-connection.ts';
-
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
 
 /** Uses a Kafka connection of its own. Resolves with the error code. */
 export async function produceRaw(
@@ -25,7 +22,7 @@ export async function produceRaw(
     const partitionData = [partitionProduceData({ index, records })];
     const topicData = [topicProduceData({ name, partitionData })];
     const request = produceRequest({ acks: -1, timeoutMs: 120_000, topicData });
-    const { responses } = await connection.call(PRODUCE, request, 12);
+    const { responses } = await connection.call(ProduceApi, request, 12);
     return errorCodeOf(responses[0]?.partitionResponses[0]?.errorCode ?? -1);
   } finally {
     connection.close();

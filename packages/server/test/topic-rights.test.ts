@@ -3,10 +3,8 @@ import { errorCodeOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
-import { DeleteTopicsRequestCodec } from '@relevo/kafka/gen/delete-topics-request';
-import { DeleteTopicsResponseCodec } from '@relevo/kafka/gen/delete-topics-response';
-import { MetadataRequestCodec, metadataRequest } from '@relevo/kafka/gen/metadata-request';
-import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
+import { DeleteTopicsApi, MetadataApi } from '@relevo/kafka/gen/apis';
+import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
@@ -15,8 +13,6 @@ import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
-const METADATA = { key: 3, request: MetadataRequestCodec, response: MetadataResponseCodec };
-const DELETE = { key: 20, request: DeleteTopicsRequestCodec, response: DeleteTopicsResponseCodec };
 const REFUSED = 'TOPIC_AUTHORIZATION_FAILED';
 
 interface Scene {
@@ -67,7 +63,7 @@ test(
         typeof one === 'string' ? { name: one, topicId: ZERO_UUID } : { name: '', ...one },
       );
       const request = metadataRequest({ topics: asked.length === 0 ? null : asked });
-      const { topics } = await kafka.call(METADATA, request);
+      const { topics } = await kafka.call(MetadataApi, request);
       return topics.map(({ name, errorCode }) => `${name} ${errorCodeOf(errorCode)}`);
     };
     expect(await told()).toEqual(['open NONE']);
@@ -78,7 +74,11 @@ test(
     // Neither an id nor a similar name reveals it.
     expect(await told({ topicId: secretId })).toEqual([`null ${REFUSED}`]);
     const topics = [{ name: null, topicId: secretId }];
-    const { responses } = await kafka.call(DELETE, { topics, topicNames: [], timeoutMs: 0 });
+    const { responses } = await kafka.call(DeleteTopicsApi, {
+      topics,
+      topicNames: [],
+      timeoutMs: 0,
+    });
     expect(responses.map(({ errorCode }) => errorCodeOf(errorCode))).toEqual([REFUSED]);
     expect(JSON.stringify(responses)).not.toContain('secret');
     await expect(admin.deleteTopic('secre')).rejects.toThrow('list the existing topics');

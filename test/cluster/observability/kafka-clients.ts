@@ -1,6 +1,6 @@
+import { HeartbeatApi } from '@relevo/kafka/gen/apis';
 import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
 import type { TestCluster } from '../../lib/cluster.ts';
-import { HEARTBEAT } from '../../lib/kafka-apis.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { pause } from '../../lib/wait.ts';
 
@@ -31,7 +31,9 @@ export class KafkaClients {
   async #ask(): Promise<void> {
     const request = heartbeatRequest({ groupId: 'unknown', memberId: 'nobody' });
     while (!this.#isStopping) {
-      await Promise.all(this.#connections.map((connection) => connection.call(HEARTBEAT, request)));
+      await Promise.all(
+        this.#connections.map((connection) => connection.call(HeartbeatApi, request)),
+      );
       await pause(EVERY_MS);
     }
   }

@@ -1,9 +1,9 @@
 /** What idle connections of Kafka clients cost a broker. */
+import { MetadataApi } from '@relevo/kafka/gen/apis';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { Figures } from '../../lib/figures.ts';
 import { nowMs, processCost } from '../../lib/cluster.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
-import { METADATA } from '../../lib/kafka-apis.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { pause } from '../../lib/wait.ts';
 
@@ -21,7 +21,7 @@ export async function idleKafkaClients(
   while (clients.length < connections) {
     const opening = Array.from({ length: TOGETHER }, async () => {
       const client = await KafkaConnection.open(kafkaAddress);
-      await client.call(METADATA, metadataRequest({ topics: null }));
+      await client.call(MetadataApi, metadataRequest({ topics: null }));
       return client;
     });
     clients.push(...(await Promise.all(opening)));
@@ -29,7 +29,7 @@ export async function idleKafkaClients(
   const held = await restingCost(pid, heldMs);
   let answered = 0;
   for (const client of clients) {
-    const { brokers } = await client.call(METADATA, metadataRequest({ topics: [] }));
+    const { brokers } = await client.call(MetadataApi, metadataRequest({ topics: [] }));
     answered += brokers.length > 0 ? 1 : 0;
     client.close();
   }

@@ -1,20 +1,13 @@
+import { DeleteRecordsApi } from '@relevo/kafka/gen/apis';
 import {
-  DeleteRecordsRequestCodec,
   deleteRecordsPartition,
   deleteRecordsRequest,
   deleteRecordsTopic,
 } from '@relevo/kafka/gen/delete-records-request';
-import { DeleteRecordsResponseCodec } from '@relevo/kafka/gen/delete-records-response';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import { ALL, replicated } from '../partitions/replicated-world.ts';
 import { RecordsClient, codeOf } from './records-client.ts';
-
-const DELETE_RECORDS = {
-  key: 21,
-  request: DeleteRecordsRequestCodec,
-  response: DeleteRecordsResponseCodec,
-};
 
 /** Returns the new start of the partition, or an error code. */
 async function deleteBefore(
@@ -25,7 +18,7 @@ async function deleteBefore(
   const partitions = [deleteRecordsPartition({ offset })];
   const topics = [deleteRecordsTopic({ name, partitions })];
   const request = deleteRecordsRequest({ timeoutMs, topics });
-  const response = await kafka.ask(broker, DELETE_RECORDS, request);
+  const response = await kafka.ask(broker, DeleteRecordsApi, request);
   const found = response?.topics[0]?.partitions[0];
   if (found === undefined) throw new Error('there is no response for the partition');
   return found.errorCode === 0 ? found.lowWatermark : codeOf(found);

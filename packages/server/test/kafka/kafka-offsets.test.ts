@@ -1,24 +1,23 @@
 import {
-  DescribeProducersRequestCodec,
+  DescribeProducersApi,
+  ListOffsetsApi,
+  OffsetForLeaderEpochApi,
+} from '@relevo/kafka/gen/apis';
+import {
   describeProducersRequest,
   topicRequest,
 } from '@relevo/kafka/gen/describe-producers-request';
-import { DescribeProducersResponseCodec } from '@relevo/kafka/gen/describe-producers-response';
 import {
-  ListOffsetsRequestCodec,
   listOffsetsPartition,
   listOffsetsRequest,
   listOffsetsTopic,
 } from '@relevo/kafka/gen/list-offsets-request';
-import { ListOffsetsResponseCodec } from '@relevo/kafka/gen/list-offsets-response';
 import type { ListOffsetsPartitionResponse } from '@relevo/kafka/gen/list-offsets-response';
 import {
-  OffsetForLeaderEpochRequestCodec,
   offsetForLeaderEpochRequest,
   offsetForLeaderPartition,
   offsetForLeaderTopic,
 } from '@relevo/kafka/gen/offset-for-leader-epoch-request';
-import { OffsetForLeaderEpochResponseCodec } from '@relevo/kafka/gen/offset-for-leader-epoch-response';
 import { producerEpoch } from '@relevo/base/ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { expect, test } from 'vitest';
@@ -26,22 +25,6 @@ import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
 import { leading, replicated } from '../partitions/replicated-world.ts';
 import { RecordsClient, codeOf } from './records-client.ts';
-
-const LIST_OFFSETS = {
-  key: 2,
-  request: ListOffsetsRequestCodec,
-  response: ListOffsetsResponseCodec,
-};
-const EPOCH_ENDS = {
-  key: 23,
-  request: OffsetForLeaderEpochRequestCodec,
-  response: OffsetForLeaderEpochResponseCodec,
-};
-const DESCRIBE_PRODUCERS = {
-  key: 61,
-  request: DescribeProducersRequestCodec,
-  response: DescribeProducersResponseCodec,
-};
 
 async function listed(
   kafka: RecordsClient,
@@ -51,7 +34,7 @@ async function listed(
 ): Promise<ListOffsetsPartitionResponse> {
   const partitions = [listOffsetsPartition({ timestamp })];
   const request = listOffsetsRequest({ topics: [listOffsetsTopic({ name, partitions })] });
-  const response = await kafka.ask(1, LIST_OFFSETS, request, version);
+  const response = await kafka.ask(1, ListOffsetsApi, request, version);
   const found = response?.topics[0]?.partitions[0];
   if (found === undefined) throw new Error('there is no response for the partition');
   return found;
@@ -106,7 +89,7 @@ test('a consumer learns where leader epochs end, and where its records diverge',
       const partitions = [offsetForLeaderPartition({ leaderEpoch })];
       const topics = [offsetForLeaderTopic({ topic: 'orders', partitions })];
       const response = await kafka.ask(
-        ...([leader, EPOCH_ENDS, offsetForLeaderEpochRequest({ topics })] as const),
+        ...([leader, OffsetForLeaderEpochApi, offsetForLeaderEpochRequest({ topics })] as const),
       );
       const { errorCode, leaderEpoch: epoch, endOffset } = response?.topics[0]?.partitions[0] ?? {};
       return { errorCode, epoch, endOffset };
@@ -133,7 +116,7 @@ test('the producers of a partition are listed with their last sequence', async (
     // Repeats are left out.
     const topics = [orders, orders];
     const request = describeProducersRequest({ topics });
-    const response = await kafka.ask(1, DESCRIBE_PRODUCERS, request);
+    const response = await kafka.ask(1, DescribeProducersApi, request);
     expect(response?.topics).toHaveLength(1);
     expect(response?.topics[0]?.partitions).toMatchObject([
       { errorCode: 0, activeProducers: [{ producerId, producerEpoch: 2, lastSequence: 1 }] },

@@ -1,11 +1,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch } from '@relevo/base/ids';
-import {
-  InitProducerIdRequestCodec,
-  initProducerIdRequest,
-} from '@relevo/kafka/gen/init-producer-id-request';
+import { InitProducerIdApi } from '@relevo/kafka/gen/apis';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
 import type { InitProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { InitProducerIdResponseCodec } from '@relevo/kafka/gen/init-producer-id-response';
 import type { InitProducerIdResponse } from '@relevo/kafka/gen/init-producer-id-response';
 import type { ProduceResponse } from '@relevo/kafka/gen/produce-response';
 import { CRC_AT, MAGIC_AT, patchMaxTimestamp, readBatchHeader } from '@relevo/record/batch-header';
@@ -197,7 +194,7 @@ describe('an idempotent Kafka producer', () => {
       const ask = async (
         more: Partial<InitProducerIdRequest>,
       ): Promise<InitProducerIdResponse | undefined> =>
-        kafka.ask(1, INIT_PRODUCER_ID, initProducerIdRequest(more), 5);
+        kafka.ask(1, InitProducerIdApi, initProducerIdRequest(more), 5);
       const first = await ask({});
       expect(first).toMatchObject({ errorCode: 0, producerEpoch: 0 });
       const again = await ask({ producerId: first?.producerId ?? -1, producerEpoch: 0 });
@@ -253,12 +250,6 @@ describe('an idempotent Kafka producer', () => {
       expect(await send(2)).toBe(2);
     }));
 });
-
-const INIT_PRODUCER_ID = {
-  key: 22,
-  request: InitProducerIdRequestCodec,
-  response: InitProducerIdResponseCodec,
-};
 
 /** Sends single records with the sequence numbers of one producer. Returns the offset or an error code. */
 async function sender(

@@ -1,6 +1,7 @@
 /** Calls the Kafka door's APIs for records on brokers of a `PartitionWorld`, with the bytes that a client would send. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { utf8Decode } from '@relevo/base/bytes';
+import { FetchApi, ProduceApi } from '@relevo/kafka/gen/apis';
 import {
   FetchRequestCodec,
   fetchPartition,
@@ -8,7 +9,6 @@ import {
   fetchTopic,
 } from '@relevo/kafka/gen/fetch-request';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka/gen/fetch-response';
 import {
   ProduceRequestCodec,
@@ -17,7 +17,6 @@ import {
   topicProduceData,
 } from '@relevo/kafka/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
 import type { PartitionProduceResponse, ProduceResponse } from '@relevo/kafka/gen/produce-response';
 import type { VersionedCodec } from '@relevo/kafka/versioned';
 import { decompressRecords } from '@relevo/record/records';
@@ -42,8 +41,6 @@ export interface Asked<Request, Response> {
   readonly response: VersionedCodec<Response>;
 }
 
-const PRODUCE = { key: 0, request: ProduceRequestCodec, response: ProduceResponseCodec };
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
 const newest = (codec: { readonly versions: readonly [number, number] }): number =>
   codec.versions[1];
 
@@ -118,7 +115,7 @@ export class RecordsClient {
     version: number = newest(ProduceRequestCodec),
   ): Promise<ProduceResponse | undefined> {
     const message = produceRequest({ acks: -1, timeoutMs: 3000, ...request });
-    return this.ask(id, PRODUCE, message, version);
+    return this.ask(id, ProduceApi, message, version);
   }
 
   /** Reads topics without a session, as far as `more` does not say otherwise. */
@@ -140,7 +137,7 @@ export class RecordsClient {
       ),
       ...more,
     });
-    const response = await this.ask(id, FETCH, request, version);
+    const response = await this.ask(id, FetchApi, request, version);
     if (response === undefined) throw new Error('a fetch has no response');
     return response;
   }

@@ -1,6 +1,15 @@
+import {
+  AlterShareGroupOffsetsApi,
+  DeleteGroupsApi,
+  DeleteShareGroupOffsetsApi,
+  DescribeConfigsApi,
+  DescribeShareGroupOffsetsApi,
+  ListConfigResourcesApi,
+  ShareGroupDescribeApi,
+  ShareGroupHeartbeatApi,
+} from '@relevo/kafka/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
 import { describe, expect, test } from 'vitest';
-import { API } from './share-codecs.ts';
 import {
   ACK,
   GROUP,
@@ -81,7 +90,7 @@ describe.each([
       const link = await shares.coordinator();
       const groupId = GROUP;
       const beat = (memberEpoch: number) =>
-        link.call(API.shareGroupHeartbeat, {
+        link.call(ShareGroupHeartbeatApi, {
           groupId,
           memberId: 'a',
           memberEpoch,
@@ -89,23 +98,23 @@ describe.each([
           subscribedTopicNames: ['jobs'],
         });
       const offsets = async () =>
-        (await link.call(API.describeShareGroupOffsets, { groups: [{ groupId, topics: null }] }))
+        (await link.call(DescribeShareGroupOffsetsApi, { groups: [{ groupId, topics: null }] }))
           .groups[0]?.topics[0]?.partitions;
       const partitions = [0, 9].map((partitionIndex) => ({ partitionIndex, startOffset: 1 }));
       const reset = () =>
-        link.call(API.alterShareGroupOffsets, {
+        link.call(AlterShareGroupOffsetsApi, {
           groupId,
           topics: [{ topicName: 'jobs', partitions }],
         });
       const forget = () =>
-        link.call(API.deleteShareGroupOffsets, { groupId, topics: [{ topicName: 'jobs' }] });
+        link.call(DeleteShareGroupOffsetsApi, { groupId, topics: [{ topicName: 'jobs' }] });
       const remove = async () =>
-        (await link.call(API.deleteGroups, { groupsNames: [groupId] })).results[0];
+        (await link.call(DeleteGroupsApi, { groupsNames: [groupId] })).results[0];
 
       expect((await beat(0)).assignment?.topicPartitions).toEqual([
         { topicId: shares.topicId, partitions: [0, 1, 2] },
       ]);
-      const { groups } = await link.call(API.shareGroupDescribe, {
+      const { groups } = await link.call(ShareGroupDescribeApi, {
         groupIds: [groupId, 'gone'],
         includeAuthorizedOperations: false,
       });
@@ -218,13 +227,13 @@ test('every broker has the settings of a group before the group exists', () =>
       'share.ordering',
     ];
     const resources = [{ ...GROUP_RESOURCE, configurationKeys }];
-    const { results } = await link.call(API.describeConfigs, describeConfigsRequest({ resources }));
+    const { results } = await link.call(DescribeConfigsApi, describeConfigsRequest({ resources }));
     expect(results[0]?.configs).toMatchObject([
       { value: 'earliest', configSource: 8 },
       { value: '7', configSource: 4 },
       { value: 'none', configSource: 5 },
     ]);
-    const listed = await link.call(API.listConfigResources, {
+    const listed = await link.call(ListConfigResourcesApi, {
       resourceTypes: [GROUP_RESOURCE.resourceType],
     });
     expect(listed.configResources).toEqual([GROUP_RESOURCE]);

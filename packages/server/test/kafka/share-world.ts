@@ -1,6 +1,13 @@
 /** Share consumers of the Kafka protocol on a simulated cluster. Broker N leads partition N of the topic `jobs`. */
 import { errorCodeOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
+import {
+  FindCoordinatorApi,
+  IncrementalAlterConfigsApi,
+  ProduceApi,
+  ShareAcknowledgeApi,
+  ShareFetchApi,
+} from '@relevo/kafka/gen/apis';
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { produceRequest } from '@relevo/kafka/gen/produce-request';
 import { shareAcknowledgeRequest } from '@relevo/kafka/gen/share-acknowledge-request';
@@ -16,7 +23,6 @@ import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { SimulatedCluster, hostOf } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect } from 'vitest';
-import { API } from './share-codecs.ts';
 
 export const GROUP = 'mail';
 export const GROUP_RESOURCE = { resourceType: 32, resourceName: GROUP };
@@ -107,16 +113,16 @@ export class ShareWorld {
     const link = await this.connect(0);
     const request = findCoordinatorRequest({ coordinatorKeys: [GROUP] });
     // The first request creates the topic of the groups.
-    await link.call(API.findCoordinator, request);
+    await link.call(FindCoordinatorApi, request);
     await this.world.sleep(1000);
-    const { coordinators } = await link.call(API.findCoordinator, request);
+    const { coordinators } = await link.call(FindCoordinatorApi, request);
     return this.connect(coordinators[0]?.nodeId ?? -1);
   }
 
   async set(name: string, value: string, validateOnly = false): Promise<string> {
     const resources = [{ ...GROUP_RESOURCE, configs: [{ name, value, configOperation: 0 }] }];
     const link = await this.connect(1);
-    const { responses } = await link.call(API.incrementalAlterConfigs, { resources, validateOnly });
+    const { responses } = await link.call(IncrementalAlterConfigsApi, { resources, validateOnly });
     return codeOf(responses[0]);
   }
 
@@ -129,7 +135,7 @@ export class ShareWorld {
     const topicData = [{ name: '', topicId: this.topicId, partitionData }];
     const link = await this.connect(index);
     const { responses } = await link.call(
-      API.produce,
+      ProduceApi,
       produceRequest({ acks: -1, timeoutMs: 5000, topicData }),
     );
     expect(codeOf(responses[0]?.partitionResponses[0])).toBe('NONE');
@@ -161,7 +167,7 @@ export class ShareConsumer {
   ): Promise<ShareFetchResponse> {
     const limits = { maxWaitMs: 3000, maxRecords: 100 };
     return this.link.call(
-      API.shareFetch,
+      ShareFetchApi,
       shareFetchRequest({ ...this.#next(batches), ...limits, ...more }),
     );
   }
@@ -169,7 +175,7 @@ export class ShareConsumer {
   /** The error of the request, or else of the partition. */
   async acknowledge(...batches: AcknowledgementBatch[]): Promise<string> {
     const response = await this.link.call(
-      API.shareAcknowledge,
+      ShareAcknowledgeApi,
       shareAcknowledgeRequest(this.#next(batches)),
     );
     return codeOf(response.responses[0]?.partitions[0] ?? response);

@@ -1,19 +1,12 @@
 /** Drills of what clients see. */
 import { defined } from '@relevo/base/assert';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
-import {
-  FetchRequestCodec,
-  fetchPartition,
-  fetchRequest,
-  fetchTopic,
-} from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
+import { FetchApi } from '@relevo/kafka/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
 import { check } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
-
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
 
 export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'stale-fetch': { hasOneVoter: true, settings: KAFKA_SETTINGS, run: staleFetch },
@@ -39,7 +32,7 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
 async function staleFetch(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const clients = await KafkaClients.start(drill.world);
-  const kafka = clients.connect('reader', { versions: new Map([[FETCH.key, [9, 12]]]) });
+  const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
   await kafka.refresh([TOPIC]);
   const currentLeaderEpoch = drill.partition.leaderEpoch;
   const partitions = [fetchPartition({ currentLeaderEpoch, partitionMaxBytes: 2 ** 20 })];
@@ -47,7 +40,7 @@ async function staleFetch(drill: Drill): Promise<void> {
     sessionEpoch: 0,
     topics: [fetchTopic({ topic: TOPIC, partitions })],
   });
-  const { sessionId } = await kafka.call(1, FETCH, full);
+  const { sessionId } = await kafka.call(1, FetchApi, full);
   const mend = drill.cut(1, 0);
   await drill.untilLedBy(2);
   mend();
@@ -55,7 +48,7 @@ async function staleFetch(drill: Drill): Promise<void> {
   await drill.send();
   const incremental = fetchRequest({ sessionId, sessionEpoch: 1 });
   for (const [name, request] of Object.entries({ full, incremental })) {
-    const { errorCode, responses } = await kafka.call(1, FETCH, request);
+    const { errorCode, responses } = await kafka.call(1, FetchApi, request);
     const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
     check(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
   }
@@ -75,7 +68,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   await drill.world.sleep(2_000);
   const partitions = [fetchPartition({ partitionMaxBytes: 2 ** 20 })];
   const topics = [fetchTopic({ topic: TOPIC, topicId: kafka.topicId(TOPIC), partitions })];
-  const { responses } = await kafka.call(old, FETCH, fetchRequest({ topics }), 30_000);
+  const { responses } = await kafka.call(old, FetchApi, fetchRequest({ topics }), 30_000);
   const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? 0);
   check(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
 }

@@ -1,15 +1,7 @@
-import {
-  FindCoordinatorRequestCodec,
-  findCoordinatorRequest,
-} from '@relevo/kafka/gen/find-coordinator-request';
-import { FindCoordinatorResponseCodec } from '@relevo/kafka/gen/find-coordinator-response';
+import { FindCoordinatorApi } from '@relevo/kafka/gen/apis';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import type { KafkaClient } from './kafka-client.ts';
 
-const FIND_COORDINATOR = {
-  key: 10,
-  request: FindCoordinatorRequestCodec,
-  response: FindCoordinatorResponseCodec,
-};
 const KEY_TYPES = { group: 0, transaction: 1 } as const;
 
 /** The id of the broker; undefined: there is none at the moment. */
@@ -19,7 +11,7 @@ export async function findCoordinator(
   key: string,
 ): Promise<number | undefined> {
   const request = findCoordinatorRequest({ key, keyType: KEY_TYPES[kind], coordinatorKeys: [key] });
-  const { errorCode, nodeId, coordinators } = await client.callAny(FIND_COORDINATOR, request);
+  const { errorCode, nodeId, coordinators } = await client.callAny(FindCoordinatorApi, request);
   const found = coordinators[0] ?? { errorCode, nodeId };
   return found.errorCode === 0 ? found.nodeId : undefined;
 }

@@ -5,18 +5,13 @@
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import {
-  MetadataRequestCodec,
-  metadataRequest,
-  metadataRequestTopic,
-} from '@relevo/kafka/gen/metadata-request';
-import { MetadataResponseCodec } from '@relevo/kafka/gen/metadata-response';
+import { MetadataApi } from '@relevo/kafka/gen/apis';
+import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
 import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
 import type { KafkaApi } from './kafka-link.ts';
 
-const METADATA = { key: 3, request: MetadataRequestCodec, response: MetadataResponseCodec };
 /** The first version of Metadata with topic ids, and the last versions of other APIs without. */
 const TOPIC_IDS_FROM = 10;
 const TOPIC_NAMES_TO: ReadonlyMap<number, number> = new Map([
@@ -159,7 +154,7 @@ export class KafkaClient {
     try {
       const link = await this.#link(this.#anyAddress());
       const request = metadataRequest({ topics: names, allowAutoTopicCreation: false });
-      this.#learned(await link.call(METADATA, request), link.versionOf(METADATA));
+      this.#learned(await link.call(MetadataApi, request), link.versionOf(MetadataApi));
     } catch (error) {
       if (!(error instanceof KafkaDisconnected)) this.wrong(error);
     }
@@ -203,7 +198,7 @@ export class KafkaClient {
         const [min, max] = [Math.max(from, oldest), Math.min(to, newest)];
         const drawn = this.#versions.get(apiKey) ?? this.prng.integer(min, max);
         this.#versions.set(apiKey, drawn);
-        const knowsIds = (this.#versions.get(METADATA.key) ?? 0) >= TOPIC_IDS_FROM;
+        const knowsIds = (this.#versions.get(MetadataApi.key) ?? 0) >= TOPIC_IDS_FROM;
         const last = knowsIds ? max : Math.min(max, TOPIC_NAMES_TO.get(apiKey) ?? max);
         return Math.min(Math.max(drawn, min), last);
       },

@@ -1,15 +1,14 @@
 /** Fetches records of one topic over the Kafka protocol, with fetch sessions (KIP-227) or without. */
 import { Buffer } from 'node:buffer';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { FetchApi } from '@relevo/kafka/gen/apis';
 import {
-  FetchRequestCodec,
   fetchPartition,
   fetchRequest,
   fetchTopic,
   forgottenTopic,
 } from '@relevo/kafka/gen/fetch-request';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
-import { FetchResponseCodec } from '@relevo/kafka/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka/gen/fetch-response';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
@@ -19,7 +18,6 @@ import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { AbortedProducers } from './aborted-producers.ts';
 import type { KafkaClient } from './kafka-client.ts';
 
-const FETCH = { key: 1, request: FetchRequestCodec, response: FetchResponseCodec };
 const NO_SESSION = -1;
 /** FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR */
 const SESSION_ERRORS: readonly number[] = [70, 71, 106];
@@ -85,7 +83,7 @@ export class KafkaFetches {
     const session = this.#sessions.get(node) ?? { id: 0, epoch: 0, known: new Map() };
     // If anything goes wrong, the next request begins a new session.
     this.#sessions.delete(node);
-    const response = await this.#client.call(node, FETCH, this.#request(session, wanted));
+    const response = await this.#client.call(node, FetchApi, this.#request(session, wanted));
     if (SESSION_ERRORS.includes(response.errorCode)) return [];
     if (this.#hasSessions && response.sessionId > 0) {
       this.#sessions.set(node, { ...session, id: response.sessionId, epoch: session.epoch + 1 });

@@ -2,66 +2,39 @@
  * A member of a group in the classic protocol: it joins, the leader shares out the partitions, and heartbeats tell
  * when to join again.
  */
+import {
+  HeartbeatApi,
+  JoinGroupApi,
+  LeaveGroupApi,
+  OffsetCommitApi,
+  OffsetFetchApi,
+  SyncGroupApi,
+} from '@relevo/kafka/gen/apis';
 import { decodeAssignment, encodeAssignment } from '@relevo/kafka/consumer-protocol';
 import {
   ConsumerProtocolSubscriptionCodec,
   consumerProtocolSubscription,
 } from '@relevo/kafka/gen/consumer-protocol-subscription';
-import { HeartbeatRequestCodec, heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
-import { HeartbeatResponseCodec } from '@relevo/kafka/gen/heartbeat-response';
-import {
-  JoinGroupRequestCodec,
-  joinGroupRequest,
-  joinGroupRequestProtocol,
-} from '@relevo/kafka/gen/join-group-request';
-import { JoinGroupResponseCodec } from '@relevo/kafka/gen/join-group-response';
+import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
+import { joinGroupRequest, joinGroupRequestProtocol } from '@relevo/kafka/gen/join-group-request';
 import type { JoinGroupResponse } from '@relevo/kafka/gen/join-group-response';
+import { leaveGroupRequest, memberIdentity } from '@relevo/kafka/gen/leave-group-request';
 import {
-  LeaveGroupRequestCodec,
-  leaveGroupRequest,
-  memberIdentity,
-} from '@relevo/kafka/gen/leave-group-request';
-import { LeaveGroupResponseCodec } from '@relevo/kafka/gen/leave-group-response';
-import {
-  OffsetCommitRequestCodec,
   offsetCommitRequest,
   offsetCommitRequestPartition,
   offsetCommitRequestTopic,
 } from '@relevo/kafka/gen/offset-commit-request';
-import { OffsetCommitResponseCodec } from '@relevo/kafka/gen/offset-commit-response';
 import {
-  OffsetFetchRequestCodec,
   offsetFetchRequest,
   offsetFetchRequestGroup,
   offsetFetchRequestTopic,
   offsetFetchRequestTopics,
 } from '@relevo/kafka/gen/offset-fetch-request';
-import { OffsetFetchResponseCodec } from '@relevo/kafka/gen/offset-fetch-response';
-import {
-  SyncGroupRequestCodec,
-  syncGroupRequest,
-  syncGroupRequestAssignment,
-} from '@relevo/kafka/gen/sync-group-request';
-import { SyncGroupResponseCodec } from '@relevo/kafka/gen/sync-group-response';
+import { syncGroupRequest, syncGroupRequestAssignment } from '@relevo/kafka/gen/sync-group-request';
 import { findCoordinator } from './find-coordinator.ts';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
 import type { KafkaApi } from './kafka-link.ts';
-
-const OFFSET_COMMIT = {
-  key: 8,
-  request: OffsetCommitRequestCodec,
-  response: OffsetCommitResponseCodec,
-};
-const OFFSET_FETCH = {
-  key: 9,
-  request: OffsetFetchRequestCodec,
-  response: OffsetFetchResponseCodec,
-};
-const JOIN_GROUP = { key: 11, request: JoinGroupRequestCodec, response: JoinGroupResponseCodec };
-const HEARTBEAT = { key: 12, request: HeartbeatRequestCodec, response: HeartbeatResponseCodec };
-const LEAVE_GROUP = { key: 13, request: LeaveGroupRequestCodec, response: LeaveGroupResponseCodec };
-const SYNC_GROUP = { key: 14, request: SyncGroupRequestCodec, response: SyncGroupResponseCodec };
 
 const PROTOCOL_TYPE = 'consumer';
 const ASSIGNOR = 'range';
@@ -125,7 +98,7 @@ export class KafkaGroup {
       SUBSCRIPTION_VERSION,
     );
     const joined = await this.#ask(
-      JOIN_GROUP,
+      JoinGroupApi,
       joinGroupRequest({
         ...{ groupId, sessionTimeoutMs, rebalanceTimeoutMs, memberId: this.#memberId },
         ...{ protocolType: PROTOCOL_TYPE },
@@ -143,7 +116,7 @@ export class KafkaGroup {
     }
     const sentMs = this.#nowMs();
     const synced = await this.#ask(
-      SYNC_GROUP,
+      SyncGroupApi,
       syncGroupRequest({
         ...this.identity(),
         ...{ protocolType: PROTOCOL_TYPE, protocolName: joined.protocolName ?? ASSIGNOR },
@@ -159,7 +132,7 @@ export class KafkaGroup {
   /** False: join again. */
   async heartbeat(): Promise<boolean> {
     const sentMs = this.#nowMs();
-    const answer = await this.#ask(HEARTBEAT, heartbeatRequest(this.identity()));
+    const answer = await this.#ask(HeartbeatApi, heartbeatRequest(this.identity()));
     if (answer?.errorCode === 0) this.#renewedMs = sentMs;
     return (
       answer === undefined || answer.errorCode === 0 || OTHER_COORDINATOR.has(answer.errorCode)
@@ -174,7 +147,7 @@ export class KafkaGroup {
     const names = { name, topicId: this.#client.topicId(name) };
     const partitionIndexes = partitions;
     const answer = await this.#ask(
-      OFFSET_FETCH,
+      OffsetFetchApi,
       offsetFetchRequest({
         requireStable: this.#options.requireStable ?? false,
         groupId,
@@ -204,7 +177,7 @@ export class KafkaGroup {
     );
     const { groupId, generationId, memberId } = this.identity();
     const answer = await this.#ask(
-      OFFSET_COMMIT,
+      OffsetCommitApi,
       offsetCommitRequest({
         ...{ groupId, memberId, generationIdOrMemberEpoch: generationId },
         topics: [
@@ -221,7 +194,7 @@ export class KafkaGroup {
     if (this.#memberId === '') return;
     const { groupId, memberId } = this.identity();
     const members = [memberIdentity({ memberId })];
-    await this.#ask(LEAVE_GROUP, leaveGroupRequest({ groupId, memberId, members }));
+    await this.#ask(LeaveGroupApi, leaveGroupRequest({ groupId, memberId, members }));
   }
 
   #nowMs(): number {

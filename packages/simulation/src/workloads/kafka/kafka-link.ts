@@ -1,11 +1,8 @@
 /** One connection of a client of the Kafka protocol. Responses come in the order of the requests. */
 import type { Ports, Socket, SocketEvents, TimerHandle } from '@relevo/base/ports';
+import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
 import { FrameReader, requestFrame } from '@relevo/kafka/frames';
-import {
-  ApiVersionsRequestCodec,
-  apiVersionsRequest,
-} from '@relevo/kafka/gen/api-versions-request';
-import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
+import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import { Decoder } from '@relevo/kafka/wire';
 import type { MessageCodec } from '@relevo/kafka/wire';
 import { observer } from '../../world/observer.ts';
@@ -21,12 +18,6 @@ interface AnyApi {
   readonly key: number;
   readonly request: { readonly versions: readonly [min: number, max: number] };
 }
-
-const API_VERSIONS = {
-  key: 18,
-  request: ApiVersionsRequestCodec,
-  response: ApiVersionsResponseCodec,
-};
 
 const RESPONSE_BYTES_MAX = 2 ** 30;
 
@@ -78,8 +69,8 @@ export class KafkaLink {
       clientSoftwareName: 'simulated',
       clientSoftwareVersion: '1',
     });
-    const [, newest] = API_VERSIONS.response.versions;
-    const { apiKeys } = await link.#call(API_VERSIONS, request, newest, requestTimeoutMs);
+    const [, newest] = ApiVersionsApi.response.versions;
+    const { apiKeys } = await link.#call(ApiVersionsApi, request, newest, requestTimeoutMs);
     for (const { apiKey, minVersion, maxVersion } of apiKeys) {
       link.#versions.set(apiKey, [minVersion, maxVersion]);
     }
@@ -138,7 +129,7 @@ export class KafkaLink {
     const response = await this.#send(frame, correlationId, timeoutMs);
     if (response instanceof KafkaDisconnected) throw response;
     const header = new Decoder(response, true, 4);
-    if (version >= decoder.flexibleFrom && apiKey !== API_VERSIONS.key) header.skipTagged();
+    if (version >= decoder.flexibleFrom && apiKey !== ApiVersionsApi.key) header.skipTagged();
     try {
       const body = decoder.decode(response.subarray(header.position), version);
       observer()?.received(body);

@@ -1,17 +1,11 @@
+import { ListOffsetsApi } from '@relevo/kafka/gen/apis';
 import {
-  ListOffsetsRequestCodec,
   listOffsetsPartition,
   listOffsetsRequest,
   listOffsetsTopic,
 } from '@relevo/kafka/gen/list-offsets-request';
-import { ListOffsetsResponseCodec } from '@relevo/kafka/gen/list-offsets-response';
 import type { KafkaClient } from './kafka-client.ts';
 
-const LIST_OFFSETS = {
-  key: 2,
-  request: ListOffsetsRequestCodec,
-  response: ListOffsetsResponseCodec,
-};
 const EARLIEST = -2;
 
 /** Where a partition begins; undefined: its leader does not answer at the moment. */
@@ -25,7 +19,7 @@ export async function firstOffset(
   const partitions = [listOffsetsPartition({ partitionIndex, timestamp: EARLIEST })];
   const topics = [listOffsetsTopic({ name: topic, partitions })];
   const request = listOffsetsRequest({ replicaId: -1, topics });
-  const { topics: answers } = await client.call(leader.node, LIST_OFFSETS, request);
+  const { topics: answers } = await client.call(leader.node, ListOffsetsApi, request);
   const answer = answers[0]?.partitions[0];
   return answer?.errorCode === 0 ? answer.offset : undefined;
 }

@@ -12,37 +12,17 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client/errors';
+import { InitProducerIdApi, ProduceApi } from '@relevo/kafka/gen/apis';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
 import {
-  InitProducerIdRequestCodec,
-  initProducerIdRequest,
-} from '@relevo/kafka/gen/init-producer-id-request';
-import type { InitProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
-import { InitProducerIdResponseCodec } from '@relevo/kafka/gen/init-producer-id-response';
-import type { InitProducerIdResponse } from '@relevo/kafka/gen/init-producer-id-response';
-import {
-  ProduceRequestCodec,
   partitionProduceData,
   produceRequest,
   topicProduceData,
 } from '@relevo/kafka/gen/produce-request';
-import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
-import { ProduceResponseCodec } from '@relevo/kafka/gen/produce-response';
-import type { PartitionProduceResponse, ProduceResponse } from '@relevo/kafka/gen/produce-response';
+import type { PartitionProduceResponse } from '@relevo/kafka/gen/produce-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
-import type { KafkaApi } from './kafka-link.ts';
-
-export const INIT_PRODUCER_ID: KafkaApi<InitProducerIdRequest, InitProducerIdResponse> = {
-  key: 22,
-  request: InitProducerIdRequestCodec,
-  response: InitProducerIdResponseCodec,
-};
-export const PRODUCE: KafkaApi<ProduceRequest, ProduceResponse> = {
-  key: 0,
-  request: ProduceRequestCodec,
-  response: ProduceResponseCodec,
-};
 
 /** `max.in.flight.requests.per.connection` */
 const UNDER_WAY_MAX = 5;
@@ -171,7 +151,7 @@ export class KafkaProducer implements RecordSender {
 
   async #loop(): Promise<void> {
     if (this.#id < 0) {
-      const answer = await this.#client.callAny(INIT_PRODUCER_ID, initProducerIdRequest());
+      const answer = await this.#client.callAny(InitProducerIdApi, initProducerIdRequest());
       if (answer.errorCode !== 0) throw new Error(`no producer id: error ${answer.errorCode}`);
       this.#id = answer.producerId;
     }
@@ -276,7 +256,7 @@ export class KafkaProducer implements RecordSender {
     );
     const request = produceRequest({ acks: -1, timeoutMs: 30_000, topicData });
     try {
-      const { responses } = await this.#client.call(node, PRODUCE, request);
+      const { responses } = await this.#client.call(node, ProduceApi, request);
       // Their order is not that of the request.
       for (const [queue, batch] of entries) {
         // The topic may have been deleted since.

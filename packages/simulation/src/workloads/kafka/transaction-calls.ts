@@ -2,45 +2,26 @@
 import { defined } from '@relevo/base/assert';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { AddOffsetsToTxnRequestCodec } from '@relevo/kafka/gen/add-offsets-to-txn-request';
-import { AddOffsetsToTxnResponseCodec } from '@relevo/kafka/gen/add-offsets-to-txn-response';
 import {
-  AddPartitionsToTxnRequestCodec,
-  addPartitionsToTxnRequest,
-} from '@relevo/kafka/gen/add-partitions-to-txn-request';
-import { AddPartitionsToTxnResponseCodec } from '@relevo/kafka/gen/add-partitions-to-txn-response';
-import { EndTxnRequestCodec } from '@relevo/kafka/gen/end-txn-request';
-import { EndTxnResponseCodec } from '@relevo/kafka/gen/end-txn-response';
+  AddOffsetsToTxnApi,
+  AddPartitionsToTxnApi,
+  EndTxnApi,
+  InitProducerIdApi,
+  ProduceApi,
+  TxnOffsetCommitApi,
+} from '@relevo/kafka/gen/apis';
+import { addPartitionsToTxnRequest } from '@relevo/kafka/gen/add-partitions-to-txn-request';
 import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
 import { produceRequest } from '@relevo/kafka/gen/produce-request';
 import {
-  TxnOffsetCommitRequestCodec,
   txnOffsetCommitRequest,
   txnOffsetCommitRequestPartition,
 } from '@relevo/kafka/gen/txn-offset-commit-request';
-import { TxnOffsetCommitResponseCodec } from '@relevo/kafka/gen/txn-offset-commit-response';
 import { findCoordinator } from './find-coordinator.ts';
 import type { KafkaClient, VersionLimits } from './kafka-client.ts';
 import type { MemberIdentity } from './kafka-group.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
-import { INIT_PRODUCER_ID, PRODUCE } from './kafka-producer.ts';
 
-const ADD_PARTITIONS = {
-  key: 24,
-  request: AddPartitionsToTxnRequestCodec,
-  response: AddPartitionsToTxnResponseCodec,
-};
-const ADD_OFFSETS = {
-  key: 25,
-  request: AddOffsetsToTxnRequestCodec,
-  response: AddOffsetsToTxnResponseCodec,
-};
-const END_TXN = { key: 26, request: EndTxnRequestCodec, response: EndTxnResponseCodec };
-const COMMIT_OFFSETS = {
-  key: 28,
-  request: TxnOffsetCommitRequestCodec,
-  response: TxnOffsetCommitResponseCodec,
-};
 const FIND_COORDINATOR_KEY = 10;
 const PRODUCE_TIMEOUT_MS = 5_000;
 
@@ -48,11 +29,11 @@ const PRODUCE_TIMEOUT_MS = 5_000;
 export const versionLimits = (version: 1 | 2): VersionLimits =>
   new Map<number, readonly [number, number]>([
     [FIND_COORDINATOR_KEY, [1, Infinity]],
-    [INIT_PRODUCER_ID.key, [3, Infinity]],
-    [ADD_PARTITIONS.key, [0, 3]],
-    [PRODUCE.key, version === 1 ? [3, 11] : [12, Infinity]],
-    [END_TXN.key, version === 1 ? [0, 4] : [5, Infinity]],
-    [COMMIT_OFFSETS.key, version === 1 ? [3, 4] : [5, Infinity]],
+    [InitProducerIdApi.key, [3, Infinity]],
+    [AddPartitionsToTxnApi.key, [0, 3]],
+    [ProduceApi.key, version === 1 ? [3, 11] : [12, Infinity]],
+    [EndTxnApi.key, version === 1 ? [0, 4] : [5, Infinity]],
+    [TxnOffsetCommitApi.key, version === 1 ? [3, 4] : [5, Infinity]],
   ]);
 
 export interface Identity {
@@ -102,7 +83,7 @@ export class TransactionCalls {
   init(claim: Claim, transactionTimeoutMs: number): Promise<Answer<Identity>> {
     const request = initProducerIdRequest({ ...claim, transactionTimeoutMs });
     return this.#call(coordinatorOf(claim), (node) =>
-      this.#client.call(node, INIT_PRODUCER_ID, request),
+      this.#client.call(node, InitProducerIdApi, request),
     );
   }
 
@@ -114,7 +95,7 @@ export class TransactionCalls {
       v3AndBelowTopics: [{ name: topic, partitions: [partition] }],
     });
     return this.#call(coordinatorOf(claim), async (node) => {
-      const response = await this.#client.call(node, ADD_PARTITIONS, request);
+      const response = await this.#client.call(node, AddPartitionsToTxnApi, request);
       const result = response.resultsByTopicV3AndBelow[0]?.resultsByPartition[0];
       return { errorCode: defined(result, 'the response has the partition').partitionErrorCode };
     });
@@ -136,14 +117,14 @@ export class TransactionCalls {
         timeoutMs: PRODUCE_TIMEOUT_MS,
         topicData,
       });
-      const { responses } = await this.#client.call(node, PRODUCE, request);
+      const { responses } = await this.#client.call(node, ProduceApi, request);
       return defined(responses[0]?.partitionResponses[0], 'the response has the partition');
     });
   }
 
   addOffsets(claim: Claim, groupId: string): Promise<Answer> {
     return this.#call(coordinatorOf(claim), (node) =>
-      this.#client.call(node, ADD_OFFSETS, { ...claim, groupId }),
+      this.#client.call(node, AddOffsetsToTxnApi, { ...claim, groupId }),
     );
   }
 
@@ -157,7 +138,7 @@ export class TransactionCalls {
       topics: [{ name: topic, partitions }],
     });
     return this.#call({ kind: 'group', key: member.groupId }, async (node) => {
-      const { topics } = await this.#client.call(node, COMMIT_OFFSETS, request);
+      const { topics } = await this.#client.call(node, TxnOffsetCommitApi, request);
       const results = defined(topics[0], 'the response has the topic').partitions;
       return results.find(({ errorCode }) => errorCode !== 0) ?? { errorCode: 0 };
     });
@@ -165,7 +146,7 @@ export class TransactionCalls {
 
   end(claim: Claim, committed: boolean): Promise<Answer<Identity>> {
     return this.#call(coordinatorOf(claim), (node) =>
-      this.#client.call(node, END_TXN, { ...claim, committed }),
+      this.#client.call(node, EndTxnApi, { ...claim, committed }),
     );
   }
 

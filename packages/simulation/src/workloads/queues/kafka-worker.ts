@@ -3,17 +3,11 @@
  * repeated acknowledgements reach the broker.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
-import { ShareAcknowledgeRequestCodec } from '@relevo/kafka/gen/share-acknowledge-request';
+import { ShareAcknowledgeApi, ShareFetchApi, ShareGroupHeartbeatApi } from '@relevo/kafka/gen/apis';
 import type { ShareAcknowledgeRequest } from '@relevo/kafka/gen/share-acknowledge-request';
-import { ShareAcknowledgeResponseCodec } from '@relevo/kafka/gen/share-acknowledge-response';
-import { ShareFetchRequestCodec, shareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
-import { ShareFetchResponseCodec } from '@relevo/kafka/gen/share-fetch-response';
+import { shareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
 import type { PartitionData } from '@relevo/kafka/gen/share-fetch-response';
-import {
-  ShareGroupHeartbeatRequestCodec,
-  shareGroupHeartbeatRequest,
-} from '@relevo/kafka/gen/share-group-heartbeat-request';
-import { ShareGroupHeartbeatResponseCodec } from '@relevo/kafka/gen/share-group-heartbeat-response';
+import { shareGroupHeartbeatRequest } from '@relevo/kafka/gen/share-group-heartbeat-request';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';
@@ -26,17 +20,6 @@ import { JOBS, QUEUE, jobName, offsetsIn } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
 import { outcomeOf, workOn } from './work.ts';
 
-const HEARTBEAT = {
-  key: 76,
-  request: ShareGroupHeartbeatRequestCodec,
-  response: ShareGroupHeartbeatResponseCodec,
-};
-const FETCH = { key: 78, request: ShareFetchRequestCodec, response: ShareFetchResponseCodec };
-const ACKNOWLEDGE = {
-  key: 79,
-  request: ShareAcknowledgeRequestCodec,
-  response: ShareAcknowledgeResponseCodec,
-};
 const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;
 /** By their numbers. */
 const TYPES: readonly string[] = ['gap', 'accept', 'release', 'reject', 'renew'];
@@ -56,8 +39,8 @@ export async function workWithKafka(actor: QueueActor): Promise<void> {
   const version = actor.prng.pick([1, 2, 2]);
   const versions: VersionLimits = new Map<number, readonly [number, number]>([
     METADATA_WITH_TOPIC_IDS,
-    [FETCH.key, [version, version]],
-    [ACKNOWLEDGE.key, [version, version]],
+    [ShareFetchApi.key, [version, version]],
+    [ShareAcknowledgeApi.key, [version, version]],
   ]);
   const client = connectKafka(actor, versions);
   const member = {
@@ -84,7 +67,7 @@ async function sendHeartbeats(member: Member): Promise<void> {
     if (node === undefined) continue;
     for (;;) {
       const response = await client
-        .call(node, HEARTBEAT, { ...request, memberEpoch })
+        .call(node, ShareGroupHeartbeatApi, { ...request, memberEpoch })
         .catch(disconnected);
       const code = response && errorCodeOf(response.errorCode);
       if (code === 'UNKNOWN_MEMBER_ID' || code === 'FENCED_MEMBER_EPOCH') memberEpoch = 0;
@@ -214,7 +197,7 @@ class ShareSession {
   async #acknowledge(sent: readonly Unsent[]): Promise<Answer> {
     const { errorCode, responses } = await this.#member.client.call(
       this.#node,
-      ACKNOWLEDGE,
+      ShareAcknowledgeApi,
       this.#request(sent, []),
     );
     return { errorCode, partitions: responses[0]?.partitions ?? [], fetched: [] };
@@ -234,7 +217,7 @@ class ShareSession {
       maxBytes: client.prng.pick([120, 1_000_000]),
       shareAcquireMode: client.prng.integer(0, version - 1),
     });
-    const { errorCode, responses } = await client.call(this.#node, FETCH, request);
+    const { errorCode, responses } = await client.call(this.#node, ShareFetchApi, request);
     const fetched = responses[0]?.partitions ?? [];
     return {
       errorCode,
