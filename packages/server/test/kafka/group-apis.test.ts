@@ -291,7 +291,7 @@ describe('a client that lacks a right', () => {
     'commits and fetches the offsets of its other topics (version %i)',
     async (version) => {
       const world = new GroupWorld();
-      world.coordinator.topics.set('secret', 1);
+      world.coordinator.topics.set('secret', 6);
       world.denied = ['read topic secret'];
       const partitions = [
         { partitionIndex: 2, committedOffset: 7, committedLeaderEpoch: -1, committedMetadata: '' },
@@ -331,7 +331,7 @@ describe('a client that lacks a right', () => {
 
   test('learns of the topic neither by name, nor by pattern, nor from a description', async () => {
     const world = new GroupWorld();
-    world.coordinator.topics.set('secret', 1);
+    world.coordinator.topics.set('secret', 6);
     world.denied = ['describe topic secret'];
     const named = await heartbeat(world, { ...join, subscribedTopicNames: ['orders', 'secret'] });
     expect(named.errorCode).toBe(REFUSED);
