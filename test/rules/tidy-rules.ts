@@ -219,9 +219,10 @@ const nodeOnlyListsComponents: Rule = (files) => {
     : [`packages/server/src/node.ts: ${lines} lines; move logic into its component`];
 };
 
-/** Each protocol has its door, and only doors know messages of clients. */
+/** Each protocol has its door. Besides, admin calls and some calls between brokers use clients' messages. */
 const CLIENT_MESSAGES = /^@relevo\/(rpc\/gen\/client|kafka)\//;
-const MAY_KNOW_CLIENT_MESSAGES = /^packages\/server\/src\/(doors\/|controller\/admin-[a-z-]+\.ts$)/;
+const MAY_KNOW_CLIENT_MESSAGES =
+  /^packages\/server\/src\/(doors\/|peers\/|(controller|lifecycle)\/admin-[a-z-]+\.ts$)/;
 
 const onlyDoorsKnowClients: Rule = (files) =>
   eachSource(files, /^packages\/(server|log|broker|controller)\/src\//, (path, text) =>
@@ -232,16 +233,29 @@ const onlyDoorsKnowClients: Rule = (files) =>
           .map((specifier) => `${path}: imports ${specifier}; only server/src/doors may`),
   );
 
-/** Who may import from which folder of server/src. The files next to `node.ts` connect the folders, so they may import anything. */
-const FOLDER_RULES: readonly { from: RegExp; to: RegExp; why: string }[] = [
-  { from: /^(?!doors\/)/, to: /^doors\//, why: 'only doors know a client protocol' },
+/** Each folder of server/src imports only those before it. The files next to `node.ts` connect the folders. */
+const SERVER_FOLDERS = [
+  ...['config', 'metadata', 'security', 'quorum', 'controller', 'lifecycle', 'peers'],
+  ...['partitions', 'coordinators', 'transactions', 'shares', 'services', 'doors'],
+];
+
+/** Paths are relative to server/src. */
+const FORBIDDEN_IMPORTS: readonly { from: RegExp; to: RegExp; why: string }[] = [
   {
-    from: /^(partitions|quorum|metadata|lifecycle|security)\//,
-    to: /^(services|coordinators|transactions|shares)\//,
-    why: 'that is above PartitionIo',
+    from: /^doors\/(?!kafka\/proxy\/)/,
+    to: /^(?!@|(doors|services|config)\/)[^/]+\//,
+    why: 'doors call services',
   },
   {
-    from: /^(doors|coordinators|transactions|shares|services(?!\/log-dirs\.ts))\//,
+    from: /^doors\/kafka\/proxy\//,
+    to: /^(?!@|(doors|services|config|peers)\/)[^/]+\//,
+    why: 'the proxy calls services and other brokers',
+  },
+  { from: /^doors\//, to: /^@relevo\/controller\/image$/, why: 'use services/topics.ts' },
+  { from: /^doors\//, to: /^services\/access\.ts/, why: 'services authorize' },
+  { from: /^services\//, to: /^@relevo\/rpc\/gen\//, why: 'services use domain types' },
+  {
+    from: /^(coordinators|transactions|shares|services(?!\/log-dirs\.ts))\//,
     to: /^partitions\/(?!(partition-io|refusals|cleanup\/floor-reports)\.ts)/,
     why: 'use PartitionIo',
   },
@@ -250,13 +264,17 @@ const FOLDER_RULES: readonly { from: RegExp; to: RegExp; why: string }[] = [
 const serverFoldersKeepTheirOrder: Rule = (files) =>
   eachSource(files, /^packages\/server\/src\/[^/]+\//, (path, text) => {
     const source = posix.relative('packages/server/src', path);
+    const rankOf = (file: string): number => SERVER_FOLDERS.indexOf(file.split('/')[0] ?? '');
+    if (rankOf(source) < 0) return [`${path}: give its folder a place in SERVER_FOLDERS`];
     return importsOf(text)
-      .filter((specifier) => specifier.startsWith('.'))
-      .map((specifier) => posix.join(posix.dirname(source), specifier))
+      .map((specifier) =>
+        specifier.startsWith('.') ? posix.join(posix.dirname(source), specifier) : specifier,
+      )
       .flatMap((target) =>
-        FOLDER_RULES.filter(({ from, to }) => from.test(source) && to.test(target)).map(
-          ({ why }) => `${path}: imports ${target}; ${why}`,
-        ),
+        [
+          ...(rankOf(target) > rankOf(source) ? [{ why: 'that folder is above this one' }] : []),
+          ...FORBIDDEN_IMPORTS.filter(({ from, to }) => from.test(source) && to.test(target)),
+        ].map(({ why }) => `${path}: imports ${target}; ${why}`),
       );
   });
 

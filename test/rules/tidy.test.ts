@@ -136,6 +136,18 @@ const BREAKS: readonly (readonly [
     'a coordinator goes around PartitionIo',
     inServer('coordinators', '../partitions/partition-manager.ts'),
   ],
+  ...[
+    ['a door imports a coordinator', 'doors', '../coordinators/groups.ts'],
+    ['a door reads the image', 'doors', '@relevo/controller/image'],
+    ['a door authorizes', 'doors', '../services/access.ts'],
+    ['a service builds a message', 'services', '@relevo/rpc/gen/cluster/replication'],
+    ['the quorum imports the controller', 'quorum', '../controller/proposals.ts'],
+    ['a folder has no place in the order', 'misc', '../config/paths.ts'],
+  ].map(([what, folder, target]) => [
+    'serverFoldersKeepTheirOrder',
+    what,
+    inServer(folder, target),
+  ]),
   ['logFoldersKeepTheirOrder', 'a file outside the folders', source('log', '')],
   [
     'logFoldersKeepTheirOrder',
