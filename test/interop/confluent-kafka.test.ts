@@ -1,4 +1,10 @@
 import { CONFLUENT_KAFKA } from './clients.ts';
 import { passes } from './suite.ts';
+import { itFindsTheNextGroupCoordinator } from './transactions.ts';
 
-passes(CONFLUENT_KAFKA);
+passes(CONFLUENT_KAFKA, [
+  {
+    what: 'commits offsets in a transaction after the coordinator of the group has died',
+    run: itFindsTheNextGroupCoordinator,
+  },
+]);

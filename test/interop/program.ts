@@ -102,6 +102,8 @@ interface Actions {
   readonly endTransaction: [OfTransaction & { commits: boolean }, null];
   /** Joins, reads a record, adds the position to a transaction, ends it and leaves. Returns the record's offset. */
   readonly consumeInTransaction: [OfTransaction & OfTopic & OfGroup & { commits: boolean }, number];
+  /** Only librdkafka. */
+  readonly idleInTransactions: [OfTransaction & OfTopic & { brokers: number }, null];
   readonly openTransactions: [object, readonly string[]];
   readonly describeTransaction: [
     OfTransaction,

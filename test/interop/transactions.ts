@@ -54,6 +54,24 @@ export async function itCommitsOffsetsInTransactions(stage: Stage): Promise<void
   });
 }
 
+/** The producer remembers the group's coordinator, and that broker dies between two transactions. */
+export async function itFindsTheNextGroupCoordinator(stage: Stage): Promise<void> {
+  const { program, cluster, relevo } = stage;
+  const topic = await stage.newTopic();
+  const ask = { id: topic, group: topic, topic };
+  await stage.write(topic, [recordOf('only')]);
+  expect(await program.ask('consumeInTransaction', { ...ask, commits: false })).toBe(0);
+  const broker = cluster.broker((await relevo.admin.describeGroup(topic)).coordinator);
+  await broker.kill();
+  try {
+    await program.ask('idleInTransactions', { id: topic, topic, brokers: 2 });
+    expect(await program.ask('consumeInTransaction', { ...ask, commits: true })).toBe(0);
+  } finally {
+    broker.start();
+    await cluster.ready();
+  }
+}
+
 export async function itIsFenced(stage: Stage): Promise<void> {
   const topic = await stage.newTopic();
   const [zombie, successor] = [stage.start(), stage.program];

@@ -101,6 +101,13 @@ def consume_in_transaction(id, group, topic, commits):
     return offset
 
 
+def idle_in_transactions(id, topic, brokers):
+    """Returns when the producer knows so many brokers, and its connections have settled."""
+    while len(producers[id].list_topics(topic, SECONDS).brokers) != brokers:
+        time.sleep(0.1)
+    time.sleep(1)
+
+
 def read(topic, partition, offset, count):
     consumer = Consumer({**SERVERS, "group.id": "reader", "enable.auto.commit": False})
     consumer.assign([TopicPartition(topic, partition, 0)])
@@ -253,6 +260,7 @@ serve(
         "beginTransaction": begin_transaction,
         "endTransaction": end_transaction,
         "consumeInTransaction": consume_in_transaction,
+        "idleInTransactions": idle_in_transactions,
         "read": read,
         "offsetAt": offset_at,
         "join": join,

@@ -249,3 +249,27 @@ test.each([
     ).toBe(expected);
   }),
 );
+
+test('a producer that stalls after naming a group is disconnected, and its transaction goes on', () =>
+  TransactionWorld.run({}, async (it) => {
+    await it.init();
+    const { coordinator } = it;
+    let kafka = await connect(it, coordinator, OLD);
+    const producer = await kafka.init();
+    const offsets = addOffsetsToTxnRequest({ ...producer, transactionalId, groupId: 'billing' });
+    const nameGroup = async () => {
+      while (codeOf(await kafka.link.call(ADD_OFFSETS_TO_TXN, offsets)) !== 'NONE') {
+        await it.world.sleep(100);
+      }
+    };
+    // A broker that has just started may have missed a fencing.
+    await nameGroup();
+    await it.world.sleep(3_000);
+    expect(kafka.link.isOpen).toBe(false);
+
+    kafka = await connect(it, coordinator, OLD);
+    await nameGroup();
+    expect(codeOf(await kafka.end(producer, true))).toBe('NONE');
+    await it.world.sleep(3_000);
+    expect(kafka.link.isOpen).toBe(true);
+  }));

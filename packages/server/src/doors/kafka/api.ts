@@ -38,6 +38,8 @@ export interface KafkaClient {
   readonly onlyBroker: Endpoint | undefined;
   /** Closes the connection, for errors that have no response. The broker logs the reason. */
   close(reason?: string): void;
+  /** Calls `then` after `ms`, unless the client sends something before. */
+  onSilence(ms: number, then: () => void): void;
 }
 
 export interface KafkaCall {

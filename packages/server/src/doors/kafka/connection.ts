@@ -17,7 +17,15 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
-import type { Clock, Logger, Memory, Socket, SocketEvents, Timers } from '@relevo/base/ports';
+import type {
+  Clock,
+  Logger,
+  Memory,
+  Socket,
+  SocketEvents,
+  TimerHandle,
+  Timers,
+} from '@relevo/base/ports';
 import { CLIENT_ITEMS_MAX } from '@relevo/kafka/client-limits';
 import { FrameReader, apiKeyOf, readRequestHeader, responseFrame } from '@relevo/kafka/frames';
 import type { RequestHeader } from '@relevo/kafka/frames';
@@ -105,6 +113,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   /** The socket has ended, and no request is left to start. */
   #hasEnded = false;
   #usedMs: number;
+  #silence: TimerHandle | undefined;
 
   constructor(socket: Socket, { listener, onlyBroker }: ConnectionOptions, deps: ConnectionDeps) {
     this.#socket = socket;
@@ -124,6 +133,10 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
       close: (reason) => {
         if (reason !== undefined) deps.logger.warn(DISCONNECTED, { peer: socket.peer, reason });
         this.close();
+      },
+      onSilence: (ms, then) => {
+        this.#silence?.cancel();
+        this.#silence = deps.timers.after(ms, then);
       },
     };
     this.#usedMs = deps.clock.monotonicMs();
@@ -156,6 +169,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   onBytes(bytes: Uint8Array): void {
     if (this.#isClosed || this.#hasEnded) return;
     this.#usedMs = this.#deps.clock.monotonicMs();
+    this.#silence?.cancel();
     const other = this.#isNew ? otherProtocol(bytes) : undefined;
     this.#isNew = false;
     if (other === undefined) this.#read(() => this.#reader.push(bytes));
@@ -176,6 +190,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
 
   #end(): void {
     this.#hasEnded = true;
+    this.#silence?.cancel();
     for (const { isAnswered, stop, onSent } of this.#queue.splice(0)) {
       if (isAnswered) onSent?.();
       else stop?.();

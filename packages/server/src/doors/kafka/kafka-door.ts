@@ -89,6 +89,7 @@ import { Forwarding } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { SharesOfLeaders } from './proxy/shares-of-leaders.ts';
 import { ShareSessions } from './shares/share-sessions.ts';
+import { StalledProducers } from './stalled-producers.ts';
 
 export interface KafkaDoorDeps extends TransactionServices {
   readonly clock: Clock;
@@ -123,7 +124,8 @@ export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Componen
   const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], (client) =>
     client.onlyBroker === undefined ? deps.shares : sharesOfLeaders,
   );
-  const apis = apisOf(config, { ...deps, shareSessions });
+  const stalledProducers = new StalledProducers(deps.clock);
+  const apis = apisOf(config, { ...deps, shareSessions, stalledProducers });
   const forwarding = new Forwarding({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, brokerId: id, forwarding });
   const listeners = new KafkaListeners(config, {
@@ -136,7 +138,12 @@ export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Componen
     name: 'the Kafka protocol',
     routes: () => forwarding.routes(),
     start: () => listeners.open(),
-    imageChanged: (_, image) => forwarding.imageChanged(image),
+    imageChanged: ({ brokers }, image) => {
+      if (brokers.some(({ before, after }) => after.fenced && before?.fenced === false)) {
+        stalledProducers.brokerFenced();
+      }
+      forwarding.imageChanged(image);
+    },
     stop: async () => {
       await listeners.close();
       forwarding.close();
@@ -147,7 +154,10 @@ export function overKafka(config: NodeConfig, nodeDeps: KafkaDoorDeps): Componen
 /** All that clients can ask for. A new API is one line. */
 function apisOf(
   config: NodeConfig,
-  deps: KafkaDoorDeps & { readonly shareSessions: ShareSessions },
+  deps: KafkaDoorDeps & {
+    readonly shareSessions: ShareSessions;
+    readonly stalledProducers: StalledProducers;
+  },
 ): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
   const { image } = deps;

@@ -11,6 +11,7 @@ import type { GroupHost } from '../../../coordinators/group-host.ts';
 import type { Transactions } from '../../../transactions/transactions.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
+import type { StalledProducers } from '../stalled-producers.ts';
 import { idOfTopic } from '../topic-names.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';
 
@@ -21,6 +22,7 @@ export interface AddOffsetsToTxnDeps {
   readonly image: () => ClusterImage;
   readonly groups: Pick<GroupHost, 'locate'>;
   readonly transactions: Pick<Transactions, 'addPartitions'>;
+  readonly stalledProducers: StalledProducers;
 }
 
 export const addOffsetsToTxn = (deps: AddOffsetsToTxnDeps): KafkaApi =>
@@ -35,6 +37,7 @@ export const addOffsetsToTxn = (deps: AddOffsetsToTxnDeps): KafkaApi =>
         { ...claim, partitions, verifyOnly: false, version: 1 },
         reachOf(call),
       );
+      deps.stalledProducers.watch(call);
       return addOffsetsToTxnResponse({});
     },
     refuse: (error, _, { version }) =>

@@ -210,6 +210,7 @@ export class Forwarding {
       const client: KafkaClient = {
         ...{ listener: '', peer: clientAddress, local: '', isProxied: true, onlyBroker: undefined },
         close,
+        onSilence: () => undefined,
       };
       const onGone = (stop: () => void): void => void stops.set(id, stop);
       api.serve(request, { client, clientId, version, onGone }, (response, onSent) => {
