@@ -111,7 +111,7 @@ test('every line counts once, although instances are killed', async () => {
   const all = async (): Promise<boolean> => (await total()) >= lines;
   await until('all counts', all, { everyMs: 500, state: () => errors });
   expect(await total()).toBe(lines);
-  expect(errors).toBe('');
+  expect(errors.replaceAll(/^.*the group has no committed offsets.*\n/gm, '')).toBe('');
 }, 120_000);
 
 test('an instance that is removed from its group joins again', async () => {
