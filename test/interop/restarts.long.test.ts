@@ -36,8 +36,10 @@ withCluster([JAVA, CONFLUENT_KAFKA, KAFKAJS, SARAMA], (stage) => {
     await cluster.ready();
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     onTestFinished(() => relevo.close());
-    await relevo.admin.createTopic({ topic, partitions: 1 });
+    // The producer may have asked for the topic already, which creates it.
+    await relevo.admin.createTopic({ topic, partitions: 1, ifNotExists: true });
     await program.ask('produce', { topic, records, idempotent: true });
-    expect(await relevo.admin.listOffsets({ topic, at: 'latest' })).toMatchObject([{ offset: 1 }]);
+    const [first] = await relevo.admin.listOffsets({ topic, at: 'latest' });
+    expect(first).toMatchObject({ partition: 0, offset: 1 });
   });
 });
