@@ -66,6 +66,7 @@ import { KafkaListeners } from './kafka-listeners.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
+import { StalledProducers } from './stalled-producers.ts';
 
 export interface KafkaDoorDeps
   extends Omit<ApiDeps, 'config' | 'brokerId' | 'endpoints'>, GroupServices, TransactionServices {
@@ -78,7 +79,8 @@ export interface KafkaDoorDeps
 }
 
 export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
-  const apis = apisOf(config, deps);
+  const stalledProducers = new StalledProducers(deps.clock);
+  const apis = apisOf(config, deps, stalledProducers);
   const forwarding = new Forwarding({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
@@ -91,12 +93,21 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
     name: 'the Kafka protocol',
     routes: () => forwarding.routes(),
     start: () => listeners.open(),
+    imageChanged: ({ brokers }) => {
+      if (brokers.some(({ before, after }) => after.fenced && before?.fenced === false)) {
+        stalledProducers.brokerFenced();
+      }
+    },
     stop: () => listeners.close(),
   };
 }
 
 /** All that clients can ask for. A new API is one line. */
-function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, KafkaApi> {
+function apisOf(
+  config: NodeConfig,
+  deps: KafkaDoorDeps,
+  stalledProducers: StalledProducers,
+): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
   const endpoints = new Endpoints({
     ...deps,
@@ -133,7 +144,7 @@ function apisOf(config: NodeConfig, deps: KafkaDoorDeps): ReadonlyMap<number, Ka
       initProducerId(parts),
       offsetForLeaderEpoch(parts),
       addPartitionsToTxn(parts),
-      addOffsetsToTxn(parts),
+      addOffsetsToTxn(parts, stalledProducers),
       endTxn(parts),
       writeTxnMarkers(parts),
       txnOffsetCommit(parts),

@@ -152,6 +152,7 @@ export class Forwarding {
       const client: KafkaClient = {
         ...{ listener: '', peer: clientAddress, local: '', isProxied: true, onlyBroker: undefined },
         close,
+        onSilence: () => undefined,
       };
       const onGone = (stop: () => void): void => void stops.set(id, stop);
       // Only members of the cluster get here.
