@@ -141,11 +141,12 @@ export function buildBatch(
   numbers: BatchNumbers | undefined,
   crc32c: Crc32c,
 ): Uint8Array {
-  const builder = new BatchBuilder();
-  for (const { records } of jobs) {
-    for (const { key, value, headers, timestampMs } of records) {
-      builder.append(key, value, headers, timestampMs);
-    }
+  const records = jobs.flatMap((job) => job.records);
+  // Little spare room: the batch is a view, and a leader in this process keeps its whole buffer alive.
+  const capacity = records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
+  const builder = new BatchBuilder(capacity);
+  for (const { key, value, headers, timestampMs } of records) {
+    builder.append(key, value, headers, timestampMs);
   }
   return builder.build({ ...numbers }, crc32c);
 }
