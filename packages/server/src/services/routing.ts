@@ -20,6 +20,8 @@ export interface Routed {
   readonly operation: Operation;
   /** Default, or empty: the request is not part of a transaction. */
   readonly transactionalId?: string | null | undefined;
+  /** Of a request about a group that fails as a whole if one of them is refused. */
+  readonly topics?: readonly string[] | null | undefined;
 }
 
 export interface RoutingDeps {
@@ -55,9 +57,11 @@ export class Routing {
   /** Rejects with an ApiError if the group has none. */
   async coordinator(routed: Routed, group: string): Promise<BrokerId> {
     const { access, groups } = this.#deps;
+    const { caller, operation, topics } = routed;
     const isAllowed =
-      access.allows(routed.caller, routed.operation, 'group', group) &&
-      this.#allowsTransaction(routed);
+      access.allows(caller, operation, 'group', group) &&
+      this.#allowsTransaction(routed) &&
+      (topics ?? []).every((topic) => access.allows(caller, operation, 'topic', topic));
     return isAllowed ? (await groups.locate(group)).brokerId : this.localId;
   }
 

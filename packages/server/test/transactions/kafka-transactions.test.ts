@@ -9,9 +9,15 @@ import {
   FindCoordinatorApi,
   InitProducerIdApi,
   ListTransactionsApi,
+  OffsetCommitApi,
   ProduceApi,
   WriteTxnMarkersApi,
 } from '@relevo/kafka/gen/apis';
+import {
+  offsetCommitRequest,
+  offsetCommitRequestPartition,
+  offsetCommitRequestTopic,
+} from '@relevo/kafka/gen/offset-commit-request';
 import { produceRequest } from '@relevo/kafka/gen/produce-request';
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
@@ -147,8 +153,27 @@ test('kafka.proxy passes the caller on, and nothing that its own broker refuses'
     expect(await kafka.produce(producer, leader, 'b', 1)).toBe('TOPIC_AUTHORIZATION_FAILED');
     it.denied = [`write transactionalId ${ID}`, `describe transactionalId ${ID}`];
     expect(await kafka.produce(producer, leader, 'b', 1)).toMatch(/^TRANSACTIONAL_ID_AUTH/);
-    const listed = await kafka.link.call(LIST_TRANSACTIONS, listTransactionsRequest());
+    const listed = await kafka.link.call(ListTransactionsApi, listTransactionsRequest());
     expect(listed.transactionStates).toEqual([]);
+
+    it.denied = ['read topic refunds'];
+    const partitions = [offsetCommitRequestPartition({ committedOffset: 1 })];
+    const topics = ['orders', 'refunds'].map((name) =>
+      offsetCommitRequestTopic({ name, partitions }),
+    );
+    const request = offsetCommitRequest({ groupId: 'billing', topics });
+    for (const broker of it.cluster.ids) {
+      it.deniedOn = broker;
+      const { link } = await connect(it, broker, { 8: 9 });
+      let codes: string[] = [];
+      // Until the topic with the state of groups is created.
+      for (let attempt = 0; attempt < 50 && codes[0] !== 'NONE'; attempt++) {
+        await it.world.sleep(100);
+        const response = await link.call(OffsetCommitApi, request);
+        codes = response.topics.flatMap((topic) => topic.partitions.map(codeOf));
+      }
+      expect(codes).toEqual(['NONE', 'TOPIC_AUTHORIZATION_FAILED']);
+    }
   }));
 
 test('a new client and its tools work through kafka.proxy on another broker', () =>

@@ -10,7 +10,7 @@ import { clientOf } from '../../services/groups/group-service.ts';
 import type { GroupService } from '../../services/groups/group-service.ts';
 import type { Topics } from '../../services/topics.ts';
 import { api } from './api.ts';
-import type { KafkaApi } from './api.ts';
+import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';
 
 /** What a request does not say about itself. */
@@ -58,12 +58,18 @@ export function groupApi<Kind extends ClientCall, Request, Response>(
       const context = { version, caller: clientOf(caller), topics, newMemberId };
       // Members of classic groups wait for each other, perhaps for minutes.
       const onStart = (forget: () => void): void => call.onGone(forget);
-      const asked = groupService.callHere(caller, kind, callOf(request, context), { onStart });
+      const asked = groupsFor(deps, call).callHere(caller, kind, callOf(request, context), {
+        onStart,
+      });
       return answer(await withCoordinatorCodes(asked), request, context);
     },
     refuse: (error, request, { version }) => refuse(error, request, version),
   });
 }
+
+/** Clients of `kafka.proxy` take this broker for the coordinator of every group. */
+export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall): GroupService =>
+  client.onlyBroker === undefined ? groupService : groupService.passingOn;
 
 /** Codes that clients do not expect from a coordinator, and what they get instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {

@@ -10,6 +10,7 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { LocalCallOptions, LocatedCoordinator } from '../../coordinators/coordinators.ts';
+import { isPassedOn } from '../../coordinators/group-host.ts';
 import type { GroupHost, ListedGroups, PassedOnCall } from '../../coordinators/group-host.ts';
 import type { Access } from '../access.ts';
 import type { Caller } from '../caller.ts';
@@ -25,11 +26,14 @@ export interface GroupServiceDeps {
 export class GroupService {
   /** For protocols that name topics by id. It has all topics: tell a client only what a call has answered. */
   readonly catalog: TopicCatalog;
+  /** The same service, but its calls "here" go to another coordinator too, if their kind can. */
+  readonly passingOn: GroupService;
   readonly #deps: GroupServiceDeps;
 
-  constructor(deps: GroupServiceDeps) {
+  constructor(deps: GroupServiceDeps, passesOn = false) {
     this.catalog = deps.catalog;
     this.#deps = deps;
+    this.passingOn = passesOn ? this : new GroupService(deps, true);
   }
 
   /** Creates the topic with the state of all groups on first use. */
@@ -54,17 +58,13 @@ export class GroupService {
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
-    const { groups } = this.#deps;
-    return this.callWith(caller, kind, request, (allowed) =>
-      groups.callHere(kind, allowed, options),
-    );
+    return this.callWith(caller, kind, request, (allowed) => this.#here(kind, allowed, options));
   }
 
   /** Like the call `fetchOffsets` here, but a refused topic does not fail the others. */
   async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
     const rights = this.#rights(caller, 'fetchOffsets', request.group);
-    const { groups } = this.#deps;
-    return fetchAllowed(request, rights, (allowed) => groups.callHere('fetchOffsets', allowed));
+    return fetchAllowed(request, rights, (allowed) => this.#here('fetchOffsets', allowed));
   }
 
   /** The groups of all coordinators, sorted by name. `states`: only groups in these; empty: all. */
@@ -91,6 +91,18 @@ export class GroupService {
   ): Promise<GroupCalls[Kind][1]> {
     const rights = this.#rights(caller, kind, request.group);
     return RULES[kind].run?.(request, rights, send, this.catalog) ?? send(request);
+  }
+
+  #here<Kind extends ClientCall>(
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<GroupCalls[Kind][1]> {
+    const { groups } = this.#deps;
+    if (this.passingOn !== this || !isPassedOn(kind))
+      return groups.callHere(kind, request, options);
+    // Narrowing the kind does not narrow its request and response.
+    return groups.call<PassedOnCall>(kind, request as never) as Promise<GroupCalls[Kind][1]>;
   }
 
   /** Throws if the caller may not make this call for the group. */

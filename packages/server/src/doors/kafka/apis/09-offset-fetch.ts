@@ -26,7 +26,7 @@ import { checkCount } from '../../../services/request-limits.ts';
 import { api } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
-import { withCoordinatorCodes } from '../group-api.ts';
+import { groupsFor, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 import { joined } from '../joined.ts';
 
@@ -115,11 +115,13 @@ const countEntries = (sum: number, { topics }: OffsetFetchRequestGroup): number 
   );
 
 async function fetchGroup(
-  { groupService, logger }: GroupApiDeps,
+  deps: GroupApiDeps,
   group: OffsetFetchRequestGroup,
-  { caller, version }: KafkaCall,
+  call: KafkaCall,
   { requireStable }: OffsetFetchRequest,
 ): Promise<OffsetFetchResponseGroup> {
+  const { caller, version } = call;
+  const groupService = groupsFor(deps, call);
   const topics = groupService.catalog;
   const find = (topic: OffsetFetchRequestTopics): string | undefined =>
     version >= WITH_TOPIC_IDS ? topics.byId(topic.topicId)?.name : topic.name;
@@ -161,7 +163,7 @@ async function fetchGroup(
       }),
     });
   } catch (thrown) {
-    return refused(group, wireErrorOf(thrown, logger).errorCode, version);
+    return refused(group, wireErrorOf(thrown, deps.logger).errorCode, version);
   }
 }
 

@@ -14,7 +14,7 @@ import type { KafkaApi } from '../api.ts';
 import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
 /** Before this version, a missing group is one in state Dead. */
@@ -23,13 +23,14 @@ const WITH_MISSING_GROUPS = 6;
 export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
     ...DescribeGroupsApi,
-    handle: async ({ groups: ids, includeAuthorizedOperations }, { caller, version }) => {
+    handle: async ({ groups: ids, includeAuthorizedOperations }, call) => {
+      const { caller, version } = call;
       const groups = distinct('groups', ids).map(async (group) => {
         const authorizedOperations = includeAuthorizedOperations
           ? operationsOf(deps.topics, caller, 'group', group)
           : NOT_ASKED;
         try {
-          const asked = deps.groupService.callHere(caller, 'describeGroup', { group });
+          const asked = groupsFor(deps, call).callHere(caller, 'describeGroup', { group });
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {

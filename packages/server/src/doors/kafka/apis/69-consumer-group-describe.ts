@@ -23,7 +23,7 @@ import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
 /** In `memberType`. */
@@ -33,13 +33,14 @@ const CONSUMER = 1;
 export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
   api(deps, {
     ...ConsumerGroupDescribeApi,
-    handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
+    handle: async ({ groupIds, includeAuthorizedOperations }, call) => {
+      const { caller } = call;
       const groups = distinct('groups', groupIds).map(async (groupId) => {
         const authorizedOperations = includeAuthorizedOperations
           ? operationsOf(deps.topics, caller, 'group', groupId)
           : NOT_ASKED;
         try {
-          const asked = deps.groupService.callHere(caller, 'describeGroup', { group: groupId });
+          const asked = groupsFor(deps, call).callHere(caller, 'describeGroup', { group: groupId });
           const found = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(found), authorizedOperations });
         } catch (thrown) {

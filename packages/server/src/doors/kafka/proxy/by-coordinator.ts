@@ -1,24 +1,15 @@
 /** APIs of `kafka.proxy` about groups. Each group has a coordinator, and clients take this broker for all of them. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { ConsumerGroupDescribeRequest } from '@relevo/kafka/gen/consumer-group-describe-request';
-import { consumerGroupDescribeResponse } from '@relevo/kafka/gen/consumer-group-describe-response';
-import type { ConsumerGroupDescribeResponse } from '@relevo/kafka/gen/consumer-group-describe-response';
 import type { DeleteGroupsRequest } from '@relevo/kafka/gen/delete-groups-request';
 import { deleteGroupsResponse } from '@relevo/kafka/gen/delete-groups-response';
 import type { DeleteGroupsResponse } from '@relevo/kafka/gen/delete-groups-response';
-import type { DescribeGroupsRequest } from '@relevo/kafka/gen/describe-groups-request';
-import { describeGroupsResponse } from '@relevo/kafka/gen/describe-groups-response';
-import type { DescribeGroupsResponse } from '@relevo/kafka/gen/describe-groups-response';
 import { describeLogDirsResponse } from '@relevo/kafka/gen/describe-log-dirs-response';
 import type { DescribeLogDirsResponse } from '@relevo/kafka/gen/describe-log-dirs-response';
 import { listGroupsResponse } from '@relevo/kafka/gen/list-groups-response';
 import type { ListGroupsResponse } from '@relevo/kafka/gen/list-groups-response';
 import { listTransactionsResponse } from '@relevo/kafka/gen/list-transactions-response';
 import type { ListTransactionsResponse } from '@relevo/kafka/gen/list-transactions-response';
-import type { OffsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
-import { offsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
-import type { OffsetFetchResponse } from '@relevo/kafka/gen/offset-fetch-response';
 import type { Caller } from '../../../services/caller.ts';
 import type { Operation } from '../../../services/operations.ts';
 import { checkCount } from '../../../services/request-limits.ts';
@@ -32,16 +23,19 @@ import type { Ask } from './ask.ts';
 
 /** APIs whose requests have one group each. */
 const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
-  8: 'commitOffsets',
   11: 'joinGroup',
   12: 'joinGroup',
   13: 'removeMember',
   14: 'joinGroup',
   28: 'commitOffsets',
-  47: 'deleteOffsets',
   68: 'joinGroup',
-  76: 'joinGroup',
 };
+
+/** What some of the requests name besides their groups. */
+interface Named {
+  readonly transactionalId?: string;
+  readonly subscribedTopicNames?: readonly string[] | null;
+}
 
 const UNREACHED: ConstructorParameters<typeof ApiError> = [
   'NOT_COORDINATOR',
@@ -72,17 +66,17 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
 
   const perGroup = <Request extends object, Response>(
     operation: Operation,
-    groupsOf: (request: Request, call: KafkaCall) => readonly string[],
-    only: (request: Request, groups: ReadonlySet<string>, call: KafkaCall) => Request,
+    groupsOf: (request: Request) => readonly string[],
+    only: (request: Request, groups: ReadonlySet<string>) => Request,
     join: (responses: readonly Response[]) => Response,
   ): KafkaApi =>
     serving<Request, Response>(api, (request, call, respond) => {
-      const { transactionalId }: Pick<Routed, 'transactionalId'> = request;
-      const routed = { caller: call.caller, operation, transactionalId };
-      locateAll(routing, routed, groupsOf(request, call)).then(
+      const { transactionalId, subscribedTopicNames: topics }: Named = request;
+      const routed = { caller: call.caller, operation, transactionalId, topics };
+      locateAll(routing, routed, groupsOf(request)).then(
         (located) => {
           const requests = new Map(
-            [...located].map(([broker, groups]) => [broker, only(request, groups, call)]),
+            [...located].map(([broker, groups]) => [broker, only(request, groups)]),
           );
           if (requests.size === 0) {
             api.serve(request, call, respond as (response: unknown) => void);
@@ -119,27 +113,6 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
     );
   }
   switch (api.key) {
-    case 9:
-      return perGroup<OffsetFetchRequest, OffsetFetchResponse>(
-        'fetchOffsets',
-        ({ groupId, groups }, { version }) =>
-          version < 8 ? [groupId] : groups.map((group) => group.groupId),
-        (request, wanted, { version }) => {
-          if (version < 8) return request;
-          return {
-            ...request,
-            groups: request.groups.filter(({ groupId }) => wanted.has(groupId)),
-          };
-        },
-        (all) => offsetFetchResponse({ groups: all.flatMap(({ groups }) => groups) }),
-      );
-    case 15:
-      return perGroup<DescribeGroupsRequest, DescribeGroupsResponse>(
-        'describeGroup',
-        ({ groups }) => groups,
-        (request, wanted) => ({ ...request, groups: [...wanted] }),
-        (all) => describeGroupsResponse({ groups: all.flatMap(({ groups }) => groups) }),
-      );
     case 16:
       return toAll<ListGroupsResponse>((all, caller) =>
         listGroupsResponse({
@@ -174,13 +147,6 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
             .flatMap(({ transactionStates }) => transactionStates)
             .filter(({ transactionalId }) => routing.isTransactionListed(caller, transactionalId)),
         }),
-      );
-    case 69:
-      return perGroup<ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse>(
-        'describeGroup',
-        ({ groupIds }) => groupIds,
-        (request, wanted) => ({ ...request, groupIds: [...wanted] }),
-        (all) => consumerGroupDescribeResponse({ groups: all.flatMap(({ groups }) => groups) }),
       );
     default:
       return undefined;

@@ -3,14 +3,14 @@
  * everything. Their requests are split and go to the brokers that can answer them, this one or others.
  *
  *     by partition leader    00 01 02 21 23 61
- *     by coordinator         08 09 11 12 13 14 15 28 42 47 68 69 76
+ *     by coordinator         11 12 13 14 28 42 68
  *     to all brokers         16 35 66
- *     by their service       22 24 25 26 27 65: `transactions/` passes the calls on
+ *     by their service       08 09 15 22 24 25 26 27 47 65 69 76: it passes the calls on
  *     session here           78 79: `shares-of-leaders.ts` gets the records
  *     here                   the others, because every broker can answer them
  *
  * `Routing` keeps here what this broker refuses. The other brokers get the Caller, and check it
- * again: only they see the topics that a group has.
+ * again: only they check the topics that a pattern matches, and those of 28.
  *
  * Nothing is repeated here: errors reach the client, and it tries again.
  */
