@@ -1,5 +1,6 @@
 /** What a caller of queues may do when it has some rights, but not all. */
 import { expect, test } from 'vitest';
+import { defined } from '@relevo/base/assert';
 import { outcomeOf } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 
@@ -38,7 +39,7 @@ test(
     expect([partitions.length, Object.keys(settings).length]).toEqual([2, 0]);
     const calls = [
       () => queues.alter({ group: 'crew', set: DEAD_LETTERS }),
-      () => queues.job('crew', receipt!),
+      () => queues.job('crew', defined(receipt, 'a job was written')),
       () => queues.reset({ group: 'crew', to: 'earliest' }),
     ];
     for (const call of calls) expect(await outcomeOf(call())).toBe('TOPIC_AUTHORIZATION_FAILED');
