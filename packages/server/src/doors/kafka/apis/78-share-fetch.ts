@@ -3,13 +3,9 @@
  * both. Version 2 adds the acquire mode (KIP-1206) and renewals (KIP-1222). Any record ends the wait, whatever `minBytes` is.
  */
 import type { Timers } from '@relevo/base/ports';
-import { ShareFetchRequestCodec } from '@relevo/kafka/gen/share-fetch-request';
+import { ShareFetchApi } from '@relevo/kafka/gen/apis';
 import type { ShareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
-import {
-  ShareFetchResponseCodec,
-  partitionData,
-  shareFetchResponse,
-} from '@relevo/kafka/gen/share-fetch-response';
+import { partitionData, shareFetchResponse } from '@relevo/kafka/gen/share-fetch-response';
 import type { PartitionData, ShareFetchResponse } from '@relevo/kafka/gen/share-fetch-response';
 import { OPEN_EPOCH, partitionKey } from '../../../services/queues/share-sessions.ts';
 import type { ShareOutcome } from '../../../services/queues/share-sessions.ts';
@@ -31,9 +27,7 @@ export interface ShareFetchDeps extends ShareApiDeps {
 
 export const shareFetch = (deps: ShareFetchDeps): KafkaApi =>
   api(deps, {
-    key: 78,
-    request: ShareFetchRequestCodec,
-    response: ShareFetchResponseCodec,
+    ...ShareFetchApi,
     handle: (request, call) =>
       serve(deps, request, call).catch(async (error: unknown) => {
         if (request.shareSessionEpoch === OPEN_EPOCH) await pause(deps, request);

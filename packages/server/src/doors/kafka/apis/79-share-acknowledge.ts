@@ -1,9 +1,6 @@
 /** ShareAcknowledge: acknowledges records without fetching more. With epoch -1 it then ends the share session. */
-import { ShareAcknowledgeRequestCodec } from '@relevo/kafka/gen/share-acknowledge-request';
-import {
-  ShareAcknowledgeResponseCodec,
-  shareAcknowledgeResponse,
-} from '@relevo/kafka/gen/share-acknowledge-response';
+import { ShareAcknowledgeApi } from '@relevo/kafka/gen/apis';
+import { shareAcknowledgeResponse } from '@relevo/kafka/gen/share-acknowledge-response';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
@@ -12,9 +9,7 @@ import type { ShareApiDeps } from '../shares/share-responses.ts';
 
 export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
   api(deps, {
-    key: 79,
-    request: ShareAcknowledgeRequestCodec,
-    response: ShareAcknowledgeResponseCodec,
+    ...ShareAcknowledgeApi,
     handle: async (request, call) => {
       const outcome = await deps.shareSessions.acknowledge(call.caller, shareRequestOf(request));
       const answers = outcome.acknowledged.map(({ at, refusal }) => ({
