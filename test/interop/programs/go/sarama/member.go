@@ -23,6 +23,8 @@ func join(asked Request) error {
 		return err
 	}
 	topic = asked.Topic
+	// The last member may have read more before it left.
+	inbox.Poll(0)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan bool)
 	go func() {
