@@ -47,7 +47,7 @@ test.each([
 test('the swarm loses committed records in an unclean election, and its checkers accept that', async () => {
   const steps = [{ kind: 'uncleanElection', atMs: 300, lastsMs: 0, node: 0, seed: 1 }] as const;
   const { coverage } = await runScenario('swarm', 1, {
-    swarmPlan: { ...drawSwarmPlan(1, 'lossy'), steps },
+    swarmPlan: { ...drawSwarmPlan(1, 'lossy'), workloads: ['lossy'], topics: [], steps },
   });
   expect(coverage?.['unclean election: committed records are lost']).toBe(1);
   expect(coverage?.['lost with acks=all']).toBeGreaterThan(0);
