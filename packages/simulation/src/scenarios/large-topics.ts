@@ -53,7 +53,7 @@ export const largeTopicsRun: Scenario = scripted('large-topics', async ({ world,
     const topic = isGrown ? known : `large-${made++}`;
     const partitions = (topics.get(topic) ?? 0) + prng.integer(8, 30);
     topics.set(topic, partitions);
-    if (isGrown) return void (await call(() => admin.createPartitions(topic, partitions)));
+    if (isGrown) return call(() => admin.createPartitions(topic, partitions));
     await call(() =>
       admin.createTopic({ topic, partitions, replicationFactor: 3, timeoutMs: WITHIN_MS }),
     );

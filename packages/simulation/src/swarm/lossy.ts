@@ -10,11 +10,10 @@ import { RewindingReader } from '../workloads/rewinding-reader.ts';
 import { repeat } from '../workloads/rig.ts';
 import type { Swarm } from './steps/step-context.ts';
 import { isDamage } from './swarm-plan.ts';
-import type { Finish } from './workloads.ts';
 
 export const LOSSY_TOPIC = 'lossy';
 
-export async function startLossy(swarm: Swarm): Promise<Finish> {
+export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
   const { world, plan, cluster, client } = swarm;
   const prng = world.prng.split('lossy');
   // After an unclean election one replica has all there is, so its disk must stay intact.

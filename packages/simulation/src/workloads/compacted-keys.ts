@@ -109,9 +109,12 @@ export class CompactedKeys {
 
   /** Checks what a new consumer reads. Returns the end of the log. */
   async checkConsumer(rig: Rig): Promise<number> {
-    const [{ offset: end = 0 } = {}] = await rig.client.admin.listOffsets({
-      topic: COMPACTED_TOPIC,
-    });
+    const end =
+      (
+        await rig.client.admin.listOffsets({
+          topic: COMPACTED_TOPIC,
+        })
+      )[0]?.offset ?? 0;
     const latest = new Map<string, Latest>();
     const options = { topics: [COMPACTED_TOPIC], from: 'earliest', maxWaitMs: 50 } as const;
     if (end > 0)

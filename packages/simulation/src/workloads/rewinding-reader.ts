@@ -48,7 +48,7 @@ export class RewindingReader {
   /** Call this when nothing is written any more. What the reader has kept must become the log, which is returned. */
   async finish(): Promise<readonly Kept[]> {
     const { client, world } = this.#rig;
-    const [{ offset: end = 0 } = {}] = await client.admin.listOffsets({ topic: this.#topic });
+    const end = (await client.admin.listOffsets({ topic: this.#topic }))[0]?.offset ?? 0;
     const log: Kept[] = [];
     const options = { topics: [this.#topic], from: 'earliest', maxWaitMs: 50 } as const;
     if (end > 0) await readUntil(this.#rig, options, (record) => log.push(keptOf(record)) >= end);
