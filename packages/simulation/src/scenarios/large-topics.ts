@@ -65,8 +65,8 @@ export const largeTopicsRun: Scenario = scripted('large-topics', async ({ world,
     // One entry takes a few milliseconds, a large topic some dozens.
     await world.sleep(prng.between(0, prng.pick([20, 100, 400])));
     const id = prng.chance(0.7) ? cluster.controller : prng.pick(cluster.ids);
-    const kind = prng.pick(['kill', 'powerCut', 'freeze', undefined] as const);
-    if (kind !== undefined) await outage(cluster, id, kind, prng.between(50, 3_000));
+    const kind = prng.pick(['kill', 'powerCut', 'freeze', 'nothing'] as const);
+    if (kind !== 'nothing') await outage(cluster, id, kind, prng.between(50, 3_000));
   }
 
   for (let round = prng.integer(1, 3); round > 0; round--) {
