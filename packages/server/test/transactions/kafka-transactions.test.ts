@@ -295,7 +295,7 @@ test('a producer that stalls after naming a group is disconnected, and its trans
     const producer = await kafka.init();
     const offsets = addOffsetsToTxnRequest({ ...producer, transactionalId, groupId: 'billing' });
     const nameGroup = async () => {
-      while (codeOf(await kafka.link.call(ADD_OFFSETS_TO_TXN, offsets)) !== 'NONE') {
+      while (codeOf(await kafka.link.call(AddOffsetsToTxnApi, offsets)) !== 'NONE') {
         await it.world.sleep(100);
       }
     };
