@@ -139,6 +139,10 @@ const AGAINST_BEFORE: Plan<WithBefore> = {
     runs: produce({ Relevo, before }, { records: 300_000, recordBytes: KIB, replicas: 3 }),
     bars: [atLeast(0.97, 'recordsPerS', 'before')],
   }),
+  'before-consume': ({ Relevo, before }) => ({
+    runs: eachOf({ Relevo, before }, (system) => system.consume(2_000_000 * size)),
+    bars: [atLeast(0.97, 'recordsPerS', 'before')],
+  }),
   'before-failover': ({ root }) => ({
     runs: { Relevo: (share) => failover(ROOT, share), before: (share) => failover(root, share) },
     bars: [atMost(1.03, 'failoverMs', 'before')],
