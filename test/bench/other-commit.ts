@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { cpSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from '../lib/paths.ts';
@@ -21,6 +21,11 @@ export async function buildCommit(commit: string): Promise<string> {
   await output('cp', ['-al', modules, root]).catch(() => output('cp', ['-a', modules, root]));
   // It has the stamps of this workspace's build.
   rmSync(join(root, 'node_modules', '.cache'), { recursive: true, force: true });
+  // The other commit may have packages that this one lacks.
+  for (const name of readdirSync(join(root, 'packages'))) {
+    const link = join(root, 'node_modules', '@relevo', name);
+    if (!existsSync(link)) symlinkSync(join(root, 'packages', name), link);
+  }
   await output('npm', ['run', 'build'], { cwd: root });
   rmSync(join(root, 'test'), { recursive: true });
   cpSync(join(ROOT, 'test'), join(root, 'test'), { recursive: true });
