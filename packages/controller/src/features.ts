@@ -31,6 +31,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 5: transactions; share groups; settings of groups; repairs of damaged segments.
  * - 6: batches above 8 MiB. Older brokers cannot replicate them. All of Kafka's values of topic settings.
  * - 7: brokers relay the work of clients over the cluster service `Peers`, with the caller.
+ * - 8: replicas move; settings of brokers in the metadata; voters change on request.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -66,9 +67,12 @@ export const PORTABLE_NAMES_LEVEL = 6;
 /** From this level on, brokers call each other through the service `Peers`, and never through services for clients. */
 export const PEERS_LEVEL = 7;
 
+/** From this level on, replicas move, and settings of brokers and the voters change on request. */
+export const MOVES_LEVEL = 8;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 7 }],
+  [METADATA_VERSION, { min: 0, max: 8 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
