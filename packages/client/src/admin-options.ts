@@ -192,7 +192,7 @@ function checkCallValues({ timeoutMs, signal }: AdminCallOptions): void {
   checkMethods('signal', signal, ['addEventListener', 'removeEventListener']);
 }
 
-function checkNumbers(name: string, numbers: readonly number[]): void {
+export function checkNumbers(name: string, numbers: readonly number[]): void {
   for (const number of list(name, numbers)) wholeWithin(`one of ${name}`, number, 0, INT32_MAX);
 }
 

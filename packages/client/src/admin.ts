@@ -49,6 +49,7 @@ import type {
 } from './admin-results.ts';
 import type { AnyBrokerAnswer } from './any-broker.ts';
 import { CallFailure } from './any-broker.ts';
+import { BrokersAdmin } from './brokers-admin.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { TopicView } from './cluster-view.ts';
 import type { Connections } from './connections.ts';
@@ -71,6 +72,7 @@ import type { Call, DescribedGroup, ListedGroups, ResetOffset } from './groups-a
 import { describeLogDirs } from './log-dirs.ts';
 import type { LogDir } from './log-dirs.ts';
 import type { Metadata } from './metadata.ts';
+import { MovesAdmin } from './moves-admin.ts';
 import {
   EARLIEST_TIMESTAMP,
   LATEST_TIMESTAMP,
@@ -94,6 +96,22 @@ export interface AdminDeps {
   readonly connections: Connections;
 }
 
+/** Calls that the active controller answers, for `admin.moves` and `admin.brokers`. */
+export interface ControllerCalls {
+  readonly ports: ClientPorts;
+  /** For a change that is safe to repeat. */
+  readonly call: Call;
+  readonly read: Call;
+  /** Undefined: the retry was refused with `doneBefore`, because an earlier attempt had made the change. */
+  readonly change: <Request, Response>(
+    method: Method<Request, Response, 'unary'>,
+    request: NoInfer<Request>,
+    what: string,
+    options: AdminCallOptions,
+    doneBefore: ErrorCode,
+  ) => Promise<Response | undefined>;
+}
+
 interface Within {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
@@ -109,6 +127,10 @@ const SEEN_TIMEOUT_MS = 5_000;
 const ATTEMPT_MS = 15_000;
 
 export class Admin {
+  /** Decommissions brokers, and says whether one can stop. */
+  readonly brokers: BrokersAdmin;
+  /** Moves replicas between brokers. */
+  readonly moves: MovesAdmin;
   /** Queues, and the status of their jobs. */
   readonly queues: QueuesAdmin;
   /** Lists, describes and aborts transactions. */
@@ -125,6 +147,14 @@ export class Admin {
       anyBroker.call(method, request, { what, timeoutMs, signal, attemptMs: ATTEMPT_MS });
     this.#groups = new GroupsAdmin(call);
     this.queues = new QueuesAdmin(call, { ...deps, listOffsets: (at) => this.listOffsets(at) });
+    const calls: ControllerCalls = {
+      ports: deps.ports,
+      call: (...args) => this.#call(...args).catch(explainOldBroker),
+      read: (...args) => this.#read(...args).catch(explainOldBroker),
+      change: (...args) => this.#change(...args).catch(explainOldBroker),
+    };
+    this.brokers = new BrokersAdmin(calls);
+    this.moves = new MovesAdmin(calls);
   }
 
   /**
@@ -521,6 +551,13 @@ export class Admin {
     const options = { timers: ports.timers, timeoutMs: SEEN_TIMEOUT_MS, onTimeout, signal };
     return bounded(wait, options).finally(stop);
   }
+}
+
+function explainOldBroker(error: unknown): never {
+  const cause = error instanceof RelevoError ? error.cause : undefined;
+  if (!(cause instanceof RpcError) || cause.status !== 'UNIMPLEMENTED') throw error;
+  const message = 'a broker runs a version that cannot move replicas: upgrade all nodes first';
+  throw new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }
 
 /** The broker gave a final answer to this call. */

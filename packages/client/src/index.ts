@@ -118,6 +118,22 @@ export type {
   QueueRedrive,
   RedrivenJobs,
 } from './queue/queues-admin-types.ts';
+export type { BrokersAdmin, StopCheck } from './brokers-admin.ts';
+export type {
+  ListedMoves,
+  MovePlan,
+  MoveTarget,
+  MovesAdmin,
+  MovesCancellation,
+  MovesQuery,
+  MovesWait,
+  NewMoves,
+  PlannedMove,
+  ProgressOptions,
+  RebalanceOptions,
+  ReplicationFactorChange,
+  RunningMove,
+} from './moves-admin.ts';
 export type { LogDir, LogSize } from './log-dirs.ts';
 export type { ReceiptCheck, ReceiptVerdict, ReplicaCopy } from './receipts/verdict.ts';
 export type { VerifiableReceipt } from './receipts/verify-receipts.ts';

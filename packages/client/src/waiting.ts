@@ -1,6 +1,8 @@
 /** Waits that end with a result, at a deadline, or when a signal is aborted. */
-import type { Timers, TimerHandle } from '@relevo/base/ports';
-import { abortedError } from './errors.ts';
+import type { Ports, Timers, TimerHandle } from '@relevo/base/ports';
+import { backoffMs } from '@relevo/base/retry';
+import type { RetryPolicy } from '@relevo/base/retry';
+import { RelevoError, abortedError } from './errors.ts';
 
 interface AbortGroup {
   readonly members: Set<() => void>;
@@ -105,5 +107,32 @@ export async function isDoneWithin(
     return await Promise.race([work.then(() => true), late.promise]);
   } finally {
     timer.cancel();
+  }
+}
+
+interface PollLimits {
+  readonly timeoutMs?: number;
+  readonly signal?: AbortSignal;
+}
+
+const POLLING: RetryPolicy = { initialMs: 20, maxMs: 500 };
+/** The time that one look gets: enough even just before the deadline, and not for ever without one. */
+const LOOK_MS_MIN = 1_000;
+const LOOK_MS_MAX = 30_000;
+
+/** Calls `look` until it resolves to undefined. Otherwise it says what is missing, for the TIMED_OUT after `timeoutMs`. */
+export async function poll(
+  { clock, timers, random }: Pick<Ports, 'clock' | 'timers' | 'random'>,
+  { timeoutMs = Infinity, signal }: PollLimits,
+  look: (within: PollLimits) => Promise<string | undefined>,
+): Promise<void> {
+  const endMs = clock.monotonicMs() + timeoutMs;
+  const leftMs = (): number => endMs - clock.monotonicMs();
+  for (let attempt = 0; ; attempt++) {
+    const lookMs = Math.min(Math.max(leftMs(), LOOK_MS_MIN), LOOK_MS_MAX);
+    const missing = await look({ timeoutMs: lookMs, ...(signal && { signal }) });
+    if (missing === undefined) return;
+    if (leftMs() <= 0) throw new RelevoError('TIMED_OUT', `after ${timeoutMs} ms still ${missing}`);
+    await sleep(timers, Math.min(leftMs(), backoffMs(POLLING, attempt, random)), signal);
   }
 }

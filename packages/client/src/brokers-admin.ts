@@ -1,0 +1,88 @@
+/** `admin.brokers`: takes brokers out of service, for a restart or for good. */
+import { AdminService } from '@relevo/rpc/gen/client/admin';
+import { BalancerService, MovesService, movePlan } from '@relevo/rpc/gen/client/moves';
+import type { ControllerCalls } from './admin.ts';
+import { checkBroker, checkCall } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import { RelevoError } from './errors.ts';
+import { firstStall } from './moves-admin.ts';
+import type { MovePlan, ProgressOptions } from './moves-admin.ts';
+import { checkFunction } from './options.ts';
+import { poll } from './waiting.ts';
+
+export interface StopCheck {
+  readonly canStop: boolean;
+  /** What would become unavailable; at most 20. */
+  readonly reasons: readonly string[];
+}
+
+export class BrokersAdmin {
+  readonly #calls: ControllerCalls;
+
+  /** Created by `Admin`. */
+  constructor(calls: ControllerCalls) {
+    this.#calls = calls;
+  }
+
+  /** Whether stopping the broker now would cost availability. Rejects with BROKER_ID_NOT_REGISTERED. */
+  async canStop(broker: number, options: AdminCallOptions = {}): Promise<StopCheck> {
+    checkCall('call of brokers.canStop', options);
+    const what = `asking whether broker ${checkBroker(broker)} can stop`;
+    return this.#calls.read(BalancerService.canStop, { brokerId: broker }, what, options);
+  }
+
+  /**
+   * Begins to move all replicas off a live or dead broker; then the cluster takes its vote and removes it. Safe to repeat.
+   * Rejects at once if that cannot work, and changes nothing then. See `waitUntilRemoved`.
+   */
+  async decommission(broker: number, options: AdminCallOptions = {}): Promise<MovePlan> {
+    checkCall('call of brokers.decommission', options);
+    const what = `decommissioning broker ${checkBroker(broker)}`;
+    const request = { brokerId: broker, cancel: false };
+    const method = BalancerService.decommissionBroker;
+    const plan = await this.#calls.change(
+      method,
+      request,
+      what,
+      options,
+      'BROKER_ID_NOT_REGISTERED',
+    );
+    return plan ?? movePlan();
+  }
+
+  /** Keeps a broker that is being decommissioned. */
+  async cancelDecommission(broker: number, options: AdminCallOptions = {}): Promise<void> {
+    checkCall('call of brokers.cancelDecommission', options);
+    const what = `cancelling the decommission of broker ${checkBroker(broker)}`;
+    const request = { brokerId: broker, cancel: true };
+    await this.#calls.call(BalancerService.decommissionBroker, request, what, options);
+  }
+
+  /**
+   * Resolves when the cluster no longer has the broker, even if this client was connected to that one only. Rejects with
+   * INVALID_REQUEST if it is not being decommissioned, or no longer, and with TIMED_OUT; the decommission goes on then.
+   */
+  async waitUntilRemoved(broker: number, options: ProgressOptions = {}): Promise<void> {
+    checkCall('call of brokers.waitUntilRemoved', options, { onProgress: true });
+    checkFunction('onProgress', options.onProgress);
+    const what = `waiting for the removal of broker ${checkBroker(broker)}`;
+    const { ports, read } = this.#calls;
+    await poll(ports, options, async (within) => {
+      const listed = await read(MovesService.listMoves, { topics: [] }, what, within);
+      const found = listed.decommissions.find(({ brokerId }) => brokerId === broker);
+      if (found !== undefined) {
+        options.onProgress?.(listed);
+        const stall = found.stalled === '' ? firstStall(listed) : `; ${found.stalled}`;
+        return `${what}, replicas left: ${found.replicas}${stall}`;
+      }
+      const { brokers, controllerId } = await read(AdminService.describeCluster, {}, what, within);
+      if (!brokers.some(({ id }) => id === broker)) return undefined;
+      // Only the active controller's answer is current.
+      if (controllerId < 0) return `${what}: the cluster has no active controller`;
+      throw new RelevoError(
+        'INVALID_REQUEST',
+        `${what}: its decommission was cancelled, or never began`,
+      );
+    });
+  }
+}

@@ -1,0 +1,205 @@
+/** `admin.moves`: moves replicas between brokers (KIP-455). */
+import { errorCodeOf } from '@relevo/base/errors';
+import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
+import type * as wire from '@relevo/rpc/gen/client/moves';
+import type { ControllerCalls } from './admin.ts';
+import { checkCall, checkNumbers, checkTopic } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import { RelevoError, brokerError } from './errors.ts';
+import { checkFunction, checkNames, flag, invalid, list, wholeWithin } from './options.ts';
+import type { TopicPartition } from './topic-partition.ts';
+import { poll } from './waiting.ts';
+
+export type MovePlan = wire.MovePlan;
+export type PlannedMove = wire.PlannedMove;
+export type ListedMoves = wire.ListMovesResponse;
+export type RunningMove = wire.RunningMove;
+
+export interface ThrottledOptions extends AdminCallOptions {
+  /** A limit that the moves of this call share, and that ends with them. Default: none; moves still give way to clients. */
+  readonly bytesPerSecond?: number;
+}
+
+export interface MoveTarget extends TopicPartition {
+  /** The brokers that shall have the partition, the preferred leader first. */
+  readonly replicas: readonly number[];
+}
+
+export interface NewMoves extends ThrottledOptions {
+  readonly partitions: readonly MoveTarget[];
+  /** Refuse a target with another number of replicas. Default: false. */
+  readonly keepReplicationFactor?: boolean;
+}
+
+export interface MovesCancellation extends AdminCallOptions {
+  readonly partitions: readonly TopicPartition[];
+}
+
+export interface ReplicationFactorChange extends ThrottledOptions {
+  readonly topic: string;
+  readonly replicationFactor: number;
+  /** Also go below the topic's min.insync.replicas. Default: false. */
+  readonly force?: boolean;
+}
+
+export interface RebalanceOptions extends ThrottledOptions {
+  /** Start the moves, whatever `balancer.mode` is. Default: false. */
+  readonly execute?: boolean;
+}
+
+export interface MovesQuery extends AdminCallOptions {
+  /** Default: all. */
+  readonly topics?: readonly string[];
+}
+
+export interface ProgressOptions {
+  /** Default: no limit. The wait also fails if the cluster does not answer for 30 s. */
+  readonly timeoutMs?: number;
+  /** Ends the wait, not the moves. */
+  readonly signal?: AbortSignal;
+  /** Called about twice a second while there is something to wait for. */
+  readonly onProgress?: (moves: ListedMoves) => void;
+}
+
+export type MovesWait = ProgressOptions & Pick<MovesQuery, 'topics'>;
+
+const INT32_MAX = 2 ** 31 - 1;
+
+/** All calls reject with UNSUPPORTED_VERSION until every node of the cluster runs a version that can move replicas. */
+export class MovesAdmin {
+  readonly #calls: ControllerCalls;
+
+  /** Created by `Admin`. */
+  constructor(calls: ControllerCalls) {
+    this.#calls = calls;
+  }
+
+  /**
+   * Starts moves, or gives running ones another target. Resolves when they are recorded; see `wait`. The balancer leaves these
+   * partitions where you put them. Rejects with the first refusal, such as INVALID_REPLICA_ASSIGNMENT; the other partitions move.
+   */
+  async start(options: NewMoves): Promise<void> {
+    const names = { partitions: true, keepReplicationFactor: true } as const;
+    const bytesPerSecond = checkThrottled('call of moves.start', options, names);
+    const partitions = list('partitions', options.partitions).map((target) => {
+      checkNames('move', target, { topic: true, partition: true, replicas: true });
+      const { replicas } = target;
+      checkNumbers('replicas', replicas);
+      if (replicas.length > 0) return { ...checkedPartition(target), replicas };
+      throw invalid('replicas', 'at least one broker', replicas, ': moves.cancel ends a move');
+    });
+    const keep = flag('keepReplicationFactor', options.keepReplicationFactor ?? false);
+    const request = { partitions, bytesPerSecond, keepReplicationFactor: keep };
+    const answer = await this.#calls.call(
+      MovesService.alterMoves,
+      request,
+      'starting moves',
+      options,
+    );
+    checkResults('moving', answer.results);
+  }
+
+  /** Takes partitions back to the replicas that they had. Resolves to those of them that were moving. */
+  async cancel(options: MovesCancellation): Promise<readonly TopicPartition[]> {
+    checkCall('call of moves.cancel', options, { partitions: true });
+    const partitions = list('partitions', options.partitions).map((each) => ({
+      ...checkedPartition(each),
+      replicas: [],
+    }));
+    const request = { partitions, bytesPerSecond: 0, keepReplicationFactor: false };
+    const answer = await this.#calls.call(
+      MovesService.alterMoves,
+      request,
+      'cancelling moves',
+      options,
+    );
+    const results = answer.results.filter(({ error }) => error !== NOT_MOVING);
+    checkResults('cancelling the move of', results);
+    return results.map(({ topic, partition }) => ({ topic, partition }));
+  }
+
+  /** Starts the moves that give all partitions of a topic this many replicas. Rejects with INVALID_REPLICATION_FACTOR. */
+  async setReplicationFactor(options: ReplicationFactorChange): Promise<MovePlan> {
+    const names = { topic: true, replicationFactor: true, force: true } as const;
+    const bytesPerSecond = checkThrottled('call of moves.setReplicationFactor', options, names);
+    const { topic, replicationFactor, force = false } = options;
+    checkTopic(topic);
+    wholeWithin('replicationFactor', replicationFactor, 1, INT32_MAX);
+    const request = { topic, replicationFactor, force: flag('force', force), bytesPerSecond };
+    const what = `changing the replication factor of topic "${topic}"`;
+    return this.#calls.call(MovesService.setReplicationFactor, request, what, options);
+  }
+
+  /** What the balancer would move to even out replicas, leaders and bytes. Changes nothing without `execute`. */
+  async rebalance(options: RebalanceOptions = {}): Promise<MovePlan> {
+    const bytesPerSecond = checkThrottled('call of moves.rebalance', options, { execute: true });
+    const request = { execute: flag('execute', options.execute ?? false), bytesPerSecond };
+    const how = request.execute ? 'call' : 'read';
+    return this.#calls[how](BalancerService.rebalance, request, 'rebalancing', options);
+  }
+
+  /** The running moves with their progress, those that wait for their turn, and the brokers that are being decommissioned. */
+  async list(options: MovesQuery = {}): Promise<ListedMoves> {
+    checkCall('call of moves.list', options, { topics: true });
+    const { topics = [] } = options;
+    for (const topic of list('topics', topics)) checkTopic(topic);
+    return this.#calls.read(MovesService.listMoves, { topics }, 'listing the moves', options);
+  }
+
+  /**
+   * Resolves when no move runs or waits for its turn; with `topics`, when none of theirs runs. Brokers and controllers may
+   * fail or leave meanwhile. Rejects with TIMED_OUT; the moves go on.
+   */
+  async wait(options: MovesWait = {}): Promise<void> {
+    checkCall('call of moves.wait', options, { topics: true, onProgress: true });
+    const { topics = [], onProgress } = options;
+    checkFunction('onProgress', onProgress);
+    await poll(this.#calls.ports, options, async (within) => {
+      const listed = await this.list({ topics, ...within });
+      const left = listed.moves.length + (topics.length === 0 ? listed.waiting : 0);
+      if (left === 0) return undefined;
+      onProgress?.(listed);
+      return `waiting for moves, ${left} left${firstStall(listed)}`;
+    });
+  }
+}
+
+const NOT_MOVING = 85;
+
+/** For the end of a message; empty if all moves make progress. */
+export function firstStall({ moves }: ListedMoves): string {
+  const move = moves.find(({ stalled }) => stalled !== '');
+  return move === undefined ? '' : `; ${move.topic}-${move.partition} is stalled: ${move.stalled}`;
+}
+
+/** Returns the limit as the wire has it. */
+function checkThrottled(
+  what: string,
+  options: ThrottledOptions,
+  names: Readonly<Record<string, true>>,
+): number {
+  checkCall(what, options, { ...names, bytesPerSecond: true });
+  return wholeWithin('bytesPerSecond', options.bytesPerSecond ?? 0, 0, Number.MAX_SAFE_INTEGER);
+}
+
+function checkedPartition(given: TopicPartition): TopicPartition {
+  if (typeof given !== 'object' || given === null) {
+    throw invalid('one of partitions', 'an object with topic and partition', given);
+  }
+  checkTopic(given.topic);
+  return { topic: given.topic, partition: wholeWithin('partition', given.partition, 0, INT32_MAX) };
+}
+
+function checkResults(what: string, results: readonly wire.MoveResult[]): void {
+  const refused = results.filter(({ error }) => error !== 0);
+  const [first] = refused;
+  if (first === undefined) return;
+  const error = brokerError(
+    `${what} ${first.topic}-${first.partition}`,
+    first.error,
+    first.message,
+  );
+  if (results.length === 1) throw error;
+  const count = `${refused.length} of ${results.length} partitions were refused`;
+  throw new RelevoError(errorCodeOf(first.error), `${error.message} (${count})`);
+}
