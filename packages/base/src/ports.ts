@@ -144,6 +144,8 @@ export interface Disk {
   syncDirectoryNow(directory: string): void;
   /** Bytes available to us on the file system of `path`. */
   freeBytes(path: string): number;
+  /** Bytes in use on that file system, plus `freeBytes`. */
+  capacityBytes(path: string): number;
   /** Locks the directory for this process until `release`. Throws LOCKED if another one has it. */
   lock(directory: string): { release(): void };
 }

@@ -226,6 +226,10 @@ function directoryContract(on: On): void {
     expect(disk.freeBytes(root)).toBeGreaterThan(0);
   });
 
+  on('the capacity includes the free bytes', (disk, root) => {
+    expect(disk.capacityBytes(root)).toBeGreaterThanOrEqual(disk.freeBytes(root));
+  });
+
   on('only one lock per directory is possible', (disk, root) => {
     const lock = disk.lock(root);
     expect(codeOf(() => disk.lock(root))).toBe('LOCKED');

@@ -71,6 +71,10 @@ export class WatchedDisk implements Disk {
     this.#change(directory);
     this.#disk.syncDirectoryNow(directory);
   }
+  capacityBytes(path: string): number {
+    return this.#disk.capacityBytes(path);
+  }
+
   freeBytes(path: string): number {
     return this.#disk.freeBytes(path);
   }

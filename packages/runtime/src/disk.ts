@@ -340,6 +340,11 @@ export class NodeDisk implements Disk {
     return attempt('stat the file system of', path, () => availableBytes(statfsSync(path)));
   }
 
+  capacityBytes(path: string): number {
+    const stats = attempt('stat the file system of', path, () => statfsSync(path));
+    return availableBytes({ ...stats, bavail: stats.blocks - stats.bfree + stats.bavail });
+  }
+
   lock(directory: string): { release(): void } {
     return lockDirectory(directory);
   }

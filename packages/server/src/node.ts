@@ -30,7 +30,11 @@ import { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import { featuresComponent, supportedFeatures } from './metadata/supported-features.ts';
 import { NodeHealth } from './node-health.ts';
 import type { Node, NodeDeps, StartOptions } from './node-types.ts';
-import { createPartitions, partitionsComponent } from './partitions/create-partitions.ts';
+import {
+  createPartitions,
+  loadReportsComponent,
+  partitionsComponent,
+} from './partitions/create-partitions.ts';
 import { createQuorumNames } from './quorum/quorum-names.ts';
 import { quorumView } from './quorum/quorum-view.ts';
 import { createMembers } from './security/create-members.ts';
@@ -191,6 +195,9 @@ class RelevoNode implements Node {
       { name: 'listeners, closed', stop: () => listeners.close() },
       { name: 'metadata follower', start: () => follower?.start(), stop: () => follower?.close() },
       ...(partitions === undefined ? [] : [partitionsComponent(partitions)]),
+      ...(lifecycle && partitions
+        ? [loadReportsComponent(config, partitions, { ...deps, client, lifecycle })]
+        : []),
       ...(services ?? []),
       clusterServices,
       metadataOverGrpc(config, { ...deps, ...cluster }),

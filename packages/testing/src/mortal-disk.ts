@@ -75,6 +75,10 @@ export class MortalDisk implements Disk {
     if (this.#flush) this.#disk.syncDirectoryNow(directory);
   }
 
+  capacityBytes(path: string): number {
+    return this.#disk.capacityBytes(path);
+  }
+
   freeBytes(path: string): number {
     return this.#disk.freeBytes(path);
   }

@@ -77,6 +77,7 @@ export class OverlayDisk implements Disk {
 
   syncDirectory = (): Promise<void> => Promise.resolve();
   syncDirectoryNow = (): void => undefined;
+  capacityBytes = (): number => Number.MAX_SAFE_INTEGER;
   freeBytes = (): number => Number.MAX_SAFE_INTEGER;
   lock = (): { release(): void } => ({ release: () => undefined });
 

@@ -1,7 +1,8 @@
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import type { Ports } from '@relevo/base/ports';
+import type { Ports, Route } from '@relevo/base/ports';
+import { LoadReports } from '@relevo/controller/cluster-load';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -17,6 +18,7 @@ import { removeVoter } from '../quorum/voter-removal.ts';
 import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { ControllerService } from './controller-service.ts';
+import { loadRoute } from './load-route.ts';
 
 export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly publisher: MetadataPublisher;
@@ -30,6 +32,7 @@ export interface ControllerParts {
   readonly quorum: RaftDriver;
   readonly controller: ControllerService;
   readonly admin: ControllerAdmin;
+  readonly loadReports: Route;
 }
 
 export function createController(
@@ -42,6 +45,7 @@ export function createController(
   const nodeId = brokerId(config['node.id']);
   const clusterId = config['cluster.id'];
   const voters = config['controller.quorum.voters'];
+  const load = new LoadReports(() => publisher.image());
   const controller = new ControllerService(
     {
       ...deps,
@@ -118,12 +122,17 @@ export function createController(
     clusterId,
     topicDefaults: defaults.topic,
   });
-  return { quorum, controller, admin };
+  return { quorum, controller, admin, loadReports: loadRoute(load, controller, publisher) };
 }
 
-export const controllerComponent = ({ quorum, controller, admin }: ControllerParts): Component => ({
+export const controllerComponent = ({
+  quorum,
+  controller,
+  admin,
+  loadReports,
+}: ControllerParts): Component => ({
   name: 'controller',
-  routes: () => [...controller.routes(), ...admin.routes(), ...quorum.routes()],
+  routes: () => [...controller.routes(), ...admin.routes(), ...quorum.routes(), loadReports],
   start: () => quorum.start(),
   stop: async () => {
     controller.close();

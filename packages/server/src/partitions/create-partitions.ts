@@ -1,11 +1,13 @@
 import { brokerId } from '@relevo/base/ids';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
 import type { DiskProof } from '../lifecycle/disk-proof.ts';
 import type { Standing } from '../lifecycle/standing.ts';
+import { LoadReporter } from './load-reporter.ts';
 import { PartitionManager } from './partition-manager.ts';
 import type { PartitionManagerDeps } from './partition-manager.ts';
 
@@ -62,3 +64,23 @@ export const partitionsComponent = (partitions: PartitionManager): Component => 
   imageChanged: (delta, image) => partitions.applyImage(delta, image),
   stop: () => partitions.close(),
 });
+
+/** A report that takes longer is given up, and the next one starts over. */
+const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
+
+export function loadReportsComponent(
+  config: NodeConfig,
+  partitions: PartitionManager,
+  deps: Omit<PartitionsDeps, 'standing' | 'diskProof'>,
+): Component {
+  const { client, lifecycle } = deps;
+  const reporter = new LoadReporter({
+    ...deps,
+    localId: brokerId(config['node.id']),
+    brokerEpoch: () => (partitions.recovering === undefined ? lifecycle.brokerEpoch : undefined),
+    replicas: () => partitions.replicas(),
+    copies: () => [],
+    send: (request) => client.call(LoadService.reportLoad, request, REPORT_LIMITS),
+  });
+  return { name: 'load reports', start: () => reporter.start(), stop: () => reporter.close() };
+}

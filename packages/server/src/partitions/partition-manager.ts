@@ -385,6 +385,10 @@ export class PartitionManager implements PartitionIo {
     return this.#reconciler.recovering;
   }
 
+  replicas(): Iterable<Partition> {
+    return this.#table.values();
+  }
+
   /** One replica on this broker, for tests and debugging. */
   partition(topicId: string, partition: number): Partition | undefined {
     return this.#table.find(topicId, partition);

@@ -180,6 +180,11 @@ export class SimulatedDiskPort implements Disk {
     return Math.max(0, this.#disk.capacityBytes - this.#disk.usedBytes);
   }
 
+  capacityBytes(path: string): number {
+    assertAlive(this.#owner, `capacityBytes ${path}`);
+    return this.#disk.capacityBytes;
+  }
+
   lock(directory: string): { release(): void } {
     assertAlive(this.#owner, `lock ${directory}`);
     return this.#disk.lock(directory, this.#owner);

@@ -1,0 +1,36 @@
+/** How long moves that have not started will take. */
+import type { BrokerId } from '@relevo/base/ids';
+
+/**
+ * What a broker is assumed to copy beside its clients' load. Moves pace themselves, so the true
+ * rate is only known once they run.
+ */
+const ASSUMED_BYTES_PER_SECOND = 50 * 2 ** 20;
+/** A move without records still takes a few entries in the metadata log. */
+const START_MS = 1000;
+
+export interface PlannedCopy {
+  /** The replicas before the move; the first one is taken for the leader. */
+  readonly from: readonly BrokerId[];
+  readonly to: readonly BrokerId[];
+  /** To copy, summed over the new replicas. */
+  readonly bytes: number;
+}
+
+/** The time of the broker that sends or receives the most. `bytesPerSecond`: 0 is no limit. */
+export function expectedMs(moves: Iterable<PlannedCopy>, bytesPerSecond = 0): number {
+  const byBroker = new Map<BrokerId | undefined, number>();
+  const add = (id: BrokerId | undefined, bytes: number): void =>
+    void byBroker.set(id, (byBroker.get(id) ?? 0) + bytes);
+  let total = 0;
+  for (const { from, to, bytes } of moves) {
+    const targets = to.filter((id) => !from.includes(id));
+    total += bytes;
+    add(from[0], bytes);
+    for (const id of targets) add(id, bytes / targets.length);
+  }
+  if (byBroker.size === 0) return 0;
+  const busiest = Math.max(...byBroker.values()) / ASSUMED_BYTES_PER_SECOND;
+  const limited = bytesPerSecond > 0 ? total / bytesPerSecond : 0;
+  return START_MS + Math.round(1000 * Math.max(busiest, limited));
+}

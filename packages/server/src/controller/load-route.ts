@@ -1,0 +1,21 @@
+import { checkedBrokerId } from '@relevo/base/checked-ids';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import type { LoadReports } from '@relevo/controller/cluster-load';
+import { LoadService } from '@relevo/rpc/gen/cluster/load';
+import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
+import { checkSpeaksFor } from '../security/caller.ts';
+import { notController } from './controller-errors.ts';
+import type { ControllerService } from './controller-service.ts';
+
+/** Takes the brokers' reports while this node is the active controller. */
+export const loadRoute = (
+  load: LoadReports,
+  controller: ControllerService,
+  publisher: MetadataPublisher,
+): Route =>
+  route(LoadService.reportLoad, async (report, caller) => {
+    checkSpeaksFor(caller, report.brokerId);
+    if (!controller.isActive()) throw notController(publisher.controller());
+    return { startOver: !load.receive(checkedBrokerId(report.brokerId), report) };
+  });

@@ -1,0 +1,175 @@
+/**
+ * Tells the active controller the sizes and write rates of the replicas here, the free space, and
+ * how far new replicas have come. A new controller gets everything, and then only what has changed.
+ * Reports are calls of their own, small and one at a time, so no heartbeat waits for them.
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
+import type { Clock, Disk, Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { ReplicaLoad } from '@relevo/controller/cluster-load';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type {
+  CopyProgress,
+  ReportLoadRequest,
+  ReportLoadResponse,
+  ReplicaLoad as WireLoad,
+} from '@relevo/rpc/gen/cluster/load';
+import type { Partition } from './partition.ts';
+
+const INTERVAL_MS = 1000;
+/** Without news about replicas, free space is still reported this often. */
+const QUIET_MS = 5000;
+const REPLICAS_PER_REQUEST = 2000;
+/** Write rates are averages over about this time. */
+const RATE_WINDOW_MS = 10_000;
+/** A log that keeps growing is reported when its size or its rate has changed by this share. */
+const SIZE_STEP = 0.01;
+const RATE_STEP = 0.25;
+
+export interface LoadReporterDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly disk: Disk;
+  readonly directory: LogDirectory;
+  readonly image: () => ClusterImage;
+  readonly localId: BrokerId;
+  /** Undefined while the broker is not registered, or opens the logs of its last run. */
+  readonly brokerEpoch: () => BrokerEpoch | undefined;
+  readonly replicas: () => Iterable<Partition>;
+  readonly copies: () => readonly CopyProgress[];
+  /** Rejects if the outcome is unknown. */
+  readonly send: (request: ReportLoadRequest) => Promise<ReportLoadResponse>;
+}
+
+interface Measured {
+  bytes: number;
+  writeBytesPerSecond: number;
+  /** What the controller has. */
+  sent: ReplicaLoad | undefined;
+  /** The last round in which the replica was usable. */
+  round: number;
+}
+
+type Changes = Map<string, { topicId: string; replicas: WireLoad[]; gone: number[] }>;
+
+export class LoadReporter {
+  readonly #deps: LoadReporterDeps;
+  readonly #measured = new Map<Partition, Measured>();
+  #round = 0;
+  #measuredMs = 0;
+  #sequence = 0;
+  /** The last report that arrived; undefined: the next one starts over. */
+  #last: { readonly term: number; readonly atMs: number; readonly copies: number } | undefined;
+  #timer: TimerHandle | undefined;
+  #closed = false;
+
+  constructor(deps: LoadReporterDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    if (this.#closed) return;
+    this.#timer = this.#deps.timers.after(INTERVAL_MS, () => {
+      this.#report()
+        .catch((error: unknown) => {
+          this.#last = undefined;
+          this.#deps.logger.debug('could not report the load', { error: messageOf(error) });
+        })
+        .finally(() => this.start());
+    });
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+  }
+
+  async #report(): Promise<void> {
+    const { clock, disk, directory, localId: brokerId } = this.#deps;
+    const { features, term } = this.#deps.image();
+    const brokerEpoch = this.#deps.brokerEpoch();
+    if (brokerEpoch === undefined || levelOf(features, METADATA_VERSION) < MOVES_LEVEL) return;
+    const atMs = clock.monotonicMs();
+    const last = this.#last?.term === term ? this.#last : undefined;
+    const pages = this.#changes(atMs, last === undefined);
+    const copies = this.#deps.copies();
+    const isQuiet = pages[0]?.size === 0 && copies.length === 0 && last?.copies === 0;
+    if (isQuiet && atMs - last.atMs < QUIET_MS) return;
+    const { freeBytes, reserveBytes } = directory.space;
+    const space = { diskBytes: disk.capacityBytes(directory.root), freeBytes, reserveBytes };
+    this.#last = undefined;
+    for (const [page, changes] of pages.entries()) {
+      const { startOver } = await this.#deps.send({
+        ...{ brokerId, brokerEpoch, sequence: ++this.#sequence, ...space, copies },
+        isFirst: last === undefined && page === 0,
+        hasMore: page < pages.length - 1,
+        topics: [...changes.values()],
+      });
+      if (startOver || this.#closed) return;
+    }
+    this.#last = { term, atMs, copies: copies.length };
+  }
+
+  /** Measures all replicas. Returns what the controller lacks, in at least one page. */
+  #changes(nowMs: number, isFirst: boolean): readonly Changes[] {
+    const round = ++this.#round;
+    const elapsedMs = nowMs - this.#measuredMs;
+    this.#measuredMs = nowMs;
+    const changed: [Partition, Measured][] = [];
+    for (const partition of this.#deps.replicas()) {
+      if (!partition.isOpen || partition.failure !== undefined) continue;
+      const bytes = partition.log.sizeBytes;
+      let known = this.#measured.get(partition);
+      if (known === undefined) {
+        known = { bytes, writeBytesPerSecond: 0, sent: undefined, round };
+        this.#measured.set(partition, known);
+      }
+      known.round = round;
+      if (measure(known, bytes, elapsedMs) || isFirst) changed.push([partition, known]);
+    }
+    const pages: Changes[] = [];
+    let page: Changes = new Map();
+    let count = 0;
+    const entryOf = (topicId: string): { replicas: WireLoad[]; gone: number[] } => {
+      if (++count % REPLICAS_PER_REQUEST === 0) {
+        pages.push(page);
+        page = new Map();
+      }
+      const entry = page.get(topicId) ?? { topicId, replicas: [], gone: [] };
+      page.set(topicId, entry);
+      return entry;
+    };
+    // These come first: a replica may have left and come back.
+    for (const [partition, known] of this.#measured) {
+      if (known.round === round) continue;
+      this.#measured.delete(partition);
+      entryOf(partition.topicId).gone.push(partition.number);
+    }
+    for (const [{ topicId, number }, known] of changed) {
+      const { bytes, writeBytesPerSecond } = known;
+      known.sent = { bytes, writeBytesPerSecond };
+      entryOf(topicId).replicas.push({ partition: number, bytes, writeBytesPerSecond });
+    }
+    return [...pages, page];
+  }
+}
+
+/** Notes the new size of a log. True if the controller should hear of it. */
+function measure(known: Measured, bytes: number, elapsedMs: number): boolean {
+  const grown = bytes - known.bytes;
+  known.bytes = bytes;
+  // When retention or compaction has shrunk the log, its size does not tell what was written.
+  if (grown >= 0) {
+    const before = known.writeBytesPerSecond * RATE_WINDOW_MS;
+    known.writeBytesPerSecond = Math.floor((before + 1000 * grown) / (RATE_WINDOW_MS + elapsedMs));
+  }
+  const { sent, writeBytesPerSecond: rate } = known;
+  return (
+    sent === undefined ||
+    Math.abs(bytes - sent.bytes) > (grown === 0 ? 0 : SIZE_STEP * sent.bytes) ||
+    Math.abs(rate - sent.writeBytesPerSecond) > RATE_STEP * sent.writeBytesPerSecond
+  );
+}
