@@ -14,6 +14,8 @@ export interface Bar {
   /** The other system. */
   readonly against: string;
   readonly figure: string;
+  /** Of the other system. Default: `figure`. */
+  readonly otherFigure?: string;
   /** The limit for Relevo's figure divided by the other one. */
   readonly ratio: number;
   readonly isMost: boolean;
@@ -140,13 +142,14 @@ function print(title: string, row: Judged, seen: Readonly<Record<string, Figures
 }
 
 function lineOf(row: Judged, bar: Bar, rounds: readonly Readonly<Record<string, Figures>>[]): Line {
-  const { system: judged, against, figure } = bar;
+  const { system: judged, against, figure, otherFigure } = bar;
   const name = judged === undefined ? row.name : `${row.name} (${judged})`;
-  const of = (system: string): number[] => rounds.map((seen) => at(seen[system] ?? {}, figure));
-  const [relevo, other] = [of(judged ?? 'Relevo'), of(against)];
+  const of = (system: string, which = figure): number[] =>
+    rounds.map((seen) => at(seen[system] ?? {}, which));
+  const [relevo, other] = [of(judged ?? 'Relevo'), of(against, otherFigure)];
   const ratio = median(relevo.map((value, round) => value / (other[round] ?? NaN)));
   return {
-    ...{ row: name, figure, against, relevo, other, ratio },
+    ...{ row: name, figure, against: otherFigure ?? against, relevo, other, ratio },
     bar: `${bar.isMost ? '≤' : '≥'} ${bar.ratio}`,
     isMet: bar.isMost ? ratio <= bar.ratio : ratio >= bar.ratio,
   };

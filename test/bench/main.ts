@@ -19,6 +19,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['queue-peers', () => import('./queue-peers.ts')],
   ['delays', () => import('./delays.ts')],
   ['failover', () => import('./failover.ts')],
+  ['moves', () => import('./moves.ts')],
   ['testing', () => import('./testing.ts')],
 ]);
 
