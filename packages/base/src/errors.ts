@@ -86,6 +86,7 @@ export type ErrorCode =
   | 'OFFSET_NOT_AVAILABLE'
   | 'PREFERRED_LEADER_NOT_AVAILABLE'
   | 'ELECTION_NOT_NEEDED'
+  | 'NO_REASSIGNMENT_IN_PROGRESS'
   | 'INVALID_RECORD'
   | 'UNKNOWN_TOPIC_ID'
   | 'DUPLICATE_BROKER_REGISTRATION'
@@ -294,6 +295,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     false,
     'FAILED_PRECONDITION',
     'the preferred replica already leads',
+  ),
+  NO_REASSIGNMENT_IN_PROGRESS: facts(
+    85,
+    false,
+    'FAILED_PRECONDITION',
+    'the partition is not moving',
   ),
   INVALID_RECORD: facts(87, false, 'INVALID_ARGUMENT', 'a record in the batch is malformed'),
   UNKNOWN_TOPIC_ID: facts(100, true, 'NOT_FOUND', 'no topic has this id'),

@@ -205,7 +205,8 @@ export function decideUnfence(
   if (broker === undefined || !broker.fenced) return UNCHANGED;
   const conditions = conditionsOf(image, new Map([[brokerId, 'eligible']]));
   const changes = changeWhere(image, defaults, conditions, (partition) =>
-    partition.replicas.includes(brokerId) && conditions(partition.leader) !== 'eligible'
+    partition.replicas.includes(brokerId) &&
+    (conditions(partition.leader) !== 'eligible' || partition.move !== undefined)
       ? { isr: partition.isr }
       : undefined,
   );

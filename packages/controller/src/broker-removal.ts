@@ -42,7 +42,7 @@ export function decideRemoval(
     throw new ApiError(
       'INVALID_REQUEST',
       `broker ${brokerId} has replicas of ${partitions.length} partitions (${named(partitions)}): ` +
-        'start it again, or delete their topics first',
+        `move them away with "relevo cluster decommission ${brokerId}"`,
     );
   }
   return {

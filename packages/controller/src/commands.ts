@@ -13,6 +13,7 @@ import type {
   Uuid,
 } from '@relevo/base/ids';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
+import type { MoveReason } from './parts/assignment.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
 import type { MetadataRecord } from './records.ts';
 import type { TopicSettings } from './topic-config.ts';
@@ -227,6 +228,43 @@ export interface ReportReplicasAnswer {
   readonly changed: number;
 }
 
+/** Starts, redirects or cancels moves; see `moves.ts`. */
+export interface AlterMoves {
+  readonly kind: 'alterMoves';
+  readonly partitions: readonly MoveTarget[];
+  /** Default: none. */
+  readonly limit?: MoveLimit | undefined;
+  /** Refuse targets with another number of replicas. Default: false. */
+  readonly keepReplicationFactor?: boolean;
+}
+
+export interface MoveTarget {
+  readonly topic: string;
+  readonly partition: number;
+  /** The preferred leader first. Empty: cancel the move. */
+  readonly replicas: readonly BrokerId[];
+  readonly reason: MoveReason;
+}
+
+export interface MoveLimit {
+  /** Random, from the caller. All moves with this id share the limit. */
+  readonly id: string;
+  /** 0: no limit. */
+  readonly bytesPerSecond: number;
+}
+
+export interface MoveOutcome {
+  readonly topic: string;
+  readonly partition: number;
+  readonly error: ErrorCode;
+  readonly message: string;
+}
+
+export interface AlterMovesAnswer {
+  /** In the order of the targets. */
+  readonly results: readonly MoveOutcome[];
+}
+
 export interface ElectPreferred {
   readonly kind: 'electPreferred';
   /** Empty for all topics. */
@@ -308,6 +346,7 @@ export interface Commands {
   readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
+  readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };
   readonly electPreferred: { command: ElectPreferred; answer: ElectPreferredAnswer };
   readonly handBack: { command: HandBack; answer: HandBackAnswer };
   readonly electFirst: { command: ElectFirst; answer: ElectFirstAnswer };

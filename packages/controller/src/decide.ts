@@ -17,6 +17,7 @@ import { decideElectFirst } from './first-elections.ts';
 import { decideAlterGroupConfig } from './group-commands.ts';
 import type { ClusterImage } from './image.ts';
 import { decideElectPreferred, decideHandBack } from './leader-commands.ts';
+import { decideAlterMoves } from './move-commands.ts';
 import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
 import { decideAllocateProducerIds } from './producer-id-commands.ts';
 import {
@@ -49,6 +50,7 @@ const DECIDERS: Deciders = {
   alterGroupConfig: decideAlterGroupConfig,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,
+  alterMoves: decideAlterMoves,
   electPreferred: decideElectPreferred,
   handBack: decideHandBack,
   electFirst: decideElectFirst,

@@ -1,6 +1,6 @@
 /**
  * All decisions about who leads a partition are made here: for fencing, unfencing, shutdown,
- * in-sync set changes, hand-back, topic creation and settings. So no code path can skip the check
+ * in-sync set changes, moves, hand-back, topic creation and settings. So no code path can skip the check
  * that the leader is alive and in sync (K6).
  *
  *   in-sync set             │ current leader    │ new leader
@@ -27,8 +27,11 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import { preferredLeader } from './image.ts';
+import { afterMove, isMoveDone, minInSyncOf } from './moves.ts';
+import { assignmentOf } from './parts/assignment.ts';
+import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
-import { minInSync, topicSettings } from './topic-config.ts';
+import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
 export type BrokerCondition = 'eligible' | 'stopping' | 'gone';
@@ -52,6 +55,8 @@ export function conditionsOf(
 
 export interface Candidacy {
   readonly replicas: readonly BrokerId[];
+  /** Those from before a move. An unclean election prefers them: the others may be empty. */
+  readonly oldReplicas?: readonly BrokerId[];
   /** The new in-sync set. */
   readonly isr: readonly BrokerId[];
   /** Default: empty. */
@@ -96,7 +101,8 @@ export function electLeader(candidacy: Candidacy): Elected {
     (id) => elr.includes(id) && (isFit(id) || isMutated('fenced-replica-elected')),
   );
   if (whole !== undefined) return { leader: whole, alone: true, unclean: false };
-  const anyone = candidacy.uncleanAllowed ? replicas.find(isFit) : undefined;
+  const { uncleanAllowed, oldReplicas = [] } = candidacy;
+  const anyone = uncleanAllowed ? (oldReplicas.find(isFit) ?? replicas.find(isFit)) : undefined;
   if (anyone === undefined) return clean(NO_BROKER);
   return { leader: anyone, alone: true, unclean: true };
 }
@@ -105,8 +111,8 @@ export function electLeader(candidacy: Candidacy): Elected {
 export interface ElectionRules {
   /** unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
-  /** The number of in-sync replicas that acks=all needs, for this many replicas. */
-  minIsr(replicas: number): number;
+  /** The number of in-sync replicas that acks=all needs. */
+  minIsr(partition: Assignment): number;
 }
 
 export function rulesOf(
@@ -116,7 +122,7 @@ export function rulesOf(
   const settings = topicSettings(config, defaults);
   return {
     uncleanAllowed: settings.uncleanLeaderElectionEnable,
-    minIsr: (replicas) => minInSync(settings, replicas),
+    minIsr: (partition) => minInSyncOf(settings, partition),
   };
 }
 
@@ -124,6 +130,8 @@ export interface PartitionChange {
   readonly topicId: Uuid;
   readonly partition: number;
   readonly image: PartitionImage;
+  /** Default: unchanged. */
+  readonly assignment?: Assignment;
   /** Default: unchanged. */
   readonly isr?: readonly BrokerId[];
   /** Default: unchanged. */
@@ -136,45 +144,80 @@ export interface PartitionChange {
 }
 
 /**
- * The record that sets the wanted in-sync set and elects a leader if needed; undefined if nothing
- * changes.
+ * The record that sets the wanted in-sync set, ends a move that is done, and elects a leader if
+ * needed; undefined if nothing changes.
  */
 export function changePartition(change: PartitionChange): PartitionChangeRecord | undefined {
   const { image, conditions, rules, lost = [], wantPreferred = false } = change;
-  const { replicas } = image;
-  const wanted = inAssignmentOrder(replicas, change.isr ?? image.isr);
-  const offline = inAssignmentOrder(replicas, change.offline ?? image.offline);
-  const minIsr = rules.minIsr(replicas.length);
   const sure = [...image.isr, ...image.elr].filter((id) => !lost.includes(id));
-  const { leader, alone, unclean } = electLeader({
-    replicas,
-    isr: wanted,
-    elr: wanted.length < minIsr ? sure : [],
-    offline,
-    leader: image.leader,
-    conditions,
-    uncleanAllowed: rules.uncleanAllowed,
-    wantPreferred,
-  });
-  const isr = alone ? [leader] : wanted;
-  const keepsElr = isr.length < minIsr && !unclean && !isMutated('no-eligible-leaders');
+  const elect = (among: Assignment, members: readonly BrokerId[], leader: BrokerId): Election => {
+    const { replicas } = among;
+    const wanted = inAssignmentOrder(replicas, members);
+    const offline = inAssignmentOrder(replicas, change.offline ?? image.offline);
+    const elected = electLeader({
+      replicas,
+      oldReplicas: among.move?.from ?? replicas,
+      isr: wanted,
+      elr: wanted.length < rules.minIsr(among) ? sure : [],
+      offline,
+      leader,
+      conditions,
+      uncleanAllowed: rules.uncleanAllowed,
+      wantPreferred,
+    });
+    const isr = elected.alone ? [elected.leader] : wanted;
+    return { assignment: among, isr, offline, leader: elected.leader, unclean: elected.unclean };
+  };
+  const first = elect(change.assignment ?? image, change.isr ?? image.isr, image.leader);
+  const { assignment, isr, offline, leader } = endsMove(first, conditions)
+    ? elect(afterMove(first.assignment), first.isr, first.leader)
+    : first;
+  const { replicas } = assignment;
+  const { unclean } = first;
+  const keepsElr =
+    isr.length < rules.minIsr(assignment) && !unclean && !isMutated('no-eligible-leaders');
   const elr = keepsElr ? inAssignmentOrder(replicas, sure).filter((id) => !isr.includes(id)) : [];
   const isrChanged = !sameMembers(isr, image.isr);
   const elrChanged = !sameMembers(elr, image.elr);
   const offlineChanged = !sameMembers(offline, image.offline);
-  const leaderChanged = leader !== image.leader;
-  if (!isrChanged && !elrChanged && !offlineChanged && !leaderChanged) return undefined;
+  const isReassigned = assignment !== image && !sameAssignment(assignment, image);
+  // A removed replica deletes its log. If it is added again, what it reported before must not count.
+  const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
+  const isNewEpoch = leader !== image.leader || removes;
+  if (!isrChanged && !elrChanged && !offlineChanged && !isNewEpoch && !isReassigned)
+    return undefined;
   return {
     kind: 'partitionChange',
     topicId: change.topicId,
     partition: change.partition,
-    leader: leaderChanged ? leader : undefined,
+    leader: isNewEpoch ? leader : undefined,
     isr: isrChanged ? isr : undefined,
     elr: elrChanged ? elr : undefined,
     offline: offlineChanged ? offline : undefined,
     unclean,
+    ...(isReassigned && { assignment: assignmentOf(assignment) }),
   };
 }
+
+interface Election extends Pick<PartitionImage, 'isr' | 'offline' | 'leader'> {
+  readonly assignment: Assignment;
+  readonly unclean: boolean;
+}
+
+function endsMove({ assignment, isr, offline }: Election, conditions: Conditions): boolean {
+  if (assignment.move === undefined) return false;
+  const serving = isr.filter((id) => conditions(id) === 'eligible' && !offline.includes(id));
+  return isMoveDone(assignment, serving);
+}
+
+/** `from` changes only when a move starts or ends. */
+const sameAssignment = (a: Assignment, b: Assignment): boolean =>
+  sameMembers(a.replicas, b.replicas) &&
+  a.placedByHand === b.placedByHand &&
+  a.move?.to.length === b.move?.to.length &&
+  a.move?.reason === b.move?.reason &&
+  a.move?.limitId === b.move?.limitId &&
+  a.move?.bytesPerSecond === b.move?.bytesPerSecond;
 
 export const isLedByPreferred = (partition: PartitionImage): boolean =>
   partition.leader === preferredLeader(partition);

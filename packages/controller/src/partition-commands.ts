@@ -80,7 +80,8 @@ export function decideAlterPartitions(
     });
     const record = change ?? unchanged(topic.id, proposal.partition, known);
     records.push(record);
-    // The proposer is shutting down, and its proposal made another replica able to lead.
+    // The proposer is shutting down, and its proposal made another replica able to lead. Or the
+    // proposal has ended a move.
     if (record.leader !== undefined) return refused('NEW_LEADER_ELECTED');
     return accepted(known, record);
   });

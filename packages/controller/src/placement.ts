@@ -15,6 +15,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokerImage, ClusterImage, PartitionImage } from './image.ts';
+import { targetOf } from './moves.ts';
 
 export interface PlacementRequest {
   /** Number of partitions to place. */
@@ -112,8 +113,8 @@ function loadsOf(image: ClusterImage, request: PlacementRequest): Load[] {
   }));
   const byId = new Map(loads.map((load) => [load.id, load]));
   for (const topic of image.topicsById.values()) {
-    for (const { replicas } of topic.partitions) {
-      replicas.forEach((id, position) => {
+    for (const partition of topic.partitions) {
+      targetOf(partition).forEach((id, position) => {
         const load = byId.get(id);
         if (load === undefined) return;
         load.replicas++;
@@ -121,8 +122,8 @@ function loadsOf(image: ClusterImage, request: PlacementRequest): Load[] {
       });
     }
   }
-  for (const { replicas } of request.existing) {
-    replicas.forEach((id, position) => {
+  for (const partition of request.existing) {
+    targetOf(partition).forEach((id, position) => {
       const load = byId.get(id);
       if (load === undefined) return;
       load.topicReplicas++;

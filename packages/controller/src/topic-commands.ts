@@ -25,9 +25,16 @@ import type {
 } from './commands.ts';
 import { changePartition, conditionsOf, electLeader, rulesOf } from './elections.ts';
 import type { ElectionRules } from './elections.ts';
-import { ALL_SETTINGS_LEVEL, COMPACTION_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import {
+  ALL_SETTINGS_LEVEL,
+  COMPACTION_LEVEL,
+  METADATA_VERSION,
+  MOVES_LEVEL,
+  levelOf,
+} from './features.ts';
 import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
+import { targetOf } from './moves.ts';
 import { placeReplicas } from './placement.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
@@ -87,7 +94,8 @@ export function decideCreateTopic(
     name: setting,
     value,
   }));
-  const partitions = newPartitions(image, { topicId, first: 0, assignment }, defaults);
+  const isGiven = command.assignment.length > 0;
+  const partitions = newPartitions(image, { topicId, first: 0, assignment, isGiven }, defaults);
   const records = [
     { kind: 'topicCreation', topicId, name, internal } as const,
     ...settings,
@@ -103,9 +111,13 @@ const alreadyCreated = (topic: TopicImage): Decision<CreateTopicAnswer> => ({
   response: {
     topicId: topic.id,
     partitions: topic.partitions.length,
-    replicationFactor: topic.partitions[0]?.replicas.length ?? 0,
+    replicationFactor: factorOfTopic(topic),
   },
 });
+
+/** The replication factor of new partitions: that of the first one, after its move. */
+export const factorOfTopic = ({ partitions: [first] }: TopicImage): number =>
+  first === undefined ? 0 : targetOf(first).length;
 
 const isReserved = (name: string): boolean =>
   RESERVED_NAMES.has(name) || name.startsWith(RESERVED_PREFIX);
@@ -288,20 +300,25 @@ function newPartitions(
     readonly topicId: Uuid;
     readonly first: number;
     readonly assignment: readonly (readonly BrokerId[])[];
+    /** The caller has chosen the brokers. */
+    readonly isGiven: boolean;
   },
   defaults: ClusterDefaults,
 ): (PartitionCreationRecord | PartitionsCreationRecord)[] {
   const { topicId, first, assignment } = what;
+  const isMarked = what.isGiven && levelOf(image.features, METADATA_VERSION) >= MOVES_LEVEL;
+  const mark = isMarked ? { placedByHand: true } : {};
   const led = assignment
     .slice(0, defaults.firstElectionsPerEntry)
-    .map((replicas, offset) =>
-      newPartition(image, { topicId, partition: first + offset, replicas }),
-    );
+    .map((replicas, offset) => ({
+      ...newPartition(image, { topicId, partition: first + offset, replicas }),
+      ...mark,
+    }));
   if (led.length === assignment.length) return led;
   const rest = assignment.slice(led.length);
   return [
     ...led,
-    { kind: 'partitionsCreation', topicId, first: first + led.length, replicas: rest },
+    { kind: 'partitionsCreation', topicId, first: first + led.length, replicas: rest, ...mark },
   ];
 }
 
@@ -403,7 +420,7 @@ export function decideCreatePartitions(
   const { assignment = [] } = command;
   const placed = assignment.length > 0 ? assignment : chosenForNew(image, topic, command);
   if (assignment.length > 0) checkChosenForNew(image, topic, command, assignment);
-  const what = { topicId: topic.id, first: had, assignment: placed };
+  const what = { topicId: topic.id, first: had, assignment: placed, isGiven: assignment.length > 0 };
   const records = newPartitions(image, what, defaults);
   return { records, atomic: true, response: { partitions: command.partitions } };
 }
@@ -413,7 +430,7 @@ function chosenForNew(
   topic: TopicImage,
   { partitions, seed }: CreatePartitions,
 ): BrokerId[][] {
-  const replicationFactor = topic.partitions[0]?.replicas.length ?? 1;
+  const replicationFactor = factorOfTopic(topic);
   const brokers = liveBrokers(image);
   checkReplicationFactor(replicationFactor, brokers.length, true);
   const { partitions: existing } = topic;
@@ -423,10 +440,11 @@ function chosenForNew(
 
 function checkChosenForNew(
   image: ClusterImage,
-  { name, partitions }: TopicImage,
+  topic: TopicImage,
   command: CreatePartitions,
   assignment: readonly (readonly BrokerId[])[],
 ): void {
+  const { name, partitions } = topic;
   const added = command.partitions - partitions.length;
   if (assignment.length !== added) {
     throw new ApiError(
@@ -435,7 +453,7 @@ function checkChosenForNew(
         'give the replicas of each new partition, and none for existing ones',
     );
   }
-  const factor = partitions[0]?.replicas.length ?? 0;
+  const factor = factorOfTopic(topic);
   checkReplicas(image, { name, first: partitions.length, factor, assignment });
 }
 

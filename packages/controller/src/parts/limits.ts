@@ -4,7 +4,9 @@
  * always read what it has stored. These limits are generous. The stricter ones for commands are
  * checked when the command is decided.
  */
+import type { BrokerId } from '@relevo/base/ids';
 
+const REPLICAS_MAX = 10_000;
 /** For ids, names and addresses. */
 const TEXT_MAX = 512;
 /** Leaves room for the counters to grow. */
@@ -21,3 +23,15 @@ export function flawOfText(
   // Control characters would break log lines and terminals.
   return /\p{Cc}/u.test(text) ? `${what} has a control character` : undefined;
 }
+
+export function flawOfMembers(ids: readonly BrokerId[], least: number): string | undefined {
+  if (ids.length < least || ids.length > REPLICAS_MAX) return `it has ${ids.length} replicas`;
+  if (ids.some((id) => id < 0)) return 'a replica has an invalid broker id';
+  return hasDuplicates(ids) ? 'a broker appears twice in a list of replicas' : undefined;
+}
+
+/** Lists of replicas are usually short, so this avoids a set for them. */
+const hasDuplicates = (ids: readonly BrokerId[]): boolean =>
+  ids.length > 16
+    ? new Set(ids).size < ids.length
+    : ids.some((id, index) => ids.indexOf(id) !== index);

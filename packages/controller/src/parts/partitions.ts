@@ -9,16 +9,16 @@ import {
   uuid,
 } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, PartitionEpoch, Uuid } from '@relevo/base/ids';
+import { assignmentOf, flawOfAssignment, parseAssignment } from './assignment.ts';
+import type { Assignment } from './assignment.ts';
 import type { BrokersState } from './brokers.ts';
+import { flawOfMembers } from './limits.ts';
 import type { Draft, RecordDefinitions } from './part.ts';
 
-const REPLICAS_MAX = 10_000;
 const PARTITIONS_MAX = 1_000_000;
 const EPOCH_MAX = 2 ** 31 - 1;
 
-export interface PartitionImage {
-  /** Never empty. The first one is the preferred leader. */
-  readonly replicas: readonly BrokerId[];
+export interface PartitionImage extends Assignment {
   /**
    * In-sync replicas, in the order of `replicas`. Empty only if the last member has lost its copy:
    * it returned with another disk, or its log is damaged and replicas in `elr` have everything.
@@ -51,13 +51,11 @@ export interface PartitionImage {
 export type PartitionRecord =
   PartitionCreationRecord | PartitionsCreationRecord | PartitionChangeRecord;
 
-export interface PartitionCreationRecord {
+export interface PartitionCreationRecord extends Assignment {
   readonly kind: 'partitionCreation';
   readonly topicId: Uuid;
   /** Starts at 0, without gaps. */
   readonly partition: number;
-  /** The first one is the preferred leader. */
-  readonly replicas: readonly BrokerId[];
   readonly isr: readonly BrokerId[];
   /** See `PartitionImage`; empty for a new partition. */
   readonly elr: readonly BrokerId[];
@@ -84,6 +82,8 @@ export interface PartitionsCreationRecord {
    * number.
    */
   readonly replicas: readonly (readonly BrokerId[])[];
+  /** See `Assignment`. */
+  readonly placedByHand?: boolean | undefined;
 }
 
 /**
@@ -98,6 +98,8 @@ export interface PartitionChangeRecord {
   readonly isr: readonly BrokerId[] | undefined;
   readonly elr: readonly BrokerId[] | undefined;
   readonly offline: readonly BrokerId[] | undefined;
+  /** Replaces the replicas, the move and `placedByHand`. Needs metadata.version 8. */
+  readonly assignment?: Assignment | undefined;
   /** With a leader: how much the leader epoch grows. Default: 1. */
   readonly epochStep?: number | undefined;
   /**
@@ -126,7 +128,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       kind: 'partitionCreation',
       topicId: uuid(fields.topicId),
       partition: fields.partition,
-      replicas: fields.replicas.map(brokerId),
+      ...parseAssignment(fields),
       isr: fields.isr.map(brokerId),
       elr: fields.elr.map(brokerId),
       offline: fields.offline.map(brokerId),
@@ -137,7 +139,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
     }),
     flaw: (record) =>
       flawOfPartition(record.partition) ??
-      flawOfMembers(record.replicas, 1) ??
+      flawOfAssignment(record) ??
       flawOfMembers(record.isr, 0) ??
       flawOfMembers(record.elr, 0) ??
       flawOfMembers(record.offline, 0) ??
@@ -155,17 +157,18 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
   },
 
   partitionsCreation: {
-    parse: ({ topicId, first, replicas }) => ({
+    parse: ({ topicId, first, replicas, placedByHand }) => ({
       kind: 'partitionsCreation',
       topicId: uuid(topicId),
       first,
       replicas: replicas.map((ids) => ids.map(brokerId)),
+      ...(placedByHand === true && { placedByHand }),
     }),
     flaw: (record) =>
       flawOfPartition(record.first) ??
       flawOfPartition(record.first + record.replicas.length) ??
       record.replicas.map((replicas) => flawOfMembers(replicas, 1)).find(Boolean),
-    replay({ topicId, first, replicas: assignment }, { state, topics }) {
+    replay({ topicId, first, replicas: assignment, placedByHand }, { state, topics }) {
       const topic = topics.edit(topicId);
       assert(first === topic.partitions.length, 'partitions are numbered without gaps', {
         topic: topic.name,
@@ -174,14 +177,14 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       });
       for (const replicas of assignment) {
         const partition = topic.partitions.length;
-        const image = neverLed(replicas);
+        const image = { ...neverLed(replicas), ...assignmentOf({ replicas, placedByHand }) };
         setPartition(state, topic, partition, image);
       }
     },
   },
 
   partitionChange: {
-    parse: ({ topicId, partition, leader, isr, elr, offline, unclean, epochStep }) => ({
+    parse: ({ topicId, partition, leader, isr, elr, offline, unclean, epochStep, assignment }) => ({
       kind: 'partitionChange',
       topicId: uuid(topicId),
       partition,
@@ -191,10 +194,12 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       offline: offline?.map(brokerId),
       unclean,
       ...(epochStep !== undefined && { epochStep }),
+      ...(assignment !== undefined && { assignment: parseAssignment(assignment) }),
     }),
     flaw: (record) =>
       flawOfPartition(record.partition) ??
       ((record.epochStep ?? 1) < 1 ? 'a leader epoch that does not grow' : undefined) ??
+      (record.assignment && flawOfAssignment(record.assignment)) ??
       flawOfMembers(record.isr ?? [], 0) ??
       flawOfMembers(record.elr ?? [], 0) ??
       flawOfMembers(record.offline ?? [], 0),
@@ -206,7 +211,6 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       const step = leader === undefined ? 0 : (record.epochStep ?? 1);
       const leaderEpoch = (before.leaderEpoch + step) as LeaderEpoch;
       const after: PartitionImage = {
-        replicas: before.replicas,
         isr: record.isr ?? before.isr,
         elr: record.elr ?? before.elr,
         offline: record.offline ?? before.offline,
@@ -214,6 +218,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
         leaderEpoch,
         partitionEpoch: (before.partitionEpoch + 1) as PartitionEpoch,
         uncleanEpoch: record.unclean ? leaderEpoch : before.uncleanEpoch,
+        ...assignmentOf(record.assignment ?? before),
       };
       assert(
         !record.unclean || (leader !== undefined && after.isr.length === 1),
@@ -288,15 +293,3 @@ const flawOfPartition = (partition: number): string | undefined =>
   Number.isInteger(partition) && partition >= 0 && partition < PARTITIONS_MAX
     ? undefined
     : `${partition} is not a valid partition number`;
-
-function flawOfMembers(ids: readonly BrokerId[], least: number): string | undefined {
-  if (ids.length < least || ids.length > REPLICAS_MAX) return `it has ${ids.length} replicas`;
-  if (ids.some((id) => id < 0)) return 'a replica has an invalid broker id';
-  return hasDuplicates(ids) ? 'a broker appears twice in a list of replicas' : undefined;
-}
-
-/** Lists of replicas are usually short, so this avoids a set for them. */
-const hasDuplicates = (ids: readonly BrokerId[]): boolean =>
-  ids.length > 16
-    ? new Set(ids).size < ids.length
-    : ids.some((id, index) => ids.indexOf(id) !== index);

@@ -1,12 +1,13 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
-import { minInSync, topicSettings, type TopicSettings } from '@relevo/controller/topic-config';
+import { minInSyncOf, replicationFactorOf } from '@relevo/controller/moves';
+import { topicSettings, type TopicSettings } from '@relevo/controller/topic-config';
 
 /** The number of partitions, and of those with each problem. */
 export interface ClusterTotals {
   readonly partitions: number;
-  /** Fewer in-sync replicas than replicas. */
+  /** Fewer in-sync replicas than replicas, not counting those that a move adds. */
   readonly underReplicated: number;
   /** Without a leader. */
   readonly offline: number;
@@ -14,7 +15,7 @@ export interface ClusterTotals {
   readonly offlineReplicas: number;
   /** Too few in-sync replicas for acks=all. */
   readonly underMinIsr: number;
-  /** Not led by their first replica. */
+  /** Not led by their first replica, and not moving. */
   readonly notPreferred: number;
 }
 
@@ -27,13 +28,13 @@ export function clusterTotals(image: ClusterImage, topicDefaults: TopicSettings)
   for (const topic of image.topicsById.values()) {
     const settings = topicSettings(topic.config, topicDefaults);
     for (const partition of topic.partitions) {
-      const { replicas, isr, leader } = partition;
+      const { isr, leader, move } = partition;
       total.partitions++;
-      if (isr.length < replicas.length) total.underReplicated++;
-      if (isr.length < minInSync(settings, replicas.length)) total.underMinIsr++;
+      if (isr.length < replicationFactorOf(partition)) total.underReplicated++;
+      if (isr.length < minInSyncOf(settings, partition)) total.underMinIsr++;
       if (leader === NO_BROKER) total.offline++;
       total.offlineReplicas += partition.offline.length;
-      if (leader !== preferredLeader(partition)) total.notPreferred++;
+      if (move === undefined && leader !== preferredLeader(partition)) total.notPreferred++;
     }
   }
   return total;

@@ -104,7 +104,7 @@ export function toWire(record: LogRecord): WireRecord {
 function bodyOf(record: LogRecord): WireBody {
   switch (record.kind) {
     case 'partitionsCreation': {
-      const { topicId, first, replicas } = record;
+      const { topicId, first, replicas, placedByHand } = record;
       const replicationFactor = replicas[0]?.length ?? 0;
       const isEven = replicas.every(({ length }) => length === replicationFactor);
       assert(isEven, 'partitions created together have the same replication factor', {
@@ -113,19 +113,22 @@ function bodyOf(record: LogRecord): WireBody {
       });
       return {
         case: 'partitionsCreation',
-        value: { topicId, first, replicationFactor, replicas: replicas.flat() },
+        value: { topicId, first, replicationFactor, replicas: replicas.flat(), placedByHand },
       };
     }
     case 'partitionChange': {
       const { isr, elr, offline } = record;
       const lists = { isr: listOf(isr), elr: listOf(elr), offline: listOf(offline) };
       const { epochStep = 0 } = record;
-      return { case: 'partitionChange', value: { ...record, ...lists, epochStep } };
+      const assignment = record.assignment && { ...UNMARKED, ...record.assignment };
+      return { case: 'partitionChange', value: { ...record, ...lists, epochStep, assignment } };
     }
     default:
       return asMessage(record);
   }
 }
+
+const UNMARKED = { move: undefined, placedByHand: undefined };
 
 const listOf = (ids: readonly BrokerId[] | undefined): { ids: readonly BrokerId[] } | undefined =>
   ids === undefined ? undefined : { ids };
@@ -164,6 +167,7 @@ export function fromWire({ record }: WireRecord): LogRecord {
         isr: isr?.ids,
         elr: elr?.ids,
         offline: offline?.ids,
+        assignment: record.value.assignment,
         epochStep: epochStep > 0 ? epochStep : undefined,
       });
     }

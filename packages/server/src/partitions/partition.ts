@@ -22,7 +22,7 @@ import type {
 import { ReplicaState } from '@relevo/broker/replica-state';
 import type { Report, Situation, SubscriptionEffect } from '@relevo/broker/replica-state';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import { minInSync } from '@relevo/controller/topic-config';
+import { minInSyncOf } from '@relevo/controller/moves';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
@@ -469,7 +469,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       follower.replica.leaderEpoch === placement.leaderEpoch;
     return {
       placement,
-      minIsr: minInSync(settings, placement.replicas.length),
+      minIsr: minInSyncOf(settings, placement),
       uncleanAllowed: settings.uncleanLeaderElectionEnable,
       isLive: (id) => {
         const broker = image.brokers.get(id);

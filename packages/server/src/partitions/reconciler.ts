@@ -31,13 +31,9 @@ import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/controller/features';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
+import { minInSyncOf } from '@relevo/controller/moves';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import {
-  hasRetention,
-  isCompacted,
-  minInSync,
-  topicSettings,
-} from '@relevo/controller/topic-config';
+import { hasRetention, isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogConfig } from '@relevo/log/files/log-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -399,7 +395,7 @@ export class Reconciler {
 
   #assign(partition: Partition, wanted: PartitionImage, settings: TopicSettings): void {
     const { localId, directory } = this.#deps;
-    const { leader, leaderEpoch, replicas } = wanted;
+    const { leader, leaderEpoch } = wanted;
     if (partition.reconciled()) {
       directory.clearTruncated(partition.name);
       if (!wanted.offline.includes(localId)) directory.settled(partition.name);
@@ -408,7 +404,7 @@ export class Reconciler {
       partition.becomeIneligible();
       if (!wanted.offline.includes(localId)) this.#ineligible.add(partition.name);
     } else if (leader === localId) {
-      const minIsr = minInSync(settings, replicas.length);
+      const minIsr = minInSyncOf(settings, wanted);
       if (partition.leader?.replica.leaderEpoch === leaderEpoch) {
         partition.applyLeaderState(wanted, minIsr);
         return;

@@ -1,0 +1,164 @@
+/** Starts, redirects and cancels moves, for users and for the balancer. `moves.ts` has the rules. */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type {
+  AlterMoves,
+  AlterMovesAnswer,
+  ClusterDefaults,
+  Decision,
+  MoveOutcome,
+  MoveTarget,
+} from './commands.ts';
+import { changePartition, conditionsOf, rulesOf } from './elections.ts';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
+import { isNeverLed } from './image.ts';
+import type { ClusterImage, PartitionImage } from './image.ts';
+import { afterMove, movingTo, replicationFactorOf } from './moves.ts';
+import type { Assignment } from './parts/assignment.ts';
+import type { PartitionChangeRecord } from './parts/partitions.ts';
+import { topicNamed } from './refusals.ts';
+import { REPLICATION_FACTOR_MAX } from './topic-commands.ts';
+
+/** Maximum number of partitions in one request. */
+const TARGETS_MAX = 100_000;
+
+/** Each partition succeeds or fails by itself. Repeating a start changes nothing. */
+export function decideAlterMoves(
+  image: ClusterImage,
+  command: AlterMoves,
+  defaults: ClusterDefaults,
+): Decision<AlterMovesAnswer> {
+  checkMovesLevel(image);
+  checkRequest(command);
+  const records: PartitionChangeRecord[] = [];
+  const seen = new Set<string>();
+  const results = command.partitions.map((target): MoveOutcome => {
+    const { topic, partition } = target;
+    try {
+      const name = partitionName(topic, partition);
+      if (seen.has(name)) throw new ApiError('INVALID_REQUEST', `${name} is listed twice`);
+      seen.add(name);
+      const record = changeFor(image, target, command, defaults);
+      if (record !== undefined) records.push(record);
+      return { topic, partition, error: 'NONE', message: '' };
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      return { topic, partition, error: error.code, message: error.message };
+    }
+  });
+  return { records, atomic: false, response: { results } };
+}
+
+/** Throws UNSUPPORTED_VERSION until all nodes can move replicas. */
+export function checkMovesLevel(image: ClusterImage): void {
+  if (levelOf(image.features, METADATA_VERSION) >= MOVES_LEVEL) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `replicas cannot move yet: that needs ${METADATA_VERSION} ${MOVES_LEVEL}, which the cluster uses once ` +
+      'all nodes support it; "relevo cluster status" says what it waits for',
+  );
+}
+
+function checkRequest({ partitions, limit }: AlterMoves): void {
+  if (partitions.length > TARGETS_MAX) {
+    const message = `too many partitions in one request: ${partitions.length}, the limit is ${TARGETS_MAX}`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  const bytes = limit?.bytesPerSecond ?? 0;
+  if (Number.isSafeInteger(bytes) && bytes >= 0) return;
+  const message = `${bytes} bytes per second is not a valid limit: use a positive number, or 0 for none`;
+  throw new ApiError('INVALID_REQUEST', message);
+}
+
+function changeFor(
+  image: ClusterImage,
+  target: MoveTarget,
+  command: AlterMoves,
+  defaults: ClusterDefaults,
+): PartitionChangeRecord | undefined {
+  const { partition } = target;
+  const topic = image.topicsByName.get(target.topic);
+  const known = topic?.partitions[partition];
+  if (topic === undefined || known === undefined) throw unknownPartition(image, target, command);
+  const assignment =
+    target.replicas.length === 0
+      ? cancelled(image, known, target)
+      : started(image, known, target, command);
+  if (isNeverLed(known)) {
+    // There is nothing to copy.
+    const moved = afterMove(assignment);
+    return {
+      ...{ kind: 'partitionChange', topicId: topic.id, partition, unclean: false },
+      ...{ assignment: moved, isr: moved.replicas, elr: [], offline: [], leader: undefined },
+    };
+  }
+  return changePartition({
+    topicId: topic.id,
+    partition,
+    image: known,
+    assignment,
+    conditions: conditionsOf(image),
+    rules: rulesOf(topic.config, defaults.topic),
+  });
+}
+
+/** Looking for a similar name is too slow for each of many partitions. */
+function unknownPartition(
+  image: ClusterImage,
+  { topic, partition }: MoveTarget,
+  { partitions }: AlterMoves,
+): ApiError {
+  const known = partitions.length === 1 ? topicNamed(image, topic) : image.topicsByName.get(topic);
+  return new ApiError(
+    'UNKNOWN_TOPIC_OR_PARTITION',
+    known === undefined
+      ? `topic "${topic}" does not exist: list the existing topics with "relevo topic list"`
+      : `"${topic}" has no partition ${partition}, only 0 to ${known.partitions.length - 1}`,
+  );
+}
+
+function started(
+  image: ClusterImage,
+  known: PartitionImage,
+  { topic, partition, replicas: to, reason }: MoveTarget,
+  { limit, keepReplicationFactor }: AlterMoves,
+): Assignment {
+  const name = partitionName(topic, partition);
+  const refuse = (why: string): ApiError =>
+    new ApiError('INVALID_REPLICA_ASSIGNMENT', `${name} cannot move: ${why}`);
+  if (to.length > REPLICATION_FACTOR_MAX)
+    throw refuse(`a partition has at most ${REPLICATION_FACTOR_MAX} replicas`);
+  const stranger = to.find((id) => !image.brokers.has(id));
+  if (stranger !== undefined)
+    throw refuse(`broker ${stranger} does not exist; "relevo cluster status" lists the brokers`);
+  const twice = to.find((id, at) => to.indexOf(id) !== at);
+  if (twice !== undefined) throw refuse(`broker ${twice} is listed twice`);
+  const factor = replicationFactorOf(known);
+  if (keepReplicationFactor === true && to.length !== factor) {
+    throw new ApiError(
+      'INVALID_REPLICATION_FACTOR',
+      `${name} would have ${to.length} replicas instead of ${factor}, but the request forbids a change of the replication factor`,
+    );
+  }
+  const { bytesPerSecond = 0, id = '' } = limit ?? {};
+  return movingTo(known, { to, reason, bytesPerSecond, limitId: bytesPerSecond > 0 ? id : '' });
+}
+
+/** Never gives up a complete copy unless an old replica is sure to have everything too. */
+function cancelled(image: ClusterImage, known: PartitionImage, target: MoveTarget): Assignment {
+  const { move, isr, elr, offline, placedByHand } = known;
+  const name = partitionName(target.topic, target.partition);
+  if (move === undefined)
+    throw new ApiError('NO_REASSIGNMENT_IN_PROGRESS', `${name} is not moving`);
+  const isOld = (id: BrokerId): boolean => move.from.includes(id);
+  const serves = (id: BrokerId): boolean =>
+    image.brokers.get(id)?.fenced === false && !offline.includes(id);
+  if ([...isr, ...elr].every(isOld) || isr.some((id) => isOld(id) && serves(id)))
+    return { replicas: move.from, placedByHand };
+  throw new ApiError(
+    'INVALID_REPLICA_ASSIGNMENT',
+    `the move of ${name} cannot be cancelled: none of its old replicas (${move.from.join(', ')}) is live and ` +
+      'in sync, so records could be lost; start one of these brokers, or give the move another target',
+  );
+}

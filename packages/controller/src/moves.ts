@@ -1,0 +1,73 @@
+/**
+ * How the replicas of a partition move (KIP-455). The new replicas are added first, and copy the log
+ * like any follower. The decision that makes the last of them in sync also removes the old ones.
+ *
+ *   state   │ a new target                         │ cancel             │ the target is in sync
+ *   ────────┼──────────────────────────────────────┼────────────────────┼──────────────────────
+ *   at rest │ moving                               │ refused            │ -
+ *   moving  │ moving, from the same old replicas   │ at rest, at `from` │ at rest, at `to`
+ *
+ * Until a move is done, the old replication factor counts: new replicas that are still empty do not
+ * raise what acks=all needs. `changePartition` in `elections.ts` applies these rules to every change.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import { assignmentOf } from './parts/assignment.ts';
+import type { Assignment, Move } from './parts/assignment.ts';
+import type { PartitionImage } from './parts/partitions.ts';
+import { minInSync } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
+
+/** The replicas once the move, if there is one, is done. */
+export const targetOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
+  move?.to ?? replicas;
+
+/** The replicas that the move adds. */
+export const addingOf = ({ move }: Assignment): readonly BrokerId[] =>
+  move?.to.filter((id) => !move.from.includes(id)) ?? [];
+
+/** The replicas that are removed when the move is done. */
+export const removingOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
+  move === undefined ? [] : replicas.slice(move.to.length);
+
+/** With fewer in-sync replicas, the partition is under-replicated. */
+export const replicationFactorOf = ({ replicas, move }: Assignment): number =>
+  (move?.from ?? replicas).length;
+
+/** The number of in-sync replicas that acks=all needs. */
+export const minInSyncOf = (settings: TopicSettings, partition: Assignment): number =>
+  minInSync(settings, replicationFactorOf(partition));
+
+/**
+ * Starts a move, or gives it another target. Replicas of the earlier target stay until the end if
+ * they have all acknowledged records.
+ */
+export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): Assignment {
+  const { replicas, isr, elr, placedByHand } = partition;
+  const from = partition.move?.from ?? replicas;
+  const stays = (id: BrokerId): boolean =>
+    from.includes(id) || isr.includes(id) || elr.includes(id);
+  const removing = replicas.filter((id) => !move.to.includes(id) && stays(id));
+  return { replicas: [...move.to, ...removing], move: { from, ...move }, placedByHand };
+}
+
+/**
+ * True if the old replicas can go: all new ones serve, and the target has as many that serve as there
+ * are without the new ones. So the partition ends with no fewer, unless its factor is lowered, and
+ * replicas that were out of sync anyway do not hold the move up. `serving`: the in-sync replicas that
+ * could lead.
+ */
+export function isMoveDone(assignment: Assignment, serving: readonly BrokerId[]): boolean {
+  const adding = addingOf(assignment);
+  if (!adding.every((id) => serving.includes(id))) return false;
+  if (removingOf(assignment).length === 0) return true;
+  const to = targetOf(assignment);
+  const staying = serving.filter((id) => to.includes(id)).length;
+  return staying > 0 && staying >= Math.min(serving.length - adding.length, to.length);
+}
+
+/** The assignment when its move is done. */
+export const afterMove = (assignment: Assignment): Assignment =>
+  assignmentOf({
+    replicas: targetOf(assignment),
+    placedByHand: assignment.placedByHand === true || assignment.move?.reason === 'user',
+  });

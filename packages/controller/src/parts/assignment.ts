@@ -1,0 +1,73 @@
+/** Where the replicas of a partition are, and where they are moving. `../moves.ts` has the rules. */
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { flawOfMembers, flawOfText } from './limits.ts';
+import type { PlainFields } from './part.ts';
+
+export interface Assignment {
+  /**
+   * Never empty. The first one is the preferred leader. During a move: `move.to`, followed by the
+   * replicas that will be removed.
+   */
+  readonly replicas: readonly BrokerId[];
+  /** Needs metadata.version 8. */
+  readonly move?: Move | undefined;
+  /** A user has chosen the brokers, so the balancer leaves them. Needs metadata.version 8. */
+  readonly placedByHand?: boolean | undefined;
+}
+
+export interface Move {
+  /** The replicas before the move. A cancel returns to them, also after a change of `to`. */
+  readonly from: readonly BrokerId[];
+  /** The replicas after the move, the preferred leader first. */
+  readonly to: readonly BrokerId[];
+  readonly reason: MoveReason;
+  /** 0: no limit. */
+  readonly bytesPerSecond: number;
+  /** Moves with the same id share their limit. Empty without a limit. */
+  readonly limitId: string;
+}
+
+const MOVE_REASONS = [
+  'user',
+  'replication-factor',
+  'balance',
+  'rack',
+  'disk',
+  'decommission',
+  'lost-broker',
+] as const;
+
+/** Only with `user` has a user chosen the brokers. */
+export type MoveReason = (typeof MOVE_REASONS)[number];
+
+/** Leaves out what is not set, so that equal assignments have equal hashes and bytes. */
+export const assignmentOf = ({ replicas, move, placedByHand }: Assignment): Assignment => ({
+  replicas,
+  ...(move !== undefined && { move }),
+  ...(placedByHand === true && { placedByHand }),
+});
+
+export const parseAssignment = (fields: PlainFields<Assignment>): Assignment =>
+  assignmentOf({
+    replicas: fields.replicas.map(brokerId),
+    move: fields.move && parseMove(fields.move),
+    placedByHand: fields.placedByHand,
+  });
+
+function parseMove({ from, to, reason, bytesPerSecond, limitId }: PlainFields<Move>): Move {
+  const known = MOVE_REASONS.find((each) => each === reason);
+  if (known === undefined) throw new RangeError('a move has an unknown reason');
+  return { from: from.map(brokerId), to: to.map(brokerId), reason: known, bytesPerSecond, limitId };
+}
+
+export function flawOfAssignment({ replicas, move }: Assignment): string | undefined {
+  const flaw = flawOfMembers(replicas, 1);
+  if (flaw !== undefined || move === undefined) return flaw;
+  const { from, to, bytesPerSecond, limitId } = move;
+  if (!from.every((id) => replicas.includes(id)) || !to.every((id, at) => replicas[at] === id))
+    return 'the replicas do not match their move';
+  if (!Number.isSafeInteger(bytesPerSecond) || bytesPerSecond < 0)
+    return 'the limit of a move is invalid';
+  return flawOfMembers(from, 1) ?? flawOfMembers(to, 1) ?? flawOfText('the limit id', limitId, 0);
+}
