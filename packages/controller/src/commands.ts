@@ -242,7 +242,7 @@ export interface MoveTarget {
   readonly topic: string;
   readonly partition: number;
   /** The preferred leader first. Empty: cancel the move. */
-  readonly replicas: readonly BrokerId[];
+  readonly replicas: readonly number[];
   readonly reason: MoveReason;
 }
 
@@ -263,6 +263,29 @@ export interface MoveOutcome {
 export interface AlterMovesAnswer {
   /** In the order of the targets. */
   readonly results: readonly MoveOutcome[];
+}
+
+/** Moves all partitions of a topic to this number of replicas, on brokers that the controller chooses. */
+export interface SetReplicationFactor {
+  readonly kind: 'setReplicationFactor';
+  readonly topic: string;
+  readonly replicationFactor: number;
+  /** Also go below min.insync.replicas. */
+  readonly force: boolean;
+  /** Default: none. */
+  readonly limit?: MoveLimit | undefined;
+  /** Random, from the caller. */
+  readonly seed: number;
+}
+
+export interface SetReplicationFactorAnswer {
+  /** Without the partitions that have this factor already, or are moving to it. */
+  readonly moves: readonly {
+    readonly topic: string;
+    readonly partition: number;
+    readonly from: readonly BrokerId[];
+    readonly to: readonly BrokerId[];
+  }[];
 }
 
 export interface ElectPreferred {
@@ -347,6 +370,10 @@ export interface Commands {
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
   readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };
+  readonly setReplicationFactor: {
+    command: SetReplicationFactor;
+    answer: SetReplicationFactorAnswer;
+  };
   readonly electPreferred: { command: ElectPreferred; answer: ElectPreferredAnswer };
   readonly handBack: { command: HandBack; answer: HandBackAnswer };
   readonly electFirst: { command: ElectFirst; answer: ElectFirstAnswer };

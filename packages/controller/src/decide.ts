@@ -20,6 +20,7 @@ import { decideElectPreferred, decideHandBack } from './leader-commands.ts';
 import { decideAlterMoves } from './move-commands.ts';
 import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
 import { decideAllocateProducerIds } from './producer-id-commands.ts';
+import { decideSetReplicationFactor } from './replication-factor.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
@@ -51,6 +52,7 @@ const DECIDERS: Deciders = {
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,
   alterMoves: decideAlterMoves,
+  setReplicationFactor: decideSetReplicationFactor,
   electPreferred: decideElectPreferred,
   handBack: decideHandBack,
   electFirst: decideElectFirst,

@@ -169,7 +169,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     return { assignment: among, isr, offline, leader: elected.leader, unclean: elected.unclean };
   };
   const first = elect(change.assignment ?? image, change.isr ?? image.isr, image.leader);
-  const { assignment, isr, offline, leader } = endsMove(first, conditions)
+  const { assignment, isr, offline, leader } = endsMove(first, sure, change)
     ? elect(afterMove(first.assignment), first.isr, first.leader)
     : first;
   const { replicas } = assignment;
@@ -204,10 +204,17 @@ interface Election extends Pick<PartitionImage, 'isr' | 'offline' | 'leader'> {
   readonly unclean: boolean;
 }
 
-function endsMove({ assignment, isr, offline }: Election, conditions: Conditions): boolean {
+function endsMove(
+  { assignment, isr, offline, unclean }: Election,
+  sure: readonly BrokerId[],
+  { conditions, rules }: PartitionChange,
+): boolean {
   if (assignment.move === undefined) return false;
-  const serving = isr.filter((id) => conditions(id) === 'eligible' && !offline.includes(id));
-  return isMoveDone(assignment, serving);
+  const complete = assignment.replicas.filter(
+    (id) => (isr.includes(id) || (sure.includes(id) && !unclean)) && !offline.includes(id),
+  );
+  const serving = complete.filter((id) => isr.includes(id) && conditions(id) === 'eligible');
+  return isMoveDone(assignment, { complete, serving }, rules.minIsr(afterMove(assignment)));
 }
 
 /** `from` changes only when a move starts or ends. */

@@ -4,6 +4,8 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import { isNeverLed } from './image.ts';
+import { flawOfAssignment } from './parts/assignment.ts';
 
 /** One sentence per violation; empty if there are none. */
 export function violationsOf(image: ClusterImage): string[] {
@@ -34,8 +36,6 @@ export function violationsOf(image: ClusterImage): string[] {
 function partitionViolations(image: ClusterImage, partition: PartitionImage): string[] {
   const { leader, isr, elr, offline, replicas } = partition;
   const found: string[] = [];
-  if (replicas.length === 0) found.push('has no replicas');
-  if (new Set(replicas).size !== replicas.length) found.push('has a duplicate replica');
   if (!replicas.every((id) => image.brokers.has(id)))
     found.push('has a replica on a broker that is not registered');
   if (new Set(isr).size !== isr.length) found.push('has a duplicate in-sync replica');
@@ -51,6 +51,10 @@ function partitionViolations(image: ClusterImage, partition: PartitionImage): st
     found.push('has a replica that is both in sync and an eligible leader');
   if (new Set(offline).size !== offline.length) found.push('has a duplicate offline replica');
   if (offline.includes(leader)) found.push('has an offline leader');
+  if (!offline.every((member) => replicas.includes(member)))
+    found.push('has an offline broker that is not a replica');
+  const flaw = flawOfAssignment(partition);
+  if (flaw !== undefined) found.push(`is invalid (${flaw})`);
   if (partition.uncleanEpoch > partition.leaderEpoch)
     found.push('has an unclean epoch above its leader epoch');
   return found;
@@ -90,6 +94,9 @@ function topicRegressions(before: TopicImage, after: TopicImage): string[] {
     if (now.leader !== was.leader && now.leaderEpoch === was.leaderEpoch) {
       found.push(`${name}: another leader with the same epoch`);
     }
+    const removes = was.replicas.some((id) => !now.replicas.includes(id));
+    if (removes && now.leaderEpoch === was.leaderEpoch && !isNeverLed(now))
+      found.push(`${name}: a replica was removed within a leader epoch`);
   });
   return found;
 }

@@ -1,7 +1,6 @@
 /** Starts, redirects and cancels moves, for users and for the balancer. `moves.ts` has the rules. */
 import { ApiError } from '@relevo/base/errors';
-import { partitionName } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
+import { brokerId, partitionName } from '@relevo/base/ids';
 import type {
   AlterMoves,
   AlterMovesAnswer,
@@ -81,9 +80,10 @@ function changeFor(
   const topic = image.topicsByName.get(target.topic);
   const known = topic?.partitions[partition];
   if (topic === undefined || known === undefined) throw unknownPartition(image, target, command);
+  const rules = rulesOf(topic.config, defaults.topic);
   const assignment =
     target.replicas.length === 0
-      ? cancelled(image, known, target)
+      ? cancelled(image, known, target, rules.minIsr(known))
       : started(image, known, target, command);
   if (isNeverLed(known)) {
     // There is nothing to copy.
@@ -99,7 +99,7 @@ function changeFor(
     image: known,
     assignment,
     conditions: conditionsOf(image),
-    rules: rulesOf(topic.config, defaults.topic),
+    rules,
   });
 }
 
@@ -121,17 +121,19 @@ function unknownPartition(
 function started(
   image: ClusterImage,
   known: PartitionImage,
-  { topic, partition, replicas: to, reason }: MoveTarget,
+  { topic, partition, replicas, reason }: MoveTarget,
   { limit, keepReplicationFactor }: AlterMoves,
 ): Assignment {
   const name = partitionName(topic, partition);
   const refuse = (why: string): ApiError =>
     new ApiError('INVALID_REPLICA_ASSIGNMENT', `${name} cannot move: ${why}`);
-  if (to.length > REPLICATION_FACTOR_MAX)
+  if (replicas.length > REPLICATION_FACTOR_MAX)
     throw refuse(`a partition has at most ${REPLICATION_FACTOR_MAX} replicas`);
-  const stranger = to.find((id) => !image.brokers.has(id));
-  if (stranger !== undefined)
-    throw refuse(`broker ${stranger} does not exist; "relevo cluster status" lists the brokers`);
+  const to = replicas.map((id) => {
+    const broker = id >= 0 ? image.brokers.get(brokerId(id)) : undefined;
+    if (broker !== undefined) return broker.id;
+    throw refuse(`broker ${id} does not exist; "relevo cluster status" lists the brokers`);
+  });
   const twice = to.find((id, at) => to.indexOf(id) !== at);
   if (twice !== undefined) throw refuse(`broker ${twice} is listed twice`);
   const factor = replicationFactorOf(known);
@@ -145,20 +147,27 @@ function started(
   return movingTo(known, { to, reason, bytesPerSecond, limitId: bytesPerSecond > 0 ? id : '' });
 }
 
-/** Never gives up a complete copy unless an old replica is sure to have everything too. */
-function cancelled(image: ClusterImage, known: PartitionImage, target: MoveTarget): Assignment {
+/** Records may have been acknowledged by new replicas, so enough old ones must have them too. */
+function cancelled(
+  image: ClusterImage,
+  known: PartitionImage,
+  target: MoveTarget,
+  minIsr: number,
+): Assignment {
   const { move, isr, elr, offline, placedByHand } = known;
   const name = partitionName(target.topic, target.partition);
   if (move === undefined)
     throw new ApiError('NO_REASSIGNMENT_IN_PROGRESS', `${name} is not moving`);
-  const isOld = (id: BrokerId): boolean => move.from.includes(id);
-  const serves = (id: BrokerId): boolean =>
-    image.brokers.get(id)?.fenced === false && !offline.includes(id);
-  if ([...isr, ...elr].every(isOld) || isr.some((id) => isOld(id) && serves(id)))
-    return { replicas: move.from, placedByHand };
+  const before = { replicas: move.from, placedByHand };
+  const sure = [...isr, ...elr];
+  if (sure.every((id) => move.from.includes(id))) return before;
+  const complete = sure.filter((id) => !offline.includes(id));
+  const kept = complete.filter((id) => move.from.includes(id));
+  const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);
+  if (serves && kept.length >= Math.min(minIsr, complete.length)) return before;
   throw new ApiError(
     'INVALID_REPLICA_ASSIGNMENT',
-    `the move of ${name} cannot be cancelled: none of its old replicas (${move.from.join(', ')}) is live and ` +
-      'in sync, so records could be lost; start one of these brokers, or give the move another target',
+    `the move of ${name} cannot be cancelled: too few of its old replicas are live and in sync, so records could ` +
+      `be lost; start their brokers, or move it back to ${move.from.join(', ')}, which waits until they have caught up`,
   );
 }

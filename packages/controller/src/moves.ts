@@ -50,19 +50,28 @@ export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): A
   return { replicas: [...move.to, ...removing], move: { from, ...move }, placedByHand };
 }
 
+/** The replicas that have all acknowledged records. */
+export interface Copies {
+  /** In sync or eligible leaders, and not offline. */
+  readonly complete: readonly BrokerId[];
+  /** Those that are in sync and could lead. */
+  readonly serving: readonly BrokerId[];
+}
+
 /**
- * True if the old replicas can go: all new ones serve, and the target has as many that serve as there
- * are without the new ones. So the partition ends with no fewer, unless its factor is lowered, and
- * replicas that were out of sync anyway do not hold the move up. `serving`: the in-sync replicas that
- * could lead.
+ * True if the old replicas can go: all new ones serve, and the target is as well off as the partition
+ * is without them, as far as its size allows. So replicas that were out of sync anyway do not hold the
+ * move up. `minIsr` is that of the target.
  */
-export function isMoveDone(assignment: Assignment, serving: readonly BrokerId[]): boolean {
+export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
   const adding = addingOf(assignment);
-  if (!adding.every((id) => serving.includes(id))) return false;
+  if (!adding.every((id) => copies.serving.includes(id))) return false;
   if (removingOf(assignment).length === 0) return true;
   const to = targetOf(assignment);
-  const staying = serving.filter((id) => to.includes(id)).length;
-  return staying > 0 && staying >= Math.min(serving.length - adding.length, to.length);
+  const keeps = (ids: readonly BrokerId[], enough: number): boolean =>
+    ids.filter((id) => to.includes(id)).length >=
+    Math.max(1, Math.min(ids.length - adding.length, enough));
+  return keeps(copies.serving, to.length) && keeps(copies.complete, minIsr);
 }
 
 /** The assignment when its move is done. */

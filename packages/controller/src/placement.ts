@@ -1,7 +1,7 @@
 /**
  * Chooses the brokers for new partitions. Each replica goes to the best remaining broker:
  *
- * 1. on a rack without a replica of the partition (a broker without a rack counts as its own rack);
+ * 1. on a rack with the fewest replicas of the partition (a broker without a rack counts as its own rack);
  * 2. with the fewest leaders (for the first replica) or replicas (for the others) of this topic;
  * 3. with the fewest second replicas of the same leader, so that the partitions of a dead leader
  *    are spread over all other brokers;
@@ -59,16 +59,9 @@ export function placeReplicas(image: ClusterImage, request: PlacementRequest): B
 }
 
 function placeOne(loads: readonly Load[], replicationFactor: number): BrokerId[] {
-  const chosen: Load[] = [];
   const leader = best(loads, compareLeaders);
-  chosen.push(leader);
-  while (chosen.length < replicationFactor) {
-    const left = loads.filter((load) => !chosen.includes(load));
-    const racks = new Set(chosen.map((load) => load.rack));
-    const elsewhere = left.filter((load) => !racks.has(load.rack));
-    const pool = elsewhere.length > 0 ? elsewhere : left;
-    chosen.push(best(pool, (a, b) => compareFollowers(leader, a, b)));
-  }
+  const chosen = [leader];
+  while (chosen.length < replicationFactor) chosen.push(nextFollower(loads, chosen));
   leader.topicLeaders++;
   leader.leaders++;
   const second = chosen[1];
@@ -80,6 +73,60 @@ function placeOne(loads: readonly Load[], replicationFactor: number): BrokerId[]
     load.replicas++;
   }
   return chosen.map((load) => load.id);
+}
+
+function nextFollower(loads: readonly Load[], chosen: readonly Load[]): Load {
+  const leader = defined(chosen[0], 'a leader');
+  const left = loads.filter((load) => !chosen.includes(load));
+  return best(
+    left,
+    (a, b) => onRackOf(a, chosen) - onRackOf(b, chosen) || compareFollowers(leader, a, b),
+  );
+}
+
+const onRackOf = ({ rack }: Load, chosen: readonly Load[]): number =>
+  chosen.reduce((count, other) => count + Number(other.rack === rack), 0);
+
+/**
+ * The replicas of each existing partition with another replication factor. Replicas are added like
+ * the followers of a new partition. They are removed in this order: those that are not in sync, those
+ * that share a rack, those of the brokers with the most; the preferred leader stays if it can.
+ */
+export function resizeReplicas(
+  image: ClusterImage,
+  request: Omit<PlacementRequest, 'count'>,
+): BrokerId[][] {
+  const { existing, replicationFactor, brokers } = request;
+  const loads = loadsOf(image, { ...request, brokers: [...image.brokers.values()] });
+  const byId = new Map(loads.map((load) => [load.id, load]));
+  const live = loads.filter((load) => brokers.some(({ id }) => id === load.id));
+  return existing.map((partition) => {
+    let chosen = targetOf(partition).map((id) => defined(byId.get(id), 'a registered broker'));
+    const serves = (load: Load): number =>
+      Number(partition.isr.includes(load.id) && live.includes(load)) +
+      Number(partition.isr.includes(load.id) || partition.elr.includes(load.id));
+    while (chosen.length > replicationFactor) {
+      const among = chosen;
+      const removed = best(
+        among,
+        (a, b) =>
+          serves(a) - serves(b) ||
+          onRackOf(b, among) - onRackOf(a, among) ||
+          Number(a === among[0]) - Number(b === among[0]) ||
+          compareReplicas(b, a),
+      );
+      removed.topicReplicas--;
+      removed.replicas--;
+      chosen = among.filter((load) => load !== removed);
+    }
+    while (chosen.length < replicationFactor) {
+      const added = nextFollower(live, chosen);
+      added.topicReplicas++;
+      added.replicas++;
+      chosen.push(added);
+    }
+    return chosen.map(({ id }) => id);
+  });
 }
 
 const compareLeaders = (a: Load, b: Load): number =>
@@ -100,7 +147,7 @@ function best(loads: readonly Load[], compare: (a: Load, b: Load) => number): Lo
   return found;
 }
 
-function loadsOf(image: ClusterImage, request: PlacementRequest): Load[] {
+function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>): Load[] {
   const loads = shuffled(request.brokers, request.seed).map(({ id, rack }, rank): Load => ({
     id,
     rack: rack === '' ? `broker ${id}` : `rack ${rack}`,

@@ -236,7 +236,8 @@ function checkReplicationFactor(wanted: number, live: number, given: boolean): v
   );
 }
 
-const liveBrokers = (image: ClusterImage): BrokerImage[] =>
+/** The brokers that can get new replicas. */
+export const liveBrokers = (image: ClusterImage): BrokerImage[] =>
   [...image.brokers.values()].filter((broker) => isEligible(image, broker.id));
 
 function checkedAssignment(
@@ -308,12 +309,10 @@ function newPartitions(
   const { topicId, first, assignment } = what;
   const isMarked = what.isGiven && levelOf(image.features, METADATA_VERSION) >= MOVES_LEVEL;
   const mark = isMarked ? { placedByHand: true } : {};
-  const led = assignment
-    .slice(0, defaults.firstElectionsPerEntry)
-    .map((replicas, offset) => ({
-      ...newPartition(image, { topicId, partition: first + offset, replicas }),
-      ...mark,
-    }));
+  const led = assignment.slice(0, defaults.firstElectionsPerEntry).map((replicas, offset) => ({
+    ...newPartition(image, { topicId, partition: first + offset, replicas }),
+    ...mark,
+  }));
   if (led.length === assignment.length) return led;
   const rest = assignment.slice(led.length);
   return [
@@ -420,7 +419,12 @@ export function decideCreatePartitions(
   const { assignment = [] } = command;
   const placed = assignment.length > 0 ? assignment : chosenForNew(image, topic, command);
   if (assignment.length > 0) checkChosenForNew(image, topic, command, assignment);
-  const what = { topicId: topic.id, first: had, assignment: placed, isGiven: assignment.length > 0 };
+  const what = {
+    topicId: topic.id,
+    first: had,
+    assignment: placed,
+    isGiven: assignment.length > 0,
+  };
   const records = newPartitions(image, what, defaults);
   return { records, atomic: true, response: { partitions: command.partitions } };
 }

@@ -4,11 +4,13 @@ import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ApiError } from '@relevo/base/errors';
 import type {
+  AlterMoves,
   AnswerOf,
   ClusterDefaults,
   CommandKind,
   CommandOf,
   CreateTopic,
+  MoveTarget,
   RegisterBroker,
 } from '@relevo/controller/commands';
 import { decide } from '@relevo/controller/decide';
@@ -167,6 +169,17 @@ export class Cluster {
       return elr.includes(replica) ? `[${text}]` : `(${text})`;
     });
     return `${names.join(' ')} e${leaderEpoch} v${partitionEpoch}`;
+  }
+
+  /** Moves partition 0 for a user. No replicas: cancels. */
+  move(
+    topic: string,
+    replicas: readonly number[],
+    more: Partial<MoveTarget & Pick<AlterMoves, 'limit'>> = {},
+  ): ErrorCode {
+    const partitions = [{ topic, partition: 0, replicas, reason: 'user', ...more } as const];
+    const [outcome] = this.run({ kind: 'alterMoves', partitions, limit: more.limit }).results;
+    return outcome?.error ?? 'UNKNOWN_SERVER_ERROR';
   }
 
   /** The leader proposes an in-sync set. `lies` changes parts of the request. */

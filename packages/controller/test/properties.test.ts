@@ -3,6 +3,7 @@ import { brokerId, logIndex, term } from '@relevo/base/ids';
 import { ApiError } from '@relevo/base/errors';
 import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
+import type { PartitionImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/image-hash';
 import { replay } from '@relevo/controller/replay';
 import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
@@ -77,6 +78,33 @@ const step: fc.Arbitrary<Step> = fc.oneof(
         expect(cluster.partition(name)).toBe(before);
       }
     }),
+  {
+    weight: 3,
+    arbitrary: fc
+      .record({ name: topic, to: fc.shuffledSubarray(BROKERS), bytesPerSecond: fc.nat(1) })
+      .map(({ name, to, bytesPerSecond }): Step => (cluster) => {
+        cluster.move(name, to, { limit: { id: 'limit', bytesPerSecond } });
+      }),
+  },
+  {
+    weight: 3,
+    arbitrary: fc.record({ name: topic, id: broker }).map(({ name, id }): Step => (cluster) => {
+      const partition = cluster.image.topicsByName.get(name)?.partitions[0];
+      if (partition !== undefined && partition.leader >= 0)
+        cluster.propose(name, [...partition.isr, id]);
+    }),
+  },
+  fc
+    .record({ name: topic, id: broker, offline: fc.boolean(), mayLack: fc.boolean() })
+    .map(({ name, id, offline, mayLack }): Step => (cluster) => {
+      if (known(cluster, id) && cluster.image.topicsByName.has(name))
+        cluster.report(name, id, offline, mayLack);
+    }),
+  fc
+    .record({ topic, replicationFactor: fc.integer({ min: 1, max: 4 }), seed: fc.nat() })
+    .map((wanted): Step => (cluster) => {
+      cluster.run({ kind: 'setReplicationFactor', ...wanted, force: true });
+    }),
   fc.constant<Step>((cluster) => {
     cluster.run({ kind: 'electPreferred', topic: '', partitions: [] });
   }),
@@ -96,14 +124,29 @@ function runAll(steps: readonly Step[]): Cluster {
   const cluster = new Cluster().start(1, 2, 3);
   const features = highestLevels(SUPPORTED_FEATURES);
   cluster.run({ kind: 'activate', clusterId: 'test', features, mayLackEpochs: true });
+  cluster.start(4).create('a');
   steps.forEach((take, number) => {
+    const before = cluster.image.topicsByName.get('a');
     try {
       take(cluster, number);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
     }
+    const after = cluster.image.topicsByName.get('a');
+    if (before !== undefined && after?.id === before.id)
+      checkRemovals(before.partitions[0]!, after.partitions[0]!);
   });
   return cluster;
+}
+
+/** Complete copies are only removed if a complete one leads, or the election is marked as unclean. */
+function checkRemovals(before: PartitionImage, after: PartitionImage): void {
+  const complete = [...before.isr, ...before.elr];
+  if (complete.every((id) => after.replicas.includes(id))) return;
+  expect(after.leader).not.toBe(-1);
+  // A replica that joins is as good as the leader that proposed it.
+  const isSure = complete.includes(after.leader) || before.leader !== -1;
+  expect(isSure || after.uncleanEpoch === after.leaderEpoch).toBe(true);
 }
 
 const steps = fc.array(step, { minLength: 1, maxLength: 60, size: 'max' });

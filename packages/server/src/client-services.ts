@@ -24,6 +24,7 @@ import type { Admin } from './services/admin.ts';
 import { createGroupServices } from './services/groups/create-group-services.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import type { LogDirs } from './services/log-dirs.ts';
+import type { Moves } from './services/moves.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
 import { ShareSessions } from './services/queues/share-sessions.ts';
@@ -50,6 +51,7 @@ export interface ClientServicesDeps extends NodeDeps {
   readonly controller: ControllerAdminClient;
   readonly access: Access;
   readonly admin: Admin;
+  readonly moves: Moves;
   readonly topics: Topics;
   readonly logs: LogDirs;
   readonly topicDefaults: TopicSettings;

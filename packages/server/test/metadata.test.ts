@@ -79,8 +79,24 @@ const EXAMPLES: {
   ],
   partitionsCreation: [
     { kind: 'partitionsCreation', topicId: TOPIC, first: 1, replicas: [ids(0, 1), ids(1, 0)] },
+    {
+      kind: 'partitionsCreation',
+      topicId: TOPIC,
+      first: 3,
+      replicas: [ids(0)],
+      placedByHand: true,
+    },
   ],
   partitionChange: [
+    {
+      ...{ kind: 'partitionChange', topicId: TOPIC, partition: 0, unclean: false },
+      ...{ leader: undefined, isr: undefined, elr: undefined, offline: undefined },
+      assignment: {
+        replicas: ids(1, 0),
+        move: { from: ids(0), to: ids(1), reason: 'disk', bytesPerSecond: 2 ** 40, limitId: 'a' },
+        placedByHand: true,
+      },
+    },
     {
       kind: 'partitionChange',
       topicId: TOPIC,

@@ -2,7 +2,7 @@
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { flawOfMembers, flawOfText } from './limits.ts';
-import type { PlainFields } from './part.ts';
+import type { Plain } from './part.ts';
 
 export interface Assignment {
   /**
@@ -48,14 +48,14 @@ export const assignmentOf = ({ replicas, move, placedByHand }: Assignment): Assi
   ...(placedByHand === true && { placedByHand }),
 });
 
-export const parseAssignment = (fields: PlainFields<Assignment>): Assignment =>
+export const parseAssignment = (fields: Plain<Assignment>): Assignment =>
   assignmentOf({
     replicas: fields.replicas.map(brokerId),
     move: fields.move && parseMove(fields.move),
     placedByHand: fields.placedByHand,
   });
 
-function parseMove({ from, to, reason, bytesPerSecond, limitId }: PlainFields<Move>): Move {
+function parseMove({ from, to, reason, bytesPerSecond, limitId }: Plain<Move>): Move {
   const known = MOVE_REASONS.find((each) => each === reason);
   if (known === undefined) throw new RangeError('a move has an unknown reason');
   return { from: from.map(brokerId), to: to.map(brokerId), reason: known, bytesPerSecond, limitId };

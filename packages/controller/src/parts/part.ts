@@ -44,7 +44,7 @@ export type PlainFields<Record> = {
   readonly [Field in Exclude<keyof Record, 'kind'>]: Plain<Record[Field]>;
 };
 
-type Plain<Value> = Value extends number
+export type Plain<Value> = Value extends number
   ? number
   : Value extends string
     ? string

@@ -41,6 +41,14 @@ import {
   IncrementalAlterConfigsResponseCodec,
 } from './incremental-alter-configs-response.ts';
 import {
+  type AlterPartitionReassignmentsRequest,
+  AlterPartitionReassignmentsRequestCodec,
+} from './alter-partition-reassignments-request.ts';
+import {
+  type AlterPartitionReassignmentsResponse,
+  AlterPartitionReassignmentsResponseCodec,
+} from './alter-partition-reassignments-response.ts';
+import {
   type ListPartitionReassignmentsRequest,
   ListPartitionReassignmentsRequestCodec,
 } from './list-partition-reassignments-request.ts';
@@ -333,6 +341,15 @@ export const IncrementalAlterConfigsApi: ApiMessages<
   key: 44,
   request: IncrementalAlterConfigsRequestCodec,
   response: IncrementalAlterConfigsResponseCodec,
+};
+
+export const AlterPartitionReassignmentsApi: ApiMessages<
+  AlterPartitionReassignmentsRequest,
+  AlterPartitionReassignmentsResponse
+> = {
+  key: 45,
+  request: AlterPartitionReassignmentsRequestCodec,
+  response: AlterPartitionReassignmentsResponseCodec,
 };
 
 export const ListPartitionReassignmentsApi: ApiMessages<

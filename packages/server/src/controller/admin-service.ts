@@ -38,6 +38,7 @@ import {
   type QuorumView,
 } from '../metadata/cluster-description.ts';
 import type { ControllerService } from './controller-service.ts';
+import { moveRoutes } from './move-routes.ts';
 
 /** Rejects with NOT_CONTROLLER if this controller is not active. */
 export type Execute = ControllerService['execute'];
@@ -94,6 +95,7 @@ export class ControllerAdmin {
         await this.#deps.removeVoter(brokerId(nodeId));
         return removeVoterResponse();
       }),
+      ...moveRoutes(this.#deps),
     ];
   }
 

@@ -16,6 +16,7 @@ import type {
   CreateTopic,
   CreateTopicAnswer,
   ElectPreferredAnswer,
+  MoveOutcome,
 } from '@relevo/controller/commands';
 import {
   alterTopicConfigRequest,
@@ -27,6 +28,12 @@ import {
   replicaAssignment,
   unregisterBrokerRequest,
 } from '@relevo/rpc/gen/client/admin';
+import type {
+  AlterMovesRequest,
+  ListMovesResponse,
+  MovePlan,
+  SetReplicationFactorRequest,
+} from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
@@ -108,6 +115,19 @@ export class ControllerAdminClient {
         leader: brokerId(leader),
       })),
     };
+  }
+
+  async alterMoves(request: AlterMovesRequest): Promise<readonly MoveOutcome[]> {
+    const { results } = await this.#call(methods.alterMoves, request);
+    return results.map((result) => ({ ...result, error: errorCodeOf(result.error) }));
+  }
+
+  setReplicationFactor(request: SetReplicationFactorRequest): Promise<MovePlan> {
+    return this.#call(methods.setReplicationFactor, request);
+  }
+
+  listMoves(topics: readonly string[]): Promise<ListMovesResponse> {
+    return this.#client.call(methods.listMoves, { topics }, { deadlineMs: DEADLINE_MS });
   }
 
   async unregisterBroker(id: BrokerId): Promise<void> {

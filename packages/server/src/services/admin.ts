@@ -17,7 +17,11 @@ import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/contro
 import { EMPTY_IMAGE, isEligible } from '@relevo/controller/image';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
-import { decideAlterTopicConfig, decideCreatePartitions } from '@relevo/controller/topic-commands';
+import {
+  decideAlterTopicConfig,
+  decideCreatePartitions,
+  factorOfTopic,
+} from '@relevo/controller/topic-commands';
 import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names';
 import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
@@ -175,8 +179,8 @@ export class Admin {
       const command = { kind: 'createPartitions', ...what, seed: 0 } as const;
       return decideCreatePartitions(image, command, this.#deps.defaults).response;
     }
-    const replicas = image.topicsByName.get(name)?.partitions[0]?.replicas.length ?? 0;
-    const answer = await this.#whenRegistered(replicas, () =>
+    const known = image.topicsByName.get(name);
+    const answer = await this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
       this.#deps.controller.createPartitions(what),
     );
     await this.untilImage(({ topicsByName }) => {
@@ -237,12 +241,6 @@ export class Admin {
     this.#deps.access.check(caller, 'describeSettings', 'cluster');
     const { topicsByName, groupSettings } = this.#deps.image();
     return { topics: [...topicsByName.keys()], groups: [...groupSettings.keys()] };
-  }
-
-  /** There are none, because replicas stay on the brokers where they were created. */
-  listReassignments(caller: Caller): readonly never[] {
-    this.#deps.access.check(caller, 'describeCluster', 'cluster');
-    return [];
   }
 
   describeNode(caller: Caller): NodeDescription {

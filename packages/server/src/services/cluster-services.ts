@@ -11,6 +11,7 @@ import { AutoTopics } from './auto-topics.ts';
 import { LogDirs } from './log-dirs.ts';
 import type { LogDirsDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
+import { Moves } from './moves.ts';
 import { Topics } from './topics.ts';
 
 export interface ClusterServicesDeps
@@ -26,6 +27,7 @@ export interface ClusterServicesDeps
 
 export interface ClusterServices {
   readonly admin: Admin;
+  readonly moves: Moves;
   readonly topics: Topics;
   readonly watches: MetadataWatches;
   readonly logs: LogDirs;
@@ -69,5 +71,6 @@ export function createClusterServices(
     },
     stop: () => watches.close(),
   };
-  return { admin, topics, watches, logs: new LogDirs(config['node.id'], deps), component };
+  const moves = new Moves(deps);
+  return { admin, moves, topics, watches, logs: new LogDirs(config['node.id'], deps), component };
 }

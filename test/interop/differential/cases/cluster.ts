@@ -210,6 +210,16 @@ export const CLUSTER: readonly Base[] = [
       (item['partitionResult'] as unknown[] | undefined)?.length !== 0 || isOwn(item, scene),
     except: DISTURBING,
   },
+  ...([[1], null] as const).map((replicas): Base => ({
+    api: 'AlterPartitionReassignments',
+    title: replicas === null ? 'cancel' : 'start',
+    prepare: own,
+    request: ({ topic }) => ({
+      topics: [{ name: topic, partitions: [{ partitionIndex: 0, replicas }] }],
+      timeoutMs,
+    }),
+    except: DISTURBING,
+  })),
   {
     api: 'ListPartitionReassignments',
     request: ({ topic }) => ({ topics: [{ name: topic, partitionIndexes: [0] }], timeoutMs }),

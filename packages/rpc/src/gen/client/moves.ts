@@ -525,7 +525,7 @@ export interface RunningMove {
   /** The replicas before and after the move, the preferred leader first. */
   readonly from: readonly number[];
   readonly to: readonly number[];
-  /** `user`, `balance`, `rack`, `disk`, `decommission` or `lost-broker`. */
+  /** `user`, `replication-factor`, `balance`, `rack`, `disk`, `decommission` or `lost-broker`. */
   readonly reason: string;
   /** Summed over the new replicas. */
   readonly copiedBytes: number;

@@ -49,6 +49,20 @@ import {
   type UnregisterBrokerResponse,
   UnregisterBrokerResponseCodec,
 } from '../client/admin.ts';
+import {
+  type AlterMovesRequest,
+  AlterMovesRequestCodec,
+  type AlterMovesResponse,
+  AlterMovesResponseCodec,
+  type ListMovesRequest,
+  ListMovesRequestCodec,
+  type ListMovesResponse,
+  ListMovesResponseCodec,
+  type MovePlan,
+  MovePlanCodec,
+  type SetReplicationFactorRequest,
+  SetReplicationFactorRequestCodec,
+} from '../client/moves.ts';
 import type { Method } from '@relevo/base/ports';
 
 export interface GetCommittedIndexRequest {}
@@ -361,6 +375,10 @@ export interface ControllerAdminService {
   >;
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
   readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
+  /** These three need metadata.version 8. */
+  readonly alterMoves: Method<AlterMovesRequest, AlterMovesResponse, 'unary'>;
+  readonly setReplicationFactor: Method<SetReplicationFactorRequest, MovePlan, 'unary'>;
+  readonly listMoves: Method<ListMovesRequest, ListMovesResponse, 'unary'>;
   /** For a broker that is to say what does not exist: it may not have heard of it yet. */
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;
 }
@@ -427,6 +445,27 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: RemoveVoterRequestCodec,
     response: RemoveVoterResponseCodec,
+  },
+  alterMoves: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AlterMoves',
+    kind: 'unary',
+    audience: 'cluster',
+    request: AlterMovesRequestCodec,
+    response: AlterMovesResponseCodec,
+  },
+  setReplicationFactor: {
+    path: '/relevo.cluster.v1.ControllerAdmin/SetReplicationFactor',
+    kind: 'unary',
+    audience: 'cluster',
+    request: SetReplicationFactorRequestCodec,
+    response: MovePlanCodec,
+  },
+  listMoves: {
+    path: '/relevo.cluster.v1.ControllerAdmin/ListMoves',
+    kind: 'unary',
+    audience: 'cluster',
+    request: ListMovesRequestCodec,
+    response: ListMovesResponseCodec,
   },
   getCommittedIndex: {
     path: '/relevo.cluster.v1.ControllerAdmin/GetCommittedIndex',

@@ -1090,6 +1090,9 @@ export interface PartitionCreation {
   /** Eligible leader replicas (KIP-966), and offline replicas. */
   readonly elr: readonly number[];
   readonly offline: readonly number[];
+  /** See Assignment. */
+  readonly move: Move | undefined;
+  readonly placedByHand: boolean | undefined;
 }
 
 /** Creates a PartitionCreation. Missing fields get proto3's default. */
@@ -1104,6 +1107,8 @@ export const partitionCreation = (init: Partial<PartitionCreation> = {}): Partit
   uncleanEpoch: init.uncleanEpoch ?? 0,
   elr: init.elr ?? [],
   offline: init.offline ?? [],
+  move: init.move,
+  placedByHand: init.placedByHand,
 });
 
 export const PartitionCreationCodec: MessageCodec<PartitionCreation> = messageCodec(
@@ -1144,6 +1149,9 @@ function sizePartitionCreation(message: PartitionCreation, encoder: Encoder): nu
     for (const item of message.offline) packed += int32Size(item);
     size += 1 + encoder.close(place, packed);
   }
+  if (message.move !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeMove(message.move, encoder));
+  if (message.placedByHand !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -1192,6 +1200,15 @@ function writePartitionCreation(message: PartitionCreation, encoder: Encoder): v
     encoder.nested();
     for (const item of message.offline) encoder.int32(item);
   }
+  if (message.move !== undefined) {
+    encoder.byte(90);
+    encoder.nested();
+    writeMove(message.move, encoder);
+  }
+  if (message.placedByHand !== undefined) {
+    encoder.byte(96);
+    encoder.bool(message.placedByHand);
+  }
 }
 
 function readPartitionCreation(decoder: Decoder, end: number): PartitionCreation {
@@ -1205,6 +1222,8 @@ function readPartitionCreation(decoder: Decoder, end: number): PartitionCreation
   let uncleanEpoch: number = 0;
   const elr: number[] = [];
   const offline: number[] = [];
+  let move: Move | undefined = undefined;
+  let placedByHand: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1250,6 +1269,12 @@ function readPartitionCreation(decoder: Decoder, end: number): PartitionCreation
       case 82:
         for (const packed = decoder.end(); decoder.at < packed;) offline.push(decoder.int32());
         break;
+      case 90:
+        move = readMove(decoder, decoder.end());
+        break;
+      case 96:
+        placedByHand = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1266,6 +1291,8 @@ function readPartitionCreation(decoder: Decoder, end: number): PartitionCreation
     uncleanEpoch,
     elr,
     offline,
+    move,
+    placedByHand,
   };
 }
 
@@ -1281,6 +1308,8 @@ export interface PartitionsCreation {
   readonly replicationFactor: number;
   /** The replicas of all partitions, one partition after another, preferred leader first. */
   readonly replicas: readonly number[];
+  /** See Assignment. */
+  readonly placedByHand: boolean | undefined;
 }
 
 /** Creates a PartitionsCreation. Missing fields get proto3's default. */
@@ -1289,6 +1318,7 @@ export const partitionsCreation = (init: Partial<PartitionsCreation> = {}): Part
   first: init.first ?? 0,
   replicationFactor: init.replicationFactor ?? 0,
   replicas: init.replicas ?? [],
+  placedByHand: init.placedByHand,
 });
 
 export const PartitionsCreationCodec: MessageCodec<PartitionsCreation> = messageCodec(
@@ -1308,6 +1338,7 @@ function sizePartitionsCreation(message: PartitionsCreation, encoder: Encoder): 
     for (const item of message.replicas) packed += int32Size(item);
     size += 1 + encoder.close(place, packed);
   }
+  if (message.placedByHand !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -1329,6 +1360,10 @@ function writePartitionsCreation(message: PartitionsCreation, encoder: Encoder):
     encoder.nested();
     for (const item of message.replicas) encoder.int32(item);
   }
+  if (message.placedByHand !== undefined) {
+    encoder.byte(40);
+    encoder.bool(message.placedByHand);
+  }
 }
 
 function readPartitionsCreation(decoder: Decoder, end: number): PartitionsCreation {
@@ -1336,6 +1371,7 @@ function readPartitionsCreation(decoder: Decoder, end: number): PartitionsCreati
   let first: number = 0;
   let replicationFactor: number = 0;
   const replicas: number[] = [];
+  let placedByHand: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1354,12 +1390,15 @@ function readPartitionsCreation(decoder: Decoder, end: number): PartitionsCreati
       case 34:
         for (const packed = decoder.end(); decoder.at < packed;) replicas.push(decoder.int32());
         break;
+      case 40:
+        placedByHand = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, first, replicationFactor, replicas };
+  return { topicId, first, replicationFactor, replicas, placedByHand };
 }
 
 /**
@@ -1377,6 +1416,7 @@ export interface PartitionChange {
   readonly offline: IdList | undefined;
   /** With a leader: how much the leader epoch grows; 0: by 1. Needs metadata.version 1. */
   readonly epochStep: number;
+  readonly assignment: Assignment | undefined;
 }
 
 /** Creates a PartitionChange. Missing fields get proto3's default. */
@@ -1389,6 +1429,7 @@ export const partitionChange = (init: Partial<PartitionChange> = {}): PartitionC
   elr: init.elr,
   offline: init.offline,
   epochStep: init.epochStep ?? 0,
+  assignment: init.assignment,
 });
 
 export const PartitionChangeCodec: MessageCodec<PartitionChange> = messageCodec(
@@ -1410,6 +1451,8 @@ function sizePartitionChange(message: PartitionChange, encoder: Encoder): number
   if (message.offline !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeIdList(message.offline, encoder));
   if (message.epochStep !== 0) size += 1 + uint32Size(message.epochStep);
+  if (message.assignment !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeAssignment(message.assignment, encoder));
   return size;
 }
 
@@ -1449,6 +1492,11 @@ function writePartitionChange(message: PartitionChange, encoder: Encoder): void 
     encoder.byte(64);
     encoder.uint32(message.epochStep);
   }
+  if (message.assignment !== undefined) {
+    encoder.byte(74);
+    encoder.nested();
+    writeAssignment(message.assignment, encoder);
+  }
 }
 
 function readPartitionChange(decoder: Decoder, end: number): PartitionChange {
@@ -1460,6 +1508,7 @@ function readPartitionChange(decoder: Decoder, end: number): PartitionChange {
   let elr: IdList | undefined = undefined;
   let offline: IdList | undefined = undefined;
   let epochStep: number = 0;
+  let assignment: Assignment | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1487,12 +1536,198 @@ function readPartitionChange(decoder: Decoder, end: number): PartitionChange {
       case 64:
         epochStep = decoder.uint32();
         break;
+      case 74:
+        assignment = readAssignment(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, partition, leader, isr, unclean, elr, offline, epochStep };
+  return { topicId, partition, leader, isr, unclean, elr, offline, epochStep, assignment };
+}
+
+/** Needs metadata.version 8. */
+export interface Assignment {
+  /** During a move: its target, followed by the replicas that will be removed. */
+  readonly replicas: readonly number[];
+  readonly move: Move | undefined;
+  /** A user has chosen the brokers, so the balancer leaves them. */
+  readonly placedByHand: boolean | undefined;
+}
+
+/** Creates a Assignment. Missing fields get proto3's default. */
+export const assignment = (init: Partial<Assignment> = {}): Assignment => ({
+  replicas: init.replicas ?? [],
+  move: init.move,
+  placedByHand: init.placedByHand,
+});
+
+export const AssignmentCodec: MessageCodec<Assignment> = messageCodec(
+  sizeAssignment,
+  writeAssignment,
+  readAssignment,
+);
+
+function sizeAssignment(message: Assignment, encoder: Encoder): number {
+  let size = 0;
+  if (message.replicas.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.replicas) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.move !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeMove(message.move, encoder));
+  if (message.placedByHand !== undefined) size += 1 + 1;
+  return size;
+}
+
+function writeAssignment(message: Assignment, encoder: Encoder): void {
+  if (message.replicas.length > 0) {
+    encoder.byte(10);
+    encoder.nested();
+    for (const item of message.replicas) encoder.int32(item);
+  }
+  if (message.move !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    writeMove(message.move, encoder);
+  }
+  if (message.placedByHand !== undefined) {
+    encoder.byte(24);
+    encoder.bool(message.placedByHand);
+  }
+}
+
+function readAssignment(decoder: Decoder, end: number): Assignment {
+  const replicas: number[] = [];
+  let move: Move | undefined = undefined;
+  let placedByHand: boolean | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        replicas.push(decoder.int32());
+        break;
+      case 10:
+        for (const packed = decoder.end(); decoder.at < packed;) replicas.push(decoder.int32());
+        break;
+      case 18:
+        move = readMove(decoder, decoder.end());
+        break;
+      case 24:
+        placedByHand = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { replicas, move, placedByHand };
+}
+
+export interface Move {
+  readonly from: readonly number[];
+  readonly to: readonly number[];
+  readonly reason: string;
+  /** 0: no limit. Moves with the same id share it. */
+  readonly bytesPerSecond: number;
+  readonly limitId: string;
+}
+
+/** Creates a Move. Missing fields get proto3's default. */
+export const move = (init: Partial<Move> = {}): Move => ({
+  from: init.from ?? [],
+  to: init.to ?? [],
+  reason: init.reason ?? '',
+  bytesPerSecond: init.bytesPerSecond ?? 0,
+  limitId: init.limitId ?? '',
+});
+
+export const MoveCodec: MessageCodec<Move> = messageCodec(sizeMove, writeMove, readMove);
+
+function sizeMove(message: Move, encoder: Encoder): number {
+  let size = 0;
+  if (message.from.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.from) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.to.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.to) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.reason !== '') size += 1 + encoder.stringSize(message.reason);
+  if (message.bytesPerSecond !== 0) size += 1 + int64Size(message.bytesPerSecond);
+  if (message.limitId !== '') size += 1 + encoder.stringSize(message.limitId);
+  return size;
+}
+
+function writeMove(message: Move, encoder: Encoder): void {
+  if (message.from.length > 0) {
+    encoder.byte(10);
+    encoder.nested();
+    for (const item of message.from) encoder.int32(item);
+  }
+  if (message.to.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.to) encoder.int32(item);
+  }
+  if (message.reason !== '') {
+    encoder.byte(26);
+    encoder.string(message.reason);
+  }
+  if (message.bytesPerSecond !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.bytesPerSecond);
+  }
+  if (message.limitId !== '') {
+    encoder.byte(42);
+    encoder.string(message.limitId);
+  }
+}
+
+function readMove(decoder: Decoder, end: number): Move {
+  const from: number[] = [];
+  const to: number[] = [];
+  let reason: string = '';
+  let bytesPerSecond: number = 0;
+  let limitId: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        from.push(decoder.int32());
+        break;
+      case 10:
+        for (const packed = decoder.end(); decoder.at < packed;) from.push(decoder.int32());
+        break;
+      case 16:
+        to.push(decoder.int32());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) to.push(decoder.int32());
+        break;
+      case 26:
+        reason = decoder.string();
+        break;
+      case 32:
+        bytesPerSecond = decoder.int64();
+        break;
+      case 42:
+        limitId = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { from, to, reason, bytesPerSecond, limitId };
 }
 
 export interface IdList {

@@ -9,6 +9,8 @@ import { FetchDoor } from './fetch-door.ts';
 import type { FetchDoorDeps } from './fetch-door.ts';
 import { metadataRoutes } from './metadata-door.ts';
 import type { MetadataDoorDeps } from './metadata-door.ts';
+import { movesRoutes } from './moves-door.ts';
+import type { MovesDoorDeps } from './moves-door.ts';
 import { plainRoutes } from './plain-door.ts';
 import { ProduceDoor } from './produce-door.ts';
 import type { ProduceDoorDeps } from './produce-door.ts';
@@ -17,12 +19,16 @@ import { UnadvertisedNames } from './unadvertised-names.ts';
 /** Metadata and admin services, on every node. */
 export function metadataOverGrpc(
   config: NodeConfig,
-  deps: NodeDeps & AdminDoorDeps & Omit<MetadataDoorDeps, 'names'>,
+  deps: NodeDeps & AdminDoorDeps & MovesDoorDeps & Omit<MetadataDoorDeps, 'names'>,
 ): Component {
   const names = new UnadvertisedNames(deps.logger, config['advertised.grpc']);
   return {
     name: 'metadata over gRPC',
-    routes: () => [...metadataRoutes({ ...deps, names }), ...adminRoutes(deps)],
+    routes: () => [
+      ...metadataRoutes({ ...deps, names }),
+      ...adminRoutes(deps),
+      ...movesRoutes(deps),
+    ],
   };
 }
 

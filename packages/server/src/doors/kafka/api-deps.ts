@@ -4,6 +4,7 @@ import type { NodeConfig } from '../../config/node-config.ts';
 import type { Admin } from '../../services/admin.ts';
 import type { Fetches } from '../../services/fetches.ts';
 import type { LogDirs } from '../../services/log-dirs.ts';
+import type { Moves } from '../../services/moves.ts';
 import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
@@ -26,6 +27,7 @@ export interface ApiDeps {
   readonly offsets: Offsets;
   readonly producerIds: ProducerIds;
   readonly admin: Admin;
+  readonly moves: Moves;
   readonly logs: LogDirs;
   readonly queues: QueueAdmin;
 }

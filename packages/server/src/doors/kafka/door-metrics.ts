@@ -36,6 +36,7 @@ const NAMES: Readonly<Record<number, string>> = {
   42: 'DeleteGroups',
   43: 'ElectLeaders',
   44: 'IncrementalAlterConfigs',
+  45: 'AlterPartitionReassignments',
   46: 'ListPartitionReassignments',
   47: 'OffsetDelete',
   55: 'DescribeQuorum',

@@ -41,6 +41,7 @@ import { createPartitions } from './apis/37-create-partitions.ts';
 import { deleteGroups } from './apis/42-delete-groups.ts';
 import { electLeaders } from './apis/43-elect-leaders.ts';
 import { incrementalAlterConfigs } from './apis/44-incremental-alter-configs.ts';
+import { alterPartitionReassignments } from './apis/45-alter-partition-reassignments.ts';
 import { listPartitionReassignments } from './apis/46-list-partition-reassignments.ts';
 import { OFFSET_DELETE } from './apis/47-offset-delete.ts';
 import { describeQuorum } from './apis/55-describe-quorum.ts';
@@ -154,6 +155,7 @@ function apisOf(
       createPartitions(parts),
       electLeaders(parts),
       incrementalAlterConfigs(parts),
+      alterPartitionReassignments(parts),
       listPartitionReassignments(parts),
       describeQuorum(parts),
       describeCluster(parts),

@@ -1,6 +1,8 @@
-/** ListPartitionReassignments: replicas that are being moved. */
+/** ListPartitionReassignments: replicas that are being moved. What does not exist is left out. */
 import { ListPartitionReassignmentsApi } from '@relevo/kafka/gen/apis';
 import { listPartitionReassignmentsResponse } from '@relevo/kafka/gen/list-partition-reassignments-response';
+import type { OngoingPartitionReassignment } from '@relevo/kafka/gen/list-partition-reassignments-response';
+import type { Reassignment } from '../../../services/moves.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -8,7 +10,28 @@ import type { KafkaApi } from '../api.ts';
 export const listPartitionReassignments = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     ...ListPartitionReassignmentsApi,
-    handle: (_, { caller }) =>
-      listPartitionReassignmentsResponse({ topics: deps.admin.listReassignments(caller) }),
+    handle: async ({ topics: asked }, { caller }) => {
+      const moving = await deps.moves.reassignments(caller);
+      const wanted = new Map<string, Set<number>>();
+      for (const { name, partitionIndexes } of asked ?? []) {
+        const partitions = wanted.get(name) ?? new Set<number>();
+        for (const partition of partitionIndexes) partitions.add(partition);
+        wanted.set(name, partitions);
+      }
+      const topics = [...moving].flatMap(([name, all]) => {
+        const listed = all.filter(
+          ({ partition }) => asked === null || wanted.get(name)?.has(partition) === true,
+        );
+        return listed.length === 0 ? [] : [{ name, partitions: listed.map(ongoing) }];
+      });
+      return listPartitionReassignmentsResponse({ topics });
+    },
     refuse: (error) => listPartitionReassignmentsResponse(error),
   });
+
+const ongoing = (moving: Reassignment): OngoingPartitionReassignment => ({
+  partitionIndex: moving.partition,
+  replicas: moving.replicas,
+  addingReplicas: moving.adding,
+  removingReplicas: moving.removing,
+});

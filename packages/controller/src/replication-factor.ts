@@ -1,0 +1,72 @@
+/**
+ * Changes the replication factor of a topic by moving its partitions. Existing replicas stay as far as
+ * possible, so a higher factor copies only the new ones, and a lower one copies nothing.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type {
+  ClusterDefaults,
+  Decision,
+  SetReplicationFactor,
+  SetReplicationFactorAnswer,
+} from './commands.ts';
+import type { ClusterImage, TopicImage } from './image.ts';
+import { checkMovesLevel, decideAlterMoves } from './move-commands.ts';
+import { targetOf } from './moves.ts';
+import { resizeReplicas } from './placement.ts';
+import { topicNamed } from './refusals.ts';
+import { REPLICATION_FACTOR_MAX, liveBrokers } from './topic-commands.ts';
+import { topicSettings } from './topic-config.ts';
+
+export function decideSetReplicationFactor(
+  image: ClusterImage,
+  command: SetReplicationFactor,
+  defaults: ClusterDefaults,
+): Decision<SetReplicationFactorAnswer> {
+  checkMovesLevel(image);
+  const { replicationFactor, limit, seed } = command;
+  const topic = topicNamed(image, command.topic);
+  const brokers = liveBrokers(image);
+  checkFactor(topic, replicationFactor, new Set(brokers.map(({ id }) => id)));
+  if (!command.force) checkMinInSync(topic, replicationFactor, defaults);
+  const existing = topic.partitions;
+  const moves = resizeReplicas(image, { existing, replicationFactor, brokers, seed }).flatMap(
+    (to, partition) => {
+      const known = defined(existing[partition], 'a partition');
+      if (to.length === targetOf(known).length) return [];
+      return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
+    },
+  );
+  const reason = 'replication-factor';
+  const partitions = moves.map((move) => ({ ...move, replicas: move.to, reason }) as const);
+  const decided = decideAlterMoves(image, { kind: 'alterMoves', partitions, limit }, defaults);
+  const refused = decided.response.results.find(({ error }) => error !== 'NONE');
+  if (refused !== undefined) throw new ApiError(refused.error, refused.message);
+  return { ...decided, response: { moves } };
+}
+
+function checkFactor({ partitions }: TopicImage, wanted: number, live: ReadonlySet<number>): void {
+  const most = partitions.reduce(
+    (least, each) =>
+      Math.min(least, live.size + targetOf(each).filter((id) => !live.has(id)).length),
+    REPLICATION_FACTOR_MAX,
+  );
+  if (Number.isInteger(wanted) && wanted >= 1 && wanted <= most) return;
+  throw new ApiError(
+    'INVALID_REPLICATION_FACTOR',
+    wanted > most && wanted <= REPLICATION_FACTOR_MAX
+      ? `replication factor ${wanted} needs more live brokers than the ${live.size} there are: start more, or use a replication factor up to ${most}`
+      : `replication factor ${wanted} is not valid: use 1 to ${most}`,
+  );
+}
+
+/** The topic stays writable below it (`minInSync`), but with fewer copies than were asked for. */
+function checkMinInSync(topic: TopicImage, wanted: number, defaults: ClusterDefaults): void {
+  const least = topicSettings(topic.config, defaults.topic).minInsyncReplicas;
+  if (wanted >= least || topic.partitions.every((each) => targetOf(each).length <= wanted)) return;
+  throw new ApiError(
+    'INVALID_REPLICATION_FACTOR',
+    `replication factor ${wanted} is below min.insync.replicas of "${topic.name}" (${least}), so writes would be ` +
+      'acknowledged with fewer copies: lower that setting first, or use --force (`force` in the SDK)',
+  );
+}

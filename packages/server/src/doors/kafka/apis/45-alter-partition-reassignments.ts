@@ -1,0 +1,68 @@
+/** AlterPartitionReassignments: starts, redirects or cancels moves of replicas (KIP-455). */
+import { defined } from '@relevo/base/assert';
+import type { ReassignablePartition } from '@relevo/kafka/gen/alter-partition-reassignments-request';
+import { alterPartitionReassignmentsResponse } from '@relevo/kafka/gen/alter-partition-reassignments-response';
+import type { ReassignablePartitionResponse } from '@relevo/kafka/gen/alter-partition-reassignments-response';
+import { AlterPartitionReassignmentsApi } from '@relevo/kafka/gen/apis';
+import type { MoveOutcome } from '../../../services/moves.ts';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi, KafkaClient } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
+
+export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...AlterPartitionReassignmentsApi,
+    handle: async ({ topics, allowReplicationFactorChange }, { caller, client }) => {
+      const targets = topics.flatMap(({ name: topic, partitions }) =>
+        partitions
+          .filter((asked) => flawOf(asked, client) === undefined)
+          .map(({ partitionIndex: partition, replicas }) => ({
+            topic,
+            partition,
+            replicas: replicas ?? [],
+          })),
+      );
+      const answered = await deps.moves.alter(caller, {
+        partitions: targets,
+        bytesPerSecond: 0,
+        keepReplicationFactor: !allowReplicationFactorChange,
+      });
+      const outcomes = answered.values();
+      const responses = topics.map(({ name, partitions }) => ({
+        name,
+        partitions: partitions.map((asked) =>
+          resultOf(asked, flawOf(asked, client) ?? defined(outcomes.next().value, 'an outcome')),
+        ),
+      }));
+      const fields = { allowReplicationFactorChange, errorMessage: null, responses };
+      return alterPartitionReassignmentsResponse(fields);
+    },
+    refuse: (error) => alterPartitionReassignmentsResponse(error),
+  });
+
+type Outcome = Pick<MoveOutcome, 'error' | 'message'>;
+
+/** Lists that would mean something else to the controller than to the client. */
+function flawOf({ replicas }: ReassignablePartition, client: KafkaClient): Outcome | undefined {
+  const error = 'INVALID_REPLICA_ASSIGNMENT';
+  if (replicas?.length === 0)
+    return {
+      error,
+      message: 'the list of replicas is empty: name a broker, or send null to cancel',
+    };
+  if (replicas?.length !== 1 || replicas[0] !== client.onlyBroker?.nodeId) return undefined;
+  const message =
+    'this broker stands for the whole cluster (kafka.proxy), and the move would leave a single replica: use the ' +
+    'brokers that "relevo cluster status" lists, or "relevo topic alter --replication-factor"';
+  return { error, message };
+}
+
+const resultOf = (
+  { partitionIndex }: ReassignablePartition,
+  { error, message }: Outcome,
+): ReassignablePartitionResponse => ({
+  partitionIndex,
+  errorCode: errorNumber(error),
+  errorMessage: message === '' ? null : message,
+});

@@ -1,0 +1,102 @@
+/** Moves of replicas, for clients of any protocol, on any broker. The active controller decides. */
+import type { MoveOutcome } from '@relevo/controller/commands';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkMovesLevel } from '@relevo/controller/move-commands';
+import { addingOf, removingOf } from '@relevo/controller/moves';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import type { Access } from './access.ts';
+import type { Caller } from './caller.ts';
+import { checkCount, distinct } from './request-limits.ts';
+
+export type { MoveOutcome };
+
+/** Replicas in one request. */
+const REPLICAS_MAX = 200_000;
+
+export interface MovesDeps {
+  readonly controller: ControllerAdminClient;
+  readonly image: () => ClusterImage;
+  readonly standing: Standing;
+  readonly access: Access;
+}
+
+/** A partition that moves, in the terms of KIP-455. */
+export interface Reassignment {
+  readonly partition: number;
+  readonly replicas: readonly number[];
+  readonly adding: readonly number[];
+  readonly removing: readonly number[];
+}
+
+type RequestOf<Call extends keyof ControllerAdminClient> = Parameters<
+  ControllerAdminClient[Call]
+>[0];
+
+export class Moves {
+  readonly #deps: MovesDeps;
+
+  constructor(deps: MovesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Starts, redirects or cancels moves. One outcome for each partition, in order. */
+  async alter(caller: Caller, wanted: RequestOf<'alterMoves'>): Promise<readonly MoveOutcome[]> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    const { partitions } = wanted;
+    checkCount('partitions', partitions.length);
+    const count = partitions.reduce((sum, { replicas }) => sum + replicas.length, 0);
+    checkCount('replicas', count, REPLICAS_MAX);
+    for (const { topic } of partitions) checkNameLength(topic);
+    await this.#checkLevel();
+    return this.#deps.controller.alterMoves(wanted);
+  }
+
+  async setReplicationFactor(
+    caller: Caller,
+    wanted: RequestOf<'setReplicationFactor'>,
+  ): ReturnType<ControllerAdminClient['setReplicationFactor']> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    checkNameLength(wanted.topic);
+    await this.#checkLevel();
+    return this.#deps.controller.setReplicationFactor(wanted);
+  }
+
+  /** With the progress that the active controller knows. `topics` empty: all. */
+  async list(
+    caller: Caller,
+    topics: readonly string[],
+  ): ReturnType<ControllerAdminClient['listMoves']> {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    const names = distinct('topics', topics);
+    for (const name of names) checkNameLength(name);
+    await this.#checkLevel();
+    return this.#deps.controller.listMoves(names);
+  }
+
+  /** By the names of the topics that have any. Includes every change that was answered before. */
+  async reassignments(caller: Caller): Promise<ReadonlyMap<string, readonly Reassignment[]>> {
+    const { access, standing, image } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    await standing.untilCurrent();
+    const found = new Map<string, readonly Reassignment[]>();
+    for (const { name, partitions } of image().topicsById.values()) {
+      const moving = partitions.flatMap((known, partition) => {
+        if (known.move === undefined) return [];
+        const { replicas } = known;
+        return [{ partition, replicas, adding: addingOf(known), removing: removingOf(known) }];
+      });
+      if (moving.length > 0) found.set(name, moving);
+    }
+    return found;
+  }
+
+  /** An older controller does not know the calls. */
+  async #checkLevel(): Promise<void> {
+    const { image, standing } = this.#deps;
+    if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await standing.untilCurrent();
+    checkMovesLevel(image());
+  }
+}
