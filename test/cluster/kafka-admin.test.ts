@@ -74,6 +74,7 @@ import { until } from '../lib/wait.ts';
 
 const TOPIC = 2;
 const BROKER = 4;
+const LOGGER = 8;
 const GROUP = 32;
 const SET = 0;
 const UNSET = 1;
@@ -441,22 +442,73 @@ describe('settings of a broker', () => {
     expect(valueIn(described, 'broker.id')).toBe('1');
     expect(valueIn(described, 'log.retention.hours')).toBe('168');
     expect(valueIn(described, 'listeners')).toBe(`PLAINTEXT://${cluster.kafkaBootstrap[0]}`);
-    expect(described.configs.every(({ readOnly }) => readOnly)).toBe(true);
+    const readOnly = described.configs.filter((one) => one.readOnly).map(({ name }) => name);
+    expect(readOnly).toContain('log.dir');
+    expect(readOnly).not.toContain('log.retention.ms');
     expect((await settingsOf(BROKER, '1', second)).errorMessage).toContain(
       'send the request to broker 1',
     );
     expect(valueIn(await settingsOf(GROUP, 'any'), 'consumer.session.timeout.ms')).toBe('45000');
   });
 
-  test('cannot be changed by clients', async () => {
-    const configs = [alterableConfig({ name: 'num.partitions', configOperation: SET, value: '9' })];
-    const resources = [alterConfigsResource({ resourceType: BROKER, resourceName: '1', configs })];
+  async function change(
+    resourceType: number,
+    resourceName: string,
+    name: string,
+    value: string | null,
+  ): Promise<readonly [number | undefined, string | null | undefined]> {
+    const configs = [
+      alterableConfig({ name, configOperation: value === null ? UNSET : SET, value }),
+    ];
+    const resources = [alterConfigsResource({ resourceType, resourceName, configs })];
     const request = incrementalAlterConfigsRequest({ resources });
-    const { responses } = await any().call(IncrementalAlterConfigsApi, request);
-    expect(responses[0]).toMatchObject({
-      errorCode: numberOf('INVALID_REQUEST'),
-      errorMessage: expect.stringContaining('change the configuration of the broker'),
-    });
+    const [answer] = (await any().call(IncrementalAlterConfigsApi, request)).responses;
+    return [answer?.errorCode, answer?.errorMessage];
+  }
+
+  /** The source of the setting, then the source and value of each synonym. */
+  async function sourcesOf(type: number, resource: string, name: string): Promise<string> {
+    const { configs } = await settingsOf(type, resource, clients[0]);
+    const entry = configs.find((one) => one.name === name);
+    const synonyms = entry?.synonyms.map(({ source, value }) => `${source}=${value}`) ?? [];
+    return [entry?.configSource, ...synonyms].join(' ');
+  }
+
+  test('change for one broker or all, and show their sources', async () => {
+    const name = 'log.retention.bytes';
+    await create({ name: 'inheriting' });
+    expect(await change(BROKER, '', name, '9223372036854775807')).toEqual([0, null]);
+    expect(await sourcesOf(TOPIC, 'inheriting', 'retention.bytes')).toBe('3 3=9223372036854775807');
+    expect(await change(BROKER, '1', name, '5000000')).toEqual([0, null]);
+    expect(await sourcesOf(BROKER, '1', name)).toBe('2 2=5000000 3=9223372036854775807 5=-1');
+    expect((await settingsOf(BROKER, '')).configs).toMatchObject([{ name, configSource: 3 }]);
+
+    expect(await change(BROKER, '1', name, null)).toEqual([0, null]);
+    const resources = [replacedResource({ resourceType: BROKER, resourceName: '' })];
+    await any().call(AlterConfigsApi, alterConfigsRequest({ resources }));
+    expect(await sourcesOf(BROKER, '1', name)).toBe('5 5=-1');
+  });
+
+  test('include the level of the root logger', async () => {
+    const level = async (): Promise<unknown> =>
+      valueIn(await settingsOf(LOGGER, '1', clients[0]), 'root');
+    expect(await change(LOGGER, '1', 'root', 'TRACE')).toEqual([0, null]);
+    expect(await level()).toBe('DEBUG');
+    expect((await change(LOGGER, '1', 'kafka.log', 'WARN'))[0]).toBe(numberOf('INVALID_CONFIG'));
+    expect(await change(LOGGER, '1', 'root', null)).toEqual([0, null]);
+    expect(await level()).toBe('INFO');
+  });
+
+  test('are refused if they need a restart, or name no broker', async () => {
+    expect(await change(BROKER, '1', 'broker.rack', 'a')).toEqual([
+      numberOf('INVALID_REQUEST'),
+      expect.stringContaining('change the configuration of the broker'),
+    ]);
+    for (const name of ['one', '-1', '9999999999']) {
+      expect((await change(BROKER, name, 'log.level', 'warn'))[0]).toBe(
+        numberOf('INVALID_REQUEST'),
+      );
+    }
   });
 });
 

@@ -2,7 +2,10 @@
 import { execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
+import { AdminService } from '@relevo/rpc/gen/client/admin';
+import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { relevo as run } from '../../packages/cli/test/host.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 
@@ -69,6 +72,45 @@ test('traffic and sizes are known by topic, and the sizes of each log', async ()
   expect(sizes['orders']).toBe(dirs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
 });
 
+test('relevo config changes the log level and the limits of a running broker', async () => {
+  const { address } = cluster.broker(2);
+  const config = async (line: string): Promise<string> => {
+    const argv = ['config', ...line.split(' '), '--bootstrap', cluster.broker(1).address];
+    const { stdout, stderr } = await run(argv);
+    return stdout + stderr;
+  };
+  expect(await config('set log.level=error max.calls.per.connection=10 --broker 2')).toMatch(
+    /log\.level +info +default +broker 2 has error/,
+  );
+  expect(JSON.parse(await config('get log.level --broker 2 --json'))).toMatchObject({
+    broker: 2,
+    settings: [{ name: 'log.level', value: 'error', source: 'broker' }],
+  });
+  const channel = createPorts({ logger: { level: 'silent' } }).transport.dial(address);
+  const calls = await Promise.allSettled(
+    Array.from({ length: 100 }, () =>
+      channel.call(AdminService.describeCluster, {}, { deadlineMs: 10_000 }),
+    ),
+  );
+  channel.close();
+  expect(String(calls.find((call) => call.status === 'rejected')?.reason)).toContain('has 10 open');
+
+  await config('unset log.level max.calls.per.connection --broker 2');
+  const events = (): string[] =>
+    cluster
+      .broker(2)
+      .logLines()
+      .map(({ event }) => event);
+  await until('a line of the level info', () => events().includes('settings have changed'));
+  expect(events()).not.toContain('client limit reached');
+
+  expect(await config('get')).not.toContain('log.dir ');
+  expect(await config('get --all')).toMatch(/log\.dir .* file +needs a restart/);
+  expect(await config('get log.levle')).toContain('did you mean log.level?');
+  expect(await config('set log.level')).toContain('use NAME=VALUE');
+  expect(await config('set log.level=warn --dry-run')).toContain('nothing was changed');
+});
+
 test('a broker can be forgotten when it is stopped and has no replicas; it can come back', async () => {
   const { admin } = relevo;
   const ids = async (): Promise<number[]> =>
@@ -108,14 +150,14 @@ test('a broker whose replicas would be lost cannot be forgotten', async () => {
 test('the command line removes a broker too', async () => {
   const relevoCommand = async (...args: string[]): Promise<unknown> => {
     const options = ['--bootstrap', cluster.broker(1).address, '--json'];
-    const run = promisify(execFile)(process.execPath, [
+    const ran = promisify(execFile)(process.execPath, [
       cluster.cli,
       'cluster',
       ...args,
       ...options,
     ]);
     return JSON.parse(
-      (await run.catch((error: { stderr: string }) => ({ stdout: error.stderr }))).stdout,
+      (await ran.catch((error: { stderr: string }) => ({ stdout: error.stderr }))).stdout,
     );
   };
   expect(await relevoCommand('remove-broker', '4')).toMatchObject({

@@ -159,10 +159,27 @@ const TOOLS: readonly Tool[] = [
   },
   {
     tool: 'kafka.admin.ConfigCommand',
-    args: `${server} --alter --entity-type brokers --entity-name 1 --add-config num.partitions=9`,
+    args: `${server} --alter --entity-type brokers --entity-name 1 --add-config broker.rack=a`,
     prints: ['change the configuration of the broker, and restart it'],
     code: 1,
   },
+  ...[
+    ['--alter --broker-defaults --add-config log.roll.ms=7200000', 'Completed updating default'],
+    ['--alter --broker 1 --add-config log.roll.ms=3600000', 'Completed updating config for broker'],
+    [
+      '--describe --entity-type brokers',
+      'log.roll.ms=3600000 sensitive=false synonyms={DYNAMIC_BROKER_CONFIG:log.roll.ms=3600000, ' +
+        'DYNAMIC_DEFAULT_BROKER_CONFIG:log.roll.ms=7200000, DEFAULT_CONFIG:log.roll.ms=604800000}',
+    ],
+    ['--alter --broker 1 --delete-config log.roll.ms', 'Completed updating config for broker'],
+    ['--describe --broker-defaults', 'log.roll.ms=7200000'],
+    ['--alter --broker-logger 2 --add-config root=WARN', 'Completed updating config for'],
+    ['--describe --broker-logger 2', 'root=WARN'],
+  ].map(([args, printed = '']) => ({
+    tool: 'kafka.admin.ConfigCommand',
+    args: `${server} ${args}`,
+    prints: [printed],
+  })),
   {
     tool: 'VerifiableProducer',
     args: `${server} --topic orders --max-messages 100 --acks -1`,

@@ -16,6 +16,7 @@ import {
   checkTopicSetting,
   describeTopicSettings,
 } from '@relevo/controller/topic-config';
+import { CHANGEABLE } from '@relevo/server/config/changeable';
 import { CONFIG_KEYS, ConfigError, resolveConfig } from '@relevo/server/config/node-config';
 import { format, resolveConfig as prettierOptions } from 'prettier';
 import { expect, test } from 'vitest';
@@ -142,6 +143,9 @@ function brokerRows(): string[] {
       meaning,
       isRequired ? '**required**' : stated,
       shortened(validFor(key)),
+      { broker: 'broker or cluster', cluster: 'cluster', restart: 'restart' }[
+        CHANGEABLE.get(key) ?? 'restart'
+      ],
     );
   });
 }
@@ -201,8 +205,8 @@ page from the source; \`RELEVO_REWRITE=1 npx vitest run --project unit test/rule
 
 ## How to write values
 
-The configuration file, the environment, \`--set\` and the \`--config\` of \`relevo topic\` and \`relevo queue\` take these forms. Kafka's
-protocol and the SDK take plain numbers, as Kafka does.
+The configuration file, the environment, \`--set\` and the \`--config\` of \`relevo topic\` and \`relevo queue\` take these forms. So does
+\`relevo config\`. For topics and groups, Kafka's protocol and the SDK take plain numbers, as Kafka does.
 
 | kind | forms | refused as ambiguous |
 | --- | --- | --- |
@@ -213,7 +217,8 @@ protocol and the SDK take plain numbers, as Kafka does.
 ## Brokers and controllers
 
 Settings come from the YAML file of \`relevo broker --config FILE\`, from environment variables (\`cluster.id\` is \`RELEVO_CLUSTER_ID\`), and
-from \`--set KEY=VALUE\`. Later ones override earlier ones. A changed setting takes effect when the node is restarted.
+from \`--set KEY=VALUE\`. Later ones override earlier ones. They are read at the start. Settings without \`restart\` in the last
+column can also [change while brokers run](#changing-them-while-brokers-run), for the cluster or for one broker.
 
 - The file may be UTF-8 or UTF-16. Given Kafka's \`server.properties\`, the broker prints the same settings as YAML and exits.
 - A switch may also be \`yes\`, \`no\`, \`on\` or \`off\`. Case does not matter in switches and in words from a list.
@@ -221,7 +226,28 @@ from \`--set KEY=VALUE\`. Later ones override earlier ones. A changed setting ta
 - If a relative \`log.dir\` has no data next to the file, but has some in the working directory, the broker uses that and warns. It also
   keeps using data in a directory that is really named \`~\`.
 
-${[row('setting', 'meaning', 'default', 'valid values'), row('---', '---', '---', '---'), ...brokerRows()].join('\n')}
+${[row('setting', 'meaning', 'default', 'valid values', 'change'), row('---', '---', '---', '---', '---'), ...brokerRows()].join('\n')}
+
+### Changing them while brokers run
+
+    relevo config set log.retention.ms=3d            # for the cluster
+    relevo config set log.level=debug --broker 2     # for one broker or controller
+    relevo config get --broker 2                     # values and their sources; --all adds those that need a restart
+    relevo config unset log.level --broker 2
+
+The first source that has a value counts: \`broker\`, \`cluster\`, \`file\` (with the environment and \`--set\`), \`default\`. The first two are in
+the cluster's metadata, so they outlast restarts. The values of a broker are deleted when it is removed from the cluster.
+
+- A change is checked before it is stored, and is made as a whole or not at all. \`--dry-run\` only checks it.
+- Rules across settings are checked against the file of the active controller. A node that cannot use a stored value logs a warning
+  and ignores it; \`relevo config get --broker ID\` says why.
+- Defaults of topics also apply to the existing topics without a value of their own. **A shorter retention deletes records.**
+- Lower limits apply to new connections, calls and members. \`max.connections\`, \`max.calls\` and \`max.calls.per.connection\` must be at
+  least 10 here, so that the change can be undone.
+- A value in a file that equals the default is shown as \`default\`.
+- The SDK has \`admin.describeBrokerSettings\` and \`admin.alterBrokerSettings\`. \`kafka-configs\` works with \`--entity-type brokers\`
+  and \`broker-loggers\`. The only logger, \`root\`, is \`log.level\`; unlike in Kafka, its level outlasts a restart, and unknown settings
+  are refused.
 
 ## Topics
 

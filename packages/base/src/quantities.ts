@@ -111,5 +111,5 @@ export const examplesOf = (unit: Unit): string =>
 export function unitOfSetting(name: string): Unit | undefined {
   if (name.endsWith('.ms')) return 'ms';
   if (name.endsWith('.minutes')) return 'min';
-  return /\.bytes\b|\.buffer\.size$/.test(name) ? 'bytes' : undefined;
+  return /\.bytes\b|\.buffer\.size$|\.throttled\.rate$/.test(name) ? 'bytes' : undefined;
 }

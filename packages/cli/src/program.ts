@@ -61,6 +61,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show the cluster, move leadership',
     load: async () => (await import('./commands/cluster.ts')).clusterCommand,
   },
+  config: {
+    summary: 'show and change the settings of running brokers',
+    load: async () => (await import('./commands/config.ts')).configCommand,
+  },
   doctor: {
     summary: 'find out why a client cannot work with a cluster',
     load: async () => (await import('./commands/doctor.ts')).doctorCommand,

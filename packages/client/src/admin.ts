@@ -50,6 +50,12 @@ import type {
 import type { AnyBrokerAnswer } from './any-broker.ts';
 import { CallFailure } from './any-broker.ts';
 import { BrokersAdmin } from './brokers-admin.ts';
+import { askForSettings, checkSettingsChange, checkSettingsQuery } from './broker-settings.ts';
+import type {
+  BrokerSetting,
+  BrokerSettingsChange,
+  BrokerSettingsQuery,
+} from './broker-settings.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { TopicView } from './cluster-view.ts';
 import type { Connections } from './connections.ts';
@@ -246,6 +252,32 @@ export class Admin {
     };
     const what = `changing the settings of topic "${topic}"`;
     await this.#call(AdminService.alterTopicConfig, request, what, options);
+  }
+
+  /** The settings of the cluster or of one running broker, with their sources. Sorted by name. */
+  async describeBrokerSettings(
+    options: BrokerSettingsQuery = {},
+  ): Promise<readonly BrokerSetting[]> {
+    checkSettingsQuery(options);
+    const { broker, names = [], ...call } = options;
+    if (broker !== undefined) {
+      return askForSettings(this.#deps.connections, await this.describeCluster(call), options);
+    }
+    const request = { brokerId: undefined, names };
+    const what = 'describing the settings of the cluster';
+    return (await this.#read(AdminService.describeBrokerSettings, request, what, call)).settings;
+  }
+
+  /**
+   * Changes settings while the brokers run: all of them, or none. Rejects with INVALID_CONFIG for an unknown setting or an
+   * invalid value, and with INVALID_REQUEST for a setting that needs a restart or must be the same on all brokers.
+   */
+  async alterBrokerSettings(options: BrokerSettingsChange): Promise<void> {
+    checkSettingsChange(options);
+    const { broker, unset = [], validateOnly = false } = options;
+    const request = { brokerId: broker, set: configMap(options.set), unset, validateOnly };
+    const what = `changing the settings of ${broker === undefined ? 'the cluster' : `broker ${broker}`}`;
+    await this.#call(AdminService.alterBrokerSettings, request, what, options);
   }
 
   /** Sorted by name. */

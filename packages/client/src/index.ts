@@ -134,6 +134,11 @@ export type {
   ReplicationFactorChange,
   RunningMove,
 } from './moves-admin.ts';
+export type {
+  BrokerSetting,
+  BrokerSettingsChange,
+  BrokerSettingsQuery,
+} from './broker-settings.ts';
 export type { LogDir, LogSize } from './log-dirs.ts';
 export type { ReceiptCheck, ReceiptVerdict, ReplicaCopy } from './receipts/verdict.ts';
 export type { VerifiableReceipt } from './receipts/verify-receipts.ts';

@@ -16,6 +16,7 @@ import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
 import type { MetadataRecord } from './records.ts';
+import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
 
 /** Defaults from the configuration of the node that decides. Used only while deciding. */
@@ -27,6 +28,8 @@ export interface ClusterDefaults {
   /** Maximum number of first leaders in one log entry; see `first-elections.ts`. */
   readonly firstElectionsPerEntry: number;
   readonly topic: TopicSettings;
+  /** These defaults, with the settings that an image has for all brokers. Absent: those change nothing. */
+  readonly at?: (image: BrokerSettingsState) => ClusterDefaults;
 }
 
 export interface Decision<Response> {
@@ -351,6 +354,20 @@ export interface AlterGroupConfig {
   readonly onlyIfUnset: boolean;
 }
 
+export interface AlterBrokerSettings {
+  readonly kind: 'alterBrokerSettings';
+  /** Or `ALL_BROKERS`. */
+  readonly brokerId: BrokerId;
+  /** Checked names and values. */
+  readonly set: ReadonlyMap<string, string>;
+  readonly unset: readonly string[];
+  readonly validateOnly: boolean;
+  /** The nodes that may have settings without being registered brokers. */
+  readonly controllers: readonly number[];
+  /** Throws an ApiError if the settings do not fit together after the change. */
+  readonly check: (before: BrokerSettingsState, after: BrokerSettingsState) => void;
+}
+
 export type Nothing = Readonly<Record<never, never>>;
 
 /** All commands with their answers. */
@@ -367,6 +384,7 @@ export interface Commands {
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };
   readonly alterTopicConfig: { command: AlterTopicConfig; answer: Nothing };
   readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
+  readonly alterBrokerSettings: { command: AlterBrokerSettings; answer: Nothing };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
   readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };

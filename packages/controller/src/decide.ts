@@ -12,6 +12,7 @@ import {
 } from './broker-commands.ts';
 import type { AnswerOf, ClusterDefaults, CommandKind, CommandOf, Decision } from './commands.ts';
 import { decideRemoval } from './broker-removal.ts';
+import { decideAlterBrokerSettings } from './broker-setting-commands.ts';
 import { decideFinalizeFeatures } from './feature-commands.ts';
 import { decideElectFirst } from './first-elections.ts';
 import { decideAlterGroupConfig } from './group-commands.ts';
@@ -49,6 +50,7 @@ const DECIDERS: Deciders = {
   createPartitions: decideCreatePartitions,
   alterTopicConfig: decideAlterTopicConfig,
   alterGroupConfig: decideAlterGroupConfig,
+  alterBrokerSettings: decideAlterBrokerSettings,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,
   alterMoves: decideAlterMoves,
@@ -65,5 +67,5 @@ export function decide<Kind extends CommandKind>(
   command: CommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
 ): Decision<AnswerOf<Kind>> {
-  return DECIDERS[command.kind](image, command, defaults);
+  return DECIDERS[command.kind](image, command, defaults.at?.(image) ?? defaults);
 }

@@ -5,6 +5,8 @@
  *
  * This file lists the parts of the metadata. Each part defines its own records (`parts/part.ts`).
  */
+import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-settings.ts';
+import type { BrokerSettingRecord, BrokerSettingsState } from './parts/broker-settings.ts';
 import { BROKER_FIELDS, BROKER_RECORDS } from './parts/brokers.ts';
 import type { BrokerRecord, BrokersState } from './parts/brokers.ts';
 import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
@@ -19,16 +21,28 @@ import type { PartitionRecord } from './parts/partitions.ts';
 import { TOPIC_FIELDS, TOPIC_RECORDS } from './parts/topics.ts';
 import type { TopicRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 
-export type MetadataState = ClusterState & CountersState & BrokersState & TopicsState & GroupsState;
+export type MetadataState = ClusterState &
+  CountersState &
+  BrokersState &
+  BrokerSettingsState &
+  TopicsState &
+  GroupsState;
 
 export type MetadataRecord =
-  ClusterRecord | CounterRecord | BrokerRecord | TopicRecord | PartitionRecord | GroupSettingRecord;
+  | ClusterRecord
+  | CounterRecord
+  | BrokerRecord
+  | BrokerSettingRecord
+  | TopicRecord
+  | PartitionRecord
+  | GroupSettingRecord;
 
 /** In the order of the snapshot: a part comes after the parts that its records refer to. */
 export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...CLUSTER_FIELDS,
   ...COUNTER_FIELDS,
   ...BROKER_FIELDS,
+  ...BROKER_SETTING_FIELDS,
   ...TOPIC_FIELDS,
   ...GROUP_FIELDS,
 };
@@ -37,6 +51,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...CLUSTER_RECORDS,
   ...COUNTER_RECORDS,
   ...BROKER_RECORDS,
+  ...BROKER_SETTING_RECORDS,
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
   ...GROUP_RECORDS,

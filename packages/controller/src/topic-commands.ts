@@ -500,7 +500,7 @@ export function decideAlterTopicConfig(
  * Elections after a change of settings: unclean elections may be allowed now. Also empties `elr` if
  * min.insync.replicas was lowered, before records are acknowledged without those replicas.
  */
-function electionsAfter(
+export function electionsAfter(
   image: ClusterImage,
   topic: TopicImage,
   rules: ElectionRules,

@@ -231,7 +231,7 @@ export function topicSettings(
 }
 
 /**
- * Where a value comes from: it is set on the topic, differs in the node's configuration from Relevo's
+ * Where a value comes from: it is set on the topic, differs in the node's settings from Relevo's
  * default, or is that default.
  */
 export type SettingSource = 'topic' | 'broker' | 'default';

@@ -22,6 +22,8 @@ export interface LoggerOptions {
 export interface ClosableLogger extends Logger {
   /** Writes buffered lines. Also done when the process exits. */
   flush(): void;
+  /** Also for the children that exist. */
+  setLevel(level: LogLevel): void;
 }
 
 export function createLogger(options: LoggerOptions = {}): ClosableLogger {
@@ -30,7 +32,8 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
   const sink = pretty ? prettySink(fd) : jsonSink(fd);
   const root = pino(
     {
-      level,
+      // The children of pino do not follow the level of their parent, so `PinoLogger` filters.
+      level: 'debug',
       messageKey: 'event',
       base: null,
       timestamp: stdTimeFunctions.isoTime,
@@ -40,8 +43,12 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
     },
     sink.stream,
   );
-  return Object.assign(new PinoLogger(root), { flush: sink.flush });
+  const least = { severity: SEVERITY[level] };
+  const setLevel = (next: LogLevel): void => void (least.severity = SEVERITY[next]);
+  return Object.assign(new PinoLogger(root, least), { flush: sink.flush, setLevel });
 }
+
+const SEVERITY = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 } as const;
 
 /** pino-pretty undoes JSON's escapes in events and errors. Only the breaks between the frames of a stack are ours. */
 const prettyInput = (line: string): string =>
@@ -89,28 +96,31 @@ type PrettyModule = (options: Readonly<Record<string, unknown>>) => DestinationS
 
 class PinoLogger implements Logger {
   readonly #pino: Pino;
+  /** Shared with the parent and the children. */
+  readonly #least: { readonly severity: number };
 
-  constructor(root: Pino) {
+  constructor(root: Pino, least: { readonly severity: number }) {
     this.#pino = root;
+    this.#least = least;
   }
 
   debug(event: string, fields?: LogFields): void {
-    this.#pino.debug(fields, event);
+    if (SEVERITY.debug >= this.#least.severity) this.#pino.debug(fields, event);
   }
 
   info(event: string, fields?: LogFields): void {
-    this.#pino.info(fields, event);
+    if (SEVERITY.info >= this.#least.severity) this.#pino.info(fields, event);
   }
 
   warn(event: string, fields?: LogFields): void {
-    this.#pino.warn(fields, event);
+    if (SEVERITY.warn >= this.#least.severity) this.#pino.warn(fields, event);
   }
 
   error(event: string, fields?: LogFields): void {
-    this.#pino.error(fields, event);
+    if (SEVERITY.error >= this.#least.severity) this.#pino.error(fields, event);
   }
 
   child(fields: LogFields): Logger {
-    return new PinoLogger(this.#pino.child(fields));
+    return new PinoLogger(this.#pino.child(fields), this.#least);
   }
 }

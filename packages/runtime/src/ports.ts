@@ -19,7 +19,7 @@ export interface PortsOptions {
   readonly logger?: LoggerOptions;
   /** Adds health checks and reflection to each listener. Default: none. */
   readonly describe?: DescribeOptions | undefined;
-  /** Limits for clients. Default: `CLIENT_LIMITS`. */
+  /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
   /** An address at which gRPC, HTTP and Kafka clients are served. Default: each has its own. */
   readonly sharedAddress?: string | undefined;

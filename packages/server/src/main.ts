@@ -6,6 +6,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
+import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { codecs } from '@relevo/runtime/compression';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
@@ -45,14 +46,11 @@ export async function runBroker(
     return EXIT.configuration;
   }
   adaptHeapGrowth();
+  const clientLimits = clientLimitsOf(config);
   const ports = createPorts({
     logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
     describe: { isReady: (): boolean => node.unready() === undefined },
-    clientLimits: {
-      connections: config['max.connections'],
-      calls: config['max.calls'],
-      callsPerConnection: config['max.calls.per.connection'],
-    },
+    clientLimits,
     sharedAddress: config['listener.any'] === 'none' ? undefined : config['listener.any'],
   });
   for (const reason of warnings)
@@ -70,6 +68,8 @@ export async function runBroker(
     .set(1);
   const stop = stopSignal(ports);
   const node = createNode(config, { ...ports, codecs, clusterSecrets }, options);
+  node.settings.watch('log.level', (level) => ports.logger.setLevel(level));
+  node.settings.onChange((current) => Object.assign(clientLimits, clientLimitsOf(current)));
   // Subscribed before the start, because the node can already fail while it starts: a peer may
   // report at once that the data directory is an older copy.
   const fatal = new Promise<StartError>((resolve) => node.onFatal(resolve));
@@ -98,6 +98,12 @@ export async function runBroker(
   if (failed) return reportFailure('has failed', cause);
   return isClean ? EXIT.ok : EXIT.failed;
 }
+
+const clientLimitsOf = (config: NodeConfig): ClientLimits => ({
+  connections: config['max.connections'],
+  calls: config['max.calls'],
+  callsPerConnection: config['max.calls.per.connection'],
+});
 
 /** Returns false if the shutdown fails, as it does on a failing disk. That must not hide its cause. */
 async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {

@@ -4,6 +4,7 @@ import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Component } from './component.ts';
+import type { NodeSettings } from './config/node-settings.ts';
 import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
@@ -17,6 +18,8 @@ import type { StartError } from './start-error.ts';
 
 /** A node of the cluster: a controller, a broker, or both. */
 export interface Node {
+  /** The ports do not follow these by themselves: see `main.ts`. */
+  readonly settings: NodeSettings;
   /**
    * Resolves when the node listens; see `unready` for when it serves. Rejects with a StartError.
    */

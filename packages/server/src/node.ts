@@ -8,8 +8,9 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { clientServices } from './client-services.ts';
 import type { Component } from './component.ts';
-import { clusterDefaultsOf } from './config/defaults.ts';
+import { followDefaults } from './config/defaults.ts';
 import type { NodeConfig } from './config/node-config.ts';
+import { NodeSettings } from './config/node-settings.ts';
 import { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import {
   controllerComponent,
@@ -53,6 +54,7 @@ interface Assembled {
 }
 
 class RelevoNode implements Node {
+  readonly settings: NodeSettings;
   readonly #config: NodeConfig;
   readonly #deps: NodeDeps;
   readonly #options: StartOptions;
@@ -67,6 +69,7 @@ class RelevoNode implements Node {
     this.#options = options;
     const logger = deps.logger.child({ node: config['node.id'] });
     this.#deps = { ...deps, logger, codecs: new DecompressionBudget(deps.codecs) };
+    this.settings = new NodeSettings(config, { logger });
   }
 
   async start(): Promise<void> {
@@ -130,10 +133,12 @@ class RelevoNode implements Node {
     const config = this.#config;
     const voters = config['controller.quorum.voters'];
     const controllers = voters.map(({ address }) => address);
-    const defaults = { ...clusterDefaultsOf(config), ...this.#options.defaults };
+    const { settings } = this;
+    const defaults = followDefaults(settings, this.#options.defaults);
     const topicDefaults = defaults.topic;
     const publisher = new MetadataPublisher(this.#deps);
     publisher.subscribe((_, changed) => this.#options.onImage?.(changed));
+    publisher.subscribe((_, changed) => settings.imageChanged(changed));
     const image = (): ClusterImage => publisher.image();
     const onFatal = (reason: StartError): void => this.#failed(reason);
     const members = createMembers(config, this.#deps, publisher);
@@ -141,7 +146,7 @@ class RelevoNode implements Node {
     const supported = supportedFeatures(config, this.#options.features);
     const ports = { ...this.#deps, transport, localHealth: new LocalHealth(this.#deps) };
     const access = new Access(this.#options.authorizer);
-    const deps = { ...ports, publisher, image, directory, onFatal, supported, access };
+    const deps = { ...ports, publisher, image, settings, directory, onFatal, supported, access };
     const measured = { ...deps, timers: deps.localHealth.timers };
 
     // Cluster metadata and membership.

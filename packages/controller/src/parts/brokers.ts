@@ -2,6 +2,7 @@
 import { assert } from '@relevo/base/assert';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
+import type { BrokerSettingsState } from './broker-settings.ts';
 import type { CountersState } from './counters.ts';
 import { COUNTER_MAX, flawOfText } from './limits.ts';
 import { sortedByKey } from './part.ts';
@@ -69,7 +70,7 @@ export interface BrokerStateRecord {
   readonly shuttingDown: boolean;
 }
 
-/** Forgets a fenced broker that has no replicas. Needs metadata.version 2. */
+/** Forgets a fenced broker that has no replicas, and its settings. Needs metadata.version 2. */
 export interface BrokerRemovalRecord {
   readonly kind: 'brokerRemoval';
   readonly brokerId: BrokerId;
@@ -83,7 +84,7 @@ export const BROKER_FIELDS: FieldDefinitions<BrokersState, BrokerRecord> = {
   },
 };
 
-interface BrokersDraft extends Draft<BrokersState & CountersState> {
+interface BrokersDraft extends Draft<BrokersState & BrokerSettingsState & CountersState> {
   readonly topics: { hasReplicas(id: BrokerId): boolean };
 }
 
@@ -150,6 +151,9 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
       const others = writable(state.brokers);
       others.delete(brokerId);
       state.brokers = others;
+      const settings = writable(state.brokerSettings);
+      settings.delete(brokerId);
+      state.brokerSettings = settings;
     },
   },
 };

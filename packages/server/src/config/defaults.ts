@@ -1,7 +1,34 @@
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import { FIRST_ELECTIONS_PER_ENTRY } from '@relevo/controller/first-elections';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
 import type { NodeConfig } from './node-config.ts';
+import { settingsAt } from './node-settings.ts';
+import type { NodeSettings } from './node-settings.ts';
+
+/** Defaults that follow the settings of the node, also in `topic`. */
+export function followDefaults(
+  settings: NodeSettings,
+  overrides: Partial<ClusterDefaults> = {},
+): ClusterDefaults {
+  const defaultsOf = (config: NodeConfig): ClusterDefaults => ({
+    ...clusterDefaultsOf(config),
+    ...overrides,
+    at,
+  });
+  // The controller decides on an image that is ahead of the committed one.
+  const byStored = new WeakMap<object, ClusterDefaults>();
+  const at = (image: BrokerSettingsState): ClusterDefaults => {
+    const defaults =
+      byStored.get(image.brokerSettings) ??
+      defaultsOf(settingsAt(settings.configured, image, ALL_BROKERS).config);
+    byStored.set(image.brokerSettings, defaults);
+    return defaults;
+  };
+  const topic = settings.view((config) => clusterDefaultsOf(config).topic);
+  return settings.view((config) => ({ ...defaultsOf(config), topic }));
+}
 
 /** The defaults for new topics, and for settings that a topic does not override. */
 export const clusterDefaultsOf = (config: NodeConfig): ClusterDefaults => ({

@@ -77,6 +77,8 @@ const voters = list(
   }),
 );
 
+const throttle = integer(0, Number.MAX_SAFE_INTEGER).optional();
+
 const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
 
 /** All keys, with their ranges and defaults. */
@@ -111,6 +113,9 @@ const fields = {
   'replica.lag.time.max.ms': milliseconds(100).default(5000),
   'leader.handback.delay.ms': milliseconds(0).default(2000),
   'controlled.shutdown.timeout.ms': milliseconds(0).default(10_000),
+  'leader.replication.throttled.rate': throttle,
+  'follower.replication.throttled.rate': throttle,
+  'replica.alter.log.dirs.io.max.bytes.per.second': throttle,
   'num.partitions': integer(1, 100_000).default(1),
   'default.replication.factor': integer(1, 32_767).default(3),
   'min.insync.replicas': integer(1, 32_767).default(2),
@@ -145,7 +150,8 @@ const fields = {
   'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
   'log.pretty': boolean.default(false),
 } satisfies Record<keyof NodeConfig, z.ZodType>;
-const schema: z.ZodType<Settings> = z.object(withUnits(fields));
+const shape = withUnits(fields);
+const schema: z.ZodType<Settings> = z.object(shape);
 
 export interface Voter {
   readonly id: number;
@@ -237,6 +243,12 @@ export interface NodeConfig
   readonly 'leader.handback.delay.ms': number;
   /** How long a shutdown waits for leadership to move to other brokers. Default: 10,000. */
   readonly 'controlled.shutdown.timeout.ms': number;
+  /** The bytes per second that this broker sends to replicas that are being moved. Default: no limit. */
+  readonly 'leader.replication.throttled.rate'?: number | undefined;
+  /** The bytes per second that this broker receives for replicas that are being moved. Default: no limit. */
+  readonly 'follower.replication.throttled.rate'?: number | undefined;
+  /** Kafka's tools set it. It has no effect, because a broker has only one data directory. Default: no limit. */
+  readonly 'replica.alter.log.dirs.io.max.bytes.per.second'?: number | undefined;
   /**
    * Partitions of a topic that is created without a partition count. A topic can have at most 10,000: with a higher
    * value, each new topic needs a count of its own. Default: 1.
@@ -422,6 +434,23 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
   };
 }
 
+/** The value that `given` stands for, or what it must be instead. */
+export function parseSetting(
+  key: keyof NodeConfig,
+  given: string,
+): { readonly value: unknown } | { readonly mistake: string } {
+  const parsed = shape[key].safeParse(given);
+  if (parsed.success) return { value: parsed.data };
+  return {
+    mistake: [
+      ...wrongValues(
+        parsed.error.issues.map(({ message }) => ({ path: [key], message })),
+        { [key]: given },
+      ),
+    ].join('; '),
+  };
+}
+
 /** What `listener.any` sets. A wrong value is reported once, as such. */
 function sharedAddress(any: unknown): Readonly<Record<string, unknown>> {
   if (typeof any !== 'string' || parseHostPort(any) === undefined) return {};
@@ -460,7 +489,8 @@ function unknownKey(key: string, known: Iterable<string>, where: string): string
   return `${key}: no such setting in ${where}${guess === undefined ? '' : ` (did you mean ${guess}?)`}`;
 }
 
-function contradictions(settings: Settings): string[] {
+/** The rules across settings that are broken, one message each. */
+export function contradictions(settings: Settings): string[] {
   const found: string[] = [];
   const ids = settings['controller.quorum.voters'].map((voter) => voter.id);
   if (new Set(ids).size !== ids.length) {

@@ -6,6 +6,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Random, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import {
   alterTopicConfigResponse,
@@ -17,6 +18,7 @@ import {
   electPreferredLeadersResponse,
   removeVoterResponse,
   unregisterBrokerResponse,
+  type AlterBrokerSettingsRequest,
   type AlterTopicConfigRequest,
   type AlterTopicConfigResponse,
   type CreatePartitionsRequest,
@@ -30,8 +32,11 @@ import {
 } from '@relevo/rpc/gen/client/admin';
 import {
   ControllerAdminService as methods,
+  type GetCommittedIndexResponse,
   type NamedTopicCreation,
 } from '@relevo/rpc/gen/cluster/controller-admin';
+import type { NodeConfig } from '../config/node-config.ts';
+import { checkTogether, checkedChange } from '../config/setting-checks.ts';
 import {
   describeCluster,
   type FeatureDescription,
@@ -59,6 +64,8 @@ export interface ControllerAdminDeps {
   readonly features: () => readonly FeatureDescription[];
   /** See `ControllerService.metadataIndex`. */
   readonly metadataIndex: (broker: BrokerId) => number;
+  /** What this node was started with. */
+  readonly config: NodeConfig;
   readonly clusterId: string;
   readonly topicDefaults: TopicSettings;
 }
@@ -80,6 +87,7 @@ export class ControllerAdmin {
         await this.#deps.execute({ kind: 'alterGroupConfig', group: groupId, ...change });
         return { index: this.#deps.image().index };
       }),
+      route(methods.alterBrokerSettings, (request) => this.#alterBrokerSettings(request)),
       route(methods.describeCluster, () => this.#describeCluster()),
       route(methods.getCommittedIndex, async () => {
         await this.#deps.confirmed();
@@ -140,6 +148,22 @@ export class ControllerAdmin {
     const { topic, set, unset } = request;
     await this.#deps.execute({ kind: 'alterTopicConfig', topic, set, unset });
     return alterTopicConfigResponse();
+  }
+
+  async #alterBrokerSettings(
+    request: AlterBrokerSettingsRequest,
+  ): Promise<GetCommittedIndexResponse> {
+    const { confirmed, execute, image, quorum, config } = this.#deps;
+    await confirmed();
+    const change = { ...request, brokerId: brokerId(request.brokerId ?? ALL_BROKERS) };
+    await execute({
+      kind: 'alterBrokerSettings',
+      ...checkedChange(change, image()),
+      validateOnly: request.validateOnly,
+      controllers: quorum().voters.map(({ id }) => id),
+      check: (before, after) => checkTogether(config, before, after),
+    });
+    return { index: image().index };
   }
 
   async #describeCluster(): Promise<DescribeClusterResponse> {

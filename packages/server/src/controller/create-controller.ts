@@ -9,6 +9,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LocalHealthDeps } from '../local-health.ts';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import type { NodeSettings } from '../config/node-settings.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { flawOfData, flawOfSnapshot } from '../metadata/record-codec.ts';
 import type { StartOptions } from '../node-types.ts';
@@ -22,6 +23,7 @@ import { loadRoute } from './load-route.ts';
 
 export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly publisher: MetadataPublisher;
+  readonly settings: NodeSettings;
   readonly directory: LogDirectory;
   readonly supported: SupportedFeatures;
   readonly onFatal: (reason: StartError) => void;
@@ -100,10 +102,10 @@ export function createController(
       incarnations: directory.incarnations,
       electionTimeoutMs: config['controller.quorum.election.timeout.ms'],
       heartbeatIntervalMs: config['controller.quorum.heartbeat.interval.ms'],
-      scrub: {
+      scrub: deps.settings.view((current) => ({
         intervalMs: config['log.scrub.interval.ms'],
-        bytesPerSecond: config['log.scrub.io.max.bytes.per.second'],
-      },
+        bytesPerSecond: current['log.scrub.io.max.bytes.per.second'],
+      })),
     },
   );
   const admin = new ControllerAdmin({
@@ -119,6 +121,7 @@ export function createController(
     quorum: () => quorumView(quorum),
     features: () => controller.features(),
     metadataIndex: (broker) => controller.metadataIndex(broker),
+    config,
     clusterId,
     topicDefaults: defaults.topic,
   });

@@ -9,6 +9,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Component } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import type { NodeSettings } from '../config/node-settings.ts';
 import { shareDefaultsOf } from '../config/share-group-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { Standing } from '../lifecycle/standing.ts';
@@ -27,6 +28,7 @@ export interface CreateGroupsDeps extends Ports {
   readonly brokerCalls: BrokerCalls;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'> | undefined;
   readonly standing: Pick<Standing, 'isCurrent'>;
+  readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;
 }
 
@@ -36,7 +38,7 @@ export function createGroups(
 ): { readonly groups: Groups; readonly component: Component } {
   const { image, random } = deps;
   const topics = new ImageCatalog(image);
-  const settings = groupSettingsOf(config);
+  const settings = deps.settings.view(groupSettingsOf);
   const newMemberId = (): string => uuidFromBytes(random.bytes(16));
   const shareDefaults = shareDefaultsOf(config);
   const shareTimes = (group: string): ShareSettings =>

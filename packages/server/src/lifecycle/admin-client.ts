@@ -10,6 +10,7 @@ import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Method } from '@relevo/base/ports';
 import type {
+  AlterBrokerSettings,
   AlterGroupConfig,
   AlterTopicConfig,
   CreatePartitionsAnswer,
@@ -95,6 +96,13 @@ export class ControllerAdminClient {
   /** Returns an index of the metadata log that includes the change. */
   async alterGroupConfig({ group, ...change }: Omit<AlterGroupConfig, 'kind'>): Promise<number> {
     return (await this.#call(methods.alterGroupConfig, { groupId: group, ...change })).index;
+  }
+
+  /** Returns an index of the metadata log that includes the change. */
+  async alterBrokerSettings(
+    change: Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset' | 'validateOnly'>,
+  ): Promise<number> {
+    return (await this.#call(methods.alterBrokerSettings, change)).index;
   }
 
   describeCluster(): Promise<ClusterDescription> {

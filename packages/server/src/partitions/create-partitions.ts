@@ -3,6 +3,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import type { NodeSettings } from '../config/node-settings.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
 import type { DiskProof } from '../lifecycle/disk-proof.ts';
@@ -16,6 +17,7 @@ type OfTheNode = 'alterPartitions' | 'reportReplicas' | 'brokerEpoch' | 'lease' 
 export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode> {
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
+  readonly settings: NodeSettings;
   readonly standing: Standing;
   readonly diskProof: DiskProof;
 }
@@ -25,7 +27,7 @@ export function createPartitions(
   deps: PartitionsDeps,
   topicDefaults: TopicSettings,
 ): PartitionManager {
-  const { client, lifecycle, standing, diskProof } = deps;
+  const { client, lifecycle, settings, standing, diskProof } = deps;
   return new PartitionManager(
     {
       ...deps,
@@ -44,15 +46,15 @@ export function createPartitions(
       producerIdExpirationMs: config['producer.id.expiration.ms'],
       strayDelayMs: config['deleted.topic.directory.retention.ms'],
       topicMetricsMax: config['metrics.topics.max'],
-      scrub: {
+      scrub: settings.view((current) => ({
         intervalMs: config['log.scrub.interval.ms'],
-        bytesPerSecond: config['log.scrub.io.max.bytes.per.second'],
-      },
-      clean: {
+        bytesPerSecond: current['log.scrub.io.max.bytes.per.second'],
+      })),
+      clean: settings.view((current) => ({
         intervalMs: config['log.cleaner.backoff.ms'],
-        mapBytes: config['log.cleaner.dedupe.buffer.size'],
-        bytesPerSecond: config['log.cleaner.io.max.bytes.per.second'],
-      },
+        mapBytes: current['log.cleaner.dedupe.buffer.size'],
+        bytesPerSecond: current['log.cleaner.io.max.bytes.per.second'],
+      })),
     },
   );
 }

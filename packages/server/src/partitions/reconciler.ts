@@ -92,7 +92,9 @@ export class Reconciler {
    * Settings by topic. The image's topics are immutable, so changed settings come with a new
    * object.
    */
-  readonly #settings = new WeakMap<TopicImage, TopicSettings>();
+  #settings = new WeakMap<TopicImage, TopicSettings>();
+  /** The defaults that `#settings` were made with. */
+  #defaults: TopicSettings;
   readonly #byName = new Map<string, Partition>();
   /** Logs without room on the disk, already logged. */
   readonly #waitingForSpace = new Set<string>();
@@ -108,6 +110,7 @@ export class Reconciler {
 
   constructor(deps: ReconcilerDeps) {
     this.#deps = deps;
+    this.#defaults = { ...deps.topicDefaults };
     deps.directory.names.keepUsualWhile(
       () => levelOf(deps.image().features, METADATA_VERSION) < PORTABLE_NAMES_LEVEL,
     );
@@ -141,11 +144,18 @@ export class Reconciler {
   }
 
   applyImage(delta: MetadataDelta): void {
+    const { topicDefaults, image } = this.#deps;
+    const areDefaultsNew = !sameFields(this.#defaults, topicDefaults);
+    if (areDefaultsNew) {
+      this.#defaults = { ...topicDefaults };
+      this.#settings = new WeakMap();
+    }
     if (!this.#registered) return;
     // Removals first: a new topic may have the same name.
     for (const topic of delta.removedTopics) this.#addAll(topic);
     for (const { topic, partition } of delta.partitions) this.#add(topic.id, partition);
-    for (const topic of delta.reconfiguredTopics) this.#addAll(topic);
+    const reconfigured = areDefaultsNew ? image().topicsById.values() : delta.reconfiguredTopics;
+    for (const topic of reconfigured) this.#addAll(topic);
   }
 
   /** A client needs the partition: if it is queued, handles it now. */
@@ -520,7 +530,7 @@ const newTally = (): Tally => ({ leading: 0, following: 0, idle: 0, deleted: 0, 
 function configure(partition: Partition, config: Required<LogConfig>): void {
   const { log } = partition;
   if (log.state !== 'online') return;
-  if (sameConfig(config, log.config)) return;
+  if (sameFields<LogConfig>(config, log.config)) return;
   log.configure(config);
   // If flush.mode is sync from now on, earlier appends are not durable yet.
   partition.groupCommit.request();
@@ -548,5 +558,5 @@ const logConfigOf = (settings: TopicSettings, deps: ReconcilerDeps): Required<Lo
   maxCompactionLagMs: settings.maxCompactionLagMs,
 });
 
-const sameConfig = (a: LogConfig, b: LogConfig): boolean =>
-  (Object.keys(a) as (keyof LogConfig)[]).every((name) => a[name] === b[name]);
+const sameFields = <Fields extends object>(a: Fields, b: Fields): boolean =>
+  (Object.keys(a) as (keyof Fields)[]).every((name) => a[name] === b[name]);

@@ -231,11 +231,6 @@ export class Admin {
     return this.#settingsOf(name);
   }
 
-  nodeSettings(caller: Caller): NodeConfig {
-    this.#deps.access.check(caller, 'describeSettings', 'cluster');
-    return this.#deps.config;
-  }
-
   /** The names of all that has settings. */
   listConfigured(caller: Caller): Readonly<Record<'topics' | 'groups', readonly string[]>> {
     this.#deps.access.check(caller, 'describeSettings', 'cluster');

@@ -1,6 +1,7 @@
 /** What every node offers to clients, also one that is only a controller. */
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import type { NodeSettings } from '../config/node-settings.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { Standing } from '../lifecycle/standing.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -8,6 +9,7 @@ import type { NodeHealth } from '../node-health.ts';
 import { Admin } from './admin.ts';
 import type { AdminDeps } from './admin.ts';
 import { AutoTopics } from './auto-topics.ts';
+import { BrokerSettings } from './broker-settings.ts';
 import { LogDirs } from './log-dirs.ts';
 import type { LogDirsDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
@@ -17,6 +19,7 @@ import { Topics } from './topics.ts';
 export interface ClusterServicesDeps
   extends Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>, LogDirsDeps {
   readonly publisher: MetadataPublisher;
+  readonly settings: NodeSettings;
   readonly standing: Standing;
   /** Undefined: the node is not a broker. */
   readonly lifecycle: BrokerLifecycle | undefined;
@@ -28,6 +31,7 @@ export interface ClusterServicesDeps
 export interface ClusterServices {
   readonly admin: Admin;
   readonly moves: Moves;
+  readonly brokerSettings: BrokerSettings;
   readonly topics: Topics;
   readonly watches: MetadataWatches;
   readonly logs: LogDirs;
@@ -54,9 +58,10 @@ export function createClusterServices(
       ...health.repairs,
     }),
   });
-  const autoTopics = config['auto.create.topics.enable']
-    ? new AutoTopics({ image, admin })
-    : undefined;
+  const brokerSettings = new BrokerSettings({ ...deps, admin });
+  const creator = new AutoTopics({ image, admin });
+  const autoTopics = (): AutoTopics | undefined =>
+    deps.settings.current['auto.create.topics.enable'] ? creator : undefined;
   const topics = new Topics({ ...deps, clusterId: config['cluster.id'], controllerId, autoTopics });
   const watches = new MetadataWatches({ ...deps, topics });
   publisher.onController(() => watches.controllerChanged());
@@ -72,5 +77,13 @@ export function createClusterServices(
     stop: () => watches.close(),
   };
   const moves = new Moves(deps);
-  return { admin, moves, topics, watches, logs: new LogDirs(config['node.id'], deps), component };
+  return {
+    admin,
+    moves,
+    brokerSettings,
+    topics,
+    watches,
+    logs: new LogDirs(config['node.id'], deps),
+    component,
+  };
 }

@@ -91,7 +91,7 @@ export interface TopicsDeps {
   readonly controllerId: () => number | undefined;
   readonly standing: Pick<Standing, 'isInformed' | 'isCurrent' | 'assertInformed' | 'untilCurrent'>;
   /** Undefined: `auto.create.topics.enable` is false. */
-  readonly autoTopics?: AutoTopics | undefined;
+  readonly autoTopics?: () => AutoTopics | undefined;
 }
 
 export class Topics {
@@ -182,7 +182,8 @@ export class Topics {
     wanted?: readonly WantedTopic[],
     { create = false }: { readonly create?: boolean } = {},
   ): Promise<Metadata> {
-    const { standing, autoTopics } = this.#deps;
+    const { standing } = this.#deps;
+    const autoTopics = this.#deps.autoTopics?.();
     standing.assertInformed();
     checkCount('topics', wanted?.length ?? 0);
     const missing = (wanted ?? []).filter(

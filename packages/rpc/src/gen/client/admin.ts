@@ -601,6 +601,508 @@ function readAlterTopicConfigResponse(decoder: Decoder, end: number): AlterTopic
   return {};
 }
 
+export interface DescribeBrokerSettingsRequest {
+  /**
+   * The id of the node that is called. Absent: the cluster, that is, a node without values of its own.
+   */
+  readonly brokerId: number | undefined;
+  /** Empty: all. */
+  readonly names: readonly string[];
+}
+
+/** Creates a DescribeBrokerSettingsRequest. Missing fields get proto3's default. */
+export const describeBrokerSettingsRequest = (
+  init: Partial<DescribeBrokerSettingsRequest> = {},
+): DescribeBrokerSettingsRequest => ({
+  brokerId: init.brokerId,
+  names: init.names ?? [],
+});
+
+export const DescribeBrokerSettingsRequestCodec: MessageCodec<DescribeBrokerSettingsRequest> =
+  messageCodec(
+    sizeDescribeBrokerSettingsRequest,
+    writeDescribeBrokerSettingsRequest,
+    readDescribeBrokerSettingsRequest,
+  );
+
+function sizeDescribeBrokerSettingsRequest(
+  message: DescribeBrokerSettingsRequest,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  if (message.brokerId !== undefined) size += 1 + int32Size(message.brokerId);
+  for (const item of message.names) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeDescribeBrokerSettingsRequest(
+  message: DescribeBrokerSettingsRequest,
+  encoder: Encoder,
+): void {
+  if (message.brokerId !== undefined) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  for (const item of message.names) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
+}
+
+function readDescribeBrokerSettingsRequest(
+  decoder: Decoder,
+  end: number,
+): DescribeBrokerSettingsRequest {
+  let brokerId: number | undefined = undefined;
+  const names: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 18:
+        names.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, names };
+}
+
+export interface DescribeBrokerSettingsResponse {
+  /** Sorted by name. */
+  readonly settings: readonly BrokerSettingEntry[];
+}
+
+/** Creates a DescribeBrokerSettingsResponse. Missing fields get proto3's default. */
+export const describeBrokerSettingsResponse = (
+  init: Partial<DescribeBrokerSettingsResponse> = {},
+): DescribeBrokerSettingsResponse => ({
+  settings: init.settings ?? [],
+});
+
+export const DescribeBrokerSettingsResponseCodec: MessageCodec<DescribeBrokerSettingsResponse> =
+  messageCodec(
+    sizeDescribeBrokerSettingsResponse,
+    writeDescribeBrokerSettingsResponse,
+    readDescribeBrokerSettingsResponse,
+  );
+
+function sizeDescribeBrokerSettingsResponse(
+  message: DescribeBrokerSettingsResponse,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  for (const item of message.settings)
+    size += 1 + encoder.close(encoder.open(), sizeBrokerSettingEntry(item, encoder));
+  return size;
+}
+
+function writeDescribeBrokerSettingsResponse(
+  message: DescribeBrokerSettingsResponse,
+  encoder: Encoder,
+): void {
+  for (const item of message.settings) {
+    encoder.byte(10);
+    encoder.nested();
+    writeBrokerSettingEntry(item, encoder);
+  }
+}
+
+function readDescribeBrokerSettingsResponse(
+  decoder: Decoder,
+  end: number,
+): DescribeBrokerSettingsResponse {
+  const settings: BrokerSettingEntry[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        settings.push(readBrokerSettingEntry(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { settings };
+}
+
+export interface BrokerSettingEntry {
+  readonly name: string;
+  /** Empty: not set. */
+  readonly value: string;
+  /**
+   * Where the value comes from: `broker`, `cluster`, `file` (also the environment and flags) or `default`.
+   */
+  readonly source: string;
+  /** How it can be changed: `broker` (for one node or the cluster), `cluster` or `restart`. */
+  readonly scope: string;
+  readonly meaning: string;
+  /** The value of each source that has one. The first counts. */
+  readonly sources: readonly SourcedValue[];
+  /** In a description of the cluster: the nodes that have a value of their own. */
+  readonly brokers: readonly BrokerValue[];
+  /** Why the node ignores a stored value; empty: it does not. */
+  readonly note: string;
+}
+
+/** Creates a BrokerSettingEntry. Missing fields get proto3's default. */
+export const brokerSettingEntry = (init: Partial<BrokerSettingEntry> = {}): BrokerSettingEntry => ({
+  name: init.name ?? '',
+  value: init.value ?? '',
+  source: init.source ?? '',
+  scope: init.scope ?? '',
+  meaning: init.meaning ?? '',
+  sources: init.sources ?? [],
+  brokers: init.brokers ?? [],
+  note: init.note ?? '',
+});
+
+export const BrokerSettingEntryCodec: MessageCodec<BrokerSettingEntry> = messageCodec(
+  sizeBrokerSettingEntry,
+  writeBrokerSettingEntry,
+  readBrokerSettingEntry,
+);
+
+function sizeBrokerSettingEntry(message: BrokerSettingEntry, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.value !== '') size += 1 + encoder.stringSize(message.value);
+  if (message.source !== '') size += 1 + encoder.stringSize(message.source);
+  if (message.scope !== '') size += 1 + encoder.stringSize(message.scope);
+  if (message.meaning !== '') size += 1 + encoder.stringSize(message.meaning);
+  for (const item of message.sources)
+    size += 1 + encoder.close(encoder.open(), sizeSourcedValue(item, encoder));
+  for (const item of message.brokers)
+    size += 1 + encoder.close(encoder.open(), sizeBrokerValue(item, encoder));
+  if (message.note !== '') size += 1 + encoder.stringSize(message.note);
+  return size;
+}
+
+function writeBrokerSettingEntry(message: BrokerSettingEntry, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.value !== '') {
+    encoder.byte(18);
+    encoder.string(message.value);
+  }
+  if (message.source !== '') {
+    encoder.byte(26);
+    encoder.string(message.source);
+  }
+  if (message.scope !== '') {
+    encoder.byte(34);
+    encoder.string(message.scope);
+  }
+  if (message.meaning !== '') {
+    encoder.byte(42);
+    encoder.string(message.meaning);
+  }
+  for (const item of message.sources) {
+    encoder.byte(50);
+    encoder.nested();
+    writeSourcedValue(item, encoder);
+  }
+  for (const item of message.brokers) {
+    encoder.byte(58);
+    encoder.nested();
+    writeBrokerValue(item, encoder);
+  }
+  if (message.note !== '') {
+    encoder.byte(66);
+    encoder.string(message.note);
+  }
+}
+
+function readBrokerSettingEntry(decoder: Decoder, end: number): BrokerSettingEntry {
+  let name: string = '';
+  let value: string = '';
+  let source: string = '';
+  let scope: string = '';
+  let meaning: string = '';
+  const sources: SourcedValue[] = [];
+  const brokers: BrokerValue[] = [];
+  let note: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        value = decoder.string();
+        break;
+      case 26:
+        source = decoder.string();
+        break;
+      case 34:
+        scope = decoder.string();
+        break;
+      case 42:
+        meaning = decoder.string();
+        break;
+      case 50:
+        sources.push(readSourcedValue(decoder, decoder.end()));
+        break;
+      case 58:
+        brokers.push(readBrokerValue(decoder, decoder.end()));
+        break;
+      case 66:
+        note = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, value, source, scope, meaning, sources, brokers, note };
+}
+
+export interface SourcedValue {
+  readonly source: string;
+  readonly value: string;
+}
+
+/** Creates a SourcedValue. Missing fields get proto3's default. */
+export const sourcedValue = (init: Partial<SourcedValue> = {}): SourcedValue => ({
+  source: init.source ?? '',
+  value: init.value ?? '',
+});
+
+export const SourcedValueCodec: MessageCodec<SourcedValue> = messageCodec(
+  sizeSourcedValue,
+  writeSourcedValue,
+  readSourcedValue,
+);
+
+function sizeSourcedValue(message: SourcedValue, encoder: Encoder): number {
+  let size = 0;
+  if (message.source !== '') size += 1 + encoder.stringSize(message.source);
+  if (message.value !== '') size += 1 + encoder.stringSize(message.value);
+  return size;
+}
+
+function writeSourcedValue(message: SourcedValue, encoder: Encoder): void {
+  if (message.source !== '') {
+    encoder.byte(10);
+    encoder.string(message.source);
+  }
+  if (message.value !== '') {
+    encoder.byte(18);
+    encoder.string(message.value);
+  }
+}
+
+function readSourcedValue(decoder: Decoder, end: number): SourcedValue {
+  let source: string = '';
+  let value: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        source = decoder.string();
+        break;
+      case 18:
+        value = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { source, value };
+}
+
+export interface BrokerValue {
+  readonly broker: number;
+  readonly value: string;
+}
+
+/** Creates a BrokerValue. Missing fields get proto3's default. */
+export const brokerValue = (init: Partial<BrokerValue> = {}): BrokerValue => ({
+  broker: init.broker ?? 0,
+  value: init.value ?? '',
+});
+
+export const BrokerValueCodec: MessageCodec<BrokerValue> = messageCodec(
+  sizeBrokerValue,
+  writeBrokerValue,
+  readBrokerValue,
+);
+
+function sizeBrokerValue(message: BrokerValue, encoder: Encoder): number {
+  let size = 0;
+  if (message.broker !== 0) size += 1 + int32Size(message.broker);
+  if (message.value !== '') size += 1 + encoder.stringSize(message.value);
+  return size;
+}
+
+function writeBrokerValue(message: BrokerValue, encoder: Encoder): void {
+  if (message.broker !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.broker);
+  }
+  if (message.value !== '') {
+    encoder.byte(18);
+    encoder.string(message.value);
+  }
+}
+
+function readBrokerValue(decoder: Decoder, end: number): BrokerValue {
+  let broker: number = 0;
+  let value: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        broker = decoder.int32();
+        break;
+      case 18:
+        value = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { broker, value };
+}
+
+export interface AlterBrokerSettingsRequest {
+  /** Absent: the cluster. */
+  readonly brokerId: number | undefined;
+  /** Values as in a configuration file. */
+  readonly set: ReadonlyMap<string, string>;
+  /** Settings whose values are removed, so that the next source counts. */
+  readonly unset: readonly string[];
+  /** Only validate, do not change anything. */
+  readonly validateOnly: boolean;
+}
+
+/** Creates a AlterBrokerSettingsRequest. Missing fields get proto3's default. */
+export const alterBrokerSettingsRequest = (
+  init: Partial<AlterBrokerSettingsRequest> = {},
+): AlterBrokerSettingsRequest => ({
+  brokerId: init.brokerId,
+  set: init.set ?? new Map(),
+  unset: init.unset ?? [],
+  validateOnly: init.validateOnly ?? false,
+});
+
+export const AlterBrokerSettingsRequestCodec: MessageCodec<AlterBrokerSettingsRequest> =
+  messageCodec(
+    sizeAlterBrokerSettingsRequest,
+    writeAlterBrokerSettingsRequest,
+    readAlterBrokerSettingsRequest,
+  );
+
+function sizeAlterBrokerSettingsRequest(
+  message: AlterBrokerSettingsRequest,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  if (message.brokerId !== undefined) size += 1 + int32Size(message.brokerId);
+  for (const [key, value] of message.set) size += 1 + mapEntrySize(key, value, encoder);
+  for (const item of message.unset) size += 1 + encoder.stringSize(item);
+  if (message.validateOnly) size += 1 + 1;
+  return size;
+}
+
+function writeAlterBrokerSettingsRequest(
+  message: AlterBrokerSettingsRequest,
+  encoder: Encoder,
+): void {
+  if (message.brokerId !== undefined) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  for (const [key, value] of message.set) {
+    encoder.byte(18);
+    writeMapEntry(key, value, encoder);
+  }
+  for (const item of message.unset) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
+  if (message.validateOnly) {
+    encoder.byte(32);
+    encoder.bool(message.validateOnly);
+  }
+}
+
+function readAlterBrokerSettingsRequest(decoder: Decoder, end: number): AlterBrokerSettingsRequest {
+  let brokerId: number | undefined = undefined;
+  const set = new Map<string, string>();
+  const unset: string[] = [];
+  let validateOnly: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 18:
+        readMapEntry(decoder, set);
+        break;
+      case 26:
+        unset.push(decoder.string());
+        break;
+      case 32:
+        validateOnly = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, set, unset, validateOnly };
+}
+
+export interface AlterBrokerSettingsResponse {}
+
+/** Creates a AlterBrokerSettingsResponse. Missing fields get proto3's default. */
+export const alterBrokerSettingsResponse = (): AlterBrokerSettingsResponse => ({});
+
+export const AlterBrokerSettingsResponseCodec: MessageCodec<AlterBrokerSettingsResponse> =
+  messageCodec(
+    sizeAlterBrokerSettingsResponse,
+    writeAlterBrokerSettingsResponse,
+    readAlterBrokerSettingsResponse,
+  );
+
+function sizeAlterBrokerSettingsResponse(
+  _message: AlterBrokerSettingsResponse,
+  _encoder: Encoder,
+): number {
+  return 0;
+}
+
+function writeAlterBrokerSettingsResponse(
+  _message: AlterBrokerSettingsResponse,
+  _encoder: Encoder,
+): void {}
+
+function readAlterBrokerSettingsResponse(
+  decoder: Decoder,
+  end: number,
+): AlterBrokerSettingsResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
 export interface DescribeTopicsRequest {
   /** Empty: all. */
   readonly topics: readonly string[];
@@ -654,7 +1156,7 @@ export interface TopicConfigEntry {
   /** False: set on the topic. */
   readonly isDefault: boolean;
   /**
-   * Where the value comes from: `topic`, `broker` (the configuration of the broker that answers) or `default`.
+   * Where the value comes from: `topic`, `broker` (a setting of the broker that answers, or of the cluster) or `default`.
    */
   readonly source: string;
   /** Why the setting has no effect; empty: it has one. */
@@ -2445,6 +2947,21 @@ export interface AdminService {
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
   readonly createPartitions: Method<CreatePartitionsRequest, CreatePartitionsResponse, 'unary'>;
   readonly alterTopicConfig: Method<AlterTopicConfigRequest, AlterTopicConfigResponse, 'unary'>;
+  /** The settings of the node that is called, or those of the cluster as that node sees them. */
+  readonly describeBrokerSettings: Method<
+    DescribeBrokerSettingsRequest,
+    DescribeBrokerSettingsResponse,
+    'unary'
+  >;
+  /**
+   * Changes settings of running nodes: all of the request, or none. Needs metadata.version 8. Fails with INVALID_CONFIG for
+   * an unknown setting or an invalid value, and with INVALID_REQUEST for a setting that needs a restart.
+   */
+  readonly alterBrokerSettings: Method<
+    AlterBrokerSettingsRequest,
+    AlterBrokerSettingsResponse,
+    'unary'
+  >;
   /** Returns topics with their settings. */
   readonly describeTopics: Method<DescribeTopicsRequest, DescribeTopicsResponse, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
@@ -2500,6 +3017,20 @@ export const AdminService: AdminService = {
     audience: 'client',
     request: fromClients(AlterTopicConfigRequestCodec),
     response: AlterTopicConfigResponseCodec,
+  },
+  describeBrokerSettings: {
+    path: '/relevo.client.v1.Admin/DescribeBrokerSettings',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(DescribeBrokerSettingsRequestCodec),
+    response: DescribeBrokerSettingsResponseCodec,
+  },
+  alterBrokerSettings: {
+    path: '/relevo.client.v1.Admin/AlterBrokerSettings',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(AlterBrokerSettingsRequestCodec),
+    response: AlterBrokerSettingsResponseCodec,
   },
   describeTopics: {
     path: '/relevo.client.v1.Admin/DescribeTopics',

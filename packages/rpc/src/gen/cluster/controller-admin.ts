@@ -16,6 +16,8 @@ import {
   writeMapEntry,
 } from '../../wire.ts';
 import {
+  type AlterBrokerSettingsRequest,
+  AlterBrokerSettingsRequestCodec,
   type AlterTopicConfigRequest,
   AlterTopicConfigRequestCodec,
   type AlterTopicConfigResponse,
@@ -367,6 +369,12 @@ export interface ControllerAdminService {
   readonly alterTopicConfig: Method<AlterTopicConfigRequest, AlterTopicConfigResponse, 'unary'>;
   /** Needs metadata.version 5. */
   readonly alterGroupConfig: Method<AlterGroupConfigRequest, AlterGroupConfigResponse, 'unary'>;
+  /** Needs metadata.version 8. Answers with an index that includes the change. */
+  readonly alterBrokerSettings: Method<
+    AlterBrokerSettingsRequest,
+    GetCommittedIndexResponse,
+    'unary'
+  >;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
   readonly electPreferredLeaders: Method<
     ElectPreferredLeadersRequest,
@@ -417,6 +425,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: AlterGroupConfigRequestCodec,
     response: AlterGroupConfigResponseCodec,
+  },
+  alterBrokerSettings: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AlterBrokerSettings',
+    kind: 'unary',
+    audience: 'cluster',
+    request: AlterBrokerSettingsRequestCodec,
+    response: GetCommittedIndexResponseCodec,
   },
   describeCluster: {
     path: '/relevo.cluster.v1.ControllerAdmin/DescribeCluster',

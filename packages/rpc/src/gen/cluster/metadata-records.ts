@@ -164,6 +164,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'featureLevel'; readonly value: FeatureLevel }
   | { readonly case: 'brokerRemoval'; readonly value: BrokerRemoval }
   | { readonly case: 'groupSetting'; readonly value: GroupSetting }
+  | { readonly case: 'brokerSetting'; readonly value: BrokerSetting }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -224,6 +225,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'groupSetting':
       size += 1 + encoder.close(encoder.open(), sizeGroupSetting(message.record.value, encoder));
+      break;
+    case 'brokerSetting':
+      size += 2 + encoder.close(encoder.open(), sizeBrokerSetting(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -303,6 +307,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeGroupSetting(message.record.value, encoder);
       break;
+    case 'brokerSetting':
+      encoder.varint(138);
+      encoder.nested();
+      writeBrokerSetting(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -363,6 +372,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 114:
         record = { case: 'groupSetting', value: readGroupSetting(decoder, decoder.end()) };
+        break;
+      case 138:
+        record = { case: 'brokerSetting', value: readBrokerSetting(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -562,6 +574,75 @@ function readProducerIds(decoder: Decoder, end: number): ProducerIds {
   }
   decoder.close(end);
   return { next };
+}
+
+/** A setting of a node, changed while the cluster runs. Needs metadata.version 8. */
+export interface BrokerSetting {
+  /** -1: all nodes. */
+  readonly brokerId: number;
+  readonly name: string;
+  /** Absent: the value is removed. */
+  readonly value: string | undefined;
+}
+
+/** Creates a BrokerSetting. Missing fields get proto3's default. */
+export const brokerSetting = (init: Partial<BrokerSetting> = {}): BrokerSetting => ({
+  brokerId: init.brokerId ?? 0,
+  name: init.name ?? '',
+  value: init.value,
+});
+
+export const BrokerSettingCodec: MessageCodec<BrokerSetting> = messageCodec(
+  sizeBrokerSetting,
+  writeBrokerSetting,
+  readBrokerSetting,
+);
+
+function sizeBrokerSetting(message: BrokerSetting, encoder: Encoder): number {
+  let size = 0;
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.value !== undefined) size += 1 + encoder.stringSize(message.value);
+  return size;
+}
+
+function writeBrokerSetting(message: BrokerSetting, encoder: Encoder): void {
+  if (message.brokerId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  if (message.name !== '') {
+    encoder.byte(18);
+    encoder.string(message.name);
+  }
+  if (message.value !== undefined) {
+    encoder.byte(26);
+    encoder.string(message.value);
+  }
+}
+
+function readBrokerSetting(decoder: Decoder, end: number): BrokerSetting {
+  let brokerId: number = 0;
+  let name: string = '';
+  let value: string | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 18:
+        name = decoder.string();
+        break;
+      case 26:
+        value = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, name, value };
 }
 
 /** A broker that starts: fenced, with a new epoch. */

@@ -11,16 +11,18 @@ import {
   topicLogs,
 } from '@relevo/rpc/gen/client/admin';
 import type { Admin } from '../../services/admin.ts';
+import type { BrokerSettings } from '../../services/broker-settings.ts';
 import type { LogDirs } from '../../services/log-dirs.ts';
 import { grpcCaller } from './grpc-caller.ts';
 import { viewTopic } from './metadata-door.ts';
 
 export interface AdminDoorDeps {
   readonly admin: Admin;
+  readonly brokerSettings: BrokerSettings;
   readonly logs: LogDirs;
 }
 
-export const adminRoutes = ({ admin, logs }: AdminDoorDeps): Route[] => [
+export const adminRoutes = ({ admin, brokerSettings, logs }: AdminDoorDeps): Route[] => [
   route(methods.createTopic, ({ assignment, ...topic }, context) =>
     admin.createTopic(grpcCaller(context), {
       ...topic,
@@ -39,6 +41,13 @@ export const adminRoutes = ({ admin, logs }: AdminDoorDeps): Route[] => [
   ),
   route(methods.alterTopicConfig, async ({ topic, set, unset }, context) => {
     await admin.alterTopicConfig(grpcCaller(context), topic, { set, unset });
+    return {};
+  }),
+  route(methods.describeBrokerSettings, async ({ brokerId, names }, context) => ({
+    settings: await brokerSettings.describe(grpcCaller(context), brokerId, names),
+  })),
+  route(methods.alterBrokerSettings, async ({ brokerId, validateOnly, ...change }, context) => {
+    await brokerSettings.alter(grpcCaller(context), brokerId, change, validateOnly);
     return {};
   }),
   route(methods.describeTopics, async ({ topics }, context) => {

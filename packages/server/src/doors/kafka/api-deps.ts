@@ -1,7 +1,9 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
 import type { NodeConfig } from '../../config/node-config.ts';
+import type { NodeSettings } from '../../config/node-settings.ts';
 import type { Admin } from '../../services/admin.ts';
+import type { BrokerSettings } from '../../services/broker-settings.ts';
 import type { Fetches } from '../../services/fetches.ts';
 import type { LogDirs } from '../../services/log-dirs.ts';
 import type { Moves } from '../../services/moves.ts';
@@ -19,6 +21,7 @@ export interface ApiDeps {
   readonly random: Random;
   readonly logger: Logger;
   readonly config: NodeConfig;
+  readonly settings: NodeSettings;
   readonly brokerId: BrokerId;
   readonly endpoints: Endpoints;
   readonly topics: Topics;
@@ -28,6 +31,7 @@ export interface ApiDeps {
   readonly producerIds: ProducerIds;
   readonly admin: Admin;
   readonly moves: Moves;
+  readonly brokerSettings: BrokerSettings;
   readonly logs: LogDirs;
   readonly queues: QueueAdmin;
 }

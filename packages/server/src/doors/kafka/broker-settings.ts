@@ -2,13 +2,15 @@
  * The settings of this broker, under Kafka's names where Kafka has them. Clients and tools read some of them, such as
  * `num.partitions` and `min.insync.replicas`.
  */
+import { ApiError } from '@relevo/base/errors';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { BROKER_SETTING_MEANINGS } from '../../config/setting-meanings.ts';
 import { registeredKafkaAddresses } from '../../config/kafka-config.ts';
 import { DEFAULT_LISTENER } from '../../config/listener-addresses.ts';
-import { CONFIG_KEYS, resolveConfig } from '../../config/node-config.ts';
-import type { NodeConfig, Voter } from '../../config/node-config.ts';
-import { SOURCE, TYPE, kafkaText } from './config-entries.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { textOf } from '../../config/setting-descriptions.ts';
+import type { DescribedBrokerSetting, SourcedValue } from '../../config/setting-descriptions.ts';
+import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
+import { BROKER_SOURCE, TYPE, kafkaText } from './config-entries.ts';
 import type { ConfigEntry } from './config-entries.ts';
 
 /** What Kafka lets users configure, and Relevo does always in this way. */
@@ -22,22 +24,27 @@ const ALWAYS: readonly (readonly [name: string, value: string | boolean, why: st
   ['log.cleanup.policy', 'delete', 'The `cleanup.policy` of topics that do not set it.'],
 ];
 
-/** These have no defaults, or must fit to each other. */
-const REQUIRED = [
-  'cluster.id',
-  'node.id',
-  'process.roles',
-  'log.dir',
-  'controller.quorum.voters',
-] as const;
+/** The only logger. Its level is `log.level`. */
+const ROOT = 'root';
+/** Kafka's levels that Relevo does not have. */
+const LEVELS: ReadonlyMap<string, string> = new Map([
+  ['TRACE', 'debug'],
+  ['FATAL', 'error'],
+  ['OFF', 'silent'],
+]);
 
-export function brokerSettings(config: NodeConfig): readonly ConfigEntry[] {
-  const defaults = defaultsFor(config);
-  const own = CONFIG_KEYS.map((name) => {
-    const value = textOf(valueOf(config, name));
-    const isDefault = value === textOf(valueOf(defaults, name));
-    return entryOf({ name, value, isDefault, documentation: BROKER_SETTING_MEANINGS[name] });
-  });
+/** The id in the name of a resource; undefined: it stands for all brokers. Throws an ApiError. */
+export function brokerNamed(name: string): number | undefined {
+  if (name === '') return undefined;
+  if (/^\d{1,10}$/.test(name)) return Number(name);
+  throw new ApiError('INVALID_REQUEST', 'the name of a broker must be its id, or empty for all');
+}
+
+/** `config`: the values that count now. */
+export function brokerEntries(
+  settings: readonly DescribedBrokerSetting[],
+  config: NodeConfig,
+): readonly ConfigEntry[] {
   const listeners = config['listener.kafka'];
   const underKafkasNames = [
     ['broker.id', config['node.id'], 'node.id'],
@@ -53,59 +60,68 @@ export function brokerSettings(config: NodeConfig): readonly ConfigEntry[] {
     ],
   ] as const;
   return [
-    ...own,
+    ...settings.map(entryOf),
     ...underKafkasNames.map(([name, value, key]) =>
-      entryOf({ name, value: textOf(value), isDefault: false, documentation: `See ${key}.` }),
+      fixedEntry(name, { source: 'file', value: textOf(value) }, `See ${key}.`),
     ),
-    ...ALWAYS.map(([name, value, documentation]) =>
-      entryOf({ name, value: String(value), isDefault: true, documentation }),
+    ...ALWAYS.map(([name, value, why]) =>
+      fixedEntry(name, { source: 'default', value: String(value) }, why),
     ),
   ].toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function entryOf(setting: {
-  readonly name: string;
-  readonly value: string;
-  readonly isDefault: boolean;
-  readonly documentation: string | undefined;
-}): ConfigEntry {
-  const { name, isDefault, documentation = null } = setting;
-  // Kafka's clients take null for "not set".
-  const value = setting.value === '' ? null : kafkaText(setting.value);
-  const configSource = isDefault ? SOURCE.default : SOURCE.broker;
+/** Only what was set for all brokers, as in Kafka. */
+export const clusterEntries = (
+  settings: readonly DescribedBrokerSetting[],
+): readonly ConfigEntry[] =>
+  settings
+    .filter(({ source }) => source === 'cluster')
+    .map((setting) => entryOf({ ...setting, sources: setting.sources.slice(0, 1) }));
+
+/** `level` describes `log.level`. */
+export const loggerEntry = (level: DescribedBrokerSetting): ConfigEntry => ({
+  ...entryOf({ ...level, name: ROOT, value: level.value.toUpperCase(), sources: [] }),
+  configSource: BROKER_SOURCE.logger,
+});
+
+/** Turns a change of loggers into one of `log.level`. */
+export const levelChange =
+  (changeOf: (present: PresentSettings) => WholeValues) =>
+  (present: PresentSettings): WholeValues => {
+    const levels = present.filter(({ name }) => name === 'log.level');
+    const { set, unset } = changeOf(levels.map((level) => ({ ...level, name: ROOT })));
+    if ([...set.keys()].some((name) => name !== ROOT)) {
+      throw new ApiError('INVALID_CONFIG', `Relevo has only one logger: set the level of ${ROOT}`);
+    }
+    return {
+      set: new Map([...set.values()].map((level) => ['log.level', LEVELS.get(level) ?? level])),
+      unset: unset.map(() => 'log.level'),
+    };
+  };
+
+function entryOf(setting: Omit<DescribedBrokerSetting, 'brokers' | 'note'>): ConfigEntry {
+  const { name, value, source, scope, sources, meaning } = setting;
   return {
     name,
-    value,
-    readOnly: true,
-    configSource,
+    value: orNull(value),
+    readOnly: scope === 'restart',
+    configSource: BROKER_SOURCE[source],
     isSensitive: false,
-    synonyms: [{ name, value, source: configSource }],
-    configType: typeOf(setting.value),
-    documentation,
+    synonyms: sources.map((one) => ({
+      name,
+      value: orNull(one.value),
+      source: BROKER_SOURCE[one.source],
+    })),
+    configType: typeOf(value),
+    documentation: meaning,
   };
 }
 
-/** The configuration of a node that sets only what is required. */
-const defaultsFor = (config: NodeConfig): NodeConfig =>
-  resolveConfig({ file: Object.fromEntries(REQUIRED.map((key) => [key, textOf(config[key])])) });
+const fixedEntry = (name: string, value: SourcedValue, meaning: string): ConfigEntry =>
+  entryOf({ name, ...value, sources: [value], scope: 'restart', meaning });
 
-const valueOf = (config: NodeConfig, name: string): Value =>
-  new Map<string, Value>(Object.entries(config)).get(name);
-
-type Item = string | ListenerAddress | Voter;
-type Value = number | boolean | Item | readonly Item[] | undefined;
-
-/** As it is written in a configuration file. */
-function textOf(value: Value): string {
-  if (value === undefined) return '';
-  if (typeof value !== 'object') return String(value);
-  if ('listener' in value) {
-    const { listener, address } = value;
-    return listener === DEFAULT_LISTENER ? address : `${listener}://${address}`;
-  }
-  if ('id' in value) return `${value.id}@${value.address}`;
-  return value.map(textOf).join(',');
-}
+/** Kafka's clients take null for "not set". */
+const orNull = (value: string): string | null => (value === '' ? null : kafkaText(value));
 
 /** -1 means no limit. */
 const hours = (ms: number): number => (ms < 0 ? ms : Math.floor(ms / 3_600_000));

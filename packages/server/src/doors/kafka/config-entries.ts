@@ -3,6 +3,10 @@ import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import type { DescribedSetting, SettingSource } from '@relevo/controller/topic-config';
 import { describeConfigsSynonym } from '@relevo/kafka/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka/gen/describe-configs-response';
+import type { Scope } from '../../config/changeable.ts';
+import type { NodeSettings } from '../../config/node-settings.ts';
+import { KAFKA_NO_LIMIT } from '../../config/setting-checks.ts';
+import type { SourcedValue } from '../../config/setting-descriptions.ts';
 import { TOPIC_SETTING_MEANINGS } from '../../config/setting-meanings.ts';
 import { shareGroupFields } from '../../config/share-group-config.ts';
 
@@ -19,6 +23,15 @@ export const SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
   broker: 4,
   default: 5,
   group: 8,
+};
+
+/** The same for the settings of brokers. */
+export const BROKER_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', number>> = {
+  broker: 2,
+  cluster: 3,
+  file: 4,
+  default: 5,
+  logger: 6,
 };
 
 export const TYPE: Readonly<Record<DescribedSetting['type'], number>> = {
@@ -52,7 +65,6 @@ const brokerNameOf = (name: string): string =>
 
 /** Relevo's largest number and Kafka's both mean "no limit". */
 const NO_LIMIT = String(Number.MAX_SAFE_INTEGER);
-const KAFKA_NO_LIMIT = '9223372036854775807';
 export const kafkaText = (value: string): string => (value === NO_LIMIT ? KAFKA_NO_LIMIT : value);
 
 /** As Java writes a number from 0 to 1: 1.0, 0.5, 1.0E-4. Tools compare the text with the one they expect. */
@@ -62,11 +74,12 @@ function fractionText(value: string): string {
   return text.replace(/^\d(?!\.)/, '$&.0');
 }
 
-export function topicEntry(setting: DescribedSetting): ConfigEntry {
+export function topicEntry(setting: DescribedSetting, ofBroker: NodeSettings): ConfigEntry {
   const { name, note } = setting;
   const documentation =
     note === '' ? (TOPIC_SETTING_MEANINGS[name] ?? null) : `It has no effect. ${note}`;
-  return { ...entryOf(setting, brokerNameOf(name)), documentation };
+  const brokerName = brokerNameOf(name);
+  return { ...entryOf(setting, brokerName, ofBroker.sourceOf(brokerName)), documentation };
 }
 
 export function groupEntry(setting: DescribedGroupSetting): ConfigEntry {
@@ -77,20 +90,21 @@ export function groupEntry(setting: DescribedGroupSetting): ConfigEntry {
 function entryOf(
   setting: DescribedSetting | DescribedGroupSetting,
   defaultName: string,
+  storedFor?: Scope,
 ): ConfigEntry {
   const { name, source, inherited, type, isDefault } = setting;
   const value = type === 'double' ? fractionText(setting.value) : kafkaText(setting.value);
   const below = describeConfigsSynonym({
     name: defaultName,
     value: kafkaText(inherited.value),
-    source: SOURCE[inherited.source],
+    source: storedFor === undefined ? SOURCE[inherited.source] : BROKER_SOURCE[storedFor],
   });
   const own = describeConfigsSynonym({ name, value, source: SOURCE[source] });
   return {
     name,
     value,
     readOnly: false,
-    configSource: SOURCE[source],
+    configSource: isDefault ? below.source : own.source,
     isSensitive: false,
     synonyms: isDefault ? [below] : [own, below],
     configType: TYPE[type],

@@ -9,6 +9,7 @@ import type { Caller } from '../../services/caller.ts';
 import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
 import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi, Messages } from './api.ts';
+import { brokerNamed, levelChange } from './broker-settings.ts';
 import { RESOURCE } from './config-entries.ts';
 import { entriesApi } from './entries.ts';
 
@@ -52,7 +53,7 @@ export const alterApi = <Asked extends Resource, Request extends AlterRequest<As
   });
 
 async function alterResource(
-  { admin, queues }: ApiDeps,
+  { admin, brokerSettings, queues }: ApiDeps,
   caller: Caller,
   resource: Resource,
   changeOf: (present: PresentSettings) => WholeValues,
@@ -69,20 +70,20 @@ async function alterResource(
     await queues.alter(caller, name, checked, validateOnly);
     return;
   }
+  if (resourceType === RESOURCE.broker || resourceType === RESOURCE.brokerLogger) {
+    const wanted = resourceType === RESOURCE.broker ? changeOf : levelChange(changeOf);
+    await brokerSettings.alter(caller, brokerNamed(name), wanted, validateOnly);
+    return;
+  }
   if (resourceType !== RESOURCE.topic) throw readOnly(resource);
   await admin.alterTopicConfig(caller, name, changeOf, validateOnly);
 }
 
 function readOnly(resource: Resource): ApiError {
-  const hints: ReadonlyMap<number, string> = new Map([
-    [RESOURCE.broker, 'change the configuration of the broker, and restart it'],
-    [RESOURCE.brokerLogger, 'change log.level in the configuration of the broker, and restart it'],
-    [
-      RESOURCE.group,
-      'for consumer.…, change group.consumer.… in the configuration of all brokers, and restart them',
-    ],
-  ]);
-  const hint = hints.get(resource.resourceType) ?? 'Relevo has no such settings';
+  const hint =
+    resource.resourceType === RESOURCE.group
+      ? 'for consumer.…, change group.consumer.… in the configuration of all brokers, and restart them'
+      : 'Relevo has no such settings';
   const what = resourceKey(resource);
   return new ApiError('INVALID_REQUEST', `the settings of ${what} cannot be changed here: ${hint}`);
 }

@@ -13,6 +13,7 @@ import type {
 } from '@relevo/base/ports';
 import { kafkaListenerName } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
+import type { NodeSettings } from '../../config/node-settings.ts';
 import type { Produces } from '../../services/produces.ts';
 import type { Topics } from '../../services/topics.ts';
 import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
@@ -39,6 +40,7 @@ export interface KafkaListenersDeps {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
+  readonly settings: NodeSettings;
   readonly topics: Pick<Topics, 'isInformed'>;
   readonly produces: Produces;
   readonly apis: ReadonlyMap<number, KafkaApi>;
@@ -121,7 +123,7 @@ export class KafkaListeners {
   #reviewLater(): void {
     this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       const nowMs = this.#deps.clock.monotonicMs();
-      const idleMs = this.#config['connections.max.idle.ms'];
+      const idleMs = this.#deps.settings.current['connections.max.idle.ms'];
       for (const { client, usedMs, blockedMs = nowMs } of this.#connections) {
         if (nowMs - usedMs > idleMs || nowMs - blockedMs > BLOCKED_MAX_MS) client.close();
       }

@@ -146,7 +146,7 @@ export class Cleaner {
     });
     const pace = new TurnPace(this.#deps, CLEANER_SLICE_MS);
     const pieces = pass.run();
-    let doneBytes = 0;
+    let dueMs = startedMs;
     for (;;) {
       const next = await pieces.next();
       if (next.done === true) {
@@ -158,8 +158,7 @@ export class Cleaner {
       const { bytesRead, bytesWritten } = next.value;
       cleanerMetrics.readBytes.add(bytesRead);
       cleanerMetrics.writtenBytes.add(bytesWritten);
-      doneBytes += bytesRead + bytesWritten;
-      const dueMs = startedMs + (doneBytes / this.#options.bytesPerSecond) * 1000;
+      dueMs += ((bytesRead + bytesWritten) / this.#options.bytesPerSecond) * 1000;
       await this.#pause(dueMs - clock.monotonicMs(), pace);
       if (this.#closed) {
         // Removes the temporary file.

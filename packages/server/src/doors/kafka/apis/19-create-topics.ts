@@ -34,7 +34,7 @@ export const createTopics = (deps: ApiDeps): KafkaApi =>
   });
 
 async function create(
-  { admin }: ApiDeps,
+  { admin, settings: ofBroker }: ApiDeps,
   caller: Caller,
   asked: CreatableTopic,
   validateOnly: boolean,
@@ -47,7 +47,7 @@ async function create(
     settings,
   } = await admin.createTopic(caller, topic);
   const configs = (settings ?? [])
-    .map(topicEntry)
+    .map((setting) => topicEntry(setting, ofBroker))
     .map((entry) =>
       creatableTopicConfigs({ ...entry, value: topic.config.get(entry.name) ?? entry.value }),
     );

@@ -1,6 +1,5 @@
 /** DescribeConfigs: the settings of topics, of this broker, and of groups. */
 import { ApiError } from '@relevo/base/errors';
-import type { BrokerId } from '@relevo/base/ids';
 import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
 import type { DescribeConfigsResource } from '@relevo/kafka/gen/describe-configs-request';
 import {
@@ -11,7 +10,7 @@ import type { NodeConfig } from '../../../config/node-config.ts';
 import type { Caller } from '../../../services/caller.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { brokerSettings } from '../broker-settings.ts';
+import { brokerEntries, brokerNamed, clusterEntries, loggerEntry } from '../broker-settings.ts';
 import { RESOURCE, SOURCE, TYPE, groupEntry, topicEntry } from '../config-entries.ts';
 import type { ConfigEntry } from '../config-entries.ts';
 import { resourceKey } from '../config-resources.ts';
@@ -37,25 +36,24 @@ export const describeConfigs = (deps: ApiDeps): KafkaApi =>
   });
 
 async function entriesOf(
-  { admin, queues, config, brokerId }: ApiDeps,
+  { admin, brokerSettings, queues, config, settings }: ApiDeps,
   caller: Caller,
   resource: DescribeConfigsResource,
 ): Promise<readonly ConfigEntry[]> {
   const { resourceType, resourceName } = resource;
   switch (resourceType) {
     case RESOURCE.topic:
-      return (await admin.topicSettings(caller, resourceName)).map(topicEntry);
+      return (await admin.topicSettings(caller, resourceName)).map((one) =>
+        topicEntry(one, settings),
+      );
     case RESOURCE.broker: {
-      const settings = admin.nodeSettings(caller);
-      // Without an id, clients ask for what was changed for all brokers at run time. There is nothing.
-      if (resourceName === '') return [];
-      checkBroker(brokerId, resource);
-      return brokerSettings(settings);
+      const broker = brokerNamed(resourceName);
+      const all = await brokerSettings.describe(caller, broker);
+      return broker === undefined ? clusterEntries(all) : brokerEntries(all, settings.current);
     }
     case RESOURCE.brokerLogger: {
-      const level = admin.nodeSettings(caller)['log.level'];
-      checkBroker(brokerId, resource);
-      return [readOnlyEntry('root', level.toUpperCase(), TYPE.text, 'See log.level.')];
+      const broker = brokerNamed(resourceName);
+      return (await brokerSettings.describe(caller, broker, ['log.level'])).map(loggerEntry);
     }
     case RESOURCE.group:
       return [
@@ -67,16 +65,6 @@ async function entriesOf(
     default:
       throw new ApiError('INVALID_REQUEST', `${resourceKey(resource)} has no settings`);
   }
-}
-
-/** A broker knows only its own settings. */
-function checkBroker(own: BrokerId, resource: DescribeConfigsResource): void {
-  if (resource.resourceName === String(own)) return;
-  const hint = `send the request to broker ${resource.resourceName}`;
-  throw new ApiError(
-    'INVALID_REQUEST',
-    `this is broker ${own}, which does not know the settings of ${resourceKey(resource)}: ${hint}`,
-  );
 }
 
 const consumerSettings = (config: NodeConfig): readonly ConfigEntry[] =>

@@ -1,4 +1,4 @@
-/** AlterConfigs: a topic or group gets the given settings and loses all others. IncrementalAlterConfigs has replaced it. */
+/** AlterConfigs: a topic, broker or group gets the given settings and loses all others. IncrementalAlterConfigs has replaced it. */
 import { ApiError } from '@relevo/base/errors';
 import { AlterConfigsApi } from '@relevo/kafka/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/alter-configs-request';

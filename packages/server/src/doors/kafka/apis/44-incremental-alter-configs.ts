@@ -1,4 +1,4 @@
-/** IncrementalAlterConfigs: changes some settings of a topic or group, and parts of those that are lists. */
+/** IncrementalAlterConfigs: changes some settings of a topic, broker or group, and parts of those that are lists. */
 import { ApiError } from '@relevo/base/errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/incremental-alter-configs-request';

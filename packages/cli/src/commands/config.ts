@@ -1,0 +1,110 @@
+/** `relevo config`: shows and changes the settings of running brokers. */
+import { Command } from 'commander';
+import type { BrokerSetting, BrokerSettingsChange } from '@relevo/client';
+import { action, integerBetween, withClusterOptions } from '../context.ts';
+import type { CommandContext, Host } from '../context.ts';
+import { usageError } from '../exit-codes.ts';
+import { table } from '../output.ts';
+import type { Style } from '../style.ts';
+
+interface Options {
+  readonly broker?: number;
+  readonly all?: boolean;
+  readonly dryRun?: boolean;
+}
+
+export function configCommand(host: Host): Command {
+  const config = new Command('config').description(
+    "Show and change the settings of running brokers. A broker's own value wins over the cluster's, which wins " +
+      "over the broker's file.",
+  );
+  const command = (name: string, description: string): Command =>
+    withClusterOptions(
+      config
+        .command(name)
+        .description(description)
+        .option(
+          '--broker <id>',
+          'this broker instead of the cluster',
+          integerBetween(0, 2 ** 31 - 1),
+        ),
+    );
+  command('get [names...]', 'values, and where they come from')
+    .option('--all', 'also the settings that need a restart')
+    .action(action(host, get));
+  command('set <name=value...>', 'change settings, for example log.retention.ms=3d')
+    .option('--dry-run', 'only check the change')
+    .action(action(host, set));
+  command('unset <names...>', 'remove values, so that the next source counts')
+    .option('--dry-run', 'only check the change')
+    .action(action(host, unset));
+  return config;
+}
+
+async function get(
+  context: CommandContext,
+  names: readonly string[],
+  { broker, all = false }: Options,
+): Promise<void> {
+  const { admin } = await context.connect();
+  const settings = (await admin.describeBrokerSettings({ broker, names })).filter(
+    ({ scope }) => all || names.length > 0 || scope !== 'restart',
+  );
+  context.out.result({ broker: broker ?? null, settings }, (shown) =>
+    settingsTable(shown.settings, context.out.style),
+  );
+}
+
+function set(context: CommandContext, pairs: readonly string[], options: Options): Promise<void> {
+  const values = new Map<string, string>();
+  for (const pair of pairs) {
+    const at = pair.indexOf('=');
+    if (at <= 0) throw usageError(`${pair}: use NAME=VALUE, for example log.level=debug`);
+    const name = pair.slice(0, at).trim();
+    if (values.has(name)) throw usageError(`${name} is given twice: choose one value`);
+    values.set(name, pair.slice(at + 1));
+  }
+  return change(context, { set: Object.fromEntries(values) }, options);
+}
+
+const unset = (
+  context: CommandContext,
+  names: readonly string[],
+  options: Options,
+): Promise<void> => change(context, { unset: names }, options);
+
+/** Shows what counts afterwards. It asks for the cluster's view, because the broker may be down. */
+async function change(
+  context: CommandContext,
+  wanted: Pick<BrokerSettingsChange, 'set' | 'unset'>,
+  { broker, dryRun = false }: Options,
+): Promise<void> {
+  const { admin } = await context.connect();
+  await admin.alterBrokerSettings({ ...wanted, broker, validateOnly: dryRun });
+  const names = wanted.unset ?? Object.keys(wanted.set ?? {});
+  const settings = (await admin.describeBrokerSettings()).filter(({ name }) =>
+    names.includes(name),
+  );
+  const whose = broker === undefined ? 'the cluster' : `broker ${broker}`;
+  context.out.result({ broker: broker ?? null, dryRun, settings }, (shown) =>
+    dryRun
+      ? `the change for ${whose} is valid; nothing was changed`
+      : `changed for ${whose}; the cluster now has:\n${settingsTable(shown.settings, context.out.style)}`,
+  );
+}
+
+const settingsTable = (settings: readonly BrokerSetting[], style: Style): string =>
+  table(
+    ['setting', 'value', 'source', 'note'],
+    settings.map(({ name, value, source, scope, brokers, note }) => [
+      name,
+      value === '' ? undefined : value,
+      source,
+      [
+        ...brokers.map((own) => `broker ${own.broker} has ${own.value}`),
+        ...(scope === 'restart' ? ['needs a restart'] : []),
+        ...(note === '' ? [] : [`a stored value is ignored: ${note}`]),
+      ].join('; '),
+    ]),
+    style,
+  );

@@ -1,0 +1,84 @@
+/** The settings of brokers, as the SDK shows and changes them. */
+import { AdminService } from '@relevo/rpc/gen/client/admin';
+import { checkBroker, checkCall, checkConfig } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import type { DescribedCluster } from './admin-results.ts';
+import type { Connections } from './connections.ts';
+import { RelevoError, callError } from './errors.ts';
+import { flag, list, text } from './options.ts';
+
+export interface BrokerSettingsQuery extends AdminCallOptions {
+  /** Default: the cluster, that is, a broker without values of its own. `file` is then the file of any broker. */
+  readonly broker?: number | undefined;
+  /** Default: all. */
+  readonly names?: readonly string[];
+}
+
+export interface BrokerSettingsChange extends AdminCallOptions {
+  /** Default: the whole cluster. A broker's own value wins over that of the cluster. */
+  readonly broker?: number | undefined;
+  /** Values as in a configuration file: `{ 'log.retention.ms': '3d' }`. */
+  readonly set?: Readonly<Record<string, string | number | boolean>>;
+  /** Settings whose values are removed, so that the next source counts. */
+  readonly unset?: readonly string[];
+  /** Only validate, do not change anything. */
+  readonly validateOnly?: boolean;
+}
+
+export interface BrokerSetting {
+  readonly name: string;
+  /** Empty: not set. */
+  readonly value: string;
+  /** Where the value comes from: `broker`, `cluster`, `file` (also the environment and flags) or `default`. */
+  readonly source: string;
+  /** How it can be changed: `broker` (for one broker or the cluster), `cluster` or `restart`. */
+  readonly scope: string;
+  readonly meaning: string;
+  /** The value of each source that has one. The first counts. */
+  readonly sources: readonly { readonly source: string; readonly value: string }[];
+  /** In a description of the cluster: the brokers that have a value of their own. */
+  readonly brokers: readonly { readonly broker: number; readonly value: string }[];
+  /** Why the broker ignores a stored value; empty: it does not. */
+  readonly note: string;
+}
+
+const ANSWER_MS = 10_000;
+
+export function checkSettingsQuery(options: BrokerSettingsQuery): void {
+  checkCall('call of describeBrokerSettings', options, { broker: true, names: true });
+  if (options.broker !== undefined) checkBroker(options.broker);
+  for (const name of list('names', options.names ?? [])) text('a setting', name);
+}
+
+export function checkSettingsChange(options: BrokerSettingsChange): void {
+  const names = { broker: true, set: true, unset: true, validateOnly: true } as const;
+  checkCall('call of alterBrokerSettings', options, names);
+  if (options.broker !== undefined) checkBroker(options.broker);
+  checkConfig('set', options.set);
+  for (const name of list('unset', options.unset ?? [])) text('a setting', name);
+  flag('validateOnly', options.validateOnly ?? false);
+}
+
+/** Only a node itself knows its file. */
+export async function askForSettings(
+  connections: Connections,
+  { brokers, voters }: DescribedCluster,
+  { broker, names = [], timeoutMs = ANSWER_MS }: BrokerSettingsQuery,
+): Promise<readonly BrokerSetting[]> {
+  const nodes = [...brokers, ...voters];
+  const address = nodes.find(({ id }) => id === broker)?.address;
+  if (address === undefined) {
+    const known = [...new Set(nodes.map(({ id }) => id))].sort((a, b) => a - b).join(', ');
+    const message = `broker ${broker} is not registered (the nodes are ${known})`;
+    throw new RelevoError('BROKER_ID_NOT_REGISTERED', message);
+  }
+  try {
+    const request = { brokerId: broker, names };
+    const { settings } = await connections
+      .channel(address)
+      .call(AdminService.describeBrokerSettings, request, { deadlineMs: timeoutMs });
+    return settings;
+  } catch (error) {
+    throw callError(`asking broker ${broker} at ${address} for its settings`, error);
+  }
+}

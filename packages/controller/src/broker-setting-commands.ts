@@ -1,0 +1,72 @@
+/** Changes the settings of one node, or of all. */
+import { ApiError } from '@relevo/base/errors';
+import type { AlterBrokerSettings, ClusterDefaults, Decision, Nothing } from './commands.ts';
+import { rulesOf } from './elections.ts';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
+import type { ClusterImage } from './image.ts';
+import { ALL_BROKERS } from './parts/broker-settings.ts';
+import type { BrokerSettingRecord } from './parts/broker-settings.ts';
+import type { MetadataRecord } from './records.ts';
+import { replay } from './replay.ts';
+import { electionsAfter } from './topic-commands.ts';
+
+/** Throws UNSUPPORTED_VERSION while some nodes cannot read such settings. */
+export function checkBrokerSettingsLevel({ features }: ClusterImage): void {
+  const level = levelOf(features, METADATA_VERSION);
+  if (level >= MOVES_LEVEL) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `changing the settings of running brokers needs ${METADATA_VERSION} ${MOVES_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
+  );
+}
+
+export function decideAlterBrokerSettings(
+  image: ClusterImage,
+  command: AlterBrokerSettings,
+  defaults: ClusterDefaults,
+): Decision<Nothing> {
+  const { brokerId, set, unset } = command;
+  checkBrokerSettingsLevel(image);
+  const present = image.brokerSettings.get(brokerId);
+  // A controller that was removed may have left settings behind.
+  if (set.size > 0 || present === undefined) checkKnown(image, command);
+  const wanted = new Map([...set, ...unset.map((name) => [name, undefined] as const)]);
+  const records = [...wanted]
+    .filter(([name, value]) => present?.get(name) !== value)
+    .map(([name, value]): BrokerSettingRecord => ({
+      kind: 'brokerSetting',
+      brokerId,
+      name,
+      value,
+    }));
+  const after = replay(image, records, image).image;
+  command.check(image, after);
+  if (command.validateOnly) return { records: [], atomic: true, response: {} };
+  const elections = electionsUnder(image, defaults, defaults.at?.(after) ?? defaults);
+  // Those of a whole cluster may not fit into one entry. The next controller completes them (`activation.ts`).
+  return { records: [...records, ...elections], atomic: elections.length === 0, response: {} };
+}
+
+function checkKnown(image: ClusterImage, { brokerId, controllers }: AlterBrokerSettings): void {
+  const known = [...new Set([...image.brokers.keys(), ...controllers])];
+  if (brokerId === ALL_BROKERS || known.includes(brokerId)) return;
+  throw new ApiError(
+    'BROKER_ID_NOT_REGISTERED',
+    `broker ${brokerId} is not registered (the nodes are ${known.sort((a, b) => a - b).join(', ')})`,
+  );
+}
+
+/** As if every topic had changed its own settings. */
+function electionsUnder(
+  image: ClusterImage,
+  { topic: before }: ClusterDefaults,
+  { topic: after }: ClusterDefaults,
+): readonly MetadataRecord[] {
+  const isSame =
+    before.minInsyncReplicas === after.minInsyncReplicas &&
+    before.uncleanLeaderElectionEnable === after.uncleanLeaderElectionEnable;
+  if (isSame) return [];
+  return [...image.topicsById.values()].flatMap((topic) =>
+    electionsAfter(image, topic, rulesOf(topic.config, after)),
+  );
+}

@@ -1,0 +1,60 @@
+/** The settings of nodes that were changed while the cluster ran. The server knows their names and valid values. */
+import { NO_BROKER, brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+/** In place of a broker's id: the setting is for all nodes. */
+export const ALL_BROKERS: BrokerId = NO_BROKER;
+
+export interface BrokerSettingsState {
+  /** By broker or `ALL_BROKERS`, and by name, as text. A broker without settings has no entry. */
+  readonly brokerSettings: ReadonlyMap<BrokerId, ReadonlyMap<string, string>>;
+}
+
+/** Needs metadata.version 8. */
+export interface BrokerSettingRecord {
+  readonly kind: 'brokerSetting';
+  /** Or `ALL_BROKERS`. */
+  readonly brokerId: BrokerId;
+  readonly name: string;
+  /** Undefined: the value is removed. */
+  readonly value: string | undefined;
+}
+
+export const BROKER_SETTING_FIELDS: FieldDefinitions<BrokerSettingsState, BrokerSettingRecord> = {
+  brokerSettings: {
+    empty: new Map(),
+    snapshot: ({ brokerSettings }) =>
+      sortedByKey(brokerSettings).flatMap(([id, values]) =>
+        sortedByKey(values).map(([name, value]) => ({
+          kind: 'brokerSetting',
+          brokerId: id,
+          name,
+          value,
+        })),
+      ),
+  },
+};
+
+export const BROKER_SETTING_RECORDS: RecordDefinitions<
+  BrokerSettingRecord,
+  Draft<BrokerSettingsState>
+> = {
+  brokerSetting: {
+    parse: (fields) => ({ kind: 'brokerSetting', ...fields, brokerId: brokerId(fields.brokerId) }),
+    flaw: ({ name, value }) =>
+      flawOfText('the name of the setting', name, 1) ??
+      flawOfText('the value of the setting', value ?? '', 0),
+    replay({ brokerId: id, name, value }, { state, writable }) {
+      const all = writable(state.brokerSettings);
+      const values = new Map(all.get(id));
+      if (value === undefined) values.delete(name);
+      else values.set(name, value);
+      if (values.size === 0) all.delete(id);
+      else all.set(id, values);
+      state.brokerSettings = all;
+    },
+  },
+};

@@ -1,0 +1,52 @@
+/** The settings that can change while the cluster runs. All others need a restart. */
+import type { NodeConfig } from './node-config.ts';
+
+/**
+ * `broker`: can be set for one node or for the cluster. `cluster`: only for the cluster, because the controller decides
+ * with it, or because all nodes must agree.
+ */
+export type Scope = 'broker' | 'cluster';
+
+/** Code that uses one of these must get it from `NodeSettings`, not from the configuration of the start. */
+export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, Scope>([
+  ['log.level', 'broker'],
+
+  // Defaults of topics
+  ['auto.create.topics.enable', 'cluster'],
+  ['num.partitions', 'cluster'],
+  ['default.replication.factor', 'cluster'],
+  ['min.insync.replicas', 'cluster'],
+  ['unclean.leader.election.enable', 'cluster'],
+  ['flush.mode', 'cluster'],
+  ['message.max.bytes', 'broker'],
+  ['log.segment.bytes', 'broker'],
+  ['log.roll.ms', 'broker'],
+  ['log.index.interval.bytes', 'broker'],
+  ['log.retention.ms', 'broker'],
+  ['log.retention.bytes', 'broker'],
+  ['log.message.timestamp.type', 'broker'],
+
+  // Limits. A group's coordinator moves between brokers, and must not change its rules then.
+  ['max.connections', 'broker'],
+  ['max.calls', 'broker'],
+  ['max.calls.per.connection', 'broker'],
+  ['connections.max.idle.ms', 'broker'],
+  ['log.cleaner.dedupe.buffer.size', 'broker'],
+  ['group.min.session.timeout.ms', 'cluster'],
+  ['group.max.session.timeout.ms', 'cluster'],
+  ['group.initial.rebalance.delay.ms', 'cluster'],
+  ['group.max.size', 'cluster'],
+  ['group.consumer.max.size', 'cluster'],
+  ['group.share.max.size', 'cluster'],
+  ['offset.metadata.max.bytes', 'cluster'],
+  ['offsets.retention.minutes', 'cluster'],
+
+  // Throttles
+  ['log.cleaner.io.max.bytes.per.second', 'broker'],
+  ['log.scrub.io.max.bytes.per.second', 'broker'],
+  ['leader.replication.throttled.rate', 'broker'],
+  ['follower.replication.throttled.rate', 'broker'],
+  ['replica.alter.log.dirs.io.max.bytes.per.second', 'broker'],
+]);
+
+export const isChangeable = (name: string): name is keyof NodeConfig => CHANGEABLE.has(name);

@@ -1,0 +1,138 @@
+/**
+ * The settings of a running node. A value in the cluster's metadata for this node wins over one for the cluster, which
+ * wins over the configuration that the node was started with. `changeable.ts` lists the settings that can have such values.
+ */
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
+import { CHANGEABLE, isChangeable } from './changeable.ts';
+import type { Scope } from './changeable.ts';
+import { contradictions, parseSetting } from './node-config.ts';
+import type { NodeConfig } from './node-config.ts';
+
+type Listener = (config: NodeConfig, before: NodeConfig) => void;
+
+export class NodeSettings {
+  /** What the node was started with. */
+  readonly configured: NodeConfig;
+  readonly #logger: Logger;
+  readonly #listeners: Listener[] = [];
+  #seen: BrokerSettingsState['brokerSettings'] | undefined;
+  #stored: ResolvedSettings['stored'] = new Map();
+  #current: NodeConfig;
+
+  constructor(configured: NodeConfig, deps: { readonly logger: Logger }) {
+    this.configured = configured;
+    this.#current = configured;
+    this.#logger = deps.logger;
+  }
+
+  /** The values that count now. A change replaces the object, so do not keep it. */
+  get current(): NodeConfig {
+    return this.#current;
+  }
+
+  /** For whom the value that counts was set; undefined: it is the one from the start. */
+  sourceOf(name: string): Scope | undefined {
+    return this.#stored.get(name)?.[0]?.source;
+  }
+
+  /** Calls `listener` after each change, before any component sees the image that has it. It must not throw. */
+  onChange(listener: Listener): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Like `onChange`, for one setting. */
+  watch<Key extends keyof NodeConfig>(key: Key, listener: (value: NodeConfig[Key]) => void): void {
+    this.onChange((config, before) => {
+      if (before[key] !== config[key]) listener(config[key]);
+    });
+  }
+
+  /** Options whose fields always have the current values, for a class that reads them at each use. A copy does not follow. */
+  view<Options extends object>(optionsOf: (config: NodeConfig) => Options): Options {
+    const options = optionsOf(this.#current);
+    this.onChange((config) => Object.assign(options, optionsOf(config)));
+    return options;
+  }
+
+  imageChanged(image: BrokerSettingsState): void {
+    if (image.brokerSettings === this.#seen) return;
+    this.#seen = image.brokerSettings;
+    const before = this.#current;
+    const id = brokerId(this.configured['node.id']);
+    const { config, stored, ignored } = settingsAt(this.configured, image, id);
+    this.#stored = stored;
+    this.#current = config;
+    for (const reason of new Set(ignored.values())) {
+      this.#logger.warn('ignoring a stored setting that this node cannot use', {
+        reason,
+        do: 'change it with "relevo config set", or remove it with "relevo config unset"',
+      });
+    }
+    const changed = [...CHANGEABLE.keys()]
+      .filter(isChangeable)
+      .filter((key) => before[key] !== config[key]);
+    if (changed.length === 0) return;
+    for (const listener of this.#listeners) listener(config, before);
+    const values = changed.map((key) => [key, config[key] ?? null]);
+    this.#logger.info('settings have changed', Object.fromEntries(values));
+  }
+}
+
+export interface StoredValue {
+  readonly source: Scope;
+  readonly value: string;
+}
+
+export interface ResolvedSettings {
+  readonly config: NodeConfig;
+  /** The stored values that are in use, and those that they override, the strongest first. By name. */
+  readonly stored: ReadonlyMap<string, readonly StoredValue[]>;
+  /** Why a stored value is not used, by name. */
+  readonly ignored: ReadonlyMap<string, string>;
+}
+
+/**
+ * The settings of node `id` in an image. Never throws: another version may have stored a value, or the node's file may
+ * have changed since it was checked, and the node must start all the same.
+ */
+export function settingsAt(
+  configured: NodeConfig,
+  { brokerSettings }: BrokerSettingsState,
+  id: BrokerId,
+): ResolvedSettings {
+  const values = new Map<string, unknown>();
+  const stored = new Map<string, readonly StoredValue[]>();
+  const ignored = new Map<string, string>();
+  for (const owner of new Set([ALL_BROKERS, id])) {
+    for (const [name, text] of brokerSettings.get(owner) ?? []) {
+      const parsed =
+        isChangeable(name) && (owner === ALL_BROKERS || CHANGEABLE.get(name) === 'broker')
+          ? parseSetting(name, text)
+          : { mistake: `this version of Relevo cannot change ${name} in this way` };
+      if ('mistake' in parsed) {
+        ignored.set(name, parsed.mistake);
+      } else {
+        values.set(name, parsed.value);
+        const source = owner === ALL_BROKERS ? 'cluster' : 'broker';
+        stored.set(name, [{ source, value: text }, ...(stored.get(name) ?? [])]);
+      }
+    }
+  }
+  // Each pass but the last drops a value. The message of a rule names its settings.
+  for (;;) {
+    const config: NodeConfig = { ...configured, ...Object.fromEntries(values) };
+    const count = values.size;
+    for (const mistake of count === 0 ? [] : contradictions(config)) {
+      for (const name of mistake.split(/[^\w.]+/)) {
+        if (!values.delete(name)) continue;
+        stored.delete(name);
+        ignored.set(name, mistake);
+      }
+    }
+    if (values.size === count) return { config, stored, ignored };
+  }
+}

@@ -1,0 +1,97 @@
+/** What a change of the settings of running nodes must pass before it is committed. Refusals are ApiErrors. */
+import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import { nearest } from '@relevo/base/nearest';
+import type { AlterBrokerSettings } from '@relevo/controller/commands';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
+import { flawOfText } from '@relevo/controller/parts/limits';
+import { TOPIC_SETTING_NAMES } from '@relevo/controller/topic-config';
+import { CHANGEABLE, isChangeable } from './changeable.ts';
+import { CONFIG_KEYS, parseSetting } from './node-config.ts';
+import type { NodeConfig } from './node-config.ts';
+import { settingsAt } from './node-settings.ts';
+
+/** A stored value outlasts a restart. With less than this, no client could get through to remove it. */
+const LEAST: ReadonlyMap<string, number> = new Map<keyof NodeConfig, number>([
+  ['max.connections', 10],
+  ['max.calls', 10],
+  ['max.calls.per.connection', 10],
+]);
+
+/** Kafka's largest number. It means "no limit", like the largest one here. */
+export const KAFKA_NO_LIMIT = '9223372036854775807';
+
+export type SettingsChange = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
+
+/** Checks each setting on its own. Returns the change with the values as they are stored. */
+export function checkedChange(
+  { brokerId, set, unset }: SettingsChange,
+  image: BrokerSettingsState,
+): SettingsChange {
+  for (const name of unset) {
+    if (set.has(name)) {
+      throw new ApiError('INVALID_REQUEST', `${name} cannot be both set and unset in one request`);
+    }
+    // Whatever another version has stored can be removed.
+    if (image.brokerSettings.get(brokerId)?.has(name) !== true) changeableKey(name, brokerId);
+  }
+  const values = [...set].map(
+    ([name, given]) => [name, storedValue(changeableKey(name, brokerId), given)] as const,
+  );
+  return { brokerId, set: new Map(values), unset };
+}
+
+/** Checks the rules across settings for every node, with the file of the node that checks. */
+export function checkTogether(
+  configured: NodeConfig,
+  before: BrokerSettingsState,
+  after: BrokerSettingsState,
+): void {
+  for (const id of new Set([ALL_BROKERS, ...after.brokerSettings.keys()])) {
+    const known = new Set(settingsAt(configured, before, id).ignored.values());
+    for (const mistake of settingsAt(configured, after, id).ignored.values()) {
+      if (!known.has(mistake)) throw new ApiError('INVALID_CONFIG', `${mistake}: change both`);
+    }
+  }
+}
+
+export function checkSettingName(name: string): void {
+  if (CONFIG_KEYS.includes(name)) return;
+  const flaw = flawOfText('the name of a setting', name, 1);
+  if (flaw !== undefined) throw new ApiError('INVALID_CONFIG', flaw);
+  const guess = nearest(name, CONFIG_KEYS);
+  const hints = [
+    guess === undefined ? '"relevo config get --all" lists the settings' : `did you mean ${guess}?`,
+    ...(TOPIC_SETTING_NAMES.includes(name) ? ['(for one topic, use "relevo topic alter")'] : []),
+  ];
+  throw new ApiError('INVALID_CONFIG', `unknown broker setting "${name}": ${hints.join(' ')}`);
+}
+
+function changeableKey(name: string, owner: BrokerId): keyof NodeConfig {
+  checkSettingName(name);
+  if (!isChangeable(name)) {
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `${name} needs a restart: change the configuration of the broker, and restart it`,
+    );
+  }
+  if (owner === ALL_BROKERS || CHANGEABLE.get(name) === 'broker') return name;
+  throw new ApiError(
+    'INVALID_REQUEST',
+    `${name} must be the same on all brokers: set it for the cluster, not for broker ${owner}`,
+  );
+}
+
+function storedValue(key: keyof NodeConfig, given: string): string {
+  const flaw = flawOfText(`the value of ${key}`, given.trim(), 1);
+  if (flaw !== undefined) throw new ApiError('INVALID_CONFIG', flaw);
+  const parsed = parseSetting(key, given === KAFKA_NO_LIMIT ? `${Number.MAX_SAFE_INTEGER}` : given);
+  if ('mistake' in parsed) throw new ApiError('INVALID_CONFIG', parsed.mistake);
+  const least = LEAST.get(key);
+  if (least === undefined || Number(parsed.value) >= least) return String(parsed.value);
+  throw new ApiError(
+    'INVALID_CONFIG',
+    `${key} (${given}): must be at least ${least}, or no client could change it again`,
+  );
+}

@@ -1,0 +1,82 @@
+/** The settings of a node as text, with where their values come from. */
+import type { BrokerId } from '@relevo/base/ids';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import { sortedByKey } from '@relevo/controller/parts/part';
+import { CHANGEABLE } from './changeable.ts';
+import type { Scope } from './changeable.ts';
+import { DEFAULT_LISTENER } from './listener-addresses.ts';
+import { CONFIG_KEYS, resolveConfig } from './node-config.ts';
+import type { NodeConfig, Voter } from './node-config.ts';
+import { settingsAt } from './node-settings.ts';
+import { BROKER_SETTING_MEANINGS } from './setting-meanings.ts';
+
+export interface SourcedValue {
+  /** `file`: the node was started with a value that is not the default. */
+  readonly source: Scope | 'file' | 'default';
+  /** Empty: not set. */
+  readonly value: string;
+}
+
+/** See `BrokerSettingEntry` in admin.proto. */
+export interface DescribedBrokerSetting extends SourcedValue {
+  readonly name: string;
+  readonly scope: Scope | 'restart';
+  readonly meaning: string;
+  readonly sources: readonly SourcedValue[];
+  readonly brokers: readonly { readonly broker: number; readonly value: string }[];
+  readonly note: string;
+}
+
+const REQUIRED = ['cluster.id', 'node.id', 'log.dir', 'controller.quorum.voters'];
+
+/** Sorted by name. `id`: that of the node with this configuration, or `ALL_BROKERS`. */
+export function describeSettings(
+  configured: NodeConfig,
+  image: BrokerSettingsState,
+  id: BrokerId,
+): readonly DescribedBrokerSetting[] {
+  const { stored, ignored } = settingsAt(configured, image, id);
+  const inFile = textsOf(configured);
+  // The roles must fit the voters.
+  const least = [...REQUIRED, 'process.roles'].map((name) => [name, inFile.get(name)]);
+  const defaults = textsOf(resolveConfig({ file: Object.fromEntries(least) }));
+  const others = sortedByKey(image.brokerSettings).filter(([owner]) => owner !== ALL_BROKERS);
+  return CONFIG_KEYS.toSorted().map((name) => {
+    const file = { source: 'file', value: inFile.get(name) ?? '' } as const;
+    const byDefault = { source: 'default', value: defaults.get(name) ?? '' } as const;
+    const atStart = file.value === byDefault.value ? [byDefault] : [file, byDefault];
+    const sources = [...(stored.get(name) ?? []), ...(REQUIRED.includes(name) ? [file] : atStart)];
+    return {
+      name,
+      ...(sources[0] ?? file),
+      scope: CHANGEABLE.get(name) ?? 'restart',
+      meaning: BROKER_SETTING_MEANINGS[name] ?? '',
+      sources,
+      brokers: (id === ALL_BROKERS ? others : []).flatMap(([broker, values]) => {
+        const value = values.get(name);
+        return value === undefined ? [] : [{ broker, value }];
+      }),
+      note: ignored.get(name) ?? '',
+    };
+  });
+}
+
+const textsOf = (config: NodeConfig): ReadonlyMap<string, string> =>
+  new Map(Object.entries(config).map(([name, value]: [string, Value]) => [name, textOf(value)]));
+
+type Item = string | ListenerAddress | Voter;
+type Value = number | boolean | Item | readonly Item[] | undefined;
+
+/** As it is written in a configuration file. */
+export function textOf(value: Value): string {
+  if (value === undefined) return '';
+  if (typeof value !== 'object') return String(value);
+  if ('listener' in value) {
+    const { listener, address } = value;
+    return listener === DEFAULT_LISTENER ? address : `${listener}://${address}`;
+  }
+  if ('id' in value) return `${value.id}@${value.address}`;
+  return value.map(textOf).join(',');
+}

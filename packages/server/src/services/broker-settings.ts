@@ -1,0 +1,94 @@
+/** Describes the settings of this node, and changes those of any node or of the cluster through the active controller. */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { checkBrokerSettingsLevel } from '@relevo/controller/broker-setting-commands';
+import type { ClusterImage } from '@relevo/controller/image';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { NodeSettings } from '../config/node-settings.ts';
+import { checkSettingName } from '../config/setting-checks.ts';
+import { describeSettings } from '../config/setting-descriptions.ts';
+import type { DescribedBrokerSetting } from '../config/setting-descriptions.ts';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import type { Access } from './access.ts';
+import type { Admin } from './admin.ts';
+import type { Caller } from './caller.ts';
+import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { PresentSettings, WholeValues } from './setting-changes.ts';
+
+export interface BrokerSettingsDeps {
+  readonly access: Access;
+  readonly settings: NodeSettings;
+  readonly image: () => ClusterImage;
+  readonly controller: Pick<ControllerAdminClient, 'alterBrokerSettings'>;
+  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+}
+
+export class BrokerSettings {
+  readonly #deps: BrokerSettingsDeps;
+
+  constructor(deps: BrokerSettingsDeps) {
+    this.#deps = deps;
+  }
+
+  /** `broker`: this node's id, or undefined for the cluster. `names` empty: all. */
+  async describe(
+    caller: Caller,
+    broker: number | undefined,
+    names: readonly string[] = [],
+  ): Promise<readonly DescribedBrokerSetting[]> {
+    const { access, settings, image, standing } = this.#deps;
+    access.check(caller, 'describeSettings', 'cluster');
+    const own = settings.configured['node.id'];
+    if (broker !== undefined && broker !== own) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `this is broker ${own}, which does not know the settings of broker ${broker}: send the request to broker ${broker}`,
+      );
+    }
+    const wanted = distinct('settings', names);
+    for (const name of wanted) checkSettingName(name);
+    await standing.untilCurrent().catch((error: unknown) => {
+      // Without a controller, the node still knows what it runs with.
+      if (!(error instanceof ApiError)) throw error;
+    });
+    const all = describeSettings(settings.configured, image(), ownerOf(broker));
+    return all.filter(({ name }) => wanted.length === 0 || wanted.includes(name));
+  }
+
+  /**
+   * Makes the whole change or nothing. `broker` undefined: for the cluster. `wanted` may depend on the values that are
+   * stored for it. Resolves when this node has the change; others may lag behind.
+   */
+  async alter(
+    caller: Caller,
+    broker: number | undefined,
+    wanted: WholeValues | ((present: PresentSettings) => WholeValues),
+    validateOnly: boolean,
+  ): Promise<void> {
+    const { access, image, controller, admin, standing } = this.#deps;
+    access.check(caller, 'alterSettings', 'cluster');
+    const owner = ownerOf(broker);
+    await standing.untilCurrent();
+    checkBrokerSettingsLevel(image());
+    const stored = [...(image().brokerSettings.get(owner) ?? [])];
+    const present = stored.map(([name, value]) => ({ name, value, isDefault: false }));
+    const { set, unset } = typeof wanted === 'function' ? wanted(present) : wanted;
+    checkCount('settings', set.size + unset.length, SETTINGS_MAX);
+    const changedAt = await controller.alterBrokerSettings({
+      brokerId: owner,
+      set,
+      unset,
+      validateOnly,
+    });
+    await admin.untilImage(({ index }) => index >= changedAt);
+  }
+}
+
+function ownerOf(broker: number | undefined): BrokerId {
+  if (broker === undefined) return ALL_BROKERS;
+  if (broker >= 0 && broker < 2 ** 31) return brokerId(broker);
+  throw new ApiError('INVALID_REQUEST', `${broker} is not a broker id`);
+}
