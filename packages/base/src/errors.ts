@@ -91,6 +91,7 @@ export type ErrorCode =
   | 'UNKNOWN_TOPIC_ID'
   | 'DUPLICATE_BROKER_REGISTRATION'
   | 'BROKER_ID_NOT_REGISTERED'
+  | 'DUPLICATE_VOTER'
   | 'VOTER_NOT_FOUND'
   | 'INCONSISTENT_CLUSTER_ID'
   | 'NEW_LEADER_ELECTED'
@@ -311,6 +312,7 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'another live broker uses this id',
   ),
   BROKER_ID_NOT_REGISTERED: facts(102, true, 'NOT_FOUND', 'the broker is not registered'),
+  DUPLICATE_VOTER: facts(126, false, 'ALREADY_EXISTS', 'the node is already a voter of the quorum'),
   VOTER_NOT_FOUND: facts(127, false, 'NOT_FOUND', 'the node is not a voter of the quorum'),
   INCONSISTENT_CLUSTER_ID: facts(104, false, 'FAILED_PRECONDITION', 'the cluster ids differ'),
   NEW_LEADER_ELECTED: facts(

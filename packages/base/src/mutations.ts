@@ -92,6 +92,7 @@ export type Mutation =
   | 'recovery-in-one-piece'
   | 'recovery-start-not-durable'
   | 'refusals-unconfirmed'
+  | 'removed-voter-rejoins'
   | 'registration-leaves-isr'
   | 'repair-mixes-any-logs'
   | 'repeat-gets-new-epoch'
@@ -137,6 +138,7 @@ export type Mutation =
   | 'unreplicated-marker-counts'
   | 'verified-only-before-append'
   | 'voter-keeps-identity-without-log'
+  | 'wiped-voter-loses-vote'
   | 'voter-trusts-shortened-log'
   | 'waiting-init-bumps-epoch'
   | 'watermark-before-truncation'
@@ -270,6 +272,9 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'recovery-in-one-piece': 'log recovery does not yield to heartbeats',
   'recovery-start-not-durable':
     'recovery starts at the end of the log, though records below it may not be durable',
+  'removed-voter-rejoins': 'a configured voter gets its vote back after it was removed',
+  'wiped-voter-loses-vote':
+    'a voter that is in no settings comes back from a wiped disk as an observer',
   'refusals-unconfirmed':
     'a controller rejects requests without confirming with a majority that it still leads',
   'registration-leaves-isr':

@@ -384,9 +384,25 @@ export class Admin {
   }
 
   /**
-   * Removes a controller from the quorum (KIP-853). Rejects with INVALID_REQUEST while it is running, and with
-   * VOTER_NOT_FOUND if it is not a voter. If it starts again as a controller, it is added again, unless it is no longer in
-   * `controller.quorum.voters` of the others.
+   * Gives a vote in the quorum to an observer: a running node with the role `controller` (KIP-853). Rejects with
+   * DUPLICATE_VOTER if it has one, and with INVALID_REQUEST if it is not an observer.
+   */
+  async addVoter(node: number, options: AdminCallOptions = {}): Promise<void> {
+    checkNode(node);
+    checkCall('call of addVoter', options);
+    const request = { nodeId: node, directoryId: '' };
+    await this.#change(
+      AdminService.addVoter,
+      request,
+      `adding voter ${node}`,
+      options,
+      'DUPLICATE_VOTER',
+    );
+  }
+
+  /**
+   * Takes the vote from a controller, until `addVoter` gives it back (KIP-853). If it runs, it goes on as an observer.
+   * Rejects with VOTER_NOT_FOUND if it is not a voter, and with INVALID_REQUEST if no majority would be left.
    */
   async removeVoter(node: number, options: AdminCallOptions = {}): Promise<void> {
     checkNode(node);
@@ -394,7 +410,7 @@ export class Admin {
     const what = `removing voter ${node}`;
     await this.#change(
       AdminService.removeVoter,
-      { nodeId: node },
+      { nodeId: node, directoryId: '' },
       what,
       options,
       'VOTER_NOT_FOUND',

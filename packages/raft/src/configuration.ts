@@ -7,6 +7,7 @@
 import { assert, unreachable } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid, type BrokerId } from '@relevo/base/ids';
+import { MEMBERS_MAX } from './limits.ts';
 import { UNPINNED, type DirectoryId, type ReplicaKey } from './replica-key.ts';
 
 export interface Member extends ReplicaKey {
@@ -22,19 +23,41 @@ export interface Configuration {
    * elected.
    */
   readonly learners: readonly Member[];
+  /** Absent if both lists are empty. */
+  readonly intents?: Intents;
 }
+
+/**
+ * Who should vote. Used by the driver, not by the core. They change in the same entry as the
+ * members, so a new leader can finish a change that takes several steps.
+ */
+export interface Intents {
+  /** Their votes were taken away on request. */
+  readonly removed: readonly BrokerId[];
+  /** Voters whose disks are being replaced: they get their votes back. */
+  readonly returning: readonly BrokerId[];
+}
+
+export const intentsOf = ({ intents }: Configuration): Intents =>
+  intents ?? { removed: [], returning: [] };
+
+const withIntents = ({ voters, learners }: Configuration, intents: Intents): Configuration =>
+  intents.removed.length + intents.returning.length === 0
+    ? { voters, learners }
+    : { voters, learners, intents };
 
 /**
  * `promote` makes a learner a voter, `demote` a voter a learner. `remove` removes either. `update`
  * adds missing directory ids or changes addresses; it moves no votes, so it may change several
- * members at once.
+ * members at once. Without `intents`, they stay as they are.
  */
-export type MembershipChange =
+export type MembershipChange = { readonly intents?: Intents } & (
   | { readonly kind: 'addLearner'; readonly member: Member }
   | { readonly kind: 'promote'; readonly id: BrokerId }
   | { readonly kind: 'demote'; readonly id: BrokerId }
   | { readonly kind: 'remove'; readonly id: BrokerId }
-  | { readonly kind: 'update'; readonly members: readonly Member[] };
+  | { readonly kind: 'update'; readonly members: readonly Member[] }
+);
 
 export type ChangeResult =
   | { readonly ok: true; readonly configuration: Configuration }
@@ -57,14 +80,14 @@ export const findMember = (
 
 /** Replaces the addresses that `addressOf` knows. */
 export function withAddresses(
-  { voters, learners }: Configuration,
+  { voters, learners, ...rest }: Configuration,
   addressOf: (id: BrokerId) => string | undefined,
 ): Configuration {
   const moved = (member: Member): Member => ({
     ...member,
     address: addressOf(member.id) ?? member.address,
   });
-  return { voters: voters.map(moved), learners: learners.map(moved) };
+  return { voters: voters.map(moved), learners: learners.map(moved), ...rest };
 }
 
 export const isVoter = (configuration: Configuration, key: ReplicaKey): boolean =>
@@ -84,6 +107,13 @@ export function reachedByMajority(
 
 /** Returns the new configuration, or a problem text for users. */
 export function applyChange(before: Configuration, change: MembershipChange): ChangeResult {
+  const result = changeMembers(before, change);
+  if (!result.ok) return result;
+  const intents = change.intents ?? intentsOf(before);
+  return { ok: true, configuration: withIntents(result.configuration, intents) };
+}
+
+function changeMembers(before: Configuration, change: MembershipChange): ChangeResult {
   switch (change.kind) {
     case 'addLearner':
       return addLearner(before, change.member);
@@ -129,6 +159,9 @@ function addLearner(before: Configuration, member: Member): ChangeResult {
   }
   if (member.directoryId === UNPINNED) {
     return refused(`the directory id of node ${member.id} is missing`);
+  }
+  if (before.voters.length + before.learners.length >= MEMBERS_MAX) {
+    return refused(`the quorum has ${MEMBERS_MAX} members, which is the limit`);
   }
   return changed(before, before.voters, [...before.learners, member]);
 }
@@ -200,7 +233,15 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
   if (ids.size < voters.length + learners.length) {
     throw new RangeError('a configuration entry has a duplicate member');
   }
-  return makeConfiguration(voters, learners);
+  const { removed = [], returning = [] } = fieldsOf(fields.intents ?? {});
+  const intents = { removed: decodeIds(removed), returning: decodeIds(returning) };
+  return withIntents(makeConfiguration(voters, learners), intents);
+}
+
+function decodeIds(value: unknown): BrokerId[] {
+  if (Array.isArray(value) && value.every((id) => typeof id === 'number'))
+    return value.map(brokerId);
+  throw new RangeError('a configuration entry has an invalid list of node ids');
 }
 
 const fieldsOf = (value: unknown): Readonly<Record<string, unknown>> & ConfigurationFields => {
@@ -213,6 +254,9 @@ const fieldsOf = (value: unknown): Readonly<Record<string, unknown>> & Configura
 interface ConfigurationFields {
   readonly voters?: unknown;
   readonly learners?: unknown;
+  readonly intents?: unknown;
+  readonly removed?: unknown;
+  readonly returning?: unknown;
   readonly id?: unknown;
   readonly directoryId?: unknown;
   readonly address?: unknown;

@@ -202,6 +202,12 @@ export class Core {
     return this.changePending && isVoter(this.configurations.at(this.commit), this.self);
   }
 
+  /** A replica without a vote also waits for its leader, but only to notice that it has none. */
+  get hasElectionTimeout(): boolean {
+    if (this.electable) return true;
+    return this.leaderId !== undefined && !isVoter(this.configuration, this.self);
+  }
+
   /** The log has a membership change that is not committed yet. */
   get changePending(): boolean {
     return this.configurations.currentIndex > this.commit;

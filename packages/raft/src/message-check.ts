@@ -16,6 +16,9 @@ import { UNPINNED } from './replica-key.ts';
 
 const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
 
+/** Whether a member may have this address. */
+export const isMemberAddress = (address: string): boolean => ADDRESS.test(address);
+
 /** What is wrong with the message for any receiver; undefined if nothing is. */
 export function flawOfMessage(message: Message): string | undefined {
   const { from, to, term, body } = message;
@@ -106,7 +109,7 @@ function flawOfConfiguration({ voters, learners }: Configuration): string | unde
   if (voters.length === 0) return 'the configuration has no voters';
   if (members.length > MEMBERS_MAX)
     return `${members.length} members are too many; the limit is ${MEMBERS_MAX}`;
-  const strange = members.find(({ id, address }) => id < 0 || !ADDRESS.test(address));
+  const strange = members.find(({ id, address }) => id < 0 || !isMemberAddress(address));
   return strange === undefined
     ? undefined
     : `member ${strange.id} at ${JSON.stringify(strange.address.slice(0, 100))} is invalid`;

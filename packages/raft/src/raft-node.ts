@@ -124,7 +124,7 @@ export class RaftNode {
   nextDeadlineMs(): number {
     const core = this.#core;
     if (core.role.kind === 'leader') return leader.leaderDeadlineMs(core, core.role);
-    return core.electable ? core.electionDueMs : Infinity;
+    return core.hasElectionTimeout ? core.electionDueMs : Infinity;
   }
 
   /** From now on, waits `factor` times as long for a leader or a majority. Heartbeats keep their interval. */
@@ -138,7 +138,8 @@ export class RaftNode {
     const core = this.#core;
     core.observe(nowMs);
     if (core.role.kind === 'leader') leader.tickLeader(core, core.role, nowMs);
-    else if (core.electable && nowMs >= core.electionDueMs) election.onElectionTimeout(core, nowMs);
+    else if (core.hasElectionTimeout && nowMs >= core.electionDueMs)
+      election.onElectionTimeout(core, nowMs);
   }
 
   // -------------------------------------------------------------------------------------------- Messages

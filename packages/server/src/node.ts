@@ -26,6 +26,7 @@ import { Standing } from './lifecycle/standing.ts';
 import { Listeners } from './listeners.ts';
 import { LocalHealth } from './local-health.ts';
 import type { QuorumView } from './metadata/cluster-description.ts';
+import { KnownVoters } from './metadata/known-voters.ts';
 import { createFollower } from './metadata/metadata-follower.ts';
 import { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import { featuresComponent, supportedFeatures } from './metadata/supported-features.ts';
@@ -131,8 +132,6 @@ class RelevoNode implements Node {
 
   #assemble(directory: LogDirectory): Assembled {
     const config = this.#config;
-    const voters = config['controller.quorum.voters'];
-    const controllers = voters.map(({ address }) => address);
     const { settings } = this;
     const defaults = followDefaults(settings, this.#options.defaults);
     const topicDefaults = defaults.topic;
@@ -141,23 +140,29 @@ class RelevoNode implements Node {
     publisher.subscribe((_, changed) => settings.imageChanged(changed));
     const image = (): ClusterImage => publisher.image();
     const onFatal = (reason: StartError): void => this.#failed(reason);
-    const members = createMembers(config, this.#deps, publisher);
+    const known: KnownVoters = new KnownVoters(config, directory.root, {
+      ...this.#deps,
+      dial: (address) => transport.dial(address),
+      isLost: () => publisher.controller() === undefined || follower?.knowsLeader === false,
+    });
+    const members = createMembers(config, this.#deps, publisher, known);
     const transport = members?.transport ?? this.#deps.transport;
     const supported = supportedFeatures(config, this.#options.features);
     const ports = { ...this.#deps, transport, localHealth: new LocalHealth(this.#deps) };
     const access = new Access(this.#options.authorizer);
-    const deps = { ...ports, publisher, image, settings, directory, onFatal, supported, access };
+    const deps = { ...ports, publisher, image, settings, directory, onFatal, supported, access, known };
     const measured = { ...deps, timers: deps.localHealth.timers };
 
     // Cluster metadata and membership.
     const sessionTimeoutMs = config['broker.session.timeout.ms'];
+    const controllers = (): readonly string[] => known.addresses();
     const client = new ControllerClient(deps, { controllers, sessionTimeoutMs });
     const diskProof = new DiskProof(deps, { directory: directory.root });
     const controller = config['process.roles'].includes('controller')
       ? createController(config, measured, defaults, this.#options)
       : undefined;
     const follower = controller === undefined ? createFollower(config, deps) : undefined;
-    const names = createQuorumNames(config, deps);
+    const names = createQuorumNames(config, deps, () => known.voters());
     const refused = (error: ApiError): void =>
       onFatal(new StartError('configuration', error.message));
     const lifecycle = config['process.roles'].includes('broker')
@@ -191,6 +196,12 @@ class RelevoNode implements Node {
         stop: () => directory.close(partitions?.highWatermarks() ?? new Map()),
       },
       featuresComponent(supported, deps),
+      {
+        name: 'known voters',
+        routes: () => known.routes(),
+        start: () => known.start(),
+        stop: () => known.close(),
+      },
       { name: 'disk proof', stop: () => diskProof.close() },
       { name: 'controller client', stop: () => client.close() },
       // The listeners open before the quorum starts, because the voters must reach each other, and

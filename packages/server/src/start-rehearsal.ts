@@ -107,7 +107,7 @@ class Rehearsal {
     const voter = new VoterDirectory(
       {
         ...{ root, clusterId, nodeId, directoryId, newDirectoryId: () => REHEARSAL_ID },
-        ...{ configured: [], acceptLoss: false, incarnation: undefined },
+        ...{ configured: [], isSole: false, acceptLoss: false, incarnation: undefined },
         hasPartitions: directory.partitions.length + directory.lost.length > 0,
       },
       this.#deps,

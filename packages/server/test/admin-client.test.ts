@@ -33,7 +33,7 @@ async function deletion(disturb: (world: World, call: number) => void): Promise<
     ]);
     const client = new ControllerClient(
       { ...broker, publisher: new MetadataPublisher(broker) },
-      { controllers: ['controller:1'], sessionTimeoutMs: 1500 },
+      { controllers: () => ['controller:1'], sessionTimeoutMs: 1500 },
     );
     const admin = new ControllerAdminClient(client);
     const ask = (): Promise<string> =>

@@ -203,10 +203,10 @@ export class ControllerWorld {
     ];
     await ports.transport.listen(`${name}:1`, routes);
     if (node.service === undefined) {
-      const controllers = this.#addresses();
+      const known = { addresses: () => this.#addresses(), learn: () => undefined };
       const follower = new MetadataFollower(
-        { ...ports, publisher: node.publisher, onFatal },
-        { clusterId: 'test', nodeId: id, controllers },
+        { ...ports, publisher: node.publisher, onFatal, known },
+        { clusterId: 'test', nodeId: id },
       );
       follower.start();
     } else if (node.voter !== undefined) {
@@ -232,6 +232,7 @@ export class ControllerWorld {
           {
             ...ports,
             publisher,
+            members: () => ({ voters: [], observers: [] }),
             propose: (data) => voter?.propose(data) ?? this.quorum.propose(id, ports, data),
             confirm: (isPatient) => voter?.readBarrier(isPatient) ?? this.quorum.confirm(id, ports),
           },
@@ -256,7 +257,7 @@ export class ControllerWorld {
       service !== undefined && this.#realQuorum ? this.#voter(id, ports, service) : undefined;
     const client = new ControllerClient(
       { ...ports, publisher },
-      { controllers: this.#addresses(), sessionTimeoutMs: SESSION_MS },
+      { controllers: () => this.#addresses(), sessionTimeoutMs: SESSION_MS },
     );
     const address = `${process.name}:1`;
     const lifecycle = new BrokerLifecycle(

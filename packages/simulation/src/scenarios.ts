@@ -18,6 +18,7 @@ import { ledgerRun } from './scenarios/ledger.ts';
 import { UNSYNCED_TAILS, logInjuriesRun } from './scenarios/log-injuries.ts';
 import { lostSectorsRun } from './scenarios/lost-sectors.ts';
 import { namesRun } from './scenarios/names.ts';
+import { newVotersRun } from './scenarios/new-voters.ts';
 import { numberedSendsRun } from './scenarios/numbered-sends.ts';
 import { olderDiskRun } from './scenarios/older-disk.ts';
 import { overloadRun } from './scenarios/overload.ts';
@@ -57,6 +58,7 @@ export type ScenarioName =
   | 'log-injuries'
   | 'lost-sectors'
   | 'names'
+  | 'new-voters'
   | 'numbered-sends'
   | 'older-disk'
   | 'overload'
@@ -89,6 +91,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'log-injuries': logInjuriesRun,
   'lost-sectors': lostSectorsRun,
   names: namesRun,
+  'new-voters': newVotersRun,
   'numbered-sends': numberedSendsRun,
   'older-disk': olderDiskRun,
   overload: overloadRun,

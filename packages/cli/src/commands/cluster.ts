@@ -62,9 +62,16 @@ export function clusterCommand(host: Host): Command {
   );
   withClusterOptions(
     cluster
+      .command('add-voter')
+      .argument('<id>', 'a running node with the role controller', integerBetween(0, 2 ** 31 - 1))
+      .description('give a node a vote in the quorum')
+      .action(action(host, addVoter)),
+  );
+  withClusterOptions(
+    cluster
       .command('remove-voter')
       .argument('<id>', 'the id that "relevo cluster status" shows', integerBetween(0, 2 ** 31 - 1))
-      .description('remove a stopped controller from the quorum')
+      .description('take the vote in the quorum from a node, until add-voter gives it back')
       .action(action(host, removeVoter)),
   );
   return cluster;
@@ -156,11 +163,14 @@ async function removeBroker(context: CommandContext, broker: number): Promise<vo
   context.out.result({ removed: broker }, () => `broker ${broker} is removed`);
 }
 
+async function addVoter(context: CommandContext, voter: number): Promise<void> {
+  const { admin } = await context.connect();
+  await admin.addVoter(voter);
+  context.out.result({ added: voter }, () => `voter ${voter} is added`);
+}
+
 async function removeVoter(context: CommandContext, voter: number): Promise<void> {
   const { admin } = await context.connect();
   await admin.removeVoter(voter);
-  context.out.result(
-    { removed: voter },
-    () => `voter ${voter} is removed; now delete it from controller.quorum.voters on every node`,
-  );
+  context.out.result({ removed: voter }, () => `voter ${voter} is removed`);
 }

@@ -72,6 +72,16 @@ import {
   type UnregisterBrokerResponse,
   UnregisterBrokerResponseCodec,
 } from './unregister-broker-response.ts';
+import { type AddRaftVoterRequest, AddRaftVoterRequestCodec } from './add-raft-voter-request.ts';
+import { type AddRaftVoterResponse, AddRaftVoterResponseCodec } from './add-raft-voter-response.ts';
+import {
+  type RemoveRaftVoterRequest,
+  RemoveRaftVoterRequestCodec,
+} from './remove-raft-voter-request.ts';
+import {
+  type RemoveRaftVoterResponse,
+  RemoveRaftVoterResponseCodec,
+} from './remove-raft-voter-response.ts';
 import {
   type ListConfigResourcesRequest,
   ListConfigResourcesRequestCodec,
@@ -371,6 +381,18 @@ export const UnregisterBrokerApi: ApiMessages<UnregisterBrokerRequest, Unregiste
   key: 64,
   request: UnregisterBrokerRequestCodec,
   response: UnregisterBrokerResponseCodec,
+};
+
+export const AddRaftVoterApi: ApiMessages<AddRaftVoterRequest, AddRaftVoterResponse> = {
+  key: 80,
+  request: AddRaftVoterRequestCodec,
+  response: AddRaftVoterResponseCodec,
+};
+
+export const RemoveRaftVoterApi: ApiMessages<RemoveRaftVoterRequest, RemoveRaftVoterResponse> = {
+  key: 81,
+  request: RemoveRaftVoterRequestCodec,
+  response: RemoveRaftVoterResponseCodec,
 };
 
 export const ListConfigResourcesApi: ApiMessages<

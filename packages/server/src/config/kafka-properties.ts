@@ -30,7 +30,9 @@ export function kafkaPropertiesAsYaml(text: string): string | undefined {
   const unknown: string[] = [];
   for (const [key, value] of properties) {
     if (LISTENER_KEYS.includes(key) || RENAMED.some(([from]) => from === key)) continue;
-    if (CONFIG_KEYS.includes(key)) settings.set(key, value);
+    if (key === 'controller.quorum.bootstrap.servers') {
+      unknown.push(`# ${key} only joins a cluster: a new one needs controller.quorum.voters`);
+    } else if (CONFIG_KEYS.includes(key)) settings.set(key, value);
     // Without their values, which may be passwords.
     else unknown.push(`# Relevo has no ${key}`);
   }

@@ -78,6 +78,13 @@ const voters = list(
 );
 
 const throttle = integer(0, Number.MAX_SAFE_INTEGER).optional();
+const SERVER_ERROR = 'each server must be host:port, for example 127.0.0.1:9093';
+const servers = list(
+  z.string().refine((server) => !server.includes('@') && parseHostPort(server) !== undefined, {
+    error: SERVER_ERROR,
+  }),
+  SERVER_ERROR,
+);
 
 const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
 
@@ -104,6 +111,7 @@ const fields = {
     .union([boolean, z.literal('auto')], { error: 'must be true, false or auto' })
     .optional(),
   'controller.quorum.voters': voters,
+  'controller.quorum.bootstrap.servers': servers.default([]),
   'controller.quorum.election.timeout.ms': milliseconds(50).default(500),
   'controller.quorum.heartbeat.interval.ms': milliseconds(10).default(100),
   'controller.quorum.resolve.timeout.ms': milliseconds(1000).default(60_000),
@@ -152,6 +160,9 @@ const fields = {
 } satisfies Record<keyof NodeConfig, z.ZodType>;
 const shape = withUnits(fields);
 const schema: z.ZodType<Settings> = z.object(shape);
+const joinerSchema: z.ZodType<Settings> = z.object(
+  withUnits({ ...fields, 'controller.quorum.voters': voters.default([]) }),
+);
 
 export interface Voter {
   readonly id: number;
@@ -210,8 +221,16 @@ export interface NodeConfig
    * it. Default: true with a secret, false without.
    */
   readonly 'cluster.auth.required': boolean | 'auto';
-  /** `ID@host:port` of each controller, the same on every node. No default. */
+  /**
+   * `ID@host:port` of the controllers that found the cluster, the same on each of them. Other nodes use it to find the
+   * cluster. It need not change when the voters do. Required without `controller.quorum.bootstrap.servers`. No default.
+   */
   readonly 'controller.quorum.voters': readonly Voter[];
+  /**
+   * The gRPC `host:port` of some nodes of an existing cluster, for a node that joins it. A node with this setting never
+   * founds a cluster. Default: none.
+   */
+  readonly 'controller.quorum.bootstrap.servers': readonly string[];
   /**
    * A follower waits between this and twice this for its leader before it starts an election.
    * Default: 500.
@@ -353,7 +372,7 @@ const REQUIRED: Readonly<Record<string, string>> = {
   'node.id': 'a number that is unique in the cluster, for example 1',
   'log.dir': 'a data directory used by this node only, for example data/broker-1',
   'controller.quorum.voters':
-    'ID@host:port of each controller, the same on every node, for example 1@127.0.0.1:9093',
+    'ID@host:port of each controller, the same on every node, for example 1@127.0.0.1:9093; or set controller.quorum.bootstrap.servers to join a cluster',
 };
 
 export const CONFIG_KEYS: readonly string[] = Object.keys(fields);
@@ -406,7 +425,8 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     if (CONFIG_KEYS.includes(key)) take(key, value, `--set ${key}`);
     else mistakes.push(unknownKey(key, CONFIG_KEYS, 'the flags'));
   }
-  const parsed = schema.safeParse({ ...merged, ...sharedAddress(merged['listener.any']) });
+  const parser = 'controller.quorum.bootstrap.servers' in merged ? joinerSchema : schema;
+  const parsed = parser.safeParse({ ...merged, ...sharedAddress(merged['listener.any']) });
   if (!parsed.success) mistakes.push(...wrongValues(parsed.error.issues, merged));
   if (mistakes.length === 0 && parsed.success) mistakes.push(...contradictions(parsed.data));
   if (mistakes.length > 0 || !parsed.success) {
@@ -495,12 +515,6 @@ export function contradictions(settings: Settings): string[] {
   const ids = settings['controller.quorum.voters'].map((voter) => voter.id);
   if (new Set(ids).size !== ids.length) {
     found.push('controller.quorum.voters: duplicate node id');
-  }
-  if (settings['process.roles'].includes('controller') && !ids.includes(settings['node.id'])) {
-    found.push(
-      `node.id ${settings['node.id']} has the role controller but is not among controller.quorum.voters ` +
-        `(${ids.join(', ')}): add it there, or remove the role`,
-    );
   }
   if (settings['broker.heartbeat.interval.ms'] * 3 > settings['broker.session.timeout.ms']) {
     found.push(

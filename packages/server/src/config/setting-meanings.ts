@@ -19,7 +19,10 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'A file with the secret that the nodes of the cluster use to authenticate each other: one or two secrets, one per line. The node authenticates itself with the first, and accepts both from others. Only the owner may have access to the file.',
   'cluster.auth.required':
     'Whether callers of the internal services must authenticate. `auto` is for the rolling restart that introduces a secret: authentication becomes mandatory as soon as all nodes support it.',
-  'controller.quorum.voters': '`ID@host:port` of each controller, the same on every node.',
+  'controller.quorum.voters':
+    '`ID@host:port` of the controllers that found the cluster. Other nodes use it to find the cluster.',
+  'controller.quorum.bootstrap.servers':
+    'The gRPC `host:port` of some nodes of the cluster that this node joins.',
   'controller.quorum.election.timeout.ms':
     'A follower waits between this and twice this for its leader before it starts an election.',
   'controller.quorum.heartbeat.interval.ms':

@@ -42,6 +42,7 @@ import {
   type FeatureDescription,
   type QuorumView,
 } from '../metadata/cluster-description.ts';
+import type { VoterChanges } from '../quorum/voter-changes.ts';
 import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './move-routes.ts';
 
@@ -52,8 +53,7 @@ export interface ControllerAdminDeps {
   readonly random: Random;
   readonly execute: Execute;
   readonly removeBroker: ControllerService['removeBroker'];
-  /** See `voter-removal.ts`. */
-  readonly removeVoter: (id: BrokerId) => Promise<void>;
+  readonly voterChanges: VoterChanges;
   /**
    * Resolves when a majority has confirmed, since the call, that this node is the active
    * controller. Rejects with NOT_CONTROLLER.
@@ -98,9 +98,14 @@ export class ControllerAdmin {
         await this.#deps.removeBroker(brokerId(id));
         return unregisterBrokerResponse();
       }),
-      route(methods.removeVoter, async ({ nodeId }) => {
+      route(methods.addVoter, async ({ nodeId, directoryId }) => {
         await this.#deps.confirmed();
-        await this.#deps.removeVoter(brokerId(nodeId));
+        await this.#deps.voterChanges.add(checkedBrokerId(nodeId), directoryId);
+        return {};
+      }),
+      route(methods.removeVoter, async ({ nodeId, directoryId }) => {
+        await this.#deps.confirmed();
+        await this.#deps.voterChanges.remove(checkedBrokerId(nodeId), directoryId);
         return removeVoterResponse();
       }),
       ...moveRoutes(this.#deps),

@@ -52,6 +52,7 @@ import type {
   PartitionProposal as WireProposal,
   RegisterBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
+import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { LocalHealthDeps } from '../local-health.ts';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -94,6 +95,8 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
    * heartbeat interval of the quorum longer.
    */
   readonly confirm: (isPatient?: boolean) => Promise<void>;
+  /** See `KnownVoters.members`. */
+  readonly members: () => QuorumMembers;
 }
 
 export interface ControllerServiceOptions {
@@ -167,7 +170,7 @@ export class ControllerService {
       },
       options,
     );
-    this.#streams = new MetadataStreams({ timers, publisher, clusterId: options.clusterId });
+    this.#streams = new MetadataStreams({ ...deps, clusterId: options.clusterId });
     this.#handBack = new HandBackSchedule({
       ...DEFAULT_HAND_BACK,
       delayMs: options.handBackDelayMs,

@@ -1,21 +1,24 @@
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Route } from '@relevo/base/ports';
 import { LoadReports } from '@relevo/controller/cluster-load';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import { intentsOf } from '@relevo/raft/configuration';
 import type { LocalHealthDeps } from '../local-health.ts';
 import type { Component } from '../component.ts';
-import type { NodeConfig } from '../config/node-config.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
+import type { NodeConfig, Voter } from '../config/node-config.ts';
+import type { KnownVoters } from '../metadata/known-voters.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { flawOfData, flawOfSnapshot } from '../metadata/record-codec.ts';
 import type { StartOptions } from '../node-types.ts';
 import { RaftDriver } from '../quorum/raft-driver.ts';
 import { quorumView } from '../quorum/quorum-view.ts';
-import { removeVoter } from '../quorum/voter-removal.ts';
+import { VoterChanges, hasObservers } from '../quorum/voter-changes.ts';
 import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { ControllerService } from './controller-service.ts';
@@ -25,6 +28,7 @@ export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly directory: LogDirectory;
+  readonly known: KnownVoters;
   readonly supported: SupportedFeatures;
   readonly onFatal: (reason: StartError) => void;
 }
@@ -53,6 +57,7 @@ export function createController(
       ...deps,
       propose: (data) => quorum.propose(data),
       confirm: (isPatient) => quorum.readBarrier(isPatient),
+      members: () => deps.known.members(),
     },
     {
       nodeId,
@@ -62,12 +67,7 @@ export function createController(
       defaults,
       isForcedCluster: forceNewCluster,
       supported: deps.supported,
-      controllers: () => {
-        const members = isMutated('controllers-only-from-settings')
-          ? []
-          : quorum.status().configuration.voters;
-        return new Map([...members, ...voters].map(({ id, address }) => [brokerId(id), address]));
-      },
+      controllers: () => controllersOf(quorum, voters),
     },
   );
   const quorum: RaftDriver = new RaftDriver(
@@ -78,16 +78,8 @@ export function createController(
       takeSnapshot: () => controller.takeSnapshot(),
       flawOfData,
       flawOfSnapshot,
-      onLeadership: (leadership) => {
-        const { leaderId } = leadership;
-        if (leaderId !== undefined && !voters.some(({ id }) => id === leaderId)) {
-          deps.logger.warn('the leader of the quorum is not in controller.quorum.voters here', {
-            leader: leaderId,
-            do: 'add it to the setting, or stop it and run "relevo cluster remove-voter"',
-          });
-        }
-        controller.onLeadership(leadership);
-      },
+      onLeadership: (leadership) => controller.onLeadership(leadership),
+      hasObservers: () => hasObservers(publisher.image()),
       onFailure: (error) => onFatal(quorumFailure(error)),
     },
     {
@@ -96,6 +88,11 @@ export function createController(
       directoryId: directory.directoryId,
       directory: directory.root,
       voters,
+      address:
+        config['advertised.grpc'].find(
+          ({ listener }) => listener === config['inter.broker.listener.name'],
+        )?.address ?? '',
+      joins: config['controller.quorum.bootstrap.servers'].length > 0,
       forceNewCluster,
       hasPartitions: directory.partitions.length + directory.lost.length > 0,
       ...(snapshotEntries !== undefined && { snapshotEntries }),
@@ -108,14 +105,13 @@ export function createController(
       })),
     },
   );
+  deps.known.onSearched(() => quorum.meetVoters());
+  const voterChanges = new VoterChanges({ ...deps, quorum, image: () => publisher.image() });
   const admin = new ControllerAdmin({
     ...deps,
     execute: controller.execute.bind(controller),
     removeBroker: (id) => controller.removeBroker(id),
-    removeVoter: async (id) => {
-      await removeVoter(quorum, id);
-      deps.logger.info('a voter was removed on request', { peer: id });
-    },
+    voterChanges,
     confirmed: () => controller.confirmed(),
     image: () => publisher.image(),
     quorum: () => quorumView(quorum),
@@ -126,6 +122,19 @@ export function createController(
     topicDefaults: defaults.topic,
   });
   return { quorum, controller, admin, loadReports: loadRoute(load, controller, publisher) };
+}
+
+/** The members of the quorum, its leader, and the configured voters that were not removed. */
+function controllersOf(quorum: RaftDriver, configured: readonly Voter[]): Map<BrokerId, string> {
+  const { configuration, leaderId, leaderAddress } = quorum.status();
+  const removed: readonly number[] = intentsOf(configuration).removed;
+  const all = configured.filter(({ id }) => !removed.includes(id));
+  if (!isMutated('controllers-only-from-settings')) {
+    all.push(...configuration.voters, ...configuration.learners);
+    // A log that is behind may not have it yet.
+    if (leaderId !== undefined && leaderAddress) all.push({ id: leaderId, address: leaderAddress });
+  }
+  return new Map(all.map(({ id, address }) => [brokerId(id), address]));
 }
 
 export const controllerComponent = ({

@@ -10,6 +10,7 @@ import { logIndex } from '@relevo/base/ids';
 import type { MessageStream, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
 import { metadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
+import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { snapshotOf } from '../metadata/record-codec.ts';
 
@@ -27,12 +28,16 @@ interface Follower {
   /** The send buffer is full. */
   full: boolean;
   heardSinceTick: boolean;
+  /** The members of the quorum that were last sent. */
+  members?: QuorumMembers;
 }
 
 export interface MetadataStreamsDeps {
   readonly timers: Timers;
   readonly publisher: MetadataPublisher;
   readonly clusterId: string;
+  /** The same object until they change. */
+  readonly members: () => QuorumMembers;
 }
 
 export class MetadataStreams {
@@ -138,9 +143,15 @@ export class MetadataStreams {
     const { publisher } = this.#deps;
     const controller = publisher.controller();
     follower.heardSinceTick = true;
+    const members = this.#deps.members();
+    // Without a leader, this controller may be cut off, and its members outdated.
+    const isNews =
+      controller !== undefined && members.voters.length > 0 && members !== follower.members;
+    if (isNews) follower.members = members;
     const roomLeft = follower.stream.send(
       metadataLogPart({
         ...content,
+        ...(isNews && { members }),
         committedIndex: publisher.image().index,
         controllerId: controller?.id ?? -1,
         controllerAddress: controller?.address ?? '',

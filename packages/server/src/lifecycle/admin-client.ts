@@ -35,6 +35,7 @@ import type {
   MovePlan,
   SetReplicationFactorRequest,
 } from '@relevo/rpc/gen/client/moves';
+import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
@@ -142,8 +143,12 @@ export class ControllerAdminClient {
     await this.#call(methods.unregisterBroker, unregisterBrokerRequest({ brokerId: id }));
   }
 
-  async removeVoter(nodeId: BrokerId): Promise<void> {
-    await this.#call(methods.removeVoter, { nodeId });
+  async addVoter(voter: AddVoterRequest): Promise<void> {
+    await this.#call(methods.addVoter, voter);
+  }
+
+  async removeVoter(voter: RemoveVoterRequest): Promise<void> {
+    await this.#call(methods.removeVoter, voter);
   }
 
   /** The index in the metadata log up to which everything was committed before the call. */
@@ -173,6 +178,7 @@ const MAY_BE_OWN_DOING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'TOPIC_ALREADY_EXISTS',
   'INVALID_PARTITIONS',
   'BROKER_ID_NOT_REGISTERED',
+  'DUPLICATE_VOTER',
   'VOTER_NOT_FOUND',
 ]);
 

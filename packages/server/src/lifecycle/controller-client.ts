@@ -53,7 +53,7 @@ export interface AttemptOptions {
 
 export interface ControllerClientOptions {
   /** host:port of every controller; at least one. */
-  readonly controllers: readonly string[];
+  readonly controllers: () => readonly string[];
   /** An attempt takes at most a third of it. */
   readonly sessionTimeoutMs: number;
 }

@@ -6,7 +6,7 @@ import { controllerHint } from '../controller/controller-errors.ts';
 import type { ControllerInfo } from '../metadata/metadata-publisher.ts';
 
 export class ControllerLocator {
-  readonly #addresses: readonly string[];
+  readonly #addresses: () => readonly string[];
   readonly #known: () => ControllerInfo | undefined;
   #next = 0;
   #hint: string | undefined;
@@ -15,7 +15,7 @@ export class ControllerLocator {
 
   constructor(options: {
     /** host:port of every controller; at least one. */
-    readonly addresses: readonly string[];
+    readonly addresses: () => readonly string[];
     readonly known: () => ControllerInfo | undefined;
   }) {
     this.#addresses = options.addresses;
@@ -27,7 +27,8 @@ export class ControllerLocator {
     if (this.#hint !== undefined) return this.#hint;
     const known = this.#known();
     if (known !== undefined && known !== this.#doubted) return known.address;
-    const address = this.#addresses[this.#next % this.#addresses.length];
+    const addresses = this.#addresses();
+    const address = addresses[this.#next % addresses.length];
     if (address === undefined) throw new RangeError('a broker needs the address of a controller');
     return address;
   }

@@ -62,6 +62,8 @@ export interface ClusterDescription {
   readonly controllerTerm: number;
   readonly committedIndex: number;
   readonly voters: readonly VoterDescription[];
+  /** Controllers without a vote. */
+  readonly observers: readonly VoterDescription[];
   readonly brokers: readonly BrokerDescription[];
   readonly topics: number;
   readonly partitions: number;
@@ -86,6 +88,7 @@ export interface QuorumView {
   readonly term: number;
   readonly committedIndex: number;
   readonly voters: readonly VoterDescription[];
+  readonly observers: readonly VoterDescription[];
 }
 
 interface Counts {
@@ -126,6 +129,7 @@ export function describeCluster(
     controllerTerm: quorum.term,
     committedIndex: quorum.committedIndex,
     voters: quorum.voters,
+    observers: quorum.observers,
     topics: image.topicsById.size,
     ...clusterTotals(image, options.topicDefaults),
     ailing: ailing(image),

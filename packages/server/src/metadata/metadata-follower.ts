@@ -25,6 +25,7 @@ import type { LocalHealthDeps } from '../local-health.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { startError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';
+import type { KnownVoters } from './known-voters.ts';
 import type { MetadataPublisher } from './metadata-publisher.ts';
 import { imageOf } from './record-codec.ts';
 
@@ -38,6 +39,7 @@ export interface MetadataFollowerDeps extends LocalHealthDeps {
   readonly transport: Transport;
   readonly logger: Logger;
   readonly publisher: MetadataPublisher;
+  readonly known: Pick<KnownVoters, 'addresses' | 'learn'>;
   /** The metadata log contains something that this node cannot read. */
   readonly onFatal: (reason: StartError) => void;
 }
@@ -45,15 +47,12 @@ export interface MetadataFollowerDeps extends LocalHealthDeps {
 export interface MetadataFollowerOptions {
   readonly clusterId: string;
   readonly nodeId: BrokerId;
-  /** host:port of all controllers; at least one. */
-  readonly controllers: readonly string[];
 }
 
 export const createFollower = (config: NodeConfig, deps: MetadataFollowerDeps): MetadataFollower =>
   new MetadataFollower(deps, {
     nodeId: brokerId(config['node.id']),
     clusterId: config['cluster.id'],
-    controllers: config['controller.quorum.voters'].map(({ address }) => address),
   });
 
 export class MetadataFollower {
@@ -67,13 +66,19 @@ export class MetadataFollower {
   #reconnect: TimerHandle | undefined;
   #lastPartMs = 0;
   #lastLeaderMs = 0;
+  #knowsLeader = false;
   #closed = false;
 
   constructor(deps: MetadataFollowerDeps, options: MetadataFollowerOptions) {
     this.#deps = deps;
     this.#options = options;
     // Spreads the brokers over the controllers.
-    this.#next = Math.floor(deps.random.float() * options.controllers.length);
+    this.#next = Math.floor(deps.random.float() * deps.known.addresses().length);
+  }
+
+  /** It follows a controller that knows the active one. */
+  get knowsLeader(): boolean {
+    return this.#knowsLeader;
   }
 
   start(): void {
@@ -88,7 +93,8 @@ export class MetadataFollower {
 
   #connect(): void {
     const { clock, transport, publisher } = this.#deps;
-    const { controllers, clusterId } = this.#options;
+    const { clusterId } = this.#options;
+    const controllers = this.#deps.known.addresses();
     const address = controllers[this.#next % controllers.length];
     if (address === undefined)
       throw new RangeError('the metadata follower needs the address of a controller');
@@ -136,7 +142,9 @@ export class MetadataFollower {
         })),
       );
     }
-    if (part.controllerId < 0) return;
+    this.#knowsLeader = part.controllerId >= 0;
+    if (!this.#knowsLeader) return;
+    if (part.members !== undefined) this.#deps.known.learn(part.members);
     this.#lastLeaderMs = this.#lastPartMs;
     const known = publisher.controller();
     // A controller that lags may still name the previous leader.
@@ -176,6 +184,7 @@ export class MetadataFollower {
 
   #leave(): void {
     this.#watchdog?.cancel();
+    this.#knowsLeader = false;
     const channel = this.#channel;
     this.#channel = undefined;
     this.#stream?.cancel(new RpcError('CANCELLED', 'another controller is followed'));

@@ -12,8 +12,9 @@
  * A voter that is bound but not founded may be bound to other members as long as it has not voted:
  * all disks that are present then confirm that nothing was committed on them.
  *
- * **Joining.** A voter that is not a member introduces itself once a second; the leader replaces
- * its old identity with the new one (`voter-replacement.ts`).
+ * **Joining.** A node that is not a member introduces itself to the voters once a second, and the
+ * leader adds it (`member-upkeep.ts`). A node whose messages are refused introduces itself too: the
+ * receiver may have been away when it joined.
  *
  * **Older copies.** Each start of a data directory has an id, and a voter sends the ids of all its
  * starts. If a peer remembers a start that is not in the list, it replies with it, and the voter
@@ -42,6 +43,7 @@ import type {
 import { INTRODUCTION_RETRY, backoffMs } from '@relevo/base/retry';
 import { directoryIdOf } from '@relevo/raft/configuration';
 import type { Member } from '@relevo/raft/configuration';
+import { isMemberAddress } from '@relevo/raft/message-check';
 import { UNPINNED } from '@relevo/raft/replica-key';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import {
@@ -52,6 +54,7 @@ import {
 } from '@relevo/rpc/gen/cluster/raft';
 import type { IntroduceRequest, IntroduceResponse, VoterKey } from '@relevo/rpc/gen/cluster/raft';
 import { nodeOf } from '../security/caller.ts';
+import type { AddressBook } from './address-book.ts';
 
 export type VoterCondition = 'new' | 'started' | 'lost';
 
@@ -72,7 +75,7 @@ export interface IntroducedVoter {
   /** The peer itself has confirmed its term. */
   hasTerm(peer: BrokerId, term: number): void;
   /** A voter has introduced itself. */
-  met(peer: ReplicaKey, condition: VoterCondition, history: string): void;
+  met(peer: Member, condition: VoterCondition, history: string): void;
   /** The starts of the data directory that its log has seen, oldest first, ending with this one. */
   incarnations(): readonly string[];
   /** A start of the peer that is missing in its list; undefined: the list is complete. */
@@ -93,6 +96,8 @@ export interface IntroductionsOptions {
   readonly clusterId: string;
   readonly nodeId: BrokerId;
   readonly voters: readonly { readonly id: number; readonly address: string }[];
+  /** See `RaftDriverOptions`. */
+  readonly joins?: boolean;
 }
 
 const ANSWER_TIMEOUT_MS = 1000;
@@ -128,7 +133,10 @@ interface Peer {
 export class Introductions {
   readonly #deps: IntroductionsDeps;
   readonly #options: IntroductionsOptions;
-  readonly #peers: readonly Peer[];
+  readonly #book: AddressBook;
+  /** It is one of the nodes that found the cluster, if there is none. */
+  readonly isFounder: boolean;
+  #peers: readonly Peer[] = [];
   #voter: IntroducedVoter | undefined;
   #founding = false;
   #untried = new Set<BrokerId>();
@@ -137,21 +145,12 @@ export class Introductions {
   #complained: { readonly hint: string; readonly atMs: number } | undefined;
   #closed = false;
 
-  constructor(deps: IntroductionsDeps, options: IntroductionsOptions) {
+  constructor(deps: IntroductionsDeps, options: IntroductionsOptions, book: AddressBook) {
     this.#deps = deps;
     this.#options = options;
-    this.#peers = options.voters
-      .filter(({ id }) => id !== options.nodeId)
-      .map(({ id, address }) => ({
-        id: brokerId(id),
-        address,
-        channel: undefined,
-        timer: undefined,
-        failures: 0,
-        asking: false,
-        answer: undefined,
-        trouble: 'not asked yet',
-      }));
+    this.#book = book;
+    this.isFounder =
+      options.joins !== true && options.voters.some(({ id }) => id === options.nodeId);
   }
 
   routes(): Route[] {
@@ -161,8 +160,8 @@ export class Introductions {
   /** Resolves when every other voter has answered or could not be reached, or after `withinMs`. */
   start(voter: IntroducedVoter, withinMs: number): Promise<void> {
     this.#voter = voter;
+    this.meetVoters();
     this.#untried = new Set(this.#peers.map(({ id }) => id));
-    for (const peer of this.#peers) this.#askAfter(peer, 0);
     this.#foundIfAllAreNew();
     this.#complainAfter(PATIENCE_MS);
     if (this.#untried.size === 0) return Promise.resolve();
@@ -180,10 +179,28 @@ export class Introductions {
     return this.#peers.filter(({ answer }) => answer?.condition === 'started').map(({ id }) => id);
   }
 
-  /** Asks a voter at its own address; the answer goes to the local voter. */
+  /** Asks the voters that are new in the address book, and forgets all other nodes. */
+  meetVoters(): void {
+    const voters = this.#book.voters();
+    const stays = ({ id, address }: Peer): boolean =>
+      voters.has(id) && address === this.#book.addressOf(id);
+    for (const peer of this.#peers) if (!stays(peer)) hangUp(peer);
+    this.#peers = this.#peers.filter(stays);
+    for (const id of voters) if (!this.#peers.some((peer) => peer.id === id)) this.ask(id);
+  }
+
+  /** Asks a node at its own address; the answer goes to the local voter. */
   ask(id: BrokerId): void {
-    const peer = this.#peers.find((candidate) => candidate.id === id);
-    if (peer !== undefined && peer.timer === undefined && !this.#closed) this.#askAfter(peer, 0);
+    const address = this.#book.addressOf(id);
+    const isRunning = this.#voter !== undefined && !this.#closed;
+    if (!isRunning || address === undefined || id === this.#options.nodeId) return;
+    let peer = this.#peers.find((candidate) => candidate.id === id);
+    if (peer === undefined) {
+      const unasked = { channel: undefined, timer: undefined, answer: undefined };
+      peer = { id, address, failures: 0, asking: false, trouble: 'not asked yet', ...unasked };
+      this.#peers = [...this.#peers, peer];
+    }
+    if (peer.timer === undefined) this.#askAfter(peer, 0);
   }
 
   askAll(): void {
@@ -193,10 +210,7 @@ export class Introductions {
   close(): void {
     this.#closed = true;
     this.#complaint?.cancel();
-    for (const peer of this.#peers) {
-      peer.timer?.cancel();
-      peer.channel?.close();
-    }
+    for (const peer of this.#peers) hangUp(peer);
     for (const tell of this.#tried.splice(0)) tell();
   }
 
@@ -214,7 +228,7 @@ export class Introductions {
     peer.asking = true;
     const answer = await this.#ask(peer, []);
     peer.asking = false;
-    if (this.#closed) return;
+    if (this.#closed || !this.#peers.includes(peer)) return;
     this.#untried.delete(peer.id);
     if (this.#untried.size === 0) for (const tell of this.#tried.splice(0)) tell();
     if (answer === undefined) {
@@ -251,6 +265,7 @@ export class Introductions {
       history: voter.history(),
       founders: founders.map(({ id, directoryId }) => ({ id, directoryId })),
       incarnations: voter.incarnations(),
+      address: this.#book.ownAddress,
     });
     peer.channel ??= this.#deps.transport.dial(peer.address);
     try {
@@ -277,7 +292,7 @@ export class Introductions {
     const key = { id: peer.id, directoryId: directoryIdOf(response.directoryId) };
     peer.answer = { key, condition, agreed, knowsUs: member };
     this.#voter?.hasTerm(peer.id, term);
-    this.#voter?.met(key, condition, history);
+    this.#voter?.met({ ...key, address: peer.address }, condition, history);
     return peer.answer;
   }
 
@@ -286,7 +301,7 @@ export class Introductions {
   #foundIfAllAreNew(): void {
     const voter = this.#voter;
     if (voter === undefined || this.#founding || voter.condition() !== 'new') return;
-    const founders = this.#founders(voter);
+    const founders = this.isFounder ? this.#founders(voter) : undefined;
     if (founders === undefined || voter.isMember(voter.key)) return;
     this.#founding = true;
     void this.#found(voter, founders).finally(() => (this.#founding = false));
@@ -315,7 +330,9 @@ export class Introductions {
 
   async #found(voter: IntroducedVoter, founders: readonly Member[]): Promise<void> {
     if (!(await voter.bind(founders))) return;
-    const asked = this.#peers.filter(({ answer }) => answer?.condition === 'new');
+    const asked = this.#peers.filter(
+      ({ id, answer }) => answer?.condition === 'new' && founders.some((one) => one.id === id),
+    );
     const answers = await Promise.all(asked.map((peer) => this.#ask(peer, founders)));
     if (this.#closed || !answers.every((answer) => answer?.agreed === true)) return;
     voter.founded(founders);
@@ -337,11 +354,13 @@ export class Introductions {
     const from = {
       id: brokerId(request.from),
       directoryId: directoryIdOf(request.fromDirectoryId),
+      address: request.address,
     };
     const later = voter.missingStart(from, request.incarnations);
     if (later === undefined) voter.met(from, condition, request.history);
     const agreed =
       later === undefined &&
+      this.isFounder &&
       request.founders.length > 0 &&
       (await this.#bind(voter, request.founders));
     // The peer is up: ask it now instead of waiting for the next retry.
@@ -372,8 +391,9 @@ export class Introductions {
     if (request.to !== nodeId || request.from === nodeId) {
       return `this is node ${nodeId}; check node.id and controller.quorum.voters`;
     }
-    if (!voters.some(({ id }) => id === request.from)) {
-      return `node ${request.from} is not in controller.quorum.voters here`;
+    const isListed = voters.some(({ id }) => id === request.from);
+    if (!isListed && (request.from < 0 || !isMemberAddress(request.address))) {
+      return `node ${request.from} is not in controller.quorum.voters here, and has no valid address`;
     }
     if (
       request.founders.length > FOUNDERS_MAX ||
@@ -429,14 +449,20 @@ export class Introductions {
       .filter(({ answer }) => answer === undefined)
       .map(({ id, address, trouble }) => `${id} at ${address}: ${trouble}`);
     const facts = { new: of('new'), started: of('started'), lostTheirLog: of('lost'), missing };
-    const isMajority = facts.started.length * 2 > this.#options.voters.length;
-    const hint = isMajority ? NOTHING_TO_DO : hintFor(condition ?? 'new', facts);
+    const isMajority = facts.started.length * 2 > this.#book.voters().size;
+    const founderHint = isMajority ? NOTHING_TO_DO : hintFor(condition ?? 'new', facts);
+    const hint = this.isFounder ? founderHint : JOINER_HINT;
     const nowMs = this.#deps.clock.monotonicMs();
     if (hint === this.#complained?.hint && nowMs - this.#complained.atMs < REPEAT_MS) return;
     this.#complained = { hint, atMs: nowMs };
-    const event = waitingFor(condition ?? 'new', facts.started.length > 0);
+    const event = waitingFor(condition ?? 'new', facts.started.length > 0 || !this.isFounder);
     this.#deps.logger.warn(event, { ...facts, hint });
   }
+}
+
+function hangUp({ timer, channel }: Peer): void {
+  timer?.cancel();
+  channel?.close();
 }
 
 const waitingFor = (condition: VoterCondition, isThere: boolean): string => {
@@ -447,6 +473,11 @@ const waitingFor = (condition: VoterCondition, isThere: boolean): string => {
 
 const NOTHING_TO_DO =
   'nothing to do: a majority of the voters is running, and its leader will add this voter';
+
+const JOINER_HINT =
+  'this node does not found a cluster: it has controller.quorum.bootstrap.servers, or is not in controller.quorum.voters. ' +
+  'To add it, a majority of the voters must run, with metadata.version 8 and fewer than 100 controllers; ' +
+  'otherwise start it with process.roles: broker';
 
 function hintFor(
   condition: VoterCondition,

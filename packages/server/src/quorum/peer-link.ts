@@ -35,6 +35,8 @@ export interface PeerLinkOptions {
   readonly clusterId: string;
   /** The stream broke; messages on it may be lost. */
   readonly onBroken: () => void;
+  /** The peer refuses our messages, perhaps because it does not know this node yet. */
+  readonly onRefused: () => void;
   /** The peer is reading, and more of a snapshot has been sent. */
   readonly onSnapshotGoesOn: () => void;
 }
@@ -100,7 +102,9 @@ export class PeerLink {
     if (this.#closed || nowMs < this.#retryAtMs) return undefined;
     const stream: MessageStream<RaftMessage> = this.#channel.open(RaftService.peer, {
       onMessage: ({ refusal }) => {
-        if (this.#stream === stream) this.#refused(refusal, false);
+        if (this.#stream !== stream) return;
+        this.#refused(refusal, false);
+        this.#options.onRefused();
       },
       onDrain: () => {
         if (this.#stream !== stream) return;

@@ -30,7 +30,7 @@ export interface PeerServiceOptions {
 export interface PeerServiceEvents {
   /** Why the quorum does not accept messages; undefined: it does. */
   readonly closedBecause: () => string | undefined;
-  /** Whether the node is a voter or learner, or is configured to become one. */
+  /** Whether the node is a voter or learner, is configured to become one, or has introduced itself. */
   readonly isKnown: (id: BrokerId) => boolean;
   /** Why a message must be refused, whoever sent it; undefined: it is fine. */
   readonly problemWith: (message: Message) => string | undefined;

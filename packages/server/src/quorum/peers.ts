@@ -24,6 +24,7 @@ export interface PeersOptions {
   readonly clusterId: string;
   readonly addressOf: (id: BrokerId) => string | undefined;
   readonly onUnreachable: (id: BrokerId, refused: boolean) => void;
+  readonly onRefused: (id: BrokerId) => void;
   readonly onSnapshotGoesOn: (id: BrokerId) => void;
 }
 
@@ -135,6 +136,7 @@ export class Peers {
       address,
       clusterId,
       onBroken: () => this.broken(id),
+      onRefused: () => this.#options.onRefused(id),
       onSnapshotGoesOn: () => this.#options.onSnapshotGoesOn(id),
     });
     return peer.link;

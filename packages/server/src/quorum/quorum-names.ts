@@ -19,7 +19,7 @@ export interface QuorumNamesDeps {
 }
 
 export interface QuorumNamesOptions {
-  readonly voters: readonly Pick<Voter, 'id' | 'address'>[];
+  readonly voters: () => readonly Voter[];
   /** If a majority is unknown for this long, `onUnknown` is called. */
   readonly timeoutMs: number;
   /** Called once, with the reason and what to do. */
@@ -29,9 +29,10 @@ export interface QuorumNamesOptions {
 export const createQuorumNames = (
   config: NodeConfig,
   deps: QuorumNamesDeps & { readonly onFatal: (reason: StartError) => void },
+  voters: QuorumNamesOptions['voters'],
 ): QuorumNames =>
   new QuorumNames(deps, {
-    voters: config['controller.quorum.voters'],
+    voters,
     timeoutMs: config['controller.quorum.resolve.timeout.ms'],
     onUnknown: (reason) => deps.onFatal(new StartError('failed', reason)),
   });
@@ -59,7 +60,8 @@ export class QuorumNames {
   }
 
   async #ask(): Promise<void> {
-    const { voters, timeoutMs, onUnknown } = this.#options;
+    const { timeoutMs, onUnknown } = this.#options;
+    const voters = this.#options.voters();
     const { transport, clock, timers } = this.#deps;
     const results = await Promise.all(
       voters.map(({ address }) => transport.probe(address, ANSWER_TIMEOUT_MS)),
@@ -67,7 +69,7 @@ export class QuorumNames {
     if (this.#closed) return;
     const unknown = voters.filter((_, index) => results[index] === 'unknown');
     const known = voters.length - unknown.length;
-    if (known * 2 > voters.length) {
+    if (unknown.length === 0 || known * 2 > voters.length) {
       this.#warnAbout(unknown);
       return;
     }
@@ -83,7 +85,7 @@ export class QuorumNames {
     );
   }
 
-  #warnAbout(unknown: QuorumNamesOptions['voters']): void {
+  #warnAbout(unknown: readonly Voter[]): void {
     for (const { id, address } of unknown) {
       this.#deps.logger.warn('the host name of a controller cannot be resolved here', {
         controller: id,

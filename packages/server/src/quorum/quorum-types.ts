@@ -11,6 +11,7 @@ import type { PeerStatus } from '@relevo/raft/raft-node';
 import type { RoleName } from '@relevo/raft/ready';
 import { UNPINNED } from '@relevo/raft/replica-key';
 import type { LocalHealthDeps } from '../local-health.ts';
+import type { KnownVoters } from '../metadata/known-voters.ts';
 import type { ContentChecks } from './content-check.ts';
 
 /** A committed entry for the state machine: `data` is empty for internal entries of Raft. */
@@ -43,6 +44,10 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   readonly onLeadership: (leadership: QuorumLeadership) => void;
   /** The quorum has stopped because of a disk error or a bug. The process should exit. */
   readonly onFailure?: (error: unknown) => void;
+  /** Default: only the configured voters and the members in the log are known. */
+  readonly known?: Pick<KnownVoters, 'voters' | 'candidates' | 'learn'>;
+  /** Whether all nodes understand observers and `Intents`. Default: they do not. */
+  readonly hasObservers?: () => boolean;
 }
 
 export interface RaftDriverOptions {
@@ -54,6 +59,10 @@ export interface RaftDriverOptions {
   readonly directory: string;
   /** The founders of a new cluster; later the log defines the members. */
   readonly voters: readonly { readonly id: number; readonly address: string }[];
+  /** host:port of this node, if it is not among `voters`. */
+  readonly address?: string;
+  /** The cluster exists, so this node does not found one even if it is among `voters`. Default: false. */
+  readonly joins?: boolean;
   /** The starts of the data directory, oldest first, ending with this one. Default: unknown. */
   readonly incarnations?: readonly string[];
   /**

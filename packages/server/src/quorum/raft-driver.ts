@@ -11,17 +11,18 @@ import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Route, TimerHandle } from '@relevo/base/ports';
-import { findMember, isVoter, makeConfiguration } from '@relevo/raft/configuration';
-import type { Configuration, MembershipChange } from '@relevo/raft/configuration';
+import { isVoter } from '@relevo/raft/configuration';
+import type { Member, MembershipChange } from '@relevo/raft/configuration';
 import type { Entry, Message } from '@relevo/raft/messages';
-import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftOptions } from '@relevo/raft/options';
 import { RaftNode } from '@relevo/raft/raft-node';
 import type { Ready, SoftState } from '@relevo/raft/ready';
 import { stretched } from '../local-health.ts';
+import { AddressBook } from './address-book.ts';
 import { flawOfContent } from './content-check.ts';
 import { Introductions } from './introductions.ts';
 import { LeaderWatch } from './leader-watch.ts';
+import { MemberUpkeep } from './member-upkeep.ts';
 import type { PeerMemory } from './peer-memory.ts';
 import { PeerService } from './peer-service.ts';
 import { Peers } from './peers.ts';
@@ -42,7 +43,6 @@ import { Snapshots } from './snapshots.ts';
 import { TermGrowth } from './term-growth.ts';
 import { Voter, openVoter } from './voter.ts';
 import { WaitingCalls } from './waiting-calls.ts';
-import { VoterReplacement } from './voter-replacement.ts';
 
 /** If a write takes longer than this, the disk hangs and the leader hands over. */
 const DISK_STALL_MS = 1500;
@@ -51,7 +51,6 @@ const TRANSFER_GRACE_MS = 100;
 const NO_DATA = new Uint8Array(0);
 /** How long a voter waits at the start to be told that it is an older copy. */
 const GREETING_MS = 300;
-const NOBODY: Configuration = makeConfiguration([]);
 
 type State = 'new' | 'running' | 'stopped';
 
@@ -65,6 +64,7 @@ export class RaftDriver {
   readonly #options: RaftDriverOptions;
   readonly #raft: Partial<RaftOptions>;
   readonly #calls = new WaitingCalls();
+  readonly #book: AddressBook;
   readonly #peers: Peers;
   readonly #service: PeerService;
   readonly #introductions: Introductions;
@@ -79,7 +79,7 @@ export class RaftDriver {
   #writer: ReadyWriter | undefined;
   #snapshots: Snapshots | undefined;
   #scrubber: QuorumScrubber | undefined;
-  #replacement: VoterReplacement | undefined;
+  #upkeep: MemberUpkeep | undefined;
   #soft: SoftState | undefined;
   #reported: QuorumLeadership | undefined;
   /** The newest term whose leader has had its first entry applied here. */
@@ -99,6 +99,7 @@ export class RaftDriver {
     this.#deps = deps;
     this.#options = options;
     this.#raft = raftOptions(options);
+    this.#book = new AddressBook(options, deps.known);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
     // It may have been removed while it was cut off. Then the leader adds it again.
     this.#watch = new LeaderWatch(deps.logger, () => this.#introductions.askAll());
@@ -110,12 +111,13 @@ export class RaftDriver {
       onUnreachable: (id, refused) => {
         this.#with((core, nowMs) => core.peerUnreachable(id, { refused }, nowMs));
       },
+      onRefused: (id) => this.#introductions.ask(id),
       // Deferred: the first piece is sent while effects of the core are carried out.
       onSnapshotGoesOn: (id) => {
         deps.timers.soon(() => this.#with((core, nowMs) => core.snapshotGoesOn(id, nowMs)));
       },
     });
-    this.#introductions = new Introductions(deps, options);
+    this.#introductions = new Introductions(deps, options, this.#book);
     this.#service = new PeerService(options, deps, {
       closedBecause: () => CLOSED_BECAUSE[this.#state],
       isKnown: (id) => this.addressOf(id) !== undefined,
@@ -139,7 +141,7 @@ export class RaftDriver {
    */
   async start(): Promise<void> {
     assert(this.#state === 'new', 'a quorum is started once', { state: this.#state });
-    const opened = await openVoter(this.#options, this.#deps);
+    const opened = await openVoter({ ...this.#options, isSole: this.#book.isSole }, this.#deps);
     if (this.#isStopped()) return opened.storage.close();
     const { storage } = opened;
     this.#storage = storage;
@@ -188,9 +190,10 @@ export class RaftDriver {
       this.#options.scrub,
     );
     if (this.#stopping === undefined) this.#scrubber.start();
-    this.#replacement = new VoterReplacement(this.#deps, {
+    this.#upkeep = new MemberUpkeep(this.#deps, {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
+      hasObservers: () => this.#deps.hasObservers?.() ?? false,
       change: (change) => this.changeMembership(change),
     });
     if (isVoter(core.configuration, voter.key)) opened.directory.removeSetAside();
@@ -209,8 +212,14 @@ export class RaftDriver {
       this.#deps.logger.warn('--force-new-cluster is ignored: other voters have a log', { others });
       return;
     }
-    const address = this.#options.voters.find(({ id }) => id === voter.key.id)?.address ?? '';
-    await voter.continueAlone(address, uuidFromBytes(this.#deps.random.bytes(16)));
+    if (voter.condition() !== 'started' && !this.#introductions.isFounder) {
+      this.#deps.logger.warn(
+        '--force-new-cluster is ignored: this node has no log, and only joins',
+        {},
+      );
+      return;
+    }
+    await voter.continueAlone(this.#book.ownAddress, uuidFromBytes(this.#deps.random.bytes(16)));
   }
 
   /** Stops at any stage; hand over leadership before. */
@@ -335,14 +344,14 @@ export class RaftDriver {
     };
   }
 
-  /**
-   * host:port of a member; undefined if the node is unknown. The node's own settings come first: if all voters have
-   * moved, they could not meet at the addresses in the log.
-   */
+  /** host:port of a member; undefined if the node is unknown. */
   addressOf(id: BrokerId): string | undefined {
-    const configured = this.#options.voters.find((voter) => voter.id === id);
-    if (configured !== undefined) return configured.address;
-    return findMember(this.#core?.configuration ?? NOBODY, id)?.member.address;
+    return this.#book.addressOf(id);
+  }
+
+  /** Introduces this node to the voters that `known` has found. */
+  meetVoters(): void {
+    this.#introductions.meetVoters();
   }
 
   // ---------------------------------------------------------------------------------------------- driving
@@ -367,10 +376,11 @@ export class RaftDriver {
     });
   }
 
-  /** A voter has introduced itself; only the leader acts on it. */
-  #met(peer: ReplicaKey): void {
+  /** A node has introduced itself; only the leader changes the members. */
+  #met(peer: Member): void {
+    this.#book.introduced(peer);
     if (this.#soft?.role !== 'leader') return;
-    this.#with((core, nowMs) => this.#replacement?.heard(peer, core.configuration, nowMs));
+    this.#with((core, nowMs) => this.#upkeep?.heard(peer, core.configuration, nowMs));
   }
 
   /** Passes an event to the core; its effects follow in the same turn of the event loop. */
@@ -404,6 +414,7 @@ export class RaftDriver {
     try {
       while (this.#state === 'running') {
         this.#commitMembers(core);
+        if (this.#book.update(core.configuration)) this.meetVoters();
         this.#barrier = undefined;
         const ready = core.ready(this.#nowMs());
         if (ready === undefined) break;
@@ -477,7 +488,7 @@ export class RaftDriver {
       this.#with((running, nowMs) => {
         running.tick(nowMs);
         this.#checkDisk(running, nowMs);
-        if (this.#soft?.role === 'leader') this.#replacement?.tick(running.status(), nowMs);
+        if (this.#soft?.role === 'leader') this.#upkeep?.tick(running.status(), nowMs);
         // Without members, `Introductions` reports what this voter is waiting for.
         if (running.configuration.voters.length === 0) return;
         this.#watch.tick(
@@ -527,7 +538,7 @@ export class RaftDriver {
     if (soft.role !== 'leader') this.#membersAreCommitted = false;
     if (before?.role === 'leader' && (soft.role !== 'leader' || soft.term !== before.term)) {
       this.#calls.dropProposals();
-      this.#replacement?.reset();
+      this.#upkeep?.reset();
     }
     if (soft.role !== 'leader') for (const tell of this.#leaderWaiters.splice(0)) tell();
     this.#watch.observe(soft, this.#nowMs());
@@ -566,7 +577,7 @@ export class RaftDriver {
     this.#peers.close();
     this.#service.close();
     this.#introductions.close();
-    this.#replacement?.reset();
+    this.#upkeep?.reset();
     this.#calls.dropAll(new ApiError('NOT_CONTROLLER', `${why}; the outcome is unknown`));
     for (const tell of this.#leaderWaiters.splice(0)) tell();
     const before = this.#reported;

@@ -60,6 +60,8 @@ export interface VoterDirectoryOptions {
   readonly newDirectoryId: () => Uuid;
   /** The first members according to the configuration. */
   readonly configured: readonly Member[];
+  /** As far as this node knows, no other node votes. */
+  readonly isSole: boolean;
   /** For the only voter of a cluster: accept everything readable of a damaged log. */
   readonly acceptLoss: boolean;
   /** The data directory has partitions, so the node has been part of a cluster. */
@@ -106,7 +108,7 @@ export class VoterDirectory {
       return await this.openIntact();
     } catch (error) {
       if (!(error instanceof LogError) || !isLost(error)) throw error;
-      return this.#isSole ? this.#openSole(error) : this.#rejoin(error);
+      return this.#options.isSole ? this.#openSole(error) : this.#rejoin(error);
     }
   }
 
@@ -270,10 +272,6 @@ export class VoterDirectory {
   get #directory(): string {
     const name = isMutated('quorum-among-partitions') ? '__cluster_metadata-0' : QUORUM_DIRECTORY;
     return `${this.#options.root}/${name}`;
-  }
-
-  get #isSole(): boolean {
-    return this.#options.configured.length === 1;
   }
 
   get #startPaths(): readonly string[] {

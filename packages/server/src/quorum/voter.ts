@@ -36,6 +36,7 @@ export interface VoterOptions {
   readonly forceNewCluster?: boolean;
   /** See `VoterDirectoryOptions`. */
   readonly hasPartitions?: boolean;
+  readonly isSole: boolean;
   readonly incarnations?: readonly string[];
 }
 
@@ -63,6 +64,7 @@ export async function openVoter(
         directoryId: UNPINNED,
         address,
       })),
+      isSole: options.isSole,
       acceptLoss: options.forceNewCluster ?? false,
       hasPartitions: options.hasPartitions ?? false,
       incarnation: options.incarnations?.at(-1),
@@ -78,7 +80,7 @@ export interface VoterEvents {
   /** The first members are final. */
   readonly onFounded: (members: Configuration) => void;
   /** A voter of this cluster has introduced itself; not called for voters with another history. */
-  readonly onMet: (peer: ReplicaKey) => void;
+  readonly onMet: (peer: Member) => void;
   /** The peer knows a later start of the data directory than the log of this voter. */
   readonly onOlderCopy: (peer: BrokerId, laterIncarnation: string) => void;
   /** The peer itself has confirmed its term. */
@@ -173,7 +175,7 @@ export class Voter implements IntroducedVoter {
     this.#events.onFounded(makeConfiguration(members));
   }
 
-  met(peer: ReplicaKey, condition: VoterCondition, history: string): void {
+  met(peer: Member, condition: VoterCondition, history: string): void {
     const { storage, logger } = this.#deps;
     const ours = this.history();
     if (condition === 'started' && history !== '' && history !== ours) {

@@ -1,6 +1,7 @@
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { NodeConfig } from '../config/node-config.ts';
+import type { KnownVoters } from '../metadata/known-voters.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { NodeDeps } from '../node-types.ts';
 import { Members } from './members.ts';
@@ -10,12 +11,13 @@ export function createMembers(
   config: NodeConfig,
   deps: NodeDeps,
   publisher: MetadataPublisher,
+  known: KnownVoters,
 ): Members | undefined {
   if (deps.clusterSecrets.length === 0) return undefined;
   const nodeId = config['node.id'];
   const others = (): ReadonlyMap<BrokerId, string> => {
     const found = new Map<BrokerId, string>();
-    for (const { id, address } of config['controller.quorum.voters']) {
+    for (const { id, address } of known.voters()) {
       if (id !== nodeId) found.set(brokerId(id), address);
     }
     for (const { id, fenced, peerAddress } of publisher.image().brokers.values()) {

@@ -26,6 +26,8 @@ import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names'
 import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
 import type { NodeConfig } from '../config/node-config.ts';
+import type { KnownVoters } from '../metadata/known-voters.ts';
+import { checkAddsVoters } from '../quorum/voter-changes.ts';
 import type { ControllerAdminClient, TopicToCreate } from '../lifecycle/admin-client.ts';
 import { addressOn } from '../metadata/broker-address.ts';
 import { describeCluster, type ClusterDescription } from '../metadata/cluster-description.ts';
@@ -50,6 +52,14 @@ const STARTING_MS = 10_000;
 /** Replicas in one request. */
 const REQUEST_REPLICAS_MAX = 200_000;
 
+export interface NamedVoter {
+  readonly nodeId: number;
+  /** Empty: any. */
+  readonly directoryId: string;
+  /** Undefined: any. */
+  readonly clusterId?: string | undefined;
+}
+
 export interface AdminDeps {
   readonly clock: Clock;
   readonly timers: Timers;
@@ -61,6 +71,7 @@ export interface AdminDeps {
   readonly untilCurrent: () => Promise<void>;
   readonly access: Access;
   readonly config: NodeConfig;
+  readonly known: Pick<KnownVoters, 'voters'>;
   readonly nodeState: () => NodeState;
 }
 
@@ -265,14 +276,15 @@ export class Admin {
 
   #lastKnownCluster(): ClusterDescription {
     const { image, config, defaults } = this.#deps;
-    const { 'cluster.id': clusterId, 'controller.quorum.voters': voters } = config;
+    const clusterId = config['cluster.id'];
     const { index, term } = image();
     const unheard = { directoryId: '', matchIndex: 0, silentForMs: -1 };
     const quorum = {
       controllerId: -1,
       term,
       committedIndex: index,
-      voters: voters.map(({ id, address }) => ({ id, address, ...unheard })),
+      voters: this.#deps.known.voters().map(({ id, address }) => ({ id, address, ...unheard })),
+      observers: [],
     };
     const options = { clusterId, topicDefaults: defaults.topic, features: [] };
     return describeCluster(image(), quorum, { ...options, metadataIndex: () => 0 });
@@ -300,11 +312,28 @@ export class Admin {
     await this.untilImage((image) => !image.brokers.has(brokerId(id)));
   }
 
-  /** Removes a controller from the quorum. Refused while it runs. */
-  async removeVoter(caller: Caller, id: number): Promise<void> {
-    this.#deps.access.check(caller, 'alterCluster', 'cluster');
-    if (id < 0) throw new ApiError('INVALID_REQUEST', `${id} is not a node id`);
-    await this.#deps.controller.removeVoter(brokerId(id));
+  /** Gives an observer of the quorum a vote. */
+  async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
+    this.#checkVoterChange(caller, voter);
+    // An older controller does not know the call.
+    checkAddsVoters(this.#deps.image());
+    await this.#deps.controller.addVoter(voter);
+  }
+
+  /** Takes the vote from a controller. */
+  async removeVoter(caller: Caller, voter: NamedVoter): Promise<void> {
+    this.#checkVoterChange(caller, voter);
+    await this.#deps.controller.removeVoter(voter);
+  }
+
+  #checkVoterChange(caller: Caller, { nodeId, clusterId }: NamedVoter): void {
+    const { access, config } = this.#deps;
+    access.check(caller, 'alterCluster', 'cluster');
+    if (clusterId !== undefined && clusterId !== config['cluster.id']) {
+      const message = `the request is for another cluster: this is "${config['cluster.id']}"`;
+      throw new ApiError('INCONSISTENT_CLUSTER_ID', message);
+    }
+    if (nodeId < 0) throw new ApiError('INVALID_REQUEST', `${nodeId} is not a node id`);
   }
 
   /** Asks `Access` about a topic that must exist. */

@@ -52,6 +52,7 @@ export function createClusterServices(
       clockMs: deps.clock.wallMs(),
       controllerId: controllerId(),
       metadataIndex: image().index,
+      voters: deps.known.voters(),
       unready: deps.unready(),
       membership: health.membership,
       offline: health.offline,

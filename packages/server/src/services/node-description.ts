@@ -1,13 +1,14 @@
 import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { insecureListeners } from '../config/listener-security.ts';
-import type { NodeConfig } from '../config/node-config.ts';
+import type { NodeConfig, Voter } from '../config/node-config.ts';
 
 /** The parts of the description that change while the node runs. */
 export interface NodeState {
   readonly clockMs: number;
   readonly controllerId: number | undefined;
   readonly metadataIndex: number;
+  readonly voters: readonly Voter[];
   /** Why the node is not ready; undefined: it is ready. */
   readonly unready: string | undefined;
   readonly membership: 'secret' | 'auto' | 'none';
@@ -18,7 +19,7 @@ export interface NodeState {
   readonly repairedSegments: number;
 }
 
-export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged'> {
+export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' | 'voters'> {
   readonly nodeId: number;
   readonly clusterId: string;
   readonly version: string;
@@ -57,7 +58,7 @@ export const describeNode = (
   advertised: config['advertised.grpc'],
   controllerId: state.controllerId ?? -1,
   metadataIndex: state.metadataIndex,
-  voters: config['controller.quorum.voters'].map(({ id, address }) => `${id}@${address}`),
+  voters: state.voters.map(({ id, address }) => `${id}@${address}`),
   unready: state.unready ?? '',
   interBrokerListener: config['inter.broker.listener.name'],
   clusterListeners: config['cluster.listener.names'],

@@ -31,7 +31,7 @@ async function told(answer: (name: string, nowMs: number) => ProbeResult): Promi
     const names = new QuorumNames(
       { clock, timers, logger, transport: { probe } },
       {
-        voters: VOTERS,
+        voters: () => VOTERS,
         timeoutMs: 60_000,
         onUnknown: (reason) => {
           result.reasons.push(reason);

@@ -6,6 +6,9 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import { hasObservers } from '@relevo/server/quorum/voter-changes';
 import { RaftDriver } from '@relevo/server/quorum/raft-driver';
 import type {
   AppliedEntry,
@@ -28,6 +31,9 @@ export class Voter {
   readonly id: number;
   readonly process: SimulatedProcess;
   generation = 1;
+  ports: Ports | undefined;
+  /** The feature level and the brokers that changes of the voters see. */
+  image = (): ClusterImage => EMPTY_IMAGE;
   quorum: RaftDriver | undefined;
   applied: Applied[] = [];
   appliedIndex = 0;
@@ -92,6 +98,7 @@ export class QuorumWorld {
     const ports = await new Promise<Ports>((resolve) => voter.process.boot(resolve));
     ports.disk.makeDirectory(DATA);
     ports.disk.syncDirectoryNow('/');
+    voter.ports = ports;
     voter.applied = [];
     voter.appliedIndex = 0;
     voter.appliedTerm = 0;
@@ -105,6 +112,7 @@ export class QuorumWorld {
         restoreSnapshot: (bytes, index) => this.#restore(voter, bytes, index),
         takeSnapshot: () => utf8Encode(JSON.stringify(voter.applied)),
         onLeadership: (leadership) => this.#leadership(voter, leadership),
+        hasObservers: () => hasObservers(voter.image()),
         onFailure: (error) => (voter.failure = error),
       },
       {
@@ -112,6 +120,7 @@ export class QuorumWorld {
         clusterId: 'test',
         directoryId: uuidFromBytes(new Uint8Array(16).fill(voter.id * 16 + voter.generation)),
         directory: DATA,
+        address: `node-${voter.id}:${this.port}`,
         voters: this.#ids.map((id) => ({ id, address: `node-${id}:${this.port}` })),
         ...this.#options,
         ...options,

@@ -109,6 +109,8 @@ export class SimulatedCluster {
 
   /** Reads the settings again, for the next start of the broker. */
   reconfigure(id: number): NodeConfig {
+    const settings = this.settingsOf(id) ?? {};
+    const voters = this.voters.map((each) => `${each}@${addressOf(each)}`).join();
     const flags = {
       'cluster.id': 'simulated',
       'node.id': String(id),
@@ -116,9 +118,11 @@ export class SimulatedCluster {
       'log.dir': DATA_DIR,
       'listener.grpc': addressOf(id),
       'listener.http': 'none',
-      'controller.quorum.voters': this.voters.map((each) => `${each}@${addressOf(each)}`).join(),
+      ...(!('controller.quorum.bootstrap.servers' in settings) && {
+        'controller.quorum.voters': voters,
+      }),
       'cluster.secret.file': 'given',
-      ...this.settingsOf(id),
+      ...settings,
     };
     return (this.#broker(id).config = resolveConfig({ flags }));
   }

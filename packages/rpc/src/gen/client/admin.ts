@@ -1658,6 +1658,8 @@ export interface DescribeClusterResponse {
   /** Partitions without a leader, then partitions with an offline replica; at most 20. */
   readonly ailing: readonly AilingPartition[];
   readonly features: readonly Feature[];
+  /** Controllers that copy the metadata log, but have no vote. */
+  readonly observers: readonly QuorumVoter[];
 }
 
 /** Creates a DescribeClusterResponse. Missing fields get proto3's default. */
@@ -1679,6 +1681,7 @@ export const describeClusterResponse = (
   offlineReplicas: init.offlineReplicas ?? 0,
   ailing: init.ailing ?? [],
   features: init.features ?? [],
+  observers: init.observers ?? [],
 });
 
 export const DescribeClusterResponseCodec: MessageCodec<DescribeClusterResponse> = messageCodec(
@@ -1708,6 +1711,8 @@ function sizeDescribeClusterResponse(message: DescribeClusterResponse, encoder: 
     size += 1 + encoder.close(encoder.open(), sizeAilingPartition(item, encoder));
   for (const item of message.features)
     size += 1 + encoder.close(encoder.open(), sizeFeature(item, encoder));
+  for (const item of message.observers)
+    size += 2 + encoder.close(encoder.open(), sizeQuorumVoter(item, encoder));
   return size;
 }
 
@@ -1776,6 +1781,11 @@ function writeDescribeClusterResponse(message: DescribeClusterResponse, encoder:
     encoder.nested();
     writeFeature(item, encoder);
   }
+  for (const item of message.observers) {
+    encoder.varint(130);
+    encoder.nested();
+    writeQuorumVoter(item, encoder);
+  }
 }
 
 function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClusterResponse {
@@ -1794,6 +1804,7 @@ function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClu
   let offlineReplicas: number = 0;
   const ailing: AilingPartition[] = [];
   const features: Feature[] = [];
+  const observers: QuorumVoter[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1842,6 +1853,9 @@ function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClu
       case 122:
         features.push(readFeature(decoder, decoder.end()));
         break;
+      case 130:
+        observers.push(readQuorumVoter(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1863,6 +1877,7 @@ function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClu
     offlineReplicas,
     ailing,
     features,
+    observers,
   };
 }
 
@@ -2660,13 +2675,101 @@ function readUnregisterBrokerResponse(decoder: Decoder, end: number): Unregister
   return {};
 }
 
+export interface AddVoterRequest {
+  readonly nodeId: number;
+  /** The directory that the node must have. Empty: any. */
+  readonly directoryId: string;
+}
+
+/** Creates a AddVoterRequest. Missing fields get proto3's default. */
+export const addVoterRequest = (init: Partial<AddVoterRequest> = {}): AddVoterRequest => ({
+  nodeId: init.nodeId ?? 0,
+  directoryId: init.directoryId ?? '',
+});
+
+export const AddVoterRequestCodec: MessageCodec<AddVoterRequest> = messageCodec(
+  sizeAddVoterRequest,
+  writeAddVoterRequest,
+  readAddVoterRequest,
+);
+
+function sizeAddVoterRequest(message: AddVoterRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  if (message.directoryId !== '') size += 1 + encoder.stringSize(message.directoryId);
+  return size;
+}
+
+function writeAddVoterRequest(message: AddVoterRequest, encoder: Encoder): void {
+  if (message.nodeId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.nodeId);
+  }
+  if (message.directoryId !== '') {
+    encoder.byte(18);
+    encoder.string(message.directoryId);
+  }
+}
+
+function readAddVoterRequest(decoder: Decoder, end: number): AddVoterRequest {
+  let nodeId: number = 0;
+  let directoryId: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        nodeId = decoder.int32();
+        break;
+      case 18:
+        directoryId = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { nodeId, directoryId };
+}
+
+export interface AddVoterResponse {}
+
+/** Creates a AddVoterResponse. Missing fields get proto3's default. */
+export const addVoterResponse = (): AddVoterResponse => ({});
+
+export const AddVoterResponseCodec: MessageCodec<AddVoterResponse> = messageCodec(
+  sizeAddVoterResponse,
+  writeAddVoterResponse,
+  readAddVoterResponse,
+);
+
+function sizeAddVoterResponse(_message: AddVoterResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeAddVoterResponse(_message: AddVoterResponse, _encoder: Encoder): void {}
+
+function readAddVoterResponse(decoder: Decoder, end: number): AddVoterResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
 export interface RemoveVoterRequest {
   readonly nodeId: number;
+  /** The directory that the voter must have. Empty: any. */
+  readonly directoryId: string;
 }
 
 /** Creates a RemoveVoterRequest. Missing fields get proto3's default. */
 export const removeVoterRequest = (init: Partial<RemoveVoterRequest> = {}): RemoveVoterRequest => ({
   nodeId: init.nodeId ?? 0,
+  directoryId: init.directoryId ?? '',
 });
 
 export const RemoveVoterRequestCodec: MessageCodec<RemoveVoterRequest> = messageCodec(
@@ -2675,9 +2778,10 @@ export const RemoveVoterRequestCodec: MessageCodec<RemoveVoterRequest> = message
   readRemoveVoterRequest,
 );
 
-function sizeRemoveVoterRequest(message: RemoveVoterRequest, _encoder: Encoder): number {
+function sizeRemoveVoterRequest(message: RemoveVoterRequest, encoder: Encoder): number {
   let size = 0;
   if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  if (message.directoryId !== '') size += 1 + encoder.stringSize(message.directoryId);
   return size;
 }
 
@@ -2686,22 +2790,30 @@ function writeRemoveVoterRequest(message: RemoveVoterRequest, encoder: Encoder):
     encoder.byte(8);
     encoder.int32(message.nodeId);
   }
+  if (message.directoryId !== '') {
+    encoder.byte(18);
+    encoder.string(message.directoryId);
+  }
 }
 
 function readRemoveVoterRequest(decoder: Decoder, end: number): RemoveVoterRequest {
   let nodeId: number = 0;
+  let directoryId: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 8:
         nodeId = decoder.int32();
         break;
+      case 18:
+        directoryId = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { nodeId };
+  return { nodeId, directoryId };
 }
 
 export interface RemoveVoterResponse {}
@@ -2985,7 +3097,13 @@ export interface AdminService {
    */
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
   /**
-   * Removes a controller from the quorum. Fails with INVALID_REQUEST while it runs, and with VOTER_NOT_FOUND.
+   * Gives a vote to an observer: a running node with the role controller. Fails with DUPLICATE_VOTER, with INVALID_REQUEST
+   * if the node is not an observer, and with REQUEST_TIMED_OUT if it does not catch up. Needs metadata.version 8.
+   */
+  readonly addVoter: Method<AddVoterRequest, AddVoterResponse, 'unary'>;
+  /**
+   * Takes the vote from a controller, until AddVoter gives it back. Fails with VOTER_NOT_FOUND, and with INVALID_REQUEST if
+   * no majority would be left. Below metadata.version 8, the controller must be stopped first.
    */
   readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
 }
@@ -3073,6 +3191,13 @@ export const AdminService: AdminService = {
     audience: 'client',
     request: fromClients(UnregisterBrokerRequestCodec),
     response: UnregisterBrokerResponseCodec,
+  },
+  addVoter: {
+    path: '/relevo.client.v1.Admin/AddVoter',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(AddVoterRequestCodec),
+    response: AddVoterResponseCodec,
   },
   removeVoter: {
     path: '/relevo.client.v1.Admin/RemoveVoter',

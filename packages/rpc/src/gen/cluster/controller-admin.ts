@@ -16,6 +16,10 @@ import {
   writeMapEntry,
 } from '../../wire.ts';
 import {
+  type AddVoterRequest,
+  AddVoterRequestCodec,
+  type AddVoterResponse,
+  AddVoterResponseCodec,
   type AlterBrokerSettingsRequest,
   AlterBrokerSettingsRequestCodec,
   type AlterTopicConfigRequest,
@@ -382,6 +386,8 @@ export interface ControllerAdminService {
     'unary'
   >;
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
+  /** Needs metadata.version 8. */
+  readonly addVoter: Method<AddVoterRequest, AddVoterResponse, 'unary'>;
   readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
   /** These three need metadata.version 8. */
   readonly alterMoves: Method<AlterMovesRequest, AlterMovesResponse, 'unary'>;
@@ -453,6 +459,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: UnregisterBrokerRequestCodec,
     response: UnregisterBrokerResponseCodec,
+  },
+  addVoter: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AddVoter',
+    kind: 'unary',
+    audience: 'cluster',
+    request: AddVoterRequestCodec,
+    response: AddVoterResponseCodec,
   },
   removeVoter: {
     path: '/relevo.cluster.v1.ControllerAdmin/RemoveVoter',

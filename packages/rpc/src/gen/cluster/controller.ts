@@ -17,6 +17,7 @@ import {
   sint32Size,
   uint32Size,
 } from '../../wire.ts';
+import { type QuorumMembers, QuorumMembersCodec } from '../cluster/discovery.ts';
 import { type SupportedFeature, SupportedFeatureCodec } from '../cluster/features.ts';
 import { type MetadataSnapshot, MetadataSnapshotCodec } from '../cluster/metadata-records.ts';
 import { type ListenerAddress, ListenerAddressCodec } from '../common/listeners.ts';
@@ -1287,6 +1288,8 @@ export interface MetadataLogPart {
   readonly controllerId: number;
   readonly controllerAddress: string;
   readonly controllerTerm: number;
+  /** Absent if they have not changed since they were last sent on this stream. */
+  readonly members: QuorumMembers | undefined;
 }
 
 /** Creates a MetadataLogPart. Missing fields get proto3's default. */
@@ -1297,6 +1300,7 @@ export const metadataLogPart = (init: Partial<MetadataLogPart> = {}): MetadataLo
   controllerId: init.controllerId ?? 0,
   controllerAddress: init.controllerAddress ?? '',
   controllerTerm: init.controllerTerm ?? 0,
+  members: init.members,
 });
 
 export const MetadataLogPartCodec: MessageCodec<MetadataLogPart> = messageCodec(
@@ -1316,6 +1320,8 @@ function sizeMetadataLogPart(message: MetadataLogPart, encoder: Encoder): number
   if (message.controllerId !== 0) size += 1 + int32Size(message.controllerId);
   if (message.controllerAddress !== '') size += 1 + encoder.stringSize(message.controllerAddress);
   if (message.controllerTerm !== 0) size += 1 + int32Size(message.controllerTerm);
+  if (message.members !== undefined)
+    size += 1 + encoder.close(encoder.open(), QuorumMembersCodec.size(message.members, encoder));
   return size;
 }
 
@@ -1346,6 +1352,11 @@ function writeMetadataLogPart(message: MetadataLogPart, encoder: Encoder): void 
     encoder.byte(48);
     encoder.int32(message.controllerTerm);
   }
+  if (message.members !== undefined) {
+    encoder.byte(58);
+    encoder.nested();
+    QuorumMembersCodec.write(message.members, encoder);
+  }
 }
 
 function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
@@ -1355,6 +1366,7 @@ function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
   let controllerId: number = 0;
   let controllerAddress: string = '';
   let controllerTerm: number = 0;
+  let members: QuorumMembers | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1376,12 +1388,23 @@ function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
       case 48:
         controllerTerm = decoder.int32();
         break;
+      case 58:
+        members = QuorumMembersCodec.read(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { snapshot, entries, committedIndex, controllerId, controllerAddress, controllerTerm };
+  return {
+    snapshot,
+    entries,
+    committedIndex,
+    controllerId,
+    controllerAddress,
+    controllerTerm,
+    members,
+  };
 }
 
 export interface MetadataLogEntry {

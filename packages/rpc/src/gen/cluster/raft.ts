@@ -96,6 +96,8 @@ export interface IntroduceRequest {
   readonly founders: readonly VoterKey[];
   /** The starts of its data directory, newest last. */
   readonly incarnations: readonly string[];
+  /** host:port of the sender, for receivers that do not know it. Empty from older versions. */
+  readonly address: string;
 }
 
 /** Creates a IntroduceRequest. Missing fields get proto3's default. */
@@ -108,6 +110,7 @@ export const introduceRequest = (init: Partial<IntroduceRequest> = {}): Introduc
   history: init.history ?? '',
   founders: init.founders ?? [],
   incarnations: init.incarnations ?? [],
+  address: init.address ?? '',
 });
 
 export const IntroduceRequestCodec: MessageCodec<IntroduceRequest> = messageCodec(
@@ -127,6 +130,7 @@ function sizeIntroduceRequest(message: IntroduceRequest, encoder: Encoder): numb
   for (const item of message.founders)
     size += 1 + encoder.close(encoder.open(), sizeVoterKey(item, encoder));
   for (const item of message.incarnations) size += 1 + encoder.stringSize(item);
+  if (message.address !== '') size += 1 + encoder.stringSize(message.address);
   return size;
 }
 
@@ -164,6 +168,10 @@ function writeIntroduceRequest(message: IntroduceRequest, encoder: Encoder): voi
     encoder.byte(66);
     encoder.string(item);
   }
+  if (message.address !== '') {
+    encoder.byte(74);
+    encoder.string(message.address);
+  }
 }
 
 function readIntroduceRequest(decoder: Decoder, end: number): IntroduceRequest {
@@ -175,6 +183,7 @@ function readIntroduceRequest(decoder: Decoder, end: number): IntroduceRequest {
   let history: string = '';
   const founders: VoterKey[] = [];
   const incarnations: string[] = [];
+  let address: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -202,12 +211,15 @@ function readIntroduceRequest(decoder: Decoder, end: number): IntroduceRequest {
       case 66:
         incarnations.push(decoder.string());
         break;
+      case 74:
+        address = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { clusterId, from, fromDirectoryId, to, state, history, founders, incarnations };
+  return { clusterId, from, fromDirectoryId, to, state, history, founders, incarnations, address };
 }
 
 export interface IntroduceResponse {

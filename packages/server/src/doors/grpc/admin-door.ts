@@ -86,8 +86,12 @@ export const adminRoutes = ({ admin, brokerSettings, logs }: AdminDoorDeps): Rou
     await admin.unregisterBroker(grpcCaller(context), brokerId);
     return {};
   }),
-  route(methods.removeVoter, async ({ nodeId }, context) => {
-    await admin.removeVoter(grpcCaller(context), nodeId);
+  route(methods.addVoter, async (voter, context) => {
+    await admin.addVoter(grpcCaller(context), voter);
+    return {};
+  }),
+  route(methods.removeVoter, async (voter, context) => {
+    await admin.removeVoter(grpcCaller(context), voter);
     return {};
   }),
 ];

@@ -53,6 +53,8 @@ const NAMES: Readonly<Record<number, string>> = {
   77: 'ShareGroupDescribe',
   78: 'ShareFetch',
   79: 'ShareAcknowledge',
+  80: 'AddRaftVoter',
+  81: 'RemoveRaftVoter',
   90: 'DescribeShareGroupOffsets',
   91: 'AlterShareGroupOffsets',
   92: 'DeleteShareGroupOffsets',

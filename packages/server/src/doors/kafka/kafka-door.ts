@@ -48,6 +48,8 @@ import { describeQuorum } from './apis/55-describe-quorum.ts';
 import { describeCluster } from './apis/60-describe-cluster.ts';
 import { describeProducers } from './apis/61-describe-producers.ts';
 import { unregisterBroker } from './apis/64-unregister-broker.ts';
+import { addRaftVoter } from './apis/80-add-raft-voter.ts';
+import { removeRaftVoter } from './apis/81-remove-raft-voter.ts';
 import { describeTransactions } from './apis/65-describe-transactions.ts';
 import { listTransactions } from './apis/66-list-transactions.ts';
 import { CONSUMER_GROUP_HEARTBEAT } from './apis/68-consumer-group-heartbeat.ts';
@@ -165,6 +167,8 @@ function apisOf(
       listTransactions(parts),
       listConfigResources(parts),
       describeTopicPartitions(parts),
+      addRaftVoter(parts),
+      removeRaftVoter(parts),
       deleteGroups(parts),
       groupApi(parts, OFFSET_DELETE),
       groupApi(parts, CONSUMER_GROUP_HEARTBEAT),

@@ -54,25 +54,28 @@ export const describeQuorum = (deps: ApiDeps): KafkaApi =>
   });
 
 function stateOf(cluster: ClusterDescription, nowMs: number): PartitionData {
-  const { controllerId, controllerTerm, committedIndex, voters, brokers } = cluster;
-  const votes = new Set(voters.map(({ id }) => id));
+  const { controllerId, controllerTerm, committedIndex, voters, observers, brokers } = cluster;
+  const members = new Set([...voters, ...observers].map(({ id }) => id));
+  const memberState = (member: ClusterDescription['voters'][number]): ReplicaState => {
+    const { id, directoryId, matchIndex, silentForMs } = member;
+    const heardMs = silentForMs < 0 ? -1 : nowMs - silentForMs;
+    return replicaState({
+      replicaId: id,
+      replicaDirectoryId: directoryId === '' ? ZERO_UUID : directoryId,
+      logEndOffset: matchIndex,
+      lastFetchTimestamp: heardMs,
+      lastCaughtUpTimestamp: matchIndex >= committedIndex ? heardMs : -1,
+    });
+  };
+  const followers = brokers
+    .filter(({ id }) => !members.has(id))
+    .map(({ id, metadataIndex }) => replicaState({ replicaId: id, logEndOffset: metadataIndex }));
   return partitionData({
     leaderId: controllerId,
     leaderEpoch: controllerTerm,
     highWatermark: committedIndex,
-    currentVoters: voters.map(({ id, directoryId, matchIndex, silentForMs }): ReplicaState => {
-      const heardMs = silentForMs < 0 ? -1 : nowMs - silentForMs;
-      return replicaState({
-        replicaId: id,
-        replicaDirectoryId: directoryId === '' ? ZERO_UUID : directoryId,
-        logEndOffset: matchIndex,
-        lastFetchTimestamp: heardMs,
-        lastCaughtUpTimestamp: matchIndex >= committedIndex ? heardMs : -1,
-      });
-    }),
-    observers: brokers
-      .filter(({ id }) => !votes.has(id))
-      .map(({ id, metadataIndex }) => replicaState({ replicaId: id, logEndOffset: metadataIndex })),
+    currentVoters: voters.map(memberState),
+    observers: [...observers.map(memberState), ...followers],
   });
 }
 

@@ -1,0 +1,17 @@
+/** RemoveRaftVoter (KIP-853): takes the vote from a controller. */
+import { RemoveRaftVoterApi } from '@relevo/kafka/gen/apis';
+import { removeRaftVoterResponse } from '@relevo/kafka/gen/remove-raft-voter-response';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+
+export const removeRaftVoter = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...RemoveRaftVoterApi,
+    handle: async ({ clusterId, voterId, voterDirectoryId }, { caller }) => {
+      const voter = { nodeId: voterId, directoryId: voterDirectoryId };
+      await deps.admin.removeVoter(caller, { ...voter, clusterId: clusterId ?? undefined });
+      return removeRaftVoterResponse();
+    },
+    refuse: (error) => removeRaftVoterResponse(error),
+  });

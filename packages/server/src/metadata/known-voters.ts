@@ -1,0 +1,195 @@
+/**
+ * Where the controllers are, as far as this node knows. The truth is the configuration of the
+ * quorum: a controller learns it from its own log, a broker from the controller that it follows.
+ * It is stored in `DATA/controllers`, so the settings only matter until the first contact.
+ *
+ * A node without an active controller asks all nodes that it has heard of for the voters. Their
+ * answers may be outdated, so they are only tried, and never stored.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
+import {
+  decodeCheckpoint,
+  encodeCheckpoint,
+  readHint,
+  replaceFileDurably,
+} from '@relevo/log/files/checkpoint-file';
+import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
+import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
+import type { NodeConfig, Voter } from '../config/node-config.ts';
+
+const FILE = 'controllers';
+const LINE = /^(voter|other) (\d+) (\S+)$/;
+/** How many nodes are remembered besides the voters. */
+const OTHERS_MAX = 100;
+const SEARCH_EVERY_MS = 1000;
+const ANSWER_MS = 1000;
+/** Every this many searches without any answer, a warning says who was asked. */
+const WARN_EVERY = 5;
+
+export interface KnownVotersDeps extends Pick<Ports, 'disk' | 'timers' | 'logger'> {
+  readonly dial: Ports['transport']['dial'];
+  /** This node has no contact with an active controller. */
+  readonly isLost: () => boolean;
+}
+
+export class KnownVoters {
+  readonly #config: NodeConfig;
+  readonly #deps: KnownVotersDeps;
+  readonly #path: string;
+  readonly #listeners: (() => void)[] = [];
+  #members: QuorumMembers;
+  /** Observers and former members, the most recent first. */
+  #others: readonly Voter[];
+  /** The voters according to the last search. */
+  #reported: readonly Voter[] = [];
+  #unanswered = 0;
+  #writing: Promise<void> = Promise.resolve();
+  #timer: TimerHandle | undefined;
+  #closed = false;
+
+  constructor(config: NodeConfig, root: string, deps: KnownVotersDeps) {
+    this.#config = config;
+    this.#deps = deps;
+    this.#path = `${root}/${FILE}`;
+    const bytes = readHint(deps.disk, this.#path);
+    const lines = (bytes && decodeCheckpoint(bytes)) ?? [];
+    const stored = (kind: string): Voter[] =>
+      lines.flatMap((line) => {
+        const [, found, id, address = ''] = LINE.exec(line) ?? [];
+        return found === kind ? this.#located({ id: Number(id), address }) : [];
+      });
+    const voters = lines.length > 0 ? stored('voter') : config['controller.quorum.voters'];
+    this.#members = { voters, observers: [] };
+    this.#others = stored('other');
+  }
+
+  /** Empty until a node without `controller.quorum.voters` has joined. */
+  voters(): readonly Voter[] {
+    return this.#members.voters;
+  }
+
+  /** The same object until they change. */
+  members(): QuorumMembers {
+    return this.#members;
+  }
+
+  /** The voters, and the nodes that others take for voters. */
+  candidates(): readonly Voter[] {
+    return distinct([...this.voters(), ...this.#reported]);
+  }
+
+  /** Where to look for the active controller; at least one address. */
+  addresses(): readonly string[] {
+    const found = this.candidates().map(({ address }) => address);
+    return found.length > 0 ? found : this.#config['controller.quorum.bootstrap.servers'];
+  }
+
+  /** Calls `listener` when a search has ended. */
+  onSearched(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  learn(members: QuorumMembers): void {
+    const before = this.#lines();
+    const voters = members.voters.map((voter) => this.#located(voter));
+    const observers = members.observers.map((observer) => this.#located(observer));
+    const all = distinct([...voters, ...observers, ...this.voters(), ...this.#others]);
+    this.#members = { voters, observers };
+    this.#others = all.slice(voters.length, voters.length + OTHERS_MAX);
+    const lines = this.#lines();
+    if (this.#closed || lines.toSorted().join() === before.toSorted().join()) return;
+    const { disk, logger } = this.#deps;
+    this.#writing = this.#writing
+      .then(() => replaceFileDurably(disk, this.#path, encodeCheckpoint(lines)))
+      .catch((error: unknown) => {
+        const facts = { path: this.#path, error: messageOf(error) };
+        logger.warn('could not save the addresses of the controllers', facts);
+      });
+  }
+
+  routes(): Route[] {
+    const ours = this.#config['cluster.id'];
+    return [
+      route(DiscoveryService.findControllers, ({ clusterId }) => {
+        if (clusterId === ours) return Promise.resolve(this.#members);
+        const message = `this is cluster "${ours}", not "${clusterId}"; check cluster.id`;
+        return Promise.reject(new ApiError('INCONSISTENT_CLUSTER_ID', message));
+      }),
+    ];
+  }
+
+  start(): void {
+    this.#watch(this.voters().length === 0 ? 0 : SEARCH_EVERY_MS);
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#timer?.cancel();
+    await this.#writing;
+  }
+
+  #watch(waitMs: number): void {
+    if (this.#closed) return;
+    this.#timer = this.#deps.timers.after(waitMs, () => {
+      if (this.#deps.isLost()) return void this.#search().then(() => this.#watch(SEARCH_EVERY_MS));
+      this.#reported = [];
+      this.#unanswered = 0;
+      this.#watch(SEARCH_EVERY_MS);
+    });
+  }
+
+  async #search(): Promise<void> {
+    const bootstrap = this.#config['controller.quorum.bootstrap.servers'];
+    const nodes = [
+      ...this.candidates(),
+      ...this.#others,
+      ...this.#config['controller.quorum.voters'],
+    ];
+    const known = nodes.filter(({ id }) => id !== this.#config['node.id']);
+    const addresses = new Set([...bootstrap, ...known.map(({ address }) => address)]);
+    const troubles: string[] = [];
+    const answers = await Promise.all([...addresses].map((to) => this.#ask(to, troubles)));
+    if (this.#closed) return;
+    this.#reported = distinct(answers.flat()).map((voter) => this.#located(voter));
+    for (const listener of this.#listeners) listener();
+    // With known voters, the parts that wait for them say so.
+    if (this.candidates().length > 0 || ++this.#unanswered % WARN_EVERY !== 0) return;
+    this.#deps.logger.warn('cannot find the cluster: no bootstrap server knows its controllers', {
+      troubles,
+      hint: 'set controller.quorum.bootstrap.servers to gRPC addresses of running nodes. The first nodes of a new cluster need controller.quorum.voters instead',
+    });
+  }
+
+  async #ask(address: string, troubles: string[]): Promise<readonly Voter[]> {
+    const channel = this.#deps.dial(address);
+    try {
+      const request = { clusterId: this.#config['cluster.id'] };
+      const options = { deadlineMs: ANSWER_MS };
+      const { voters } = await channel.call(DiscoveryService.findControllers, request, options);
+      return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
+    } catch (error) {
+      troubles.push(`${address}: ${messageOf(error)}`);
+      return [];
+    } finally {
+      channel.close();
+    }
+  }
+
+  /** The node's own settings come first: if all voters have moved, the stored addresses are useless. */
+  #located({ id, address }: Voter): Voter {
+    return this.#config['controller.quorum.voters'].find((one) => one.id === id) ?? { id, address };
+  }
+
+  #lines(): string[] {
+    return [
+      ...this.voters().map(({ id, address }) => `voter ${id} ${address}`),
+      ...this.#others.map(({ id, address }) => `other ${id} ${address}`),
+    ];
+  }
+}
+
+/** The first node with each id. */
+const distinct = (nodes: readonly Voter[]): Voter[] =>
+  nodes.filter(({ id }, at) => nodes.findIndex((other) => other.id === id) === at);

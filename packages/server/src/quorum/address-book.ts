@@ -1,0 +1,70 @@
+/** Where a controller reaches the others, and which of them it keeps in touch with. */
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { findMember, intentsOf, makeConfiguration } from '@relevo/raft/configuration';
+import type { Configuration, Member } from '@relevo/raft/configuration';
+import type { RaftDriverDeps, RaftDriverOptions } from './quorum-types.ts';
+
+const INTRODUCED_MAX = 1000;
+
+export class AddressBook {
+  readonly #options: RaftDriverOptions;
+  readonly #known: RaftDriverDeps['known'];
+  /** A log that is behind does not have the members that joined later, and one of them may lead. */
+  readonly #introduced = new Map<BrokerId, string>();
+  #members: Configuration = makeConfiguration([]);
+
+  constructor(options: RaftDriverOptions, known: RaftDriverDeps['known']) {
+    this.#options = options;
+    this.#known = known;
+  }
+
+  get ownAddress(): string {
+    return this.#configured(this.#options.nodeId) ?? this.#options.address ?? '';
+  }
+
+  /** As far as this node knows, no other node votes. */
+  get isSole(): boolean {
+    const { voters, nodeId, joins = false } = this.#options;
+    const known = this.#known?.voters() ?? voters;
+    return known.length === 1 && known[0]?.id === nodeId && !(joins && known === voters);
+  }
+
+  /**
+   * Undefined if the node is unknown. The node's own settings come first: if all voters have moved, they could not meet at the
+   * addresses in the log.
+   */
+  addressOf(id: BrokerId): string | undefined {
+    return (
+      this.#configured(id) ??
+      findMember(this.#members, id)?.member.address ??
+      this.#introduced.get(id) ??
+      this.#known?.candidates().find((voter) => voter.id === id)?.address
+    );
+  }
+
+  /** The nodes that vote, or may do so soon. */
+  voters(): ReadonlySet<BrokerId> {
+    const removed: readonly number[] = intentsOf(this.#members).removed;
+    const configured = this.#options.voters.filter(({ id }) => !removed.includes(id));
+    const all = [...configured, ...this.#members.voters, ...(this.#known?.candidates() ?? [])];
+    return new Set(all.map(({ id }) => brokerId(id)));
+  }
+
+  /** Returns whether the members have changed. */
+  update(members: Configuration): boolean {
+    if (members === this.#members || members.voters.length === 0) return false;
+    this.#members = members;
+    this.#known?.learn({ voters: members.voters, observers: members.learners });
+    return true;
+  }
+
+  introduced({ id, address }: Member): void {
+    if (this.#introduced.size >= INTRODUCED_MAX) this.#introduced.clear();
+    this.#introduced.set(id, address);
+  }
+
+  #configured(id: BrokerId): string | undefined {
+    return this.#options.voters.find((voter) => voter.id === id)?.address;
+  }
+}

@@ -1,0 +1,187 @@
+/**
+ * The leader keeps the members in line with the nodes that run, and with who should vote: the
+ * configured voters and those that are `returning`, unless they were `removed` (see `Intents`).
+ *
+ *     no member ──introduces itself──▶ learner ──should vote, caught up──▶ voter
+ *         ▲                             │    ▲                              │
+ *         └──silent, should not vote────┘    └───────────removed────────────┘
+ *
+ * A learner that should not vote is an observer. A member that comes back with an empty disk has a
+ * new identity (invariant K5): the leader removes the old one, and the new one begins at the left.
+ * It waits a little first, because the directory may just not have been mounted, and never removes
+ * a disk that answers.
+ *
+ * Each step only depends on the current configuration, so a new leader continues where the last
+ * one stopped.
+ */
+import { isMutated } from '@relevo/base/mutations';
+import { messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import { findMember, intentsOf, isReplica } from '@relevo/raft/configuration';
+import type { Configuration, Intents, Member, MembershipChange } from '@relevo/raft/configuration';
+import { UNPINNED } from '@relevo/raft/replica-key';
+import type { RaftStatus } from '@relevo/raft/raft-node';
+
+export interface MemberUpkeepOptions {
+  /** The configured voters. */
+  readonly voters: readonly { readonly id: number; readonly address: string }[];
+  /** Default: 3,000 ms. */
+  readonly delayMs: number | undefined;
+  /** See `RaftDriverDeps`. */
+  readonly hasObservers: () => boolean;
+  readonly change: (change: MembershipChange) => Promise<void>;
+}
+
+const DEFAULT_DELAY_MS = 3000;
+/**
+ * A voter that is silent for this long is down; one without a leader introduces itself about once a
+ * second.
+ */
+export const SILENT_MS = 2500;
+/** An observer that is silent for this long is dropped. It joins again when it is back. */
+const OBSERVER_GONE_MS = 30_000;
+/** The interval between checks, also after a failed step. */
+const PACE_MS = 200;
+/** The last removals that are remembered. */
+const REMOVED_MAX = 1000;
+
+/** A node that is not a member with this disk and address. */
+interface Newcomer {
+  readonly member: Member;
+  readonly sinceMs: number;
+  lastMs: number;
+}
+
+/** The intents with `id` in the list `intent`, or in none. */
+export function intend(before: Intents, id: BrokerId, intent?: keyof Intents): Intents {
+  const list = (name: keyof Intents): BrokerId[] => [
+    ...before[name].filter((other) => other !== id),
+    ...(name === intent ? [id] : []),
+  ];
+  return { removed: list('removed').slice(-REMOVED_MAX), returning: list('returning') };
+}
+
+const silentForMs = ({ peers }: RaftStatus, id: BrokerId, nowMs: number): number =>
+  nowMs - (peers.find((peer) => peer.id === id)?.lastContactMs ?? -Infinity);
+
+export class MemberUpkeep {
+  readonly #logger: Logger;
+  readonly #options: MemberUpkeepOptions;
+  readonly #newcomers = new Map<BrokerId, Newcomer>();
+  #turn = 0;
+  #nextMs = 0;
+  #busy = false;
+
+  constructor(deps: { readonly logger: Logger }, options: MemberUpkeepOptions) {
+    this.#logger = deps.logger;
+    this.#options = options;
+  }
+
+  /** A node has introduced itself to this one, the leader. */
+  heard(from: Member, configuration: Configuration, nowMs: number): void {
+    const configured = this.#options.voters.find(({ id }) => id === from.id);
+    const present = findMember(configuration, from.id)?.member;
+    const isPresent = present !== undefined && isReplica(present, from);
+    if (isPresent && (configured !== undefined || present.address === from.address)) return;
+    if (configured === undefined && !this.#options.hasObservers()) return;
+    if (from.directoryId === UNPINNED) return;
+    const member = { ...from, address: configured?.address ?? from.address };
+    const known = this.#newcomers.get(from.id);
+    if (known?.member.directoryId === from.directoryId && known.member.address === member.address) {
+      known.lastMs = nowMs;
+      return;
+    }
+    this.#newcomers.set(from.id, { member, sinceMs: nowMs, lastMs: nowMs });
+    if (isPresent) return;
+    if (present === undefined) {
+      this.#logger.info('a controller is not a member yet: adding it', { peer: from.id });
+      return;
+    }
+    this.#logger.warn('a controller is back with another disk: replacing the old voter with it', {
+      peer: from.id,
+      voter: present.directoryId,
+      found: from.directoryId,
+    });
+  }
+
+  /** Leadership was lost. */
+  reset(): void {
+    this.#newcomers.clear();
+  }
+
+  tick(status: RaftStatus, nowMs: number): void {
+    if (!status.leadsForSure || status.changePending || this.#busy || nowMs < this.#nextMs) return;
+    this.#nextMs = nowMs + PACE_MS;
+    const steps = this.#steps(status, nowMs);
+    const change = steps[this.#turn % steps.length];
+    if (change !== undefined) void this.#make(change);
+  }
+
+  /** The most urgent first. */
+  #steps(status: RaftStatus, nowMs: number): MembershipChange[] {
+    const { voters, learners } = status.configuration;
+    const intents = intentsOf(status.configuration);
+    const isRemoved = (id: BrokerId): boolean =>
+      intents.removed.includes(id) && !isMutated('removed-voter-rejoins');
+    const shouldVote = (id: BrokerId): boolean =>
+      !isRemoved(id) &&
+      (intents.returning.includes(id) || this.#options.voters.some((one) => one.id === id));
+    // A silent learner may be down, or back with yet another disk. It must not block the next steps.
+    const isReady = ({ id }: Member): boolean =>
+      shouldVote(id) &&
+      (silentForMs(status, id, nowMs) < SILENT_MS || isMutated('lost-learner-stays'));
+    const promotions = learners
+      .filter(isReady)
+      .map(({ id }): MembershipChange => ({ kind: 'promote', id, intents: intend(intents, id) }));
+    if (promotions.length > 0 && isMutated('lost-learner-stays')) return promotions;
+    return [
+      ...promotions,
+      ...[...this.#newcomers.values()].flatMap((one) => this.#stepFor(one, status, nowMs) ?? []),
+      ...voters
+        .filter(({ id }) => isRemoved(id))
+        .map(({ id }) => ({ kind: 'demote' as const, id })),
+      ...learners
+        .filter(({ id }) => !shouldVote(id) && silentForMs(status, id, nowMs) > OBSERVER_GONE_MS)
+        .map(({ id }) => ({ kind: 'remove' as const, id })),
+    ];
+  }
+
+  #stepFor(newcomer: Newcomer, status: RaftStatus, nowMs: number): MembershipChange | undefined {
+    const { member, sinceMs, lastMs } = newcomer;
+    const { id } = member;
+    if (nowMs - lastMs >= SILENT_MS) return undefined;
+    const present = findMember(status.configuration, id);
+    if (present === undefined) return { kind: 'addLearner', member };
+    if (isReplica(present.member, member)) {
+      if (present.member.address !== member.address) return { kind: 'update', members: [member] };
+      this.#newcomers.delete(id);
+      return undefined;
+    }
+    const isDue = nowMs - sinceMs >= (this.#options.delayMs ?? DEFAULT_DELAY_MS);
+    if (!isDue || silentForMs(status, id, nowMs) < SILENT_MS) return undefined;
+    const intents = intentsOf(status.configuration);
+    const returns = present.voter && !intents.removed.includes(id) && this.#options.hasObservers();
+    return returns && !isMutated('wiped-voter-loses-vote')
+      ? { kind: 'remove', id, intents: intend(intents, id, 'returning') }
+      : { kind: 'remove', id };
+  }
+
+  async #make(change: MembershipChange): Promise<void> {
+    this.#busy = true;
+    const peer =
+      'id' in change ? change.id : ('member' in change ? change.member : change.members[0])?.id;
+    try {
+      await this.#options.change(change);
+      this.#turn = 0;
+      this.#logger.info('members of the quorum changed', { peer, step: change.kind });
+    } catch (error) {
+      // Usually the learner has not caught up yet. It is retried after the other steps.
+      this.#turn++;
+      const facts = { peer, step: change.kind, error: messageOf(error) };
+      this.#logger.debug('a change of the quorum members must wait', facts);
+    } finally {
+      this.#busy = false;
+    }
+  }
+}

@@ -1,0 +1,227 @@
+/**
+ * Changes of the voters on request (KIP-853), on the leader. Each is one entry of the log, which also
+ * records the intent: a removed voter is not added again, and `member-upkeep.ts` completes a
+ * hand-over under any leader.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import { isEligible } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import { findMember, intentsOf, majorityOf } from '@relevo/raft/configuration';
+import type { Member, MembershipChange } from '@relevo/raft/configuration';
+import { SILENT_MS, intend } from './member-upkeep.ts';
+import type { QuorumStatus } from './quorum-types.ts';
+import type { RaftDriver } from './raft-driver.ts';
+
+/** How long a change waits for an earlier one, or for the node to catch up. */
+const WAIT_MS = 3000;
+const RETRY_MS = 50;
+/** Fewer voters survive no failure. */
+const VOTERS_SAFE = 3;
+const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${MOVES_LEVEL}; "relevo cluster status" says what the cluster waits for`;
+
+export const hasObservers = ({ features }: ClusterImage): boolean =>
+  levelOf(features, METADATA_VERSION) >= MOVES_LEVEL;
+
+export function checkAddsVoters(image: ClusterImage): void {
+  if (!hasObservers(image))
+    throw new ApiError('UNSUPPORTED_VERSION', `adding a voter ${NEEDS_LEVEL}`);
+}
+
+export interface VoterChangesDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+  readonly quorum: RaftDriver;
+  readonly image: () => ClusterImage;
+}
+
+/** All changes reject with NOT_CONTROLLER, or with REQUEST_TIMED_OUT if they had to wait too long. */
+export class VoterChanges {
+  readonly #deps: VoterChangesDeps;
+
+  constructor(deps: VoterChangesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Also true while its disk is replaced, and until a hand-over is complete. */
+  hasVote(id: BrokerId): boolean {
+    const { configuration } = this.#deps.quorum.status();
+    const { returning } = intentsOf(configuration);
+    return findMember(configuration, id)?.voter === true || returning.includes(id);
+  }
+
+  /**
+   * Gives an observer a vote. `directoryId` is the one that it must have; empty: any. Rejects with
+   * DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
+   */
+  async add(id: BrokerId, directoryId = ''): Promise<void> {
+    checkAddsVoters(this.#deps.image());
+    await this.#change((status) => {
+      const found = findMember(status.configuration, id);
+      if (found?.voter === true)
+        throw new ApiError('DUPLICATE_VOTER', `node ${id} is already a voter`);
+      if (found === undefined) {
+        const observers = listed(status.configuration.learners);
+        throw invalid(
+          `node ${id} is not an observer of the quorum (observers: ${observers}): start it with controller in process.roles`,
+        );
+      }
+      const other = otherDirectory(found.member, directoryId);
+      // A node that has lost its log has a new id, which is not in its meta.properties.
+      const isRegistered = this.#deps.image().brokers.get(id)?.directoryId === directoryId;
+      if (other !== undefined && !isRegistered) throw invalid(other);
+      if (!answers(status, id)) return `node ${id} at ${found.member.address} does not answer`;
+      return { kind: 'promote', id, intents: intend(intentsOf(status.configuration), id) };
+    });
+    this.#deps.logger.info('a voter was added on request', { peer: id });
+  }
+
+  /**
+   * Takes the vote of a node, which goes on as an observer if it runs. Also removes a learner that is
+   * down. Rejects with VOTER_NOT_FOUND or INVALID_REQUEST. The leader passes on leadership first,
+   * and rejects with NOT_CONTROLLER.
+   */
+  async remove(id: BrokerId, directoryId = ''): Promise<void> {
+    await this.#change((status) => {
+      const { configuration } = status;
+      const found = findMember(configuration, id);
+      const intents = intend(intentsOf(configuration), id, 'removed');
+      const runs = answers(status, id);
+      const isObserver = runs || intentsOf(configuration).removed.includes(id);
+      if (!this.hasVote(id) && (found === undefined || isObserver)) {
+        const message = `node ${id} is not a voter (voters: ${listed(configuration.voters)})`;
+        throw new ApiError('VOTER_NOT_FOUND', message);
+      }
+      if (found === undefined) return { kind: 'update', members: [], intents };
+      const other = otherDirectory(found.member, directoryId);
+      if (other !== undefined) throw new ApiError('VOTER_NOT_FOUND', other);
+      const problem = found.voter ? problemWithout(status, id) : undefined;
+      if (problem !== undefined) throw invalid(problem);
+      if (hasObservers(this.#deps.image())) {
+        return { kind: runs && found.voter ? 'demote' : 'remove', id, intents };
+      }
+      if (!runs) return { kind: 'remove', id };
+      throw invalid(
+        `voter ${id} is running at ${found.member.address}: stop it first, or restart it without the role ` +
+          `controller. Removing a running voter ${NEEDS_LEVEL}`,
+      );
+    });
+    this.#deps.logger.info('a voter was removed on request', { peer: id });
+  }
+
+  /** Why `handOver` cannot work now, and what to do; undefined: it can. */
+  problemWithHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
+    const step = this.#handOverStep(this.#deps.quorum.status(), id, leaving);
+    return typeof step === 'string' ? step : undefined;
+  }
+
+  /**
+   * Gives the vote of a node to a broker that is an observer and not `leaving`. Resolves when that is
+   * recorded; `hasVote` says when it is complete. Safe to repeat. Rejects with INVALID_REQUEST.
+   */
+  async handOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): Promise<void> {
+    await this.#change((status) => {
+      const step = this.#handOverStep(status, id, leaving);
+      if (typeof step === 'string') throw invalid(step);
+      return step;
+    });
+  }
+
+  /** A text says why it cannot work. Undefined: there is nothing to do. */
+  #handOverStep(
+    status: QuorumStatus,
+    id: BrokerId,
+    leaving: ReadonlySet<BrokerId>,
+  ): MembershipChange | string | undefined {
+    const image = this.#deps.image();
+    if (!this.hasVote(id)) return undefined;
+    if (!hasObservers(image)) return `handing over the vote of node ${id} ${NEEDS_LEVEL}`;
+    const { configuration } = status;
+    const { removed, returning } = intentsOf(configuration);
+    if (removed.includes(id)) return problemWithout(status, id);
+    const intents = intend(intentsOf(configuration), id, 'removed');
+    const staying = configuration.voters.filter(
+      (one) => one.id !== id && !removed.includes(one.id),
+    );
+    const racks = new Set(staying.map((voter) => image.brokers.get(voter.id)?.rack));
+    const stays = (one: BrokerId): boolean => one !== id && !leaving.has(one);
+    const heirs = configuration.learners
+      .map((learner) => learner.id)
+      .filter((one) => stays(one) && !removed.includes(one) && !returning.includes(one))
+      .filter((one) => isEligible(image, one) && answers(status, one));
+    const heir = heirs.find((one) => !racks.has(image.brokers.get(one)?.rack)) ?? heirs[0];
+    if (heir !== undefined) return { kind: 'promote', id: heir, intents };
+    const others = [...image.brokers.keys()].filter((one) => stays(one) && !this.hasVote(one));
+    if (staying.length === 0 || (staying.length < VOTERS_SAFE && others.length > 0)) {
+      const fewer = `, or go on with fewer voters: "relevo cluster remove-voter ${id}"`;
+      return (
+        `no broker can take the vote of node ${id}: start one with controller in process.roles that was ` +
+        `never removed as a voter${staying.length === 0 ? '' : fewer}`
+      );
+    }
+    return problemWithout(status, id) ?? { kind: 'update', members: [], intents };
+  }
+
+  /** `next` returns the change, or what it waits for, or undefined if there is nothing to do. */
+  async #change(
+    next: (status: QuorumStatus) => MembershipChange | string | undefined,
+  ): Promise<void> {
+    const { quorum, clock, timers } = this.#deps;
+    const endMs = clock.monotonicMs() + WAIT_MS;
+    for (;;) {
+      const status = quorum.status();
+      if (!status.isLeader) {
+        throw new ApiError('NOT_CONTROLLER', 'this node does not lead the quorum');
+      }
+      const step = status.isChangePending ? 'an earlier change is not committed' : next(status);
+      if (step === undefined) return;
+      const waitsFor = typeof step === 'string' ? step : await this.#try(step, status);
+      if (waitsFor === undefined) return;
+      if (clock.monotonicMs() >= endMs) {
+        throw new ApiError('REQUEST_TIMED_OUT', `the voters were not changed: ${waitsFor}`);
+      }
+      await new Promise<void>((resume) => timers.after(RETRY_MS, resume));
+    }
+  }
+
+  /** Resolves with the reason if the change was not made. */
+  async #try(change: MembershipChange, { nodeId }: QuorumStatus): Promise<string | undefined> {
+    const { quorum } = this.#deps;
+    try {
+      // A leader that demotes itself may step down before it learns the outcome.
+      if (change.kind === 'demote' && change.id === nodeId) {
+        await quorum.transferLeadership();
+        return 'leadership has not moved';
+      }
+      await quorum.changeMembership(change);
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.code === 'NOT_CONTROLLER') throw error;
+      return messageOf(error);
+    }
+  }
+}
+
+const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
+
+const listed = (members: readonly Member[]): string =>
+  members.map(({ id }) => id).join(', ') || 'none';
+
+const otherDirectory = ({ id, directoryId }: Member, wanted: string): string | undefined =>
+  wanted === '' || wanted === directoryId
+    ? undefined
+    : `node ${id} has another directory id: ${directoryId}`;
+
+function answers({ nodeId, peers }: QuorumStatus, id: BrokerId): boolean {
+  const peer = peers.find((each) => each.id === id);
+  return id === nodeId || (peer?.responsive === true && peer.silentForMs < SILENT_MS);
+}
+
+/** Why the quorum could not go on without the voter. */
+function problemWithout(status: QuorumStatus, id: BrokerId): string | undefined {
+  const rest = status.configuration.voters.filter((voter) => voter.id !== id);
+  if (rest.length === 0) return `node ${id} is the only voter: add another one first`;
+  const down = rest.filter((voter) => !answers(status, voter.id));
+  if (rest.length - down.length >= majorityOf(rest)) return undefined;
+  return `without node ${id}, the voters that run are no majority: start or remove those that are down first (${listed(down)})`;
+}

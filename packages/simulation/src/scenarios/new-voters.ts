@@ -1,0 +1,119 @@
+/**
+ * All three voters are replaced by nodes that join later, while nodes crash and are cut off in the
+ * middle of the changes. No settings change. The first voters must not get their votes back, a new
+ * one keeps its vote through a wiped disk, and in the end the cluster restarts without any node that
+ * its settings name.
+ */
+import { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { check } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { CLUSTER_SECRET, WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { beginOutage, killAll } from '../faults/outages.ts';
+import type { Outage } from '../faults/outages.ts';
+import { scripted } from '../workloads/rig.ts';
+import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { WrittenTopic } from '../workloads/written-topic.ts';
+
+const FIRST = [0, 1, 2];
+const LATER = [3, 4, 5];
+/** It has no role controller. */
+const BROKER = 6;
+const OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'stop', 'pause', 'isolate', 'deaf', 'mute'];
+const ATTEMPTS = 20;
+/** Node 3 and the broker have the list of the first voters. Node 5 only knows the broker. */
+const SETTINGS: Readonly<Record<number, Readonly<Record<string, string>>>> = {
+  3: { 'process.roles': 'broker,controller' },
+  4: { 'process.roles': 'broker,controller', 'controller.quorum.bootstrap.servers': addressOf(1) },
+  5: {
+    'process.roles': 'broker,controller',
+    'controller.quorum.bootstrap.servers': addressOf(BROKER),
+  },
+};
+
+export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prng }) => {
+  const cluster = new CheckedCluster(world, {
+    brokers: 7,
+    voters: FIRST,
+    secrets: () => [CLUSTER_SECRET],
+    snapshotEntries: prng.pick([5, 10_000]),
+    settings: (id) => SETTINGS[id] ?? {},
+  });
+  // The later nodes start first, and must not found a cluster.
+  for (const id of [...LATER, BROKER]) cluster.boot(id);
+  await world.sleep(prng.between(0, 2000));
+  await cluster.start(FIRST);
+  await cluster.untilReady();
+  const client = await connectClient(world, 'client', [...LATER, BROKER].map(addressOf));
+  const assignment = [LATER, [BROKER, 4, 5]];
+  const topic = await WrittenTopic.create({ world, cluster, client }, { topic: TOPIC, assignment });
+  const votersOf = (id: number): number[] =>
+    cluster
+      .node(id)
+      ?.quorum()
+      ?.voters.map((voter) => voter.id) ?? [];
+  const untilLaterVote = (): Promise<void> =>
+    cluster.until(() =>
+      LATER.filter((id) => votersOf(id).join() !== LATER.join()).map(
+        (id) => `wrong-voters: node ${id} knows the voters ${votersOf(id).join()}`,
+      ),
+    );
+
+  /** Repeats a change like an operator: until it succeeds, or an earlier attempt turns out to have. */
+  async function insist(change: () => Promise<void>, doneCode: string): Promise<void> {
+    for (let left = ATTEMPTS; ; left--) {
+      try {
+        return await change();
+      } catch (error) {
+        if (error instanceof Error && 'code' in error && error.code === doneCode) return;
+        if (left === 0) throw error;
+      }
+      await world.sleep(500);
+    }
+  }
+
+  async function underFault(id: number, change: () => Promise<void>, done: string): Promise<void> {
+    const victim = prng.pick([cluster.controller, id, prng.pick(cluster.ids)]);
+    const fault = async (): Promise<void> => {
+      await world.sleep(prng.exponential(8));
+      const end = await beginOutage(cluster, victim, prng.pick(OUTAGES), []);
+      await world.sleep(prng.between(0, 2500));
+      end();
+    };
+    await Promise.all([insist(change, done), fault(), topic.writeSome(prng, 3)]);
+    await cluster.untilReady();
+  }
+
+  const heirs = prng.shuffled(LATER);
+  for (const [at, old] of prng.shuffled(FIRST).entries()) {
+    const heir = heirs[at] ?? 0;
+    await underFault(heir, () => client.admin.addVoter(heir), 'DUPLICATE_VOTER');
+    await underFault(old, () => client.admin.removeVoter(old), 'VOTER_NOT_FOUND');
+    await world.sleep(prng.between(0, 1000));
+    check(!votersOf(cluster.controller).includes(old), `wrong-voters: node ${old} votes again`);
+  }
+  await untilLaterVote();
+
+  const { term } = cluster.monitor.quorum.latest;
+  await killAll(cluster, FIRST, 'lose');
+  await cluster.start(FIRST);
+  await world.sleep(1000);
+  check(
+    cluster.monitor.quorum.latest.term === term,
+    'needless-election: after removed voters restarted',
+  );
+  await untilLaterVote();
+
+  const wiped = prng.pick(LATER);
+  await killAll(cluster, [wiped], 'lose');
+  cluster.wipe(wiped);
+  await cluster.start([wiped]);
+  await untilLaterVote();
+  await cluster.until(() => cluster.unhealthy());
+
+  const rest = [...LATER, BROKER];
+  await killAll(cluster, cluster.ids, 'lose');
+  await cluster.start(rest);
+  await topic.writeSome(prng, 3);
+  await topic.readAll();
+  await world.within('the client is closed', WITHIN_MS, client.close());
+});
