@@ -117,7 +117,8 @@ export type ErrorCode =
   | 'THROTTLED'
   | 'SHUTTING_DOWN'
   | 'OLDER_DATA_DIRECTORY'
-  | 'LOG_TRUNCATED';
+  | 'LOG_TRUNCATED'
+  | 'BROKER_DECOMMISSIONED';
 
 export interface ErrorFacts {
   /** Kafka's number; 10,000 and up for errors that Kafka does not have. */
@@ -515,6 +516,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     false,
     'DATA_LOSS',
     'records that were already read are no longer in the log',
+  ),
+  BROKER_DECOMMISSIONED: facts(
+    10_006,
+    false,
+    'FAILED_PRECONDITION',
+    'the data directory belongs to a broker that was decommissioned',
   ),
 };
 

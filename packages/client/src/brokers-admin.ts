@@ -38,7 +38,7 @@ export class BrokersAdmin {
   async decommission(broker: number, options: AdminCallOptions = {}): Promise<MovePlan> {
     checkCall('call of brokers.decommission', options);
     const what = `decommissioning broker ${checkBroker(broker)}`;
-    const request = { brokerId: broker, cancel: false };
+    const request = { brokerId: broker, cancel: false, force: false };
     const method = BalancerService.decommissionBroker;
     const plan = await this.#calls.change(
       method,
@@ -54,7 +54,7 @@ export class BrokersAdmin {
   async cancelDecommission(broker: number, options: AdminCallOptions = {}): Promise<void> {
     checkCall('call of brokers.cancelDecommission', options);
     const what = `cancelling the decommission of broker ${checkBroker(broker)}`;
-    const request = { brokerId: broker, cancel: true };
+    const request = { brokerId: broker, cancel: true, force: false };
     await this.#calls.call(BalancerService.decommissionBroker, request, what, options);
   }
 

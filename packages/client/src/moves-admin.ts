@@ -133,7 +133,11 @@ export class MovesAdmin {
   /** What the balancer would move to even out replicas, leaders and bytes. Changes nothing without `execute`. */
   async rebalance(options: RebalanceOptions = {}): Promise<MovePlan> {
     const bytesPerSecond = checkThrottled('call of moves.rebalance', options, { execute: true });
-    const request = { execute: flag('execute', options.execute ?? false), bytesPerSecond };
+    const request = {
+      execute: flag('execute', options.execute ?? false),
+      bytesPerSecond,
+      cancel: false,
+    };
     const how = request.execute ? 'call' : 'read';
     return this.#calls[how](BalancerService.rebalance, request, 'rebalancing', options);
   }

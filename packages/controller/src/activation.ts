@@ -9,6 +9,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Activate, ClusterDefaults, Decision, Nothing } from './commands.ts';
 import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import { levelRecords } from './feature-commands.ts';
+import { METADATA_VERSION, MOVES_LEVEL } from './features.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
@@ -33,6 +34,12 @@ export function decideActivation(
   // new cluster has no old nodes.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
   if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
+  if (
+    image.clusterId === undefined &&
+    (command.features?.get(METADATA_VERSION) ?? 0) >= MOVES_LEVEL
+  ) {
+    records.push({ kind: 'balancerChange', ...image.balancer, isAutoByDefault: true });
+  }
   const conditions = conditionsOf(image);
   for (const topic of image.topicsById.values()) {
     const rules = rulesOf(topic.config, defaults.topic);

@@ -65,6 +65,14 @@ export function decideRegistration(
   const { brokerId, incarnationId, directoryId } = command;
   checkCluster(image, command);
   checkFeatures(image, brokerId, command.supportedFeatures);
+  if (
+    image.retiredDirectories.some(
+      (one) => one.directoryId === directoryId && one.brokerId === brokerId,
+    )
+  ) {
+    const message = `broker ${brokerId} was decommissioned: it can only join again with an empty data directory`;
+    throw new ApiError('BROKER_DECOMMISSIONED', message);
+  }
   const known = image.brokers.get(brokerId);
   if (known?.incarnationId === incarnationId) {
     return { records: [], atomic: false, response: { brokerEpoch: known.epoch } };

@@ -1,13 +1,14 @@
 /**
  * Removes the registration of a broker. Only a broker that is gone and has no replicas can be removed, so
- * nothing is lost: if it starts again, it registers like a new one.
+ * nothing is lost: if it starts again, it registers like a new one, unless it was being decommissioned.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Decision, Nothing, RemoveBroker } from './commands.ts';
 import { BROKER_REMOVAL_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
-import type { ClusterImage } from './image.ts';
+import type { BrokerImage, ClusterImage } from './image.ts';
+import type { MetadataRecord } from './records.ts';
 
 /** Partitions and brokers named in a refusal. */
 const NAMES_MAX = 5;
@@ -16,14 +17,7 @@ export function decideRemoval(
   image: ClusterImage,
   { brokerId, isGone }: RemoveBroker,
 ): Decision<Nothing> {
-  const broker = image.brokers.get(brokerId);
-  if (broker === undefined) {
-    const known = [...image.brokers.keys()].sort((a, b) => a - b);
-    throw new ApiError(
-      'BROKER_ID_NOT_REGISTERED',
-      `broker ${brokerId} is not registered (registered: ${named(known.map(String))})`,
-    );
-  }
+  const broker = registeredBroker(image, brokerId);
   if (levelOf(image.features, METADATA_VERSION) < BROKER_REMOVAL_LEVEL) {
     throw new ApiError(
       'UNSUPPORTED_VERSION',
@@ -37,19 +31,39 @@ export function decideRemoval(
       `broker ${brokerId} is running at ${broker.peerAddress}: stop it first, or it would register again`,
     );
   }
+  return { records: removalRecords(image, broker), atomic: true, response: {} };
+}
+
+/** Throws BROKER_ID_NOT_REGISTERED. */
+export function registeredBroker(image: ClusterImage, id: BrokerId): BrokerImage {
+  const broker = image.brokers.get(id);
+  if (broker !== undefined) return broker;
+  const known = [...image.brokers.keys()].sort((a, b) => a - b);
+  throw new ApiError(
+    'BROKER_ID_NOT_REGISTERED',
+    `broker ${id} is not registered (registered: ${named(known.map(String))})`,
+  );
+}
+
+/** They must be in one log entry. Throws if the broker has replicas. */
+export function removalRecords(image: ClusterImage, broker: BrokerImage): MetadataRecord[] {
+  const { id: brokerId, epoch: brokerEpoch, directoryId } = broker;
   const partitions = partitionsOn(image, brokerId);
   if (partitions.length > 0) {
     throw new ApiError(
       'INVALID_REQUEST',
       `broker ${brokerId} has replicas of ${partitions.length} partitions (${named(partitions)}): ` +
-        `move them away with "relevo cluster decommission ${brokerId}"`,
+        `start it again, or move them away with "relevo cluster decommission ${brokerId}"`,
     );
   }
-  return {
-    records: [{ kind: 'brokerRemoval', brokerId, brokerEpoch: broker.epoch }],
-    atomic: true,
-    response: {},
-  };
+  const removal = { kind: 'brokerRemoval', brokerId, brokerEpoch } as const;
+  if (!image.decommissioning.has(brokerId)) return [removal];
+  return [
+    { kind: 'brokerState', brokerId, brokerEpoch, fenced: true, shuttingDown: false },
+    { kind: 'brokerDecommission', brokerId, isActive: false },
+    { kind: 'directoryRetirement', brokerId, directoryId },
+    removal,
+  ];
 }
 
 function partitionsOn(image: ClusterImage, id: BrokerId): readonly string[] {

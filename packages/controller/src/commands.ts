@@ -14,6 +14,7 @@ import type {
 } from '@relevo/base/ids';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { MoveReason } from './parts/assignment.ts';
+import type { BalancerImage } from './parts/balancer.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
 import type { MetadataRecord } from './records.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
@@ -119,6 +120,26 @@ export interface RemoveBroker {
   readonly brokerId: BrokerId;
   /** No process with this id is in a session. */
   readonly isGone: boolean;
+}
+
+/** Begins or cancels a decommission; see `balancer/decommission.ts`. */
+export interface DecommissionBroker {
+  readonly kind: 'decommissionBroker';
+  readonly brokerId: BrokerId;
+  readonly isActive: boolean;
+}
+
+/** Ends a decommission: removes the broker, also if it runs. Refused while it has replicas. */
+export interface RetireBroker {
+  readonly kind: 'retireBroker';
+  readonly brokerId: BrokerId;
+}
+
+export interface AlterBalancer {
+  readonly kind: 'alterBalancer';
+  readonly change: Partial<BalancerImage>;
+  /** The command has no effect if another rebalance is running. Default: any. */
+  readonly ifRebalance?: BalancerImage['rebalance'];
 }
 
 export interface BrokerStateAnswer {
@@ -379,6 +400,9 @@ export interface Commands {
   readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateAnswer };
   readonly shutDownBroker: { command: ShutDownBroker; answer: BrokerStateAnswer };
   readonly removeBroker: { command: RemoveBroker; answer: Nothing };
+  readonly decommissionBroker: { command: DecommissionBroker; answer: Nothing };
+  readonly retireBroker: { command: RetireBroker; answer: Nothing };
+  readonly alterBalancer: { command: AlterBalancer; answer: Nothing };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };

@@ -5,6 +5,11 @@
  */
 import { decideActivation } from './activation.ts';
 import {
+  decideAlterBalancer,
+  decideDecommission,
+  decideRetirement,
+} from './balancer/decommission.ts';
+import {
   decideFence,
   decideRegistration,
   decideShutdown,
@@ -45,6 +50,9 @@ const DECIDERS: Deciders = {
   unfenceBroker: decideUnfence,
   shutDownBroker: decideShutdown,
   removeBroker: decideRemoval,
+  decommissionBroker: decideDecommission,
+  retireBroker: decideRetirement,
+  alterBalancer: decideAlterBalancer,
   createTopic: decideCreateTopic,
   deleteTopic: decideDeleteTopic,
   createPartitions: decideCreatePartitions,

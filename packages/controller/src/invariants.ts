@@ -18,6 +18,9 @@ export function violationsOf(image: ClusterImage): string[] {
     if (incarnations.has(broker.epoch)) found.push(`two brokers have epoch ${broker.epoch}`);
     incarnations.add(broker.epoch);
   }
+  for (const id of image.decommissioning) {
+    if (!image.brokers.has(id)) found.push(`broker ${id} is decommissioned but not registered`);
+  }
   if (image.topicsById.size !== image.topicsByName.size) found.push('topic names are not unique');
   for (const topic of image.topicsById.values()) {
     if (image.deletedTopics.has(topic.id))

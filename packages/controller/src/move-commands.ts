@@ -64,7 +64,10 @@ function checkRequest({ partitions, limit }: AlterMoves): void {
     const message = `too many partitions in one request: ${partitions.length}, the limit is ${TARGETS_MAX}`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  const bytes = limit?.bytesPerSecond ?? 0;
+  checkMoveLimit(limit?.bytesPerSecond ?? 0);
+}
+
+export function checkMoveLimit(bytes: number): void {
   if (Number.isSafeInteger(bytes) && bytes >= 0) return;
   const message = `${bytes} bytes per second is not a valid limit: use a positive number, or 0 for none`;
   throw new ApiError('INVALID_REQUEST', message);
@@ -134,6 +137,9 @@ function started(
     if (broker !== undefined) return broker.id;
     throw refuse(`broker ${id} does not exist; "relevo cluster status" lists the brokers`);
   });
+  const leaving = to.find((id) => image.decommissioning.has(id) && !known.replicas.includes(id));
+  if (leaving !== undefined)
+    throw refuse(`broker ${leaving} is being decommissioned; choose another one, or cancel that`);
   const twice = to.find((id, at) => to.indexOf(id) !== at);
   if (twice !== undefined) throw refuse(`broker ${twice} is listed twice`);
   const factor = replicationFactorOf(known);

@@ -5,6 +5,8 @@
  *
  * This file lists the parts of the metadata. Each part defines its own records (`parts/part.ts`).
  */
+import { BALANCER_FIELDS, BALANCER_RECORDS } from './parts/balancer.ts';
+import type { BalancerRecord, BalancerState } from './parts/balancer.ts';
 import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-settings.ts';
 import type { BrokerSettingRecord, BrokerSettingsState } from './parts/broker-settings.ts';
 import { BROKER_FIELDS, BROKER_RECORDS } from './parts/brokers.ts';
@@ -24,6 +26,7 @@ import type { TopicRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 export type MetadataState = ClusterState &
   CountersState &
   BrokersState &
+  BalancerState &
   BrokerSettingsState &
   TopicsState &
   GroupsState;
@@ -32,6 +35,7 @@ export type MetadataRecord =
   | ClusterRecord
   | CounterRecord
   | BrokerRecord
+  | BalancerRecord
   | BrokerSettingRecord
   | TopicRecord
   | PartitionRecord
@@ -43,6 +47,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...COUNTER_FIELDS,
   ...BROKER_FIELDS,
   ...BROKER_SETTING_FIELDS,
+  ...BALANCER_FIELDS,
   ...TOPIC_FIELDS,
   ...GROUP_FIELDS,
 };
@@ -52,6 +57,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...COUNTER_RECORDS,
   ...BROKER_RECORDS,
   ...BROKER_SETTING_RECORDS,
+  ...BALANCER_RECORDS,
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
   ...GROUP_RECORDS,

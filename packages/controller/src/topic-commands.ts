@@ -238,7 +238,9 @@ function checkReplicationFactor(wanted: number, live: number, given: boolean): v
 
 /** The brokers that can get new replicas. */
 export const liveBrokers = (image: ClusterImage): BrokerImage[] =>
-  [...image.brokers.values()].filter((broker) => isEligible(image, broker.id));
+  [...image.brokers.values()].filter(
+    ({ id }) => isEligible(image, id) && !image.decommissioning.has(id),
+  );
 
 function checkedAssignment(
   image: ClusterImage,
@@ -285,6 +287,8 @@ function checkReplicas(
     }
     const stranger = replicas.find((id) => !image.brokers.has(id));
     if (stranger !== undefined) throw refuse(`has broker ${stranger}, which does not exist`);
+    const leaving = replicas.find((id) => image.decommissioning.has(id));
+    if (leaving !== undefined) throw refuse(`has broker ${leaving}, which is being decommissioned`);
     if (!replicas.some((id) => isEligible(image, id))) {
       throw refuse(`has no live broker for partition ${partition}`);
     }

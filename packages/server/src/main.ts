@@ -76,15 +76,18 @@ export async function runBroker(
   let http: HttpServer | undefined;
   try {
     await node.start();
-    http = await serveHttp(config, ports, node);
+    if (node.unhealthy() === undefined) http = await serveHttp(config, ports, node);
   } catch (error) {
     await stopNode(node, ports);
     ports.logger.flush();
     return reportFailure('cannot start', error);
   }
   const cause = await Promise.race([stop, fatal]);
-  const failed = cause instanceof StartError;
-  ports.logger.info('stopping', { cause: failed ? 'the node has failed' : cause });
+  const isFatal = cause instanceof StartError;
+  const failed = isFatal && cause.kind !== 'decommissioned';
+  ports.logger.info('stopping', {
+    cause: failed ? 'the node has failed' : isFatal ? cause.kind : cause,
+  });
   const forced = setTimeout(() => {
     ports.logger.error('the shutdown took too long: exiting now', { limitMs: FORCED_EXIT_MS });
     ports.logger.flush();
@@ -93,7 +96,8 @@ export async function runBroker(
   forced.unref();
   const isClean = await stopNode(node, ports);
   await http?.close();
-  ports.logger.info('stopped');
+  if (isFatal && !failed) ports.logger.info('decommissioned', { reason: cause.message });
+  else ports.logger.info('stopped');
   ports.logger.flush();
   if (failed) return reportFailure('has failed', cause);
   return isClean ? EXIT.ok : EXIT.failed;

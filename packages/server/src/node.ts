@@ -22,6 +22,7 @@ import { metadataOverGrpc } from './doors/grpc/grpc-door.ts';
 import { ControllerClient } from './lifecycle/controller-client.ts';
 import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycle.ts';
 import { DiskProof } from './lifecycle/disk-proof.ts';
+import { retire, retirementOf } from './lifecycle/retirement.ts';
 import { Standing } from './lifecycle/standing.ts';
 import { Listeners } from './listeners.ts';
 import { LocalHealth } from './local-health.ts';
@@ -76,6 +77,8 @@ class RelevoNode implements Node {
   async start(): Promise<void> {
     this.#starting = true;
     try {
+      const retirement = retirementOf(this.#config, this.#deps);
+      if (retirement !== undefined) return this.#failed(retirement);
       const directory = openDirectory(this.#config, this.#deps);
       try {
         this.#node = this.#assemble(directory);
@@ -150,7 +153,17 @@ class RelevoNode implements Node {
     const supported = supportedFeatures(config, this.#options.features);
     const ports = { ...this.#deps, transport, localHealth: new LocalHealth(this.#deps) };
     const access = new Access(this.#options.authorizer);
-    const deps = { ...ports, publisher, image, settings, directory, onFatal, supported, access, known };
+    const deps = {
+      ...ports,
+      publisher,
+      image,
+      settings,
+      directory,
+      onFatal,
+      supported,
+      access,
+      known,
+    };
     const measured = { ...deps, timers: deps.localHealth.timers };
 
     // Cluster metadata and membership.
@@ -163,8 +176,10 @@ class RelevoNode implements Node {
       : undefined;
     const follower = controller === undefined ? createFollower(config, deps) : undefined;
     const names = createQuorumNames(config, deps, () => known.voters());
-    const refused = (error: ApiError): void =>
-      onFatal(new StartError('configuration', error.message));
+    const refused = (error: ApiError): void => {
+      if (error.code === 'BROKER_DECOMMISSIONED') void retire(config, deps).then(onFatal);
+      else onFatal(new StartError('configuration', error.message));
+    };
     const lifecycle = config['process.roles'].includes('broker')
       ? createLifecycle(config, { ...measured, client, diskProof, onFatal: refused })
       : undefined;

@@ -2,12 +2,15 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 
-/** Why a node cannot start or has failed. `configuration`: a retry without a change cannot help. */
+/** `configuration`: a retry without a change cannot help. `decommissioned`: it ends as it was told to. */
+type Kind = 'configuration' | 'failed' | 'decommissioned';
+
+/** Why a node cannot start or go on. */
 export class StartError extends Error {
   override readonly name = 'StartError';
-  readonly kind: 'configuration' | 'failed';
+  readonly kind: Kind;
 
-  constructor(kind: 'configuration' | 'failed', message: string, options?: ErrorOptions) {
+  constructor(kind: Kind, message: string, options?: ErrorOptions) {
     super(message, options);
     this.kind = kind;
   }

@@ -41,6 +41,11 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['offset.metadata.max.bytes', 'cluster'],
   ['offsets.retention.minutes', 'cluster'],
 
+  // The balancer
+  ['balancer.mode', 'cluster'],
+  ['balancer.lost.broker.delay.ms', 'cluster'],
+  ['balancer.moves.per.broker', 'cluster'],
+
   // Throttles
   ['log.cleaner.io.max.bytes.per.second', 'broker'],
   ['log.scrub.io.max.bytes.per.second', 'broker'],

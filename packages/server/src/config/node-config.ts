@@ -121,6 +121,9 @@ const fields = {
   'replica.lag.time.max.ms': milliseconds(100).default(5000),
   'leader.handback.delay.ms': milliseconds(0).default(2000),
   'controlled.shutdown.timeout.ms': milliseconds(0).default(10_000),
+  'balancer.mode': oneOf('auto', 'suggest', 'off').optional(),
+  'balancer.lost.broker.delay.ms': milliseconds(1000).default(900_000),
+  'balancer.moves.per.broker': integer(1, 1000).default(10),
   'leader.replication.throttled.rate': throttle,
   'follower.replication.throttled.rate': throttle,
   'replica.alter.log.dirs.io.max.bytes.per.second': throttle,
@@ -262,6 +265,15 @@ export interface NodeConfig
   readonly 'leader.handback.delay.ms': number;
   /** How long a shutdown waits for leadership to move to other brokers. Default: 10,000. */
   readonly 'controlled.shutdown.timeout.ms': number;
+  /**
+   * With `auto`, the controller evens out the brokers and replaces lost ones. With `suggest`, it logs that it would. Default:
+   * `auto`; `suggest` in a cluster that was created below metadata.version 8.
+   */
+  readonly 'balancer.mode'?: 'auto' | 'suggest' | 'off' | undefined;
+  /** A broker that is away for this long is lost: the balancer rebuilds its replicas on others. Default: 900,000. */
+  readonly 'balancer.lost.broker.delay.ms': number;
+  /** How many of the balancer's moves a broker sends or receives at a time. Default: 10. */
+  readonly 'balancer.moves.per.broker': number;
   /** The bytes per second that this broker sends to replicas that are being moved. Default: no limit. */
   readonly 'leader.replication.throttled.rate'?: number | undefined;
   /** The bytes per second that this broker receives for replicas that are being moved. Default: no limit. */

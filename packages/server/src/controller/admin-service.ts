@@ -43,6 +43,7 @@ import {
   type QuorumView,
 } from '../metadata/cluster-description.ts';
 import type { VoterChanges } from '../quorum/voter-changes.ts';
+import type { BalancerCalls } from './balancer-calls.ts';
 import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './move-routes.ts';
 
@@ -52,6 +53,7 @@ export type Execute = ControllerService['execute'];
 export interface ControllerAdminDeps {
   readonly random: Random;
   readonly execute: Execute;
+  readonly balancer: BalancerCalls;
   readonly removeBroker: ControllerService['removeBroker'];
   readonly voterChanges: VoterChanges;
   /**
@@ -109,6 +111,7 @@ export class ControllerAdmin {
         return removeVoterResponse();
       }),
       ...moveRoutes(this.#deps),
+      ...this.#deps.balancer.routes(),
     ];
   }
 

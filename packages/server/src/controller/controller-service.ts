@@ -38,6 +38,7 @@ import { highestLevels } from '@relevo/controller/features';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/hand-back';
 import { flawOfRegistration } from '@relevo/controller/parts/brokers';
+import type { MetadataDelta } from '@relevo/controller/replay';
 import {
   ControllerService as methods,
   alterPartitionsResponse,
@@ -83,6 +84,8 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly publisher: MetadataPublisher;
+  /** Default: none. */
+  readonly balancer?: Duty;
   /**
    * Proposes an entry to the quorum. Resolves when it is committed and `onCommitted` has been
    * called with it. Rejects if the outcome cannot be known any more, together with all later
@@ -116,6 +119,14 @@ export interface ControllerServiceOptions {
   readonly supported: SupportedFeatures;
   /** host:port of all controllers: the configured ones, and the members of the quorum. */
   readonly controllers: () => ReadonlyMap<BrokerId, string>;
+}
+
+/** Work that only the active controller does. */
+export interface Duty {
+  takeOver(): void;
+  /** Called with each committed change, between `takeOver` and `stop`. */
+  observe(delta: MetadataDelta): void;
+  stop(): void;
 }
 
 /**
@@ -199,6 +210,7 @@ export class ControllerService {
       this.#events.write(delta, image);
       this.#sessions.observe(delta);
       this.#firstElections.observe(delta);
+      deps.balancer?.observe(delta);
       this.#handBack.observe(delta, image, deps.clock.monotonicMs());
       this.#scheduleHandBack();
     });
@@ -386,6 +398,7 @@ export class ControllerService {
     this.#scheduleHandBack();
     this.#firstElections.takeOver(image);
     this.#featureUpgrades.takeOver();
+    this.#deps.balancer?.takeOver();
   }
 
   /** Resolves when this node is active; rejects if it is not becoming active. */
@@ -409,6 +422,7 @@ export class ControllerService {
     this.#handingBack = false;
     this.#firstElections.stop();
     this.#featureUpgrades.stop();
+    this.#deps.balancer?.stop();
     this.#proposals.end(reason);
     this.#sessions.deactivate(() => notController(this.#deps.publisher.controller()));
     if (was.name === 'active') {

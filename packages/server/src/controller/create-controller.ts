@@ -21,6 +21,7 @@ import { quorumView } from '../quorum/quorum-view.ts';
 import { VoterChanges, hasObservers } from '../quorum/voter-changes.ts';
 import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
+import { BalancerCalls } from './balancer-calls.ts';
 import { ControllerService } from './controller-service.ts';
 import { loadRoute } from './load-route.ts';
 
@@ -52,9 +53,20 @@ export function createController(
   const clusterId = config['cluster.id'];
   const voters = config['controller.quorum.voters'];
   const load = new LoadReports(() => publisher.image());
-  const controller = new ControllerService(
+  const balancer: BalancerCalls = new BalancerCalls({
+    ...deps,
+    execute: (command) => controller.execute(command),
+    confirmed: () => controller.confirmed(),
+    image: () => publisher.image(),
+    quorum: () => quorumView(quorum),
+    votes: () => voterChanges,
+    load,
+    topicDefaults: defaults.topic,
+  });
+  const controller: ControllerService = new ControllerService(
     {
       ...deps,
+      balancer,
       propose: (data) => quorum.propose(data),
       confirm: (isPatient) => quorum.readBarrier(isPatient),
       members: () => deps.known.members(),
@@ -106,12 +118,17 @@ export function createController(
     },
   );
   deps.known.onSearched(() => quorum.meetVoters());
-  const voterChanges = new VoterChanges({ ...deps, quorum, image: () => publisher.image() });
+  const voterChanges: VoterChanges = new VoterChanges({
+    ...deps,
+    quorum,
+    image: () => publisher.image(),
+  });
   const admin = new ControllerAdmin({
     ...deps,
     execute: controller.execute.bind(controller),
     removeBroker: (id) => controller.removeBroker(id),
     voterChanges,
+    balancer,
     confirmed: () => controller.confirmed(),
     image: () => publisher.image(),
     quorum: () => quorumView(quorum),

@@ -18,7 +18,7 @@ import type { ControllerAdminDeps } from './admin-service.ts';
 
 export type MoveRoutesDeps = Pick<
   ControllerAdminDeps,
-  'random' | 'execute' | 'confirmed' | 'image'
+  'random' | 'execute' | 'confirmed' | 'image' | 'balancer'
 >;
 
 export function moveRoutes(deps: MoveRoutesDeps): Route[] {
@@ -49,7 +49,7 @@ export function moveRoutes(deps: MoveRoutesDeps): Route[] {
     }),
     route(methods.listMoves, async ({ topics }) => {
       await deps.confirmed();
-      return listMoves(deps.image(), topics);
+      return { ...listMoves(deps.image(), topics), ...deps.balancer.status() };
     }),
   ];
 }

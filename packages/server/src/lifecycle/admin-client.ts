@@ -31,8 +31,12 @@ import {
 } from '@relevo/rpc/gen/client/admin';
 import type {
   AlterMovesRequest,
+  CanStopRequest,
+  CanStopResponse,
+  DecommissionBrokerRequest,
   ListMovesResponse,
   MovePlan,
+  RebalanceRequest,
   SetReplicationFactorRequest,
 } from '@relevo/rpc/gen/client/moves';
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
@@ -139,6 +143,18 @@ export class ControllerAdminClient {
     return this.#client.call(methods.listMoves, { topics }, { deadlineMs: DEADLINE_MS });
   }
 
+  rebalance(request: RebalanceRequest): Promise<MovePlan> {
+    return this.#call(methods.rebalance, request);
+  }
+
+  decommissionBroker(request: DecommissionBrokerRequest): Promise<MovePlan> {
+    return this.#repeated(methods.decommissionBroker, request);
+  }
+
+  canStop(request: CanStopRequest): Promise<CanStopResponse> {
+    return this.#repeated(methods.canStop, request);
+  }
+
   async unregisterBroker(id: BrokerId): Promise<void> {
     await this.#call(methods.unregisterBroker, unregisterBrokerRequest({ brokerId: id }));
   }
@@ -155,6 +171,15 @@ export class ControllerAdminClient {
   async committedIndex(deadlineMs: number): Promise<number> {
     const options = { deadlineMs };
     return (await this.#client.call(methods.getCommittedIndex, {}, options)).index;
+  }
+
+  /** For calls whose refusals an earlier attempt cannot have caused. */
+  async #repeated<Request, Response>(
+    method: Method<Request, Response, 'unary'>,
+    request: Request,
+  ): Promise<Response> {
+    const limits = { deadlineMs: DEADLINE_MS, tryMs: TRY_MS };
+    return (await this.#client.attempt(method, request, limits)).response;
   }
 
   async #call<Request, Response>(

@@ -5,7 +5,7 @@
  *   state       │ becomes      │ when
  *   ────────────┼──────────────┼─────────────────────────────────────────────────────────────────
  *   registering │ inSession    │ the controller has assigned an epoch
- *               │ failed       │ it refuses for good: other cluster, or the id is in use by a live broker
+ *               │ failed       │ it refuses for good: other cluster, decommissioned, or the id is in use by a live broker
  *   inSession   │ registering  │ the controller does not know the epoch any more, or has a newer one
  *               │ stopped      │ `shutdown` is done
  *
@@ -71,6 +71,7 @@ export const CERTAIN_PART: number = 1 / SILENT_PART;
 const CLOCK_MARGIN = 0.95;
 /** Errors that a retry cannot fix. */
 const FATAL: readonly ErrorCode[] = [
+  'BROKER_DECOMMISSIONED',
   'DUPLICATE_BROKER_REGISTRATION',
   'INCONSISTENT_CLUSTER_ID',
   'OLDER_DATA_DIRECTORY',

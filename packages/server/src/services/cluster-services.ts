@@ -9,6 +9,7 @@ import type { NodeHealth } from '../node-health.ts';
 import { Admin } from './admin.ts';
 import type { AdminDeps } from './admin.ts';
 import { AutoTopics } from './auto-topics.ts';
+import { Balancing } from './balancing.ts';
 import { BrokerSettings } from './broker-settings.ts';
 import { LogDirs } from './log-dirs.ts';
 import type { LogDirsDeps } from './log-dirs.ts';
@@ -32,6 +33,7 @@ export interface ClusterServices {
   readonly admin: Admin;
   readonly moves: Moves;
   readonly brokerSettings: BrokerSettings;
+  readonly balancing: Balancing;
   readonly topics: Topics;
   readonly watches: MetadataWatches;
   readonly logs: LogDirs;
@@ -78,9 +80,11 @@ export function createClusterServices(
     stop: () => watches.close(),
   };
   const moves = new Moves(deps);
+  const balancing = new Balancing(deps);
   return {
     admin,
     moves,
+    balancing,
     brokerSettings,
     topics,
     watches,

@@ -50,7 +50,7 @@ export class Moves {
     const count = partitions.reduce((sum, { replicas }) => sum + replicas.length, 0);
     checkCount('replicas', count, REPLICAS_MAX);
     for (const { topic } of partitions) checkNameLength(topic);
-    await this.#checkLevel();
+    await untilMovesLevel(this.#deps);
     return this.#deps.controller.alterMoves(wanted);
   }
 
@@ -60,7 +60,7 @@ export class Moves {
   ): ReturnType<ControllerAdminClient['setReplicationFactor']> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkNameLength(wanted.topic);
-    await this.#checkLevel();
+    await untilMovesLevel(this.#deps);
     return this.#deps.controller.setReplicationFactor(wanted);
   }
 
@@ -72,7 +72,7 @@ export class Moves {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     const names = distinct('topics', topics);
     for (const name of names) checkNameLength(name);
-    await this.#checkLevel();
+    await untilMovesLevel(this.#deps);
     return this.#deps.controller.listMoves(names);
   }
 
@@ -92,11 +92,10 @@ export class Moves {
     }
     return found;
   }
+}
 
-  /** An older controller does not know the calls. */
-  async #checkLevel(): Promise<void> {
-    const { image, standing } = this.#deps;
-    if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await standing.untilCurrent();
-    checkMovesLevel(image());
-  }
+/** Rejects below the level: an older controller does not know the calls. */
+export async function untilMovesLevel({ image, standing }: MovesDeps): Promise<void> {
+  if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await standing.untilCurrent();
+  checkMovesLevel(image());
 }

@@ -971,12 +971,17 @@ export interface RebalanceRequest {
   readonly execute: boolean;
   /** See AlterMovesRequest. */
   readonly bytesPerSecond: number;
+  /**
+   * End the rebalance that is running, and cancel its moves. Brokers that are decommissioned or lost are still emptied.
+   */
+  readonly cancel: boolean;
 }
 
 /** Creates a RebalanceRequest. Missing fields get proto3's default. */
 export const rebalanceRequest = (init: Partial<RebalanceRequest> = {}): RebalanceRequest => ({
   execute: init.execute ?? false,
   bytesPerSecond: init.bytesPerSecond ?? 0,
+  cancel: init.cancel ?? false,
 });
 
 export const RebalanceRequestCodec: MessageCodec<RebalanceRequest> = messageCodec(
@@ -989,6 +994,7 @@ function sizeRebalanceRequest(message: RebalanceRequest, _encoder: Encoder): num
   let size = 0;
   if (message.execute) size += 1 + 1;
   if (message.bytesPerSecond !== 0) size += 1 + int64Size(message.bytesPerSecond);
+  if (message.cancel) size += 1 + 1;
   return size;
 }
 
@@ -1001,11 +1007,16 @@ function writeRebalanceRequest(message: RebalanceRequest, encoder: Encoder): voi
     encoder.byte(16);
     encoder.int64(message.bytesPerSecond);
   }
+  if (message.cancel) {
+    encoder.byte(24);
+    encoder.bool(message.cancel);
+  }
 }
 
 function readRebalanceRequest(decoder: Decoder, end: number): RebalanceRequest {
   let execute: boolean = false;
   let bytesPerSecond: number = 0;
+  let cancel: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1015,18 +1026,23 @@ function readRebalanceRequest(decoder: Decoder, end: number): RebalanceRequest {
       case 16:
         bytesPerSecond = decoder.int64();
         break;
+      case 24:
+        cancel = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { execute, bytesPerSecond };
+  return { execute, bytesPerSecond, cancel };
 }
 
 export interface DecommissionBrokerRequest {
   readonly brokerId: number;
   /** Keep the broker after all. */
   readonly cancel: boolean;
+  /** Also if partitions end on fewer racks. */
+  readonly force: boolean;
 }
 
 /** Creates a DecommissionBrokerRequest. Missing fields get proto3's default. */
@@ -1035,6 +1051,7 @@ export const decommissionBrokerRequest = (
 ): DecommissionBrokerRequest => ({
   brokerId: init.brokerId ?? 0,
   cancel: init.cancel ?? false,
+  force: init.force ?? false,
 });
 
 export const DecommissionBrokerRequestCodec: MessageCodec<DecommissionBrokerRequest> = messageCodec(
@@ -1050,6 +1067,7 @@ function sizeDecommissionBrokerRequest(
   let size = 0;
   if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
   if (message.cancel) size += 1 + 1;
+  if (message.force) size += 1 + 1;
   return size;
 }
 
@@ -1065,11 +1083,16 @@ function writeDecommissionBrokerRequest(
     encoder.byte(16);
     encoder.bool(message.cancel);
   }
+  if (message.force) {
+    encoder.byte(24);
+    encoder.bool(message.force);
+  }
 }
 
 function readDecommissionBrokerRequest(decoder: Decoder, end: number): DecommissionBrokerRequest {
   let brokerId: number = 0;
   let cancel: boolean = false;
+  let force: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1079,12 +1102,15 @@ function readDecommissionBrokerRequest(decoder: Decoder, end: number): Decommiss
       case 16:
         cancel = decoder.bool();
         break;
+      case 24:
+        force = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { brokerId, cancel };
+  return { brokerId, cancel, force };
 }
 
 export interface CanStopRequest {

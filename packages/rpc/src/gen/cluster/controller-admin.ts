@@ -60,12 +60,20 @@ import {
   AlterMovesRequestCodec,
   type AlterMovesResponse,
   AlterMovesResponseCodec,
+  type CanStopRequest,
+  CanStopRequestCodec,
+  type CanStopResponse,
+  CanStopResponseCodec,
+  type DecommissionBrokerRequest,
+  DecommissionBrokerRequestCodec,
   type ListMovesRequest,
   ListMovesRequestCodec,
   type ListMovesResponse,
   ListMovesResponseCodec,
   type MovePlan,
   MovePlanCodec,
+  type RebalanceRequest,
+  RebalanceRequestCodec,
   type SetReplicationFactorRequest,
   SetReplicationFactorRequestCodec,
 } from '../client/moves.ts';
@@ -393,6 +401,10 @@ export interface ControllerAdminService {
   readonly alterMoves: Method<AlterMovesRequest, AlterMovesResponse, 'unary'>;
   readonly setReplicationFactor: Method<SetReplicationFactorRequest, MovePlan, 'unary'>;
   readonly listMoves: Method<ListMovesRequest, ListMovesResponse, 'unary'>;
+  /** The clients' service Balancer. Needs metadata.version 8. */
+  readonly rebalance: Method<RebalanceRequest, MovePlan, 'unary'>;
+  readonly decommissionBroker: Method<DecommissionBrokerRequest, MovePlan, 'unary'>;
+  readonly canStop: Method<CanStopRequest, CanStopResponse, 'unary'>;
   /** For a broker that is to say what does not exist: it may not have heard of it yet. */
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;
 }
@@ -494,6 +506,27 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: ListMovesRequestCodec,
     response: ListMovesResponseCodec,
+  },
+  rebalance: {
+    path: '/relevo.cluster.v1.ControllerAdmin/Rebalance',
+    kind: 'unary',
+    audience: 'cluster',
+    request: RebalanceRequestCodec,
+    response: MovePlanCodec,
+  },
+  decommissionBroker: {
+    path: '/relevo.cluster.v1.ControllerAdmin/DecommissionBroker',
+    kind: 'unary',
+    audience: 'cluster',
+    request: DecommissionBrokerRequestCodec,
+    response: MovePlanCodec,
+  },
+  canStop: {
+    path: '/relevo.cluster.v1.ControllerAdmin/CanStop',
+    kind: 'unary',
+    audience: 'cluster',
+    request: CanStopRequestCodec,
+    response: CanStopResponseCodec,
   },
   getCommittedIndex: {
     path: '/relevo.cluster.v1.ControllerAdmin/GetCommittedIndex',

@@ -165,6 +165,9 @@ export type MetadataRecordRecord =
   | { readonly case: 'brokerRemoval'; readonly value: BrokerRemoval }
   | { readonly case: 'groupSetting'; readonly value: GroupSetting }
   | { readonly case: 'brokerSetting'; readonly value: BrokerSetting }
+  | { readonly case: 'balancerChange'; readonly value: BalancerChange }
+  | { readonly case: 'brokerDecommission'; readonly value: BrokerDecommission }
+  | { readonly case: 'directoryRetirement'; readonly value: DirectoryRetirement }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -228,6 +231,17 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'brokerSetting':
       size += 2 + encoder.close(encoder.open(), sizeBrokerSetting(message.record.value, encoder));
+      break;
+    case 'balancerChange':
+      size += 2 + encoder.close(encoder.open(), sizeBalancerChange(message.record.value, encoder));
+      break;
+    case 'brokerDecommission':
+      size +=
+        2 + encoder.close(encoder.open(), sizeBrokerDecommission(message.record.value, encoder));
+      break;
+    case 'directoryRetirement':
+      size +=
+        2 + encoder.close(encoder.open(), sizeDirectoryRetirement(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -312,6 +326,21 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeBrokerSetting(message.record.value, encoder);
       break;
+    case 'balancerChange':
+      encoder.varint(154);
+      encoder.nested();
+      writeBalancerChange(message.record.value, encoder);
+      break;
+    case 'brokerDecommission':
+      encoder.varint(162);
+      encoder.nested();
+      writeBrokerDecommission(message.record.value, encoder);
+      break;
+    case 'directoryRetirement':
+      encoder.varint(170);
+      encoder.nested();
+      writeDirectoryRetirement(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -375,6 +404,21 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 138:
         record = { case: 'brokerSetting', value: readBrokerSetting(decoder, decoder.end()) };
+        break;
+      case 154:
+        record = { case: 'balancerChange', value: readBalancerChange(decoder, decoder.end()) };
+        break;
+      case 162:
+        record = {
+          case: 'brokerDecommission',
+          value: readBrokerDecommission(decoder, decoder.end()),
+        };
+        break;
+      case 170:
+        record = {
+          case: 'directoryRetirement',
+          value: readDirectoryRetirement(decoder, decoder.end()),
+        };
         break;
       default:
         decoder.skip(tag);
@@ -909,6 +953,213 @@ function readBrokerRemoval(decoder: Decoder, end: number): BrokerRemoval {
   }
   decoder.close(end);
   return { brokerId, brokerEpoch };
+}
+
+/** Replaces the state of the balancer. Needs metadata.version 8. */
+export interface BalancerChange {
+  /** The cluster was created with a balancer: balancer.mode defaults to auto. */
+  readonly isAutoByDefault: boolean;
+  /** The rebalance that is running: `none`, `automatic` or `requested`. */
+  readonly rebalance: string;
+  /** Shared by its moves. 0: no limit. */
+  readonly bytesPerSecond: number;
+  /** Brokers that have been away for balancer.lost.broker.delay.ms. */
+  readonly lost: readonly number[];
+}
+
+/** Creates a BalancerChange. Missing fields get proto3's default. */
+export const balancerChange = (init: Partial<BalancerChange> = {}): BalancerChange => ({
+  isAutoByDefault: init.isAutoByDefault ?? false,
+  rebalance: init.rebalance ?? '',
+  bytesPerSecond: init.bytesPerSecond ?? 0,
+  lost: init.lost ?? [],
+});
+
+export const BalancerChangeCodec: MessageCodec<BalancerChange> = messageCodec(
+  sizeBalancerChange,
+  writeBalancerChange,
+  readBalancerChange,
+);
+
+function sizeBalancerChange(message: BalancerChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.isAutoByDefault) size += 1 + 1;
+  if (message.rebalance !== '') size += 1 + encoder.stringSize(message.rebalance);
+  if (message.bytesPerSecond !== 0) size += 1 + int64Size(message.bytesPerSecond);
+  if (message.lost.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.lost) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeBalancerChange(message: BalancerChange, encoder: Encoder): void {
+  if (message.isAutoByDefault) {
+    encoder.byte(8);
+    encoder.bool(message.isAutoByDefault);
+  }
+  if (message.rebalance !== '') {
+    encoder.byte(18);
+    encoder.string(message.rebalance);
+  }
+  if (message.bytesPerSecond !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.bytesPerSecond);
+  }
+  if (message.lost.length > 0) {
+    encoder.byte(34);
+    encoder.nested();
+    for (const item of message.lost) encoder.int32(item);
+  }
+}
+
+function readBalancerChange(decoder: Decoder, end: number): BalancerChange {
+  let isAutoByDefault: boolean = false;
+  let rebalance: string = '';
+  let bytesPerSecond: number = 0;
+  const lost: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        isAutoByDefault = decoder.bool();
+        break;
+      case 18:
+        rebalance = decoder.string();
+        break;
+      case 24:
+        bytesPerSecond = decoder.int64();
+        break;
+      case 32:
+        lost.push(decoder.int32());
+        break;
+      case 34:
+        for (const packed = decoder.end(); decoder.at < packed;) lost.push(decoder.int32());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { isAutoByDefault, rebalance, bytesPerSecond, lost };
+}
+
+/** A registered broker begins or ceases to be decommissioned. Needs metadata.version 8. */
+export interface BrokerDecommission {
+  readonly brokerId: number;
+  readonly isActive: boolean;
+}
+
+/** Creates a BrokerDecommission. Missing fields get proto3's default. */
+export const brokerDecommission = (init: Partial<BrokerDecommission> = {}): BrokerDecommission => ({
+  brokerId: init.brokerId ?? 0,
+  isActive: init.isActive ?? false,
+});
+
+export const BrokerDecommissionCodec: MessageCodec<BrokerDecommission> = messageCodec(
+  sizeBrokerDecommission,
+  writeBrokerDecommission,
+  readBrokerDecommission,
+);
+
+function sizeBrokerDecommission(message: BrokerDecommission, _encoder: Encoder): number {
+  let size = 0;
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  if (message.isActive) size += 1 + 1;
+  return size;
+}
+
+function writeBrokerDecommission(message: BrokerDecommission, encoder: Encoder): void {
+  if (message.brokerId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  if (message.isActive) {
+    encoder.byte(16);
+    encoder.bool(message.isActive);
+  }
+}
+
+function readBrokerDecommission(decoder: Decoder, end: number): BrokerDecommission {
+  let brokerId: number = 0;
+  let isActive: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 16:
+        isActive = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, isActive };
+}
+
+/**
+ * The data directory of a decommissioned broker cannot register again. Needs metadata.version 8.
+ */
+export interface DirectoryRetirement {
+  readonly brokerId: number;
+  readonly directoryId: string;
+}
+
+/** Creates a DirectoryRetirement. Missing fields get proto3's default. */
+export const directoryRetirement = (
+  init: Partial<DirectoryRetirement> = {},
+): DirectoryRetirement => ({
+  brokerId: init.brokerId ?? 0,
+  directoryId: init.directoryId ?? '',
+});
+
+export const DirectoryRetirementCodec: MessageCodec<DirectoryRetirement> = messageCodec(
+  sizeDirectoryRetirement,
+  writeDirectoryRetirement,
+  readDirectoryRetirement,
+);
+
+function sizeDirectoryRetirement(message: DirectoryRetirement, encoder: Encoder): number {
+  let size = 0;
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  if (message.directoryId !== '') size += 1 + encoder.stringSize(message.directoryId);
+  return size;
+}
+
+function writeDirectoryRetirement(message: DirectoryRetirement, encoder: Encoder): void {
+  if (message.brokerId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  if (message.directoryId !== '') {
+    encoder.byte(18);
+    encoder.string(message.directoryId);
+  }
+}
+
+function readDirectoryRetirement(decoder: Decoder, end: number): DirectoryRetirement {
+  let brokerId: number = 0;
+  let directoryId: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 18:
+        directoryId = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, directoryId };
 }
 
 export interface TopicCreation {

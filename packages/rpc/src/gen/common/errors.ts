@@ -112,6 +112,7 @@ export const ErrorCode = {
   SHUTTING_DOWN: 10003,
   OLDER_DATA_DIRECTORY: 10004,
   LOG_TRUNCATED: 10005,
+  BROKER_DECOMMISSIONED: 10006,
 } as const;
 
 /** The leader of a partition, according to the answering broker. */

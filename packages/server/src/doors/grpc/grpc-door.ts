@@ -5,6 +5,8 @@ import type { NodeDeps } from '../../node-types.ts';
 import type { Relay } from '../../services/relay/relay.ts';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
+import { balancerRoutes } from './balancer-door.ts';
+import type { BalancerDoorDeps } from './balancer-door.ts';
 import { FetchDoor } from './fetch-door.ts';
 import type { FetchDoorDeps } from './fetch-door.ts';
 import { metadataRoutes } from './metadata-door.ts';
@@ -19,7 +21,11 @@ import { UnadvertisedNames } from './unadvertised-names.ts';
 /** Metadata and admin services, on every node. */
 export function metadataOverGrpc(
   config: NodeConfig,
-  deps: NodeDeps & AdminDoorDeps & MovesDoorDeps & Omit<MetadataDoorDeps, 'names'>,
+  deps: NodeDeps &
+    AdminDoorDeps &
+    MovesDoorDeps &
+    BalancerDoorDeps &
+    Omit<MetadataDoorDeps, 'names'>,
 ): Component {
   const names = new UnadvertisedNames(deps.logger, config['advertised.grpc']);
   return {
@@ -28,6 +34,7 @@ export function metadataOverGrpc(
       ...metadataRoutes({ ...deps, names }),
       ...adminRoutes(deps),
       ...movesRoutes(deps),
+      ...balancerRoutes(deps),
     ],
   };
 }

@@ -1,0 +1,82 @@
+/**
+ * How a broker leaves the cluster for good:
+ *
+ *   state           │ decommission    │ cancel     │ it has no replica and no vote
+ *   ────────────────┼─────────────────┼────────────┼──────────────────────────────
+ *   registered      │ decommissioning │ -          │ -
+ *   decommissioning │ -               │ registered │ removed, its directory retired
+ *
+ * The planner empties it meanwhile. Its id can register again with another data directory.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import { registeredBroker, removalRecords } from '../broker-removal.ts';
+import type {
+  AlterBalancer,
+  DecommissionBroker,
+  Decision,
+  Nothing,
+  RetireBroker,
+} from '../commands.ts';
+import { isEligible } from '../image.ts';
+import type { ClusterImage } from '../image.ts';
+import { checkMovesLevel } from '../move-commands.ts';
+import type { MetadataRecord } from '../records.ts';
+import type { Plan } from './plan.ts';
+
+/** Throws if the broker cannot be emptied. `plan` counts it as decommissioned. */
+export function checkDecommission(
+  image: ClusterImage,
+  plan: Plan,
+  { brokerId, force }: { readonly brokerId: BrokerId; readonly force: boolean },
+): void {
+  const stays = (id: BrokerId): boolean =>
+    id !== brokerId && isEligible(image, id) && !image.decommissioning.has(id);
+  if (![...image.brokers.keys()].some(stays)) {
+    throw cannotDecommission(brokerId, 'no other live broker would be left: add one first');
+  }
+  for (const { kind, text, brokerId: blocked } of plan.obstacles) {
+    // It may be the one that has room for the replicas of another broker that is being decommissioned.
+    const isNeeded = image.decommissioning.has(blocked) && (kind === 'brokers' || kind === 'room');
+    if (blocked !== brokerId && !isNeeded) continue;
+    if (kind !== 'racks') throw cannotDecommission(brokerId, text);
+    if (!force) throw cannotDecommission(brokerId, `${text}, or accept that with --force`);
+  }
+}
+
+export const cannotDecommission = (id: BrokerId, why: string): ApiError =>
+  new ApiError('INVALID_REQUEST', `broker ${id} cannot be decommissioned: ${why}`);
+
+export function decideDecommission(
+  image: ClusterImage,
+  { brokerId, isActive }: DecommissionBroker,
+): Decision<Nothing> {
+  checkMovesLevel(image);
+  registeredBroker(image, brokerId);
+  const isDone = image.decommissioning.has(brokerId) === isActive;
+  return decided(isDone ? [] : [{ kind: 'brokerDecommission', brokerId, isActive }]);
+}
+
+/** Changes nothing if the decommission was cancelled meanwhile. */
+export function decideRetirement(
+  image: ClusterImage,
+  { brokerId }: RetireBroker,
+): Decision<Nothing> {
+  if (!image.decommissioning.has(brokerId)) return decided([]);
+  return decided(removalRecords(image, registeredBroker(image, brokerId)));
+}
+
+export function decideAlterBalancer(
+  image: ClusterImage,
+  { change, ifRebalance = image.balancer.rebalance }: AlterBalancer,
+): Decision<Nothing> {
+  checkMovesLevel(image);
+  if (ifRebalance !== image.balancer.rebalance) return decided([]);
+  return decided([{ kind: 'balancerChange', ...image.balancer, ...change }]);
+}
+
+const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
+  records,
+  atomic: true,
+  response: {},
+});

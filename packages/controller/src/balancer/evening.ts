@@ -1,0 +1,175 @@
+/**
+ * The goals that even out the numbers of replicas, and the bytes. Both let the fullest broker give to
+ * the emptiest one that can take something, again and again. For numbers this takes the fewest moves.
+ * The replicas are chosen so that topics and bytes even out on the way. What is left of the difference
+ * in bytes is removed by swaps, which keep the numbers.
+ */
+import { costOf, lowest } from './layout.ts';
+import type { Broker, Layout, Replica, Steps } from './layout.ts';
+import { largestFirst } from './repairs.ts';
+
+/** Two brokers are even if they differ by at most `share` of the smaller value, or by `least`. */
+export interface Tolerance {
+  readonly share: number;
+  readonly least: number;
+}
+
+export const isUneven = (more: number, less: number, { share, least }: Tolerance): boolean =>
+  more - less > Math.max(least, share * less);
+
+/** How many replicas are compared for one move. A constant keeps the planner's time linear. */
+const SAMPLE = 48;
+/** Its multiples are spread evenly between two integers, so samples cover all topics. */
+const GOLDEN_RATIO = 0.618_033_988_75;
+/** A swap must gain this share of the bytes that it copies. */
+const GAIN_MIN = 0.05;
+/** Brokers that are this far from the mean may be more than 10 % apart. */
+const OFF_MEAN = 0.04;
+
+export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
+  const mean = { replicas: meanOf(layout, 'replicas'), bytes: meanOf(layout, 'bytes') };
+  /** The size of replicas that would bring both its number and its bytes to the mean. */
+  const sizeFor = ({ replicas, bytes }: Broker): number =>
+    (bytes - mean.bytes) / (replicas - mean.replicas || 1);
+  yield* giveAndTake(layout, {
+    order: (a, b) => a.replicas - b.replicas || a.bytes - b.bytes,
+    isUneven: (source, target) => isUneven(source.replicas, target.replicas, tolerance),
+    give(source, target) {
+      const size = (sizeFor(source) + sizeFor(target)) / 2;
+      const best = lowest(sampleOf(layout, source, target), (replica) => {
+        const { topic, bytes } = replica.partition;
+        const ahead = (source.topics.get(topic) ?? 0) - (target.topics.get(topic) ?? 0);
+        return [costOf(replica, target), -Math.min(ahead, 2), Math.abs(bytes - size)];
+      });
+      if (best !== undefined) layout.move(best, target, 'balance');
+    },
+  });
+}
+
+export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
+  const mean = meanOf(layout, 'bytes');
+  const order = (a: Broker, b: Broker): number => a.bytes - b.bytes;
+  // Choosing other replicas for the moves that are planned anyway costs nothing, so it comes first.
+  yield* giveAndTake(layout, {
+    order,
+    isUneven: (heavy, light) =>
+      heavy.arrivals + light.arrivals > 0 &&
+      Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
+        OFF_MEAN * mean,
+    give: (heavy, light) => swap(layout, { heavy, light, mean, isFree: true }),
+  });
+  yield* giveAndTake(layout, {
+    order,
+    isUneven: (heavy, light) => isUneven(heavy.bytes, light.bytes, tolerance),
+    give: (heavy, light) => swap(layout, { heavy, light, mean, isFree: false }),
+  });
+}
+
+interface Measure {
+  /** The emptiest first. */
+  readonly order: (a: Broker, b: Broker) => number;
+  readonly isUneven: (source: Broker, target: Broker) => boolean;
+  /** Brings the two closer together, or moves nothing. */
+  readonly give: (source: Broker, target: Broker) => void;
+}
+
+function* giveAndTake(layout: Layout, measure: Measure): Steps {
+  const { serving } = layout;
+  /** The sources that may have something to give, with the brokers and racks that can take nothing of it. */
+  const sources = new Map(serving.map((broker) => [broker, new Set<Broker | string>()]));
+  for (;;) {
+    const source = serving.sort(measure.order).findLast((broker) => sources.has(broker));
+    const deadEnds = source && sources.get(source);
+    if (source === undefined || deadEnds === undefined) return;
+    const before = layout.moves;
+    for (const target of serving) {
+      if (deadEnds.has(target) || deadEnds.has(target.rack)) continue;
+      if (!measure.isUneven(source, target)) continue;
+      measure.give(source, target);
+      if (layout.moves > before) break;
+      const mayEnter = source.movable.some((replica) => layout.keepsRacks(replica, target));
+      deadEnds.add(mayEnter ? target : target.rack);
+      yield layout.steps();
+    }
+    if (layout.moves === before) sources.delete(source);
+    yield layout.steps(serving.length);
+  }
+}
+
+/** Some replicas of the source that can move to the target. Empty only if none can. */
+function sampleOf(layout: Layout, { movable }: Broker, target: Broker): Replica[] {
+  const start = Math.floor(((layout.moves * GOLDEN_RATIO) % 1) * movable.length);
+  const sample: Replica[] = [];
+  for (let at = 0; at < movable.length && sample.length < SAMPLE; at++) {
+    const replica = movable[(start + at) % movable.length];
+    if (replica !== undefined && layout.canMove(replica, target)) sample.push(replica);
+    if (at >= 4 * SAMPLE && sample.length > 0) break;
+  }
+  return sample;
+}
+
+interface Pair {
+  readonly heavy: Broker;
+  readonly light: Broker;
+  readonly mean: number;
+  /** Only swaps that add no copy to the plan. */
+  readonly isFree: boolean;
+}
+
+/** Swaps large replicas of the heavy broker for small ones of the light broker. */
+function swap(layout: Layout, { heavy, light, mean, isFree }: Pair): void {
+  const large = offerOf(layout, heavy, light, isFree);
+  const small = offerOf(layout, light, heavy, isFree).reverse();
+  const bytesOf = (replica: Replica | undefined): number => replica?.partition.bytes ?? 0;
+  /** Without `back`, the two also swap their numbers of replicas. */
+  const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
+    if (back === undefined && heavy.replicas <= light.replicas) return false;
+    if (isFree && costOf(out, light) + (back === undefined ? 0 : costOf(back, heavy)) > 0)
+      return false;
+    const shift = bytesOf(out) - bytesOf(back);
+    const gain = Math.min(shift, heavy.bytes - light.bytes - shift);
+    return gain > GAIN_MIN * (bytesOf(out) + bytesOf(back));
+  };
+  const carryOut = (out: Replica, back: Replica | undefined): void => {
+    layout.move(out, light, 'balance');
+    if (back !== undefined) layout.move(back, heavy, 'balance');
+  };
+  // Going past the mean would take further swaps to undo.
+  const toMean = Math.min(heavy.bytes - mean, mean - light.bytes);
+  const wanted = Math.max(toMean, (heavy.bytes - light.bytes) / 4);
+
+  // Far apart: the largest for the smallest, as long as that is not too much.
+  let shifted = 0;
+  for (const [at, out] of large.entries()) {
+    const back = small[at];
+    const shift = bytesOf(out) - bytesOf(back);
+    if (back === undefined || shifted + shift > wanted || !isWorthIt(out, back)) break;
+    if (!layout.fits(out, light) || !layout.fits(back, heavy)) break;
+    carryOut(out, back);
+    shifted += shift;
+  }
+  if (shifted > 0) return;
+
+  // Close: the one swap that comes nearest. Both lists are sorted, so one pass finds it.
+  const swaps: [Replica, Replica | undefined][] = [];
+  let at = small.length - 1;
+  for (const out of large) {
+    while (at > 0 && bytesOf(small[at]) > bytesOf(out) - wanted) at--;
+    for (const back of [undefined, small[at], small[at + 1]]) {
+      if (isWorthIt(out, back)) swaps.push([out, back]);
+    }
+  }
+  const best = lowest(swaps, ([out, back]) => [Math.abs(bytesOf(out) - bytesOf(back) - wanted)]);
+  if (best !== undefined) carryOut(...best);
+}
+
+/** The replicas that can go to the target, or only the cheapest of them; the largest first. */
+function offerOf(layout: Layout, source: Broker, target: Broker, isFree: boolean): Replica[] {
+  const all = source.movable.filter((replica) => layout.canMove(replica, target));
+  if (!isFree) return largestFirst(all);
+  const cheapest = all.reduce((cost, replica) => Math.min(cost, costOf(replica, target)), 1);
+  return largestFirst(all.filter((replica) => costOf(replica, target) === cheapest));
+}
+
+const meanOf = ({ serving }: Layout, what: 'replicas' | 'bytes'): number =>
+  serving.reduce((sum, broker) => sum + broker[what], 0) / serving.length;

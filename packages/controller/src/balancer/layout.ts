@@ -1,0 +1,185 @@
+/**
+ * The planner's scratch copy of the cluster: where each replica would be after the moves so far.
+ * The goals change it one replica at a time. A replica may move several times; only the difference
+ * between start and end is carried out.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import type { BrokerLoad } from '../cluster-load.ts';
+import type { TopicImage } from '../image.ts';
+import type { MoveReason } from '../parts/assignment.ts';
+
+/** Work that pauses often. It yields how many replicas and brokers it has looked at since. */
+export type Steps<Result = void> = Generator<number, Result, void>;
+
+export interface Broker {
+  readonly id: BrokerId;
+  /** A broker without a rack counts as its own rack. */
+  readonly rack: string;
+  /** Undefined: not known, and taken to be large enough. */
+  readonly disk: BrokerLoad | undefined;
+  /** The replicas that it has yet to copy. */
+  arrivals: number;
+  arrivingBytes: number;
+  /** The following are as after the moves. */
+  replicas: number;
+  bytes: number;
+  readonly topics: Map<TopicImage, number>;
+  /** The replicas that goals may take from it. */
+  readonly movable: Replica[];
+}
+
+export interface Partition {
+  readonly topic: TopicImage;
+  readonly number: number;
+  readonly bytes: number;
+  /** The brokers that have its records. */
+  readonly from: readonly BrokerId[];
+  /** Its replicas without this plan, once a running move is done. */
+  readonly current: readonly BrokerId[];
+  /** It is moving, has no leader, or was placed by hand: it only changes if a broker leaves. */
+  readonly isFixed: boolean;
+  /** The preferred leader first. */
+  readonly replicas: Replica[];
+  /** Why it was changed first; undefined: it was not. */
+  reason: MoveReason | undefined;
+}
+
+export interface Replica {
+  readonly partition: Partition;
+  broker: Broker;
+  /** Its index in `broker.movable`; -1: it is not there. */
+  slot: number;
+}
+
+/** Shares of a disk. The distance between the first two keeps replicas from going back and forth. */
+export const DISK_USE = {
+  /** Balancing fills a disk up to here, and empties a filling one down to here. */
+  balanced: 0.75,
+  /** Above this, a disk is filling up. */
+  filling: 0.8,
+  /** Replicas of brokers that leave may fill a disk up to here. */
+  max: 0.9,
+} as const;
+
+export class Layout {
+  /** The brokers that can take replicas. Goals reorder this list. */
+  readonly serving: Broker[];
+  readonly partitions: Partition[] = [];
+  /** Calls of `move` so far. */
+  moves = 0;
+  #steps = 0;
+
+  constructor(serving: Broker[]) {
+    this.serving = serving;
+  }
+
+  add(partition: Omit<Partition, 'replicas' | 'reason'>, brokers: readonly Broker[]): Partition {
+    const added: Partition = { replicas: [], reason: undefined, ...partition };
+    for (const broker of brokers) {
+      const replica = { partition: added, broker, slot: -1 };
+      added.replicas.push(replica);
+      this.#count(replica, 1);
+    }
+    this.partitions.push(added);
+    return added;
+  }
+
+  /** Lets the goals move it. */
+  release(replica: Replica): void {
+    this.#steps++;
+    if (replica.slot < 0) replica.slot = replica.broker.movable.push(replica) - 1;
+  }
+
+  move(replica: Replica, target: Broker, reason: MoveReason): void {
+    const { movable } = replica.broker;
+    const last = replica.slot < 0 ? undefined : movable.pop();
+    if (last !== undefined && last !== replica) {
+      last.slot = replica.slot;
+      movable[last.slot] = last;
+    }
+    this.#count(replica, -1);
+    replica.broker = target;
+    replica.slot = -1;
+    this.#count(replica, 1);
+    this.release(replica);
+    replica.partition.reason ??= reason;
+    this.moves++;
+  }
+
+  /** The number of the partition's other replicas on the rack. */
+  neighbours(replica: Replica, rack: string): number {
+    this.#steps++;
+    let count = 0;
+    for (const other of replica.partition.replicas) {
+      if (other !== replica && other.broker.rack === rack) count++;
+    }
+    return count;
+  }
+
+  keepsRacks(replica: Replica, { rack }: Broker): boolean {
+    return this.neighbours(replica, rack) <= this.neighbours(replica, replica.broker.rack);
+  }
+
+  /** The target lacks the partition, and has room. Replicas that leave it may do so last, so they make none. */
+  fits({ partition }: Replica, target: Broker, diskUse: number = DISK_USE.balanced): boolean {
+    this.#steps++;
+    if (partition.replicas.some(({ broker }) => broker === target)) return false;
+    if (partition.from.includes(target.id) && diskUse === DISK_USE.max) return true;
+    return target.arrivingBytes + partition.bytes <= roomOf(target.disk, diskUse);
+  }
+
+  canMove(replica: Replica, target: Broker): boolean {
+    return this.fits(replica, target) && this.keepsRacks(replica, target);
+  }
+
+  /** The steps since the last call, with `more` that were taken outside this class. */
+  steps(more = 0): number {
+    const steps = this.#steps + more;
+    this.#steps = 0;
+    return steps;
+  }
+
+  #count({ partition, broker }: Replica, sign: 1 | -1): void {
+    this.#steps++;
+    broker.replicas += sign;
+    broker.bytes += sign * partition.bytes;
+    broker.topics.set(partition.topic, (broker.topics.get(partition.topic) ?? 0) + sign);
+    if (partition.from.includes(broker.id)) return;
+    broker.arrivals += sign;
+    broker.arrivingBytes += sign * partition.bytes;
+  }
+}
+
+/**
+ * The bytes that a broker can add until that share of its disk is used; negative if it is above. On a
+ * disk that other programs have filled, like a laptop's, replicas may take as much as they leave free.
+ */
+export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
+  if (disk === undefined) return Infinity;
+  const { diskBytes, freeBytes, reserveBytes, logBytes } = disk;
+  const room = Math.max(freeBytes - (1 - diskUse) * diskBytes, (freeBytes - logBytes) / 2);
+  return Math.min(room, freeBytes - reserveBytes);
+}
+
+/** How many more replicas must be copied if this one goes to the target: 1, 0, or -1 if it goes back. */
+export function costOf({ partition: { from }, broker }: Replica, target: Broker): number {
+  return Number(from.includes(broker.id)) - Number(from.includes(target.id));
+}
+
+/** The item with the lowest key. Keys are compared element by element. */
+export function lowest<Item>(
+  items: Iterable<Item>,
+  keyOf: (item: Item) => readonly number[],
+): Item | undefined {
+  let best: { item: Item; key: readonly number[] } | undefined;
+  for (const item of items) {
+    const key = keyOf(item);
+    if (best === undefined || isLower(key, best.key)) best = { item, key };
+  }
+  return best?.item;
+}
+
+function isLower(key: readonly number[], other: readonly number[]): boolean {
+  const at = key.findIndex((value, index) => value !== other[index]);
+  return (key[at] ?? 0) < (other[at] ?? 0);
+}

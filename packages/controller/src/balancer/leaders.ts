@@ -1,0 +1,105 @@
+/**
+ * The goal that evens out the preferred leaders. It only reorders replicas, so nothing is copied. The
+ * broker with the most passes a leadership to one with at least two fewer. If they share no partition,
+ * the brokers between them each pass one on. When no such chain is left, no order is more even.
+ */
+import { defined } from '@relevo/base/assert';
+import type { TopicImage } from '../image.ts';
+import { isUneven } from './evening.ts';
+import type { Tolerance } from './evening.ts';
+import { lowest } from './layout.ts';
+import type { Broker, Layout, Partition, Steps } from './layout.ts';
+
+/** How many partitions are compared for one change. */
+const SAMPLE = 32;
+
+interface Leader {
+  readonly broker: Broker;
+  count: number;
+  readonly topics: Map<TopicImage, number>;
+  /** The partitions that it can pass on, by the broker that would lead them. */
+  readonly offers: Map<Leader, Set<Partition>>;
+}
+
+export function* evenLeaders(
+  layout: Layout,
+  tolerance: Tolerance,
+  mayReorder: (partition: Partition) => boolean,
+): Steps {
+  const leaders = new Map<Broker, Leader>(
+    layout.serving.map((broker) => [
+      broker,
+      { broker, count: 0, topics: new Map(), offers: new Map() },
+    ]),
+  );
+  const count = (partition: Partition, sign: 1 | -1): void => {
+    const [first, ...followers] = partition.replicas.map(({ broker }) => leaders.get(broker));
+    if (first === undefined) return;
+    first.count += sign;
+    first.topics.set(partition.topic, (first.topics.get(partition.topic) ?? 0) + sign);
+    for (const follower of mayReorder(partition) ? followers : []) {
+      if (follower === undefined) continue;
+      const offer = first.offers.get(follower) ?? new Set();
+      if (sign > 0) first.offers.set(follower, offer.add(partition));
+      else if (offer.delete(partition) && offer.size === 0) first.offers.delete(follower);
+    }
+  };
+  // Partitions that change anyway come first in the offers.
+  for (const isChanged of [true, false]) {
+    for (const partition of layout.partitions) {
+      if (isChanged === (partition.reason !== undefined)) count(partition, 1);
+      yield 1;
+    }
+  }
+
+  const sources = new Set(leaders.values());
+  for (;;) {
+    const source = lowest(sources, (leader) => [-leader.count]);
+    const fewest = lowest(leaders.values(), (leader) => [leader.count]);
+    if (source === undefined || fewest === undefined) return;
+    if (!isUneven(source.count, fewest.count, tolerance)) return;
+    const chain = yield* chainFrom(source, tolerance);
+    if (chain.length === 0) sources.delete(source);
+    for (const [from, to] of chain) {
+      const partition = bestOffer(from, to);
+      const { replicas } = partition;
+      const at = replicas.findIndex(({ broker }) => broker === to.broker);
+      count(partition, -1);
+      replicas.unshift(...replicas.splice(at, 1));
+      count(partition, 1);
+      partition.reason ??= 'balance';
+    }
+    yield leaders.size + chain.length * SAMPLE;
+  }
+}
+
+/** The links of a shortest chain to a broker with fewer leaders, by breadth-first search. Empty: there is none. */
+function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader][]> {
+  const chains = new Map<Leader, [Leader, Leader][]>([[source, []]]);
+  for (const [from, chain] of chains) {
+    const end = lowest(from.offers, ([to, [first]]) => [
+      isUneven(source.count, to.count, tolerance) ? 0 : 1,
+      first?.reason === undefined ? 1 : 0,
+      to.count,
+    ])?.[0];
+    yield from.offers.size;
+    if (end !== undefined && isUneven(source.count, end.count, tolerance)) {
+      return [...chain, [from, end]];
+    }
+    for (const to of from.offers.keys()) {
+      if (!chains.has(to)) chains.set(to, [...chain, [from, to]]);
+    }
+  }
+  return [];
+}
+
+/** A partition that changes anyway, of the topic whose leaders are most uneven between the two. */
+function bestOffer(from: Leader, to: Leader): Partition {
+  const sample: Partition[] = [];
+  for (const partition of from.offers.get(to) ?? []) if (sample.push(partition) === SAMPLE) break;
+  const best = lowest(sample, ({ reason, topic }) => [
+    reason === undefined ? 1 : 0,
+    (to.topics.get(topic) ?? 0) - (from.topics.get(topic) ?? 0),
+  ]);
+  return defined(best, 'each link of a chain has a partition');
+}

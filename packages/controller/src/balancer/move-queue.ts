@@ -1,0 +1,83 @@
+/** The planned moves that have not started. Each broker sends and receives only a few at a time. */
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { ClusterLoad } from '../cluster-load.ts';
+import { isEligible } from '../image.ts';
+import type { ClusterImage, PartitionImage } from '../image.ts';
+import { addingOf, targetOf } from '../moves.ts';
+import { fullDelta } from '../replay.ts';
+import type { MetadataDelta } from '../replay.ts';
+import { DISK_USE, roomOf } from './layout.ts';
+import { canCopy, isBalancers } from './plan.ts';
+import type { PlannedMove } from './plan.ts';
+
+/** Limits the size of a log entry, and how many clients look for new leaders at once. */
+const ROUND_MAX = 250;
+
+export interface RunningMove {
+  readonly topicId: Uuid;
+  readonly topic: string;
+  readonly partition: number;
+  readonly state: PartitionImage;
+}
+
+export class MoveQueue {
+  waiting: readonly PlannedMove[] = [];
+  /** The balancer's own, also those that an earlier controller started. */
+  readonly running: Map<string, RunningMove> = new Map();
+
+  constructor(image: ClusterImage) {
+    this.observe(fullDelta(image));
+  }
+
+  observe(delta: MetadataDelta): void {
+    for (const { topic, partition, before, after } of delta.partitions) {
+      if (before?.move === undefined && after.move === undefined) continue;
+      const key = `${topic.id} ${partition}`;
+      if (after.move === undefined || !isBalancers(after.move)) this.running.delete(key);
+      else this.running.set(key, { topicId: topic.id, topic: topic.name, partition, state: after });
+    }
+    for (const { id, partitions } of delta.removedTopics) {
+      partitions.forEach((_, partition) => this.running.delete(`${id} ${partition}`));
+    }
+  }
+
+  /** Takes the moves that can start now. Drops those that no longer fit the cluster: the next plan replaces them. */
+  take(image: ClusterImage, load: ClusterLoad, perBroker: number): PlannedMove[] {
+    const busy = new Map<BrokerId, number>();
+    const occupy = (ids: readonly BrokerId[]): void => {
+      for (const id of ids) busy.set(id, (busy.get(id) ?? 0) + 1);
+    };
+    for (const { state } of this.running.values()) {
+      const targets = addingOf(state).filter(
+        (id) => isEligible(image, id) && !state.isr.includes(id),
+      );
+      // A move that waits for a broker does not keep others from starting.
+      if (targets.length > 0 && canCopy(state)) occupy([state.leader, ...targets]);
+    }
+    const taken: PlannedMove[] = [];
+    this.waiting = this.waiting.filter((move) => {
+      if (taken.length === ROUND_MAX) return true;
+      const state = image.topicsById.get(move.topicId)?.partitions[move.partition];
+      if (state === undefined) return false;
+      const targets = move.to.filter((id) => !state.replicas.includes(id));
+      const involved = targets.length === 0 ? [] : [state.leader, ...targets];
+      if (involved.some((id) => (busy.get(id) ?? 0) >= perBroker)) return true;
+      const canTake = (id: BrokerId): boolean =>
+        isEligible(image, id) &&
+        move.bytes / targets.length <= roomOf(load.broker(id), DISK_USE.max);
+      if (canCopy(state) && isAsPlanned(state, move) && targets.every(canTake)) {
+        occupy(involved);
+        taken.push(move);
+      }
+      return false;
+    });
+    return taken;
+  }
+}
+
+/** A user may have moved it since. */
+function isAsPlanned(state: PartitionImage, { from, reason }: PlannedMove): boolean {
+  const isFixed = state.placedByHand === true || state.move !== undefined;
+  const mustLeave = reason === 'decommission' || reason === 'lost-broker';
+  return targetOf(state).join() === from.join() && (mustLeave || !isFixed);
+}

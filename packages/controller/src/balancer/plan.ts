@@ -1,0 +1,247 @@
+/**
+ * The planner: which replicas should move where. Its goals, the most important first; none undoes an
+ * earlier one:
+ *
+ * 1. no replicas on brokers that are decommissioned or lost      `repairs.ts`
+ * 2. the replicas of a partition on different racks              `repairs.ts`
+ * 3. no disk that is filling up                                  `repairs.ts`
+ * 4. the same number of replicas on each broker                  `evening.ts`
+ * 5. the same bytes                                              `evening.ts`
+ * 6. the same number of preferred leaders                        `leaders.ts`
+ *
+ * Goals 2 to 5 repeat until none of them finds a move, so planning after a plan gives nothing. Each
+ * replica is looked at a few times, and each move takes one pass over the brokers.
+ */
+import { defined } from '@relevo/base/assert';
+import { NO_BROKER, partitionName } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { ClusterLoad } from '../cluster-load.ts';
+import { isEligible, isNeverLed } from '../image.ts';
+import type { ClusterImage, PartitionImage } from '../image.ts';
+import { addingOf, targetOf } from '../moves.ts';
+import type { Move, MoveReason } from '../parts/assignment.ts';
+import { evenBytes, evenReplicas } from './evening.ts';
+import type { Tolerance } from './evening.ts';
+import { DISK_USE, Layout } from './layout.ts';
+import type { Broker, Partition, Replica, Steps } from './layout.ts';
+import { evenLeaders } from './leaders.ts';
+import { evacuate, excessOf, relieveDisks, spreadOverRacks } from './repairs.ts';
+
+export interface Tolerances {
+  /** For replicas, and for leaders. */
+  readonly count: Tolerance;
+  readonly bytes: Tolerance;
+}
+
+/** What a rebalance achieves. */
+export const EVEN: Tolerances = {
+  count: { share: 0, least: 1 },
+  bytes: { share: 0.1, least: 8 * 2 ** 20 },
+};
+
+/** Within these, the balancer starts no rebalance by itself: new topics and ordinary growth cause no moves. */
+export const EVEN_ENOUGH: Tolerances = {
+  count: { share: 0.2, least: 3 },
+  bytes: { share: 0.3, least: 2 ** 30 },
+};
+
+const PASSES_MAX = 8;
+
+export interface PlanRequest {
+  readonly image: ClusterImage;
+  readonly load: ClusterLoad;
+  readonly decommissioning: ReadonlySet<BrokerId>;
+  readonly lost: ReadonlySet<BrokerId>;
+  /** False: lost brokers keep their replicas, and are only replaced as targets of the balancer's moves. */
+  readonly rebuilds: boolean;
+  /** Undefined: only the replicas of goal 1 move. The other goals still choose their places. */
+  readonly tolerances: Tolerances | undefined;
+}
+
+export interface PlannedMove {
+  readonly topicId: Uuid;
+  readonly topic: string;
+  readonly partition: number;
+  /** For a partition that is moving already: its present target. */
+  readonly from: readonly BrokerId[];
+  readonly to: readonly BrokerId[];
+  readonly reason: MoveReason;
+  /** To copy, summed over the new replicas. */
+  readonly bytes: number;
+}
+
+/** Why replicas cannot leave a broker; with `racks`, they can, but end on fewer racks. */
+export interface Obstacle {
+  readonly brokerId: BrokerId;
+  readonly kind: 'leader' | 'brokers' | 'room' | 'racks';
+  /** Names one partition, and says what to do. */
+  readonly text: string;
+}
+
+export interface Plan {
+  /** The urgent ones first. */
+  readonly moves: readonly PlannedMove[];
+  /** At most one of each kind for a broker. */
+  readonly obstacles: readonly Obstacle[];
+  /** What else stays as it is, and why. */
+  readonly notes: readonly string[];
+}
+
+export function* plan(request: PlanRequest): Steps<Plan> {
+  const { layout, leaving } = yield* layoutOf(request);
+  const obstacles = yield* emptyBrokers(layout, leaving, request);
+  // The replicas that move anyway go where they help most, before any other is touched.
+  yield* evenReplicas(layout, EVEN.count);
+  const { tolerances } = request;
+  for (const { isFixed, replicas } of tolerances === undefined ? [] : layout.partitions) {
+    for (const replica of isFixed ? [] : replicas) {
+      if (isEligible(request.image, replica.broker.id)) layout.release(replica);
+    }
+    yield layout.steps(1);
+  }
+  const { count, bytes } = tolerances ?? EVEN;
+  for (let pass = 0, moves = -1; pass < PASSES_MAX && layout.moves > moves; pass++) {
+    moves = layout.moves;
+    yield* spreadOverRacks(layout);
+    yield* relieveDisks(layout);
+    yield* evenReplicas(layout, count);
+    yield* evenBytes(layout, bytes);
+  }
+  const isFree = ({ reason }: Partition): boolean =>
+    tolerances !== undefined || reason !== undefined;
+  yield* evenLeaders(layout, count, (partition) => !partition.isFixed && isFree(partition));
+  return { moves: yield* movesOf(layout), obstacles, notes: notesOn(layout) };
+}
+
+export const isBalancers = ({ reason }: Move): boolean =>
+  reason !== 'user' && reason !== 'replication-factor';
+
+/** New replicas copy from the leader. */
+export const canCopy = (partition: PartitionImage): boolean =>
+  partition.leader !== NO_BROKER || isNeverLed(partition);
+
+function* layoutOf(
+  request: PlanRequest,
+): Steps<{ layout: Layout; leaving: ReadonlyMap<Broker, readonly Replica[]> }> {
+  const { image, load, decommissioning, lost, rebuilds } = request;
+  const brokers = new Map<BrokerId, Broker>();
+  for (const { id, rack } of [...image.brokers.values()].sort((a, b) => a.id - b.id)) {
+    brokers.set(id, {
+      ...{ id, rack: rack === '' ? `broker ${id}` : `rack ${rack}`, disk: load.broker(id) },
+      ...{ arrivals: 0, arrivingBytes: 0, replicas: 0, bytes: 0 },
+      ...{ topics: new Map(), movable: [] },
+    });
+  }
+  const brokerOf = (id: BrokerId): Broker => defined(brokers.get(id), 'a replica has a broker');
+  const layout = new Layout(
+    [...brokers.values()].filter(({ id }) => isEligible(image, id) && !decommissioning.has(id)),
+  );
+  const leaving = new Map<Broker, Replica[]>(
+    [...decommissioning, ...lost].map((id) => [brokerOf(id), []]),
+  );
+  for (const topic of image.topicsById.values()) {
+    for (const [number, state] of topic.partitions.entries()) {
+      const { move, placedByHand = false } = state;
+      const bytes = load.partition(topic.id, number)?.bytes ?? 0;
+      const [from, current] = [move?.from ?? state.replicas, targetOf(state)];
+      const isFixed = placedByHand || move !== undefined || !canCopy(state);
+      const partition = { topic, number, bytes, from, current, isFixed };
+      for (const replica of layout.add(partition, current.map(brokerOf)).replicas) {
+        const { id } = replica.broker;
+        const isOwnTarget = move !== undefined && isBalancers(move) && addingOf(state).includes(id);
+        if (rebuilds || isOwnTarget || decommissioning.has(id)) {
+          leaving.get(replica.broker)?.push(replica);
+        }
+      }
+      yield layout.steps();
+    }
+  }
+  return { layout, leaving };
+}
+
+function* emptyBrokers(
+  layout: Layout,
+  leaving: ReadonlyMap<Broker, readonly Replica[]>,
+  { image, decommissioning }: PlanRequest,
+): Steps<Obstacle[]> {
+  const obstacles: Obstacle[] = [];
+  const stateOf = ({ topic, number }: Partition): PartitionImage =>
+    defined(topic.partitions[number], 'the partition exists');
+  for (const [{ id: brokerId, rack }, replicas] of leaving) {
+    const note = (
+      kind: Obstacle['kind'],
+      hit: Replica[],
+      why: (first: Partition) => string,
+    ): void => {
+      const first = hit[0]?.partition;
+      if (first === undefined) return;
+      const others = hit.length > 1 ? ` (and ${hit.length - 1} more)` : '';
+      const text = `${partitionName(first.topic.name, first.number)}${others} ${why(first)}`;
+      obstacles.push({ brokerId, kind, text });
+    };
+    const led = replicas.filter(({ partition }) => canCopy(stateOf(partition)));
+    const leaderless = replicas.filter(({ partition }) => !canCopy(stateOf(partition)));
+    const reason = decommissioning.has(brokerId) ? 'decommission' : 'lost-broker';
+    const left = yield* evacuate(layout, led, reason);
+    const hasSpare = ({ partition }: Replica): boolean =>
+      layout.serving.some((one) => !partition.replicas.some(({ broker }) => broker === one));
+    const hasLostRack = (replica: Replica): boolean =>
+      layout.neighbours(replica, replica.broker.rack) > layout.neighbours(replica, rack);
+    note('leader', leaderless, (first) => {
+      const { isr, elr } = stateOf(first);
+      const away = [...isr, ...elr].filter((id) => !isEligible(image, id));
+      const cure = away.length > 0 ? `start broker ${away.join(' or ')}` : 'restore a replica';
+      return `has no live copy with all records: ${cure}, or delete the topic`;
+    });
+    note(
+      'brokers',
+      left.filter((replica) => !hasSpare(replica)),
+      ({ current }) =>
+        `has replication factor ${current.length}, and no other live broker is left to take the replica: ` +
+        'add a broker, or lower the factor with "relevo topic alter"',
+    );
+    note(
+      'room',
+      left.filter(hasSpare),
+      ({ bytes }) =>
+        `needs ${Math.ceil(bytes / 2 ** 20)} MiB, and no other broker has room for it below ` +
+        `${DISK_USE.max * 100} % of its disk: add a broker, or free disk space`,
+    );
+    note(
+      'racks',
+      led.filter(hasLostRack),
+      () => `would be on fewer racks: add a broker on another rack`,
+    );
+    yield layout.steps(replicas.length);
+  }
+  return obstacles;
+}
+
+function* movesOf(layout: Layout): Steps<PlannedMove[]> {
+  const urgent: PlannedMove[] = [];
+  const others: PlannedMove[] = [];
+  for (const { topic, number, bytes, from, current, replicas, reason } of layout.partitions) {
+    yield 1;
+    if (reason === undefined) continue;
+    const to = replicas.map(({ broker }) => broker.id);
+    if (to[0] === current[0] && to.every((id) => current.includes(id))) continue;
+    (reason === 'balance' ? others : urgent).push({
+      ...{ topicId: topic.id, topic: topic.name, partition: number, from: current, to, reason },
+      bytes: bytes * to.filter((id) => !from.includes(id)).length,
+    });
+  }
+  return [...urgent, ...others];
+}
+
+function notesOn({ serving, partitions }: Layout): string[] {
+  const notes = serving
+    .filter((broker) => excessOf(broker, DISK_USE.filling) > 0)
+    .map(
+      ({ id }) =>
+        `the disk of broker ${id} stays above ${DISK_USE.filling * 100} %: add a broker, or free disk space`,
+    );
+  let byHand = 0;
+  for (const { topic, number } of partitions) if (topic.partitions[number]?.placedByHand) byHand++;
+  if (byHand > 0) notes.push(`partitions that were placed by hand stay where they are: ${byHand}`);
+  return notes;
+}

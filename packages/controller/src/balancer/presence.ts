@@ -1,0 +1,80 @@
+/**
+ * Which brokers are there, away or lost, as the active controller has seen it. Only brokers with
+ * replicas count as away. A new controller starts the delays again, except for brokers that the
+ * metadata lists as lost.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import { isEligible } from '../image.ts';
+import type { ClusterImage } from '../image.ts';
+import { fullDelta } from '../replay.ts';
+import type { MetadataDelta } from '../replay.ts';
+
+/**
+ * More than one broker, and more than this share: probably the network or a whole zone has failed. They
+ * will return, and rebuilding their replicas would overload the others.
+ */
+const MANY_SHARE = 0.25;
+
+export interface Absences {
+  /** Away for the delay. */
+  readonly lost: readonly BrokerId[];
+  /** Expected back. Brokers that are being decommissioned are in neither list. */
+  readonly away: readonly BrokerId[];
+  readonly areMany: boolean;
+}
+
+export class Presence {
+  /** When a broker last came, went or restarted. */
+  changedMs: number;
+  readonly #awaySinceMs = new Map<BrokerId, number>();
+  readonly #replicas = new Map<BrokerId, number>();
+
+  constructor(image: ClusterImage, nowMs: number) {
+    this.changedMs = nowMs;
+    for (const id of image.balancer.lost) this.#awaySinceMs.set(id, -Infinity);
+    this.observe(fullDelta(image), nowMs);
+  }
+
+  observe(delta: MetadataDelta, nowMs: number): void {
+    for (const { after } of delta.brokers) {
+      this.changedMs = nowMs;
+      if (!after.fenced) this.#awaySinceMs.delete(after.id);
+      else if (!this.#awaySinceMs.has(after.id)) this.#awaySinceMs.set(after.id, nowMs);
+    }
+    for (const { id } of delta.removedBrokers) this.#awaySinceMs.delete(id);
+    for (const { before, after } of delta.partitions) {
+      if (before?.replicas === after.replicas) continue;
+      this.#count(before?.replicas ?? [], -1);
+      this.#count(after.replicas, 1);
+    }
+    for (const { partitions } of delta.removedTopics) {
+      for (const { replicas } of partitions) this.#count(replicas, -1);
+    }
+  }
+
+  /** Includes those that moves are adding or removing. */
+  replicasOn(id: BrokerId): number {
+    return this.#replicas.get(id) ?? 0;
+  }
+
+  /** Call it regularly: while many are away, their delays start again. */
+  absences(image: ClusterImage, delayMs: number, nowMs: number): Absences {
+    const members = [...image.brokers.keys()]
+      .filter((id) => !image.decommissioning.has(id))
+      .filter((id) => isEligible(image, id) || this.replicasOn(id) > 0)
+      .sort((a, b) => a - b);
+    const absent = members.filter((id) => !isEligible(image, id));
+    const areMany = absent.length > Math.max(1, MANY_SHARE * members.length);
+    const isLost = (id: BrokerId): boolean =>
+      nowMs - (this.#awaySinceMs.get(id) ?? Infinity) >= delayMs;
+    const away = absent.filter((id) => !isLost(id));
+    for (const id of areMany ? away : []) {
+      if (this.#awaySinceMs.has(id)) this.#awaySinceMs.set(id, nowMs);
+    }
+    return { lost: absent.filter(isLost), away, areMany };
+  }
+
+  #count(ids: readonly BrokerId[], sign: 1 | -1): void {
+    for (const id of ids) this.#replicas.set(id, this.replicasOn(id) + sign);
+  }
+}

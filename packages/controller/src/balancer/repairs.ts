@@ -1,0 +1,71 @@
+/** The goals that take replicas from where they must not be: brokers that leave, shared racks, filling disks. */
+import type { MoveReason } from '../parts/assignment.ts';
+import { DISK_USE, costOf, lowest, roomOf } from './layout.ts';
+import type { Broker, Layout, Replica, Steps } from './layout.ts';
+
+/** Moves the replicas of one broker. Returns those that no other broker can take. */
+export function* evacuate(
+  layout: Layout,
+  replicas: readonly Replica[],
+  reason: MoveReason,
+): Steps<Replica[]> {
+  const left: Replica[] = [];
+  for (const replica of largestFirst(replicas)) {
+    const targets = layout.serving.filter((broker) => layout.fits(replica, broker, DISK_USE.max));
+    const target = bestTarget(layout, replica, targets);
+    if (target === undefined) left.push(replica);
+    else layout.move(replica, target, reason);
+    yield layout.steps();
+  }
+  return left;
+}
+
+/** Moves replicas that share a rack with others of their partition to racks with fewer. */
+export function* spreadOverRacks(layout: Layout): Steps {
+  const racks = [...new Set(layout.serving.map(({ rack }) => rack))];
+  // Of two replicas on a rack, the one on the fuller broker goes.
+  for (const { replicas } of layout.partitions) {
+    for (const replica of replicas.toSorted((a, b) => b.broker.replicas - a.broker.replicas)) {
+      const here = replica.slot < 0 ? 0 : layout.neighbours(replica, replica.broker.rack);
+      const isBetter = (rack: string): boolean => layout.neighbours(replica, rack) < here;
+      if (here === 0 || !racks.some(isBetter)) continue;
+      const targets = layout.serving.filter((to) => isBetter(to.rack) && layout.fits(replica, to));
+      const target = bestTarget(layout, replica, targets);
+      if (target !== undefined) layout.move(replica, target, 'rack');
+    }
+    yield layout.steps(1);
+  }
+}
+
+/** The bytes that must leave the broker, so that no more than that share of its disk is used. */
+export const excessOf = ({ bytes, disk }: Broker, diskUse: number): number =>
+  bytes - (disk?.logBytes ?? 0) - roomOf(disk, diskUse);
+
+export function* relieveDisks(layout: Layout): Steps {
+  for (const source of layout.serving.filter((one) => excessOf(one, DISK_USE.filling) > 0)) {
+    for (const replica of largestFirst(source.movable)) {
+      if (excessOf(source, DISK_USE.balanced) <= 0 || replica.partition.bytes === 0) break;
+      const targets = layout.serving.filter((broker) => layout.canMove(replica, broker));
+      const target = bestTarget(layout, replica, targets);
+      if (target !== undefined) layout.move(replica, target, 'disk');
+      yield layout.steps();
+    }
+  }
+}
+
+const bestTarget = (
+  layout: Layout,
+  replica: Replica,
+  targets: readonly Broker[],
+): Broker | undefined =>
+  lowest(targets, (target) => [
+    layout.neighbours(replica, target.rack),
+    costOf(replica, target),
+    layout.fits(replica, target) ? 0 : 1,
+    target.replicas,
+    target.topics.get(replica.partition.topic) ?? 0,
+    target.bytes,
+  ]);
+
+export const largestFirst = (replicas: readonly Replica[]): Replica[] =>
+  replicas.toSorted((a, b) => b.partition.bytes - a.partition.bytes);

@@ -1,0 +1,115 @@
+/** What the balancer must remember across a change of the controller. All of it needs metadata.version 8. */
+import { assert } from '@relevo/base/assert';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { BrokersState } from './brokers.ts';
+import { flawOfMembers, flawOfText } from './limits.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+/** A directory that is older than these can register again, as a broker without replicas. */
+const RETIRED_MAX = 1000;
+
+const REBALANCES = ['none', 'automatic', 'requested'] as const;
+
+export interface BalancerState {
+  readonly balancer: BalancerImage;
+  /** Registered brokers that get no new replicas, are being emptied, and will be removed. */
+  readonly decommissioning: ReadonlySet<BrokerId>;
+  /** The data directories of decommissioned brokers, oldest first. They cannot register again. */
+  readonly retiredDirectories: readonly RetiredDirectory[];
+}
+
+export interface BalancerImage {
+  /** The cluster was created with a balancer, so `balancer.mode` defaults to `auto`. */
+  readonly isAutoByDefault: boolean;
+  /** The rebalance that is running: started by mode `auto`, or by a user. */
+  readonly rebalance: (typeof REBALANCES)[number];
+  /** Shared by its moves. 0: no limit. */
+  readonly bytesPerSecond: number;
+  /** Brokers that have been away for `balancer.lost.broker.delay.ms`. */
+  readonly lost: readonly BrokerId[];
+}
+
+export interface RetiredDirectory {
+  readonly brokerId: BrokerId;
+  readonly directoryId: string;
+}
+
+export type BalancerRecord =
+  | ({ readonly kind: 'balancerChange' } & BalancerImage)
+  | { readonly kind: 'brokerDecommission'; readonly brokerId: BrokerId; readonly isActive: boolean }
+  | ({ readonly kind: 'directoryRetirement' } & RetiredDirectory);
+
+const IDLE: BalancerImage = {
+  isAutoByDefault: false,
+  rebalance: 'none',
+  bytesPerSecond: 0,
+  lost: [],
+};
+
+export const BALANCER_FIELDS: FieldDefinitions<BalancerState, BalancerRecord> = {
+  balancer: {
+    empty: IDLE,
+    snapshot: ({ balancer }) =>
+      balancer === IDLE ? [] : [{ kind: 'balancerChange', ...balancer }],
+  },
+  decommissioning: {
+    empty: new Set(),
+    snapshot: ({ decommissioning }) =>
+      [...decommissioning]
+        .sort((a, b) => a - b)
+        .map((id) => ({ kind: 'brokerDecommission', brokerId: id, isActive: true })),
+  },
+  retiredDirectories: {
+    empty: [],
+    snapshot: ({ retiredDirectories }) =>
+      retiredDirectories.map((retired) => ({ kind: 'directoryRetirement', ...retired })),
+  },
+};
+
+export const BALANCER_RECORDS: RecordDefinitions<
+  BalancerRecord,
+  Draft<BalancerState & BrokersState>
+> = {
+  balancerChange: {
+    parse(fields) {
+      const rebalance = REBALANCES.find((each) => each === fields.rebalance);
+      if (rebalance === undefined) throw new RangeError('a rebalance has an unknown origin');
+      return { kind: 'balancerChange', ...fields, rebalance, lost: fields.lost.map(brokerId) };
+    },
+    flaw: ({ bytesPerSecond, lost }) =>
+      Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0
+        ? flawOfMembers(lost, 0)
+        : 'the limit of a rebalance is invalid',
+    replay({ kind: _, ...balancer }, { state }) {
+      state.balancer = balancer;
+    },
+  },
+
+  brokerDecommission: {
+    parse: (fields) => ({
+      kind: 'brokerDecommission',
+      ...fields,
+      brokerId: brokerId(fields.brokerId),
+    }),
+    flaw: (record) => flawOfMembers([record.brokerId], 1),
+    replay({ brokerId: id, isActive }, { state }) {
+      assert(state.brokers.has(id), 'a broker is registered while it is decommissioned', { id });
+      const others = [...state.decommissioning].filter((other) => other !== id);
+      state.decommissioning = new Set(isActive ? [...others, id].sort((a, b) => a - b) : others);
+    },
+  },
+
+  directoryRetirement: {
+    parse: (fields) => ({
+      kind: 'directoryRetirement',
+      ...fields,
+      brokerId: brokerId(fields.brokerId),
+    }),
+    flaw: (record) =>
+      flawOfMembers([record.brokerId], 1) ?? flawOfText('the directory id', record.directoryId, 1),
+    replay({ kind: _, ...retired }, { state }) {
+      state.retiredDirectories = [...state.retiredDirectories, retired].slice(-RETIRED_MAX);
+    },
+  },
+};

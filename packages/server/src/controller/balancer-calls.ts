@@ -1,0 +1,216 @@
+/** The operator's calls to the balancer, on the active controller. */
+import { checkedBrokerId } from '@relevo/base/checked-ids';
+import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import { reasonsNotToStop } from '@relevo/controller/balancer/can-stop';
+import { cannotDecommission, checkDecommission } from '@relevo/controller/balancer/decommission';
+import { EVEN } from '@relevo/controller/balancer/plan';
+import type { PlannedMove } from '@relevo/controller/balancer/plan';
+import { registeredBroker } from '@relevo/controller/broker-removal';
+import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/move-commands';
+import { expectedMs } from '@relevo/controller/move-estimate';
+import type { Move } from '@relevo/controller/parts/assignment';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type {
+  CanStopResponse,
+  DecommissionBrokerRequest,
+  MovePlan,
+  RebalanceRequest,
+} from '@relevo/rpc/gen/client/moves';
+import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
+import type { QuorumView } from '../metadata/cluster-description.ts';
+import { SILENT_MS } from '../quorum/member-upkeep.ts';
+import { Balancer, bytesOf } from './balancer.ts';
+import type { BalancerDeps, BalancerStatus } from './balancer.ts';
+import { notController } from './controller-errors.ts';
+import type { Duty } from './controller-service.ts';
+
+/** A new controller has the brokers' reports after a second or two. */
+const REPORTS_WAIT_MS = 3000;
+const REPORTS_LOOK_MS = 100;
+/** Calls that wait for their turn to plan. */
+const WAITING_MAX = 32;
+
+export interface BalancerCallsDeps extends BalancerDeps {
+  /** See `ControllerService.confirmed`. */
+  readonly confirmed: () => Promise<void>;
+  readonly quorum: () => QuorumView;
+  readonly topicDefaults: TopicSettings;
+}
+
+export class BalancerCalls implements Duty {
+  readonly #deps: BalancerCallsDeps;
+  #balancer: Balancer | undefined;
+  #last: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+
+  constructor(deps: BalancerCallsDeps) {
+    this.#deps = deps;
+  }
+
+  takeOver(): void {
+    this.#balancer = new Balancer(this.#deps);
+  }
+
+  observe(delta: MetadataDelta): void {
+    this.#balancer?.observe(delta);
+  }
+
+  stop(): void {
+    this.#balancer?.stop();
+    this.#balancer = undefined;
+  }
+
+  status(): BalancerStatus {
+    return this.#balancer?.status() ?? { waiting: 0, waitingBytes: 0, decommissions: [] };
+  }
+
+  routes(): Route[] {
+    return [
+      route(methods.rebalance, (request) => this.#inTurn((one) => this.#rebalance(one, request))),
+      route(methods.decommissionBroker, (request) =>
+        this.#inTurn((balancer) => this.#decommission(balancer, request)),
+      ),
+      route(methods.canStop, ({ brokerId }) => this.#canStop(checkedBrokerId(brokerId))),
+    ];
+  }
+
+  /** One at a time, so that two decommissions do not both count on the same broker. */
+  async #inTurn(call: (balancer: Balancer) => Promise<MovePlan>): Promise<MovePlan> {
+    const { confirmed, image, clock, timers } = this.#deps;
+    if (this.#waiting >= WAITING_MAX) {
+      throw new ApiError(
+        'THROTTLED',
+        `${WAITING_MAX} calls wait for the balancer: try again later`,
+      );
+    }
+    const endMs = clock.monotonicMs() + REPORTS_WAIT_MS;
+    const turn = this.#last.then(async () => {
+      await confirmed();
+      checkMovesLevel(image());
+      while (this.#balancer?.hasReports() === false && clock.monotonicMs() < endMs) {
+        await new Promise<void>((resume) => timers.after(REPORTS_LOOK_MS, resume));
+      }
+      if (this.#balancer === undefined) throw notController(undefined);
+      return call(this.#balancer);
+    });
+    this.#waiting++;
+    this.#last = turn.catch(() => undefined).finally(() => this.#waiting--);
+    return turn;
+  }
+
+  async #rebalance(balancer: Balancer, request: RebalanceRequest): Promise<MovePlan> {
+    const { execute, bytesPerSecond, cancel } = request;
+    checkMoveLimit(bytesPerSecond);
+    if (cancel && execute) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'a rebalance cannot be both executed and cancelled: choose one',
+      );
+    }
+    if (cancel) {
+      const change = { rebalance: 'none', bytesPerSecond: 0 } as const;
+      await this.#deps.execute({ kind: 'alterBalancer', change });
+      await this.#cancel(
+        balancer,
+        ({ reason }) => reason === 'balance' || reason === 'rack' || reason === 'disk',
+      );
+      const again =
+        'balancer.mode is auto, so another rebalance may start: set it to suggest or off';
+      return planOf([], balancer.mode === 'auto' ? [again] : []);
+    }
+    const { moves, obstacles, notes } = await balancer.plan({ rebuilds: true, tolerances: EVEN });
+    const running = balancer.queue.running.size;
+    if (execute && moves.length > 0) {
+      const change = { rebalance: 'requested', bytesPerSecond } as const;
+      await this.#deps.execute({ kind: 'alterBalancer', change });
+    }
+    const { away, lost, areMany } = balancer.absences();
+    const awaited = areMany ? [...away, ...lost] : away;
+    const isIdle = this.#deps.image().balancer.rebalance === 'none' && balancer.mode !== 'auto';
+    const all = [
+      isIdle &&
+        moves.length > 0 &&
+        `balancer.mode is ${balancer.mode}, so these moves do not start by themselves`,
+      running > 0 && `moves that are already running are not listed: ${running}`,
+      ...awaited.map(
+        (id) =>
+          `broker ${id} is away, and rebalancing waits for it` +
+          `${areMany ? '' : ' for balancer.lost.broker.delay.ms'}: start it, or decommission it`,
+      ),
+      ...obstacles.map(({ brokerId, text }) => `broker ${brokerId}: ${text}`),
+      ...notes,
+    ];
+    return planOf(
+      moves,
+      all.filter((note) => note !== false),
+      bytesPerSecond,
+    );
+  }
+
+  async #decommission(balancer: Balancer, request: DecommissionBrokerRequest): Promise<MovePlan> {
+    const { execute, votes } = this.#deps;
+    const image = this.#deps.image();
+    const brokerId = checkedBrokerId(request.brokerId);
+    const wasRemoved = image.retiredDirectories.some((one) => one.brokerId === brokerId);
+    if (wasRemoved && !image.brokers.has(brokerId) && !request.cancel) {
+      return planOf([], [`broker ${brokerId} has already been decommissioned`]);
+    }
+    registeredBroker(image, brokerId);
+    if (request.cancel) {
+      await execute({ kind: 'decommissionBroker', brokerId, isActive: false });
+      const leavesIt = ({ from, to }: Move): boolean =>
+        from.includes(brokerId) && !to.includes(brokerId);
+      await this.#cancel(balancer, (move) => move.reason === 'decommission' && leavesIt(move));
+      return planOf([], []);
+    }
+    const decommissioning = new Set([...image.decommissioning, brokerId]);
+    const plan = await balancer.plan({ decommissioning, rebuilds: false, tolerances: undefined });
+    if (!image.decommissioning.has(brokerId)) {
+      checkDecommission(image, plan, { brokerId, force: request.force });
+      const problem = votes().problemWithHandOver(brokerId, decommissioning);
+      if (problem !== undefined) throw cannotDecommission(brokerId, problem);
+      await execute({ kind: 'decommissionBroker', brokerId, isActive: true });
+      this.#deps.logger.info('decommissioning a broker', { broker: brokerId });
+    }
+    return planOf(
+      plan.moves.filter(({ from }) => from.includes(brokerId)),
+      plan.obstacles.filter((one) => one.brokerId === brokerId).map(({ text }) => text),
+    );
+  }
+
+  /** A move that cannot be cancelled safely goes on. */
+  async #cancel({ queue }: Balancer, isWanted: (move: Move) => boolean): Promise<void> {
+    const partitions = [...queue.running.values()].flatMap(
+      ({ topic, partition, state: { move } }) =>
+        move !== undefined && isWanted(move)
+          ? [{ topic, partition, replicas: [], reason: move.reason }]
+          : [],
+    );
+    await this.#deps.execute({ kind: 'alterMoves', partitions });
+  }
+
+  async #canStop(id: BrokerId): Promise<CanStopResponse> {
+    const { confirmed, quorum, topicDefaults } = this.#deps;
+    await confirmed();
+    const image = this.#deps.image();
+    // A killed node is fenced long before it counts as silent.
+    const voters = quorum().voters.map(({ id: voter, silentForMs }) => {
+      const broker = image.brokers.get(checkedBrokerId(voter));
+      const isGoing = broker !== undefined && (broker.fenced || broker.shuttingDown);
+      return { id: voter, isUp: silentForMs >= 0 && silentForMs < SILENT_MS && !isGoing };
+    });
+    const reasons = reasonsNotToStop(image, { id, voters, topicDefaults });
+    return { canStop: reasons.length === 0, reasons };
+  }
+}
+
+const planOf = (moves: readonly PlannedMove[], notes: readonly string[], limit = 0): MovePlan => ({
+  moves,
+  bytes: bytesOf(moves),
+  expectedMs: expectedMs(moves, limit),
+  notes,
+});

@@ -1,0 +1,336 @@
+/**
+ * The balancer's duty on the active controller. In each round it plans if that is due, starts the moves
+ * that have a free slot, and removes the decommissioned brokers that are empty. What it plans:
+ *
+ *   replicas of                │ auto                      │ suggest   │ off │ during a rebalance
+ *   ───────────────────────────┼───────────────────────────┼───────────┼─────┼────────────────────
+ *   decommissioned brokers     │ move                      │ move      │ move│ move
+ *   lost brokers               │ move                      │ log a line│ stay│ move
+ *   other brokers, if uneven   │ a rebalance starts        │ log a line│ stay│ move
+ *
+ * A rebalance is recorded in the metadata, and ends when a plan is empty. It waits while brokers come
+ * and go. Plans are not recorded: a new controller makes its own.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Ports, TimerHandle } from '@relevo/base/ports';
+import { MoveQueue } from '@relevo/controller/balancer/move-queue';
+import { EVEN, EVEN_ENOUGH, plan } from '@relevo/controller/balancer/plan';
+import type { Obstacle, Plan, PlanRequest, PlannedMove } from '@relevo/controller/balancer/plan';
+import { Presence } from '@relevo/controller/balancer/presence';
+import type { Absences } from '@relevo/controller/balancer/presence';
+import type { ClusterLoad } from '@relevo/controller/cluster-load';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import { isEligible } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { BalancerImage } from '@relevo/controller/parts/balancer';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { NodeSettings } from '../config/node-settings.ts';
+import type { VoterChanges } from '../quorum/voter-changes.ts';
+import type { Execute } from './admin-service.ts';
+import { notController } from './controller-errors.ts';
+
+const ROUND_GAP_MS = 500;
+/** After a move has finished. Moves that finish together share a round. */
+const REFILL_MS = 20;
+/** No broker has come or gone for this long: the cluster is not starting or restarting. */
+const SETTLED_MS = 5000;
+/** After replicas have changed: by then the brokers have reported the new sizes, and clients know the leaders. */
+const QUIET_MS = 2000;
+/** Sizes change without an event, so a plan is made this often in any case. */
+const REVIEW_MS = 30_000;
+/** The planner lets timers and messages run after this many steps: about a millisecond. */
+const SLICE_STEPS = 5000;
+
+export interface BalancerDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+  readonly execute: Execute;
+  readonly image: () => ClusterImage;
+  readonly load: ClusterLoad;
+  readonly settings: NodeSettings;
+  readonly votes: () => VoterChanges;
+}
+
+export interface BalancerStatus {
+  /** Moves that are planned and not started. */
+  readonly waiting: number;
+  readonly waitingBytes: number;
+  /** `stalled` is empty if the decommission makes progress. */
+  readonly decommissions: readonly { brokerId: BrokerId; replicas: number; stalled: string }[];
+}
+
+/** Lives as long as its node is the active controller. */
+export class Balancer {
+  readonly queue: MoveQueue;
+  readonly #deps: BalancerDeps;
+  readonly #presence: Presence;
+  /** What the last plan was made for. If that changes, the plan is dropped. */
+  #premises = '';
+  #planAtMs = 0;
+  #obstacles: readonly Obstacle[] = [];
+  /** The last line that was logged about each subject, so that it is not repeated. */
+  readonly #said = new Map<string, string>();
+  readonly #emptySinceMs = new Map<BrokerId, number>();
+  #isHandingOver = false;
+  /** Undefined during a round. */
+  #timer: TimerHandle | undefined;
+  #gapMs = ROUND_GAP_MS;
+  #isStopped = false;
+
+  constructor(deps: BalancerDeps) {
+    this.#deps = deps;
+    this.queue = new MoveQueue(deps.image());
+    this.#presence = new Presence(deps.image(), deps.clock.monotonicMs());
+    this.#schedule();
+  }
+
+  observe(delta: MetadataDelta): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    this.#presence.observe(delta, nowMs);
+    this.queue.observe(delta);
+    const isChanged = delta.partitions.some(
+      ({ before, after }) => before?.replicas !== after.replicas,
+    );
+    if (!isChanged && delta.removedTopics.length === 0) return;
+    this.#planAtMs = Math.min(this.#planAtMs, nowMs + QUIET_MS);
+    if (this.queue.waiting.length === 0 || this.#gapMs === REFILL_MS) return;
+    this.#gapMs = REFILL_MS;
+    if (this.#timer !== undefined) this.#schedule();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  get mode(): 'auto' | 'suggest' | 'off' {
+    const { settings, image } = this.#deps;
+    return (
+      settings.current['balancer.mode'] ?? (image().balancer.isAutoByDefault ? 'auto' : 'suggest')
+    );
+  }
+
+  absences(): Absences {
+    const { image, settings, clock } = this.#deps;
+    const delayMs = settings.current['balancer.lost.broker.delay.ms'];
+    return this.#presence.absences(image(), delayMs, clock.monotonicMs());
+  }
+
+  /** False while the report of a live broker is missing that can be expected any moment. */
+  hasReports(): boolean {
+    const image = this.#deps.image();
+    const isKnown = (id: BrokerId): boolean => this.#deps.load.broker(id) !== undefined;
+    return (
+      [...image.brokers.keys()].every((id) => !isEligible(image, id) || isKnown(id)) ||
+      this.#isSettled()
+    );
+  }
+
+  status(): BalancerStatus {
+    const { waiting } = this.queue;
+    const { decommissioning } = this.#deps.image();
+    return {
+      waiting: waiting.length,
+      waitingBytes: bytesOf(waiting),
+      decommissions: [...decommissioning].map((brokerId) => {
+        const replicas = this.#presence.replicasOn(brokerId);
+        const stalled =
+          replicas === 0
+            ? this.#deps.votes().problemWithHandOver(brokerId, decommissioning)
+            : this.#obstacles.find((one) => one.brokerId === brokerId)?.text;
+        return { brokerId, replicas, stalled: stalled ?? '' };
+      }),
+    };
+  }
+
+  /** Plans in slices. Rejects with NOT_CONTROLLER if the balancer is stopped meanwhile. */
+  async plan(
+    request: Pick<PlanRequest, 'rebuilds' | 'tolerances'> & Partial<PlanRequest>,
+  ): Promise<Plan> {
+    const { load, timers } = this.#deps;
+    const image = this.#deps.image();
+    const { lost, areMany } = this.absences();
+    const { decommissioning } = image;
+    const steps = plan({
+      image,
+      load,
+      decommissioning,
+      lost: new Set(areMany ? [] : lost),
+      ...request,
+    });
+    for (let taken = 0, next = steps.next(); ; next = steps.next()) {
+      if (this.#isStopped) throw notController(undefined);
+      if (next.done === true) return next.value;
+      if ((taken += next.value) < SLICE_STEPS) continue;
+      taken = 0;
+      await new Promise<void>((resume) => timers.after(0, resume));
+    }
+  }
+
+  #isSettled(): boolean {
+    return this.#deps.clock.monotonicMs() - this.#presence.changedMs >= SETTLED_MS;
+  }
+
+  #schedule(): void {
+    this.#timer?.cancel();
+    if (this.#isStopped) return;
+    this.#timer = this.#deps.timers.after(this.#gapMs, () => {
+      this.#timer = undefined;
+      this.#gapMs = ROUND_GAP_MS;
+      this.#round()
+        .catch((error: unknown) => this.#interrupted(error))
+        .finally(() => this.#schedule());
+    });
+  }
+
+  async #round(): Promise<void> {
+    const { image, clock } = this.#deps;
+    if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) return;
+    const { mode } = this;
+    const { lost, away, areMany } = this.absences();
+    if (lost.join() !== image().balancer.lost.join()) await this.#record({ lost });
+    if (mode !== 'auto' && image().balancer.rebalance === 'automatic')
+      await this.#rebalance('none');
+    const { balancer, decommissioning, brokers } = image();
+    const isCalm =
+      !areMany && away.length === 0 && (balancer.rebalance === 'requested' || this.#isSettled());
+    const serving = [...brokers.keys()].filter((id) => isEligible(image(), id));
+    const premises = JSON.stringify([
+      mode,
+      balancer,
+      [...decommissioning],
+      serving,
+      areMany,
+      isCalm,
+    ]);
+    if (premises !== this.#premises) {
+      this.#premises = premises;
+      this.queue.waiting = [];
+      this.#planAtMs = 0;
+    }
+    const isDue = this.queue.waiting.length === 0 && clock.monotonicMs() >= this.#planAtMs;
+    if (isDue && this.hasReports()) {
+      this.#planAtMs = clock.monotonicMs() + REVIEW_MS;
+      await this.#review(isCalm, serving);
+    }
+    await this.#start();
+    for (const id of this.#emptySinceMs.keys()) {
+      if (!image().decommissioning.has(id)) this.#emptySinceMs.delete(id);
+    }
+    for (const id of image().decommissioning) await this.#retire(id);
+  }
+
+  async #review(isCalm: boolean, serving: readonly BrokerId[]): Promise<void> {
+    const { mode, queue } = this;
+    const { balancer, decommissioning } = this.#deps.image();
+    const isRebalancing = balancer.rebalance !== 'none';
+    const balances = isRebalancing && isCalm;
+    const rebuilds = mode === 'auto' || isRebalancing;
+    const { moves, obstacles } =
+      balances || decommissioning.size + balancer.lost.length > 0
+        ? await this.plan({ rebuilds, tolerances: balances ? EVEN : undefined })
+        : { moves: [], obstacles: [] };
+    queue.waiting = moves;
+    this.#obstacles = obstacles.filter(({ kind }) => kind !== 'racks');
+    const stuck = this.#obstacles
+      .map(({ brokerId, text }) => `broker ${brokerId}: ${text}`)
+      .join('; ');
+    if (this.#isNews('obstacles', stuck))
+      this.#deps.logger.warn('replicas cannot move', { why: stuck });
+    if (moves.length > 0) this.#deps.logger.info('the balancer moves replicas', summaryOf(moves));
+    if (moves.length + queue.running.size > 0 || !isCalm) return;
+    if (isRebalancing) return this.#rebalance('none');
+    if (mode === 'off') return;
+
+    // A new broker gets its share however small that is.
+    const isNew = (id: BrokerId): boolean => this.#presence.replicasOn(id) === 0;
+    const tolerances = serving.some(isNew) ? { ...EVEN_ENOUGH, count: EVEN.count } : EVEN_ENOUGH;
+    const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
+    if (mode === 'auto' && wanted.length > 0) return this.#rebalance('automatic');
+    const { reasons } = summaryOf(wanted);
+    if (!this.#isNews('suggestion', reasons.join())) return;
+    const advice = 'see the moves with "relevo cluster rebalance", and start them with --execute';
+    this.#deps.logger.info('the balancer suggests moves', { reasons, do: advice });
+  }
+
+  async #start(): Promise<void> {
+    const { execute, load, settings } = this.#deps;
+    const image = this.#deps.image();
+    const shared = { id: 'rebalance', bytesPerSecond: image.balancer.bytesPerSecond };
+    const taken = this.queue.take(image, load, settings.current['balancer.moves.per.broker']);
+    const started = taken.map(async ({ topicId, topic, partition, to, reason }) => {
+      // A move that gets another target keeps its limit, and stays the user's.
+      const move = image.topicsById.get(topicId)?.partitions[partition]?.move;
+      const own = move && { id: move.limitId, bytesPerSecond: move.bytesPerSecond };
+      const limit = own ?? (reason === 'decommission' ? undefined : shared);
+      const target = {
+        topic,
+        partition,
+        replicas: to,
+        reason: move?.reason === 'user' ? move.reason : reason,
+      };
+      await execute({
+        kind: 'alterMoves',
+        partitions: [target],
+        limit,
+        keepReplicationFactor: !move,
+      });
+    });
+    await Promise.all(started);
+  }
+
+  async #retire(brokerId: BrokerId): Promise<void> {
+    const { clock, execute } = this.#deps;
+    const votes = this.#deps.votes();
+    const { brokers, decommissioning } = this.#deps.image();
+    const isEmpty = this.#presence.replicasOn(brokerId) === 0;
+    if (!isEmpty) this.#emptySinceMs.delete(brokerId);
+    else if (!this.#emptySinceMs.has(brokerId))
+      this.#emptySinceMs.set(brokerId, clock.monotonicMs());
+    if (!votes.hasVote(brokerId)) {
+      const emptyMs = clock.monotonicMs() - (this.#emptySinceMs.get(brokerId) ?? Infinity);
+      if (emptyMs >= QUIET_MS) await execute({ kind: 'retireBroker', brokerId });
+      return;
+    }
+    // A dead voter is replaced at once: until then the quorum survives one failure less.
+    if (this.#isHandingOver || (!isEmpty && brokers.get(brokerId)?.fenced !== true)) return;
+    if (votes.problemWithHandOver(brokerId, decommissioning) !== undefined) return;
+    this.#isHandingOver = true;
+    votes
+      .handOver(brokerId, decommissioning)
+      .catch((error: unknown) => this.#interrupted(error))
+      .finally(() => (this.#isHandingOver = false));
+  }
+
+  async #rebalance(rebalance: 'none' | 'automatic'): Promise<void> {
+    await this.#record({ rebalance, bytesPerSecond: 0 });
+    this.#deps.logger.info(rebalance === 'none' ? 'the rebalance has ended' : 'a rebalance begins');
+  }
+
+  async #record(change: Partial<BalancerImage>): Promise<void> {
+    const ifRebalance = this.#deps.image().balancer.rebalance;
+    await this.#deps.execute({ kind: 'alterBalancer', change, ifRebalance });
+  }
+
+  #isNews(subject: string, text: string): boolean {
+    const isSame = text === (this.#said.get(subject) ?? '');
+    this.#said.set(subject, text);
+    return !isSame && text !== '';
+  }
+
+  /** The next round tries again, here or on the next controller. */
+  #interrupted(error: unknown): void {
+    if (!(error instanceof ApiError)) throw error;
+    this.#deps.logger.debug('the balancer was interrupted', { error: error.message });
+  }
+}
+
+export const bytesOf = (moves: readonly PlannedMove[]): number =>
+  moves.reduce((sum, { bytes }) => sum + bytes, 0);
+
+const summaryOf = (
+  moves: readonly PlannedMove[],
+): { moves: number; bytes: number; reasons: string[] } => ({
+  moves: moves.length,
+  bytes: bytesOf(moves),
+  reasons: [...new Set(moves.map(({ reason }) => reason))].sort(),
+});

@@ -1,0 +1,43 @@
+/**
+ * The end of a decommissioned broker. The controller refuses its data directory. The broker also
+ * notes that in the directory, so that a supervisor's restart ends at once: it opens no port, and
+ * needs no controller, whose addresses may have changed since.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { messageOf } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import { replaceFileDurably } from '@relevo/log/files/checkpoint-file';
+import type { NodeConfig } from '../config/node-config.ts';
+import { StartError } from '../start-error.ts';
+
+const pathOf = (config: NodeConfig): string =>
+  `${config['log.dir'].replace(/\/+$/, '')}/decommissioned`;
+
+const endOf = (config: NodeConfig): StartError =>
+  new StartError(
+    'decommissioned',
+    `broker ${config['node.id']} was decommissioned and has left the cluster: stop restarting it, ` +
+      `or empty ${config['log.dir']} to let it join as a new broker`,
+  );
+
+/** Why the node must not start; undefined: it may. */
+export const retirementOf = (
+  config: NodeConfig,
+  { disk }: Pick<Ports, 'disk'>,
+): StartError | undefined => (disk.exists(pathOf(config)) ? endOf(config) : undefined);
+
+/** Resolves with the reason to stop. */
+export async function retire(
+  config: NodeConfig,
+  deps: Pick<Ports, 'disk' | 'logger'>,
+): Promise<StartError> {
+  const end = endOf(config);
+  try {
+    await replaceFileDurably(deps.disk, pathOf(config), utf8Encode(`${end.message}\n`));
+  } catch (error) {
+    deps.logger.warn('could not mark the data directory as decommissioned', {
+      error: messageOf(error),
+    });
+  }
+  return end;
+}

@@ -1,0 +1,46 @@
+/** The operator's calls to the balancer, on any node. The active controller decides. */
+import { ApiError } from '@relevo/base/errors';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import type { Caller } from './caller.ts';
+import { untilMovesLevel } from './moves.ts';
+import type { MovesDeps } from './moves.ts';
+
+type Call = 'rebalance' | 'decommissionBroker' | 'canStop';
+type RequestOf<One extends Call> = Parameters<ControllerAdminClient[One]>[0];
+type AnswerOf<One extends Call> = ReturnType<ControllerAdminClient[One]>;
+
+export class Balancing {
+  readonly #deps: MovesDeps;
+
+  constructor(deps: MovesDeps) {
+    this.#deps = deps;
+  }
+
+  async rebalance(caller: Caller, request: RequestOf<'rebalance'>): AnswerOf<'rebalance'> {
+    const changes = request.execute || request.cancel;
+    this.#deps.access.check(caller, changes ? 'alterCluster' : 'describeCluster', 'cluster');
+    await untilMovesLevel(this.#deps);
+    return this.#deps.controller.rebalance(request);
+  }
+
+  async decommission(
+    caller: Caller,
+    request: RequestOf<'decommissionBroker'>,
+  ): AnswerOf<'decommissionBroker'> {
+    this.#deps.access.check(caller, 'alterCluster', 'cluster');
+    checkId(request.brokerId);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.controller.decommissionBroker(request);
+  }
+
+  async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    checkId(request.brokerId);
+    await untilMovesLevel(this.#deps);
+    return this.#deps.controller.canStop(request);
+  }
+}
+
+function checkId(id: number): void {
+  if (id < 0) throw new ApiError('INVALID_REQUEST', `${id} is not a broker id`);
+}
