@@ -2,6 +2,7 @@
 import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import { activityLines, type MoveActivity } from './moves/activity.ts';
 import { table } from './output.ts';
 import type { Style } from './style.ts';
 import { durationText, plural } from './units.ts';
@@ -10,7 +11,12 @@ import { durationText, plural } from './units.ts';
 export type Nodes = ReadonlyMap<number, NodeDescription>;
 
 /** The brokers, with the replicas that each has and leads. */
-const brokersTable = (cluster: DescribedCluster, nodes: Nodes, style: Style): string =>
+const brokersTable = (
+  cluster: DescribedCluster,
+  nodes: Nodes,
+  leaving: readonly number[],
+  style: Style,
+): string =>
   table(
     [
       'broker',
@@ -30,7 +36,8 @@ const brokersTable = (cluster: DescribedCluster, nodes: Nodes, style: Style): st
         broker.id,
         broker.address,
         broker.rack === '' ? '-' : broker.rack,
-        brokerState(broker, cluster.controllerId >= 0 || nodes.has(broker.id), style),
+        brokerState(broker, cluster.controllerId >= 0 || nodes.has(broker.id), style) +
+          (leaving.includes(broker.id) ? style.yellow(', leaving') : ''),
         broker.leaders,
         broker.preferredLeaders,
         broker.replicas,
@@ -134,16 +141,27 @@ const upgradeLines = ({ features }: DescribedCluster): string[] =>
         `${name} is ${level}; ${supported} follows when all nodes support it${waitingFor === '' ? '' : `: ${waitingFor}`}`,
     );
 
-export const clusterText = (cluster: DescribedCluster, nodes: Nodes, style: Style): string =>
+export const clusterText = (
+  cluster: DescribedCluster,
+  nodes: Nodes,
+  activity: MoveActivity | undefined,
+  style: Style,
+): string =>
   [
     `cluster ${style.bold(cluster.clusterId)}, ${quorumLine(cluster)}`,
     `version of this program: ${VERSION}`,
     '',
-    brokersTable(cluster, nodes, style),
+    brokersTable(
+      cluster,
+      nodes,
+      activity?.listed.decommissions.map(({ brokerId }) => brokerId) ?? [],
+      style,
+    ),
     '',
     quorumTable(cluster, style),
     '',
     (cluster.controllerId < 0 ? 'last known: ' : '') + partitionsLine(cluster),
+    ...(activity === undefined ? [] : activityLines(activity)),
     ...offlineLines(cluster),
     ...damageLines(nodes),
     ...repairLines(nodes),

@@ -90,6 +90,10 @@ const HINTS: Readonly<Record<string, Hints>> = {
   },
   cluster: {
     ...each('--replication --status', 'use relevo cluster status'),
+    ...each('--generate --topics-to-move-json-file', 'use relevo cluster rebalance'),
+    ...each('--reassignment-json-file', 'use relevo cluster move TOPIC PARTITION --replicas IDS'),
+    ...each('--verify --list', 'use relevo cluster moves'),
+    ...each('--dry-run', 'leave it out: without --execute, rebalance changes nothing'),
   },
   bench: {
     ...each('--num-records --messages', 'use --records'),

@@ -1,4 +1,6 @@
 /** For commands with --watch. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { messageOf } from '@relevo/base/errors';
 import type { CommandContext } from './context.ts';
 import { rendered } from './style.ts';
 
@@ -9,4 +11,23 @@ export async function liveDisplay({ out, host }: CommandContext): Promise<(text:
   const update = createLogUpdate(host.stdout);
   return (text) =>
     update(`${rendered(text)}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
+}
+
+/** Shows what `look` returns, again and again, until Ctrl-C. */
+export async function watch(
+  context: CommandContext,
+  everyMs: number,
+  look: () => Promise<string>,
+): Promise<void> {
+  const { out, signal } = context;
+  const show = await liveDisplay(context);
+  while (!signal.aborted && out.open) {
+    try {
+      show(await look());
+    } catch (thrown) {
+      // Keep watching through an election.
+      show(out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown));
+    }
+    await delay(everyMs, undefined, { signal }).catch(() => undefined);
+  }
 }

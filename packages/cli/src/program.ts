@@ -58,7 +58,7 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     load: async () => (await import('./commands/verify.ts')).verifyCommand,
   },
   cluster: {
-    summary: 'show the cluster, move leadership',
+    summary: 'show the cluster, rebalance it, decommission brokers',
     load: async () => (await import('./commands/cluster.ts')).clusterCommand,
   },
   config: {

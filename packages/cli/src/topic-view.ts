@@ -49,10 +49,16 @@ function settingsTable({ config }: DescribedTopic, style: Style): string {
 
 const listed = (ids: readonly number[]): string => (ids.length === 0 ? '-' : ids.join(' '));
 
-function partitionNote({ leader, replicas, isr, elr, offline }: DescribedPartition): string {
+function partitionNote(described: DescribedPartition): string {
+  const { leader, replicas, isr, elr, offline, adding, removing } = described;
   if (leader === undefined) return `no leader: ${whyNoLeader([...isr, ...elr], offline)}`;
   if (offline.length > 0) return `replica on broker ${offline.join(', ')} is offline`;
-  if (isr.length < replicas.length) return 'under-replicated';
+  const target = replicas.filter((id) => !removing.includes(id));
+  const notes = [
+    ...(isr.length < replicas.length - adding.length ? ['under-replicated'] : []),
+    ...(adding.length + removing.length > 0 ? [`moving to ${target.join(' ')}`] : []),
+  ];
+  if (notes.length > 0) return notes.join(', ');
   return leader === replicas[0] ? '' : 'not led by its preferred leader';
 }
 

@@ -31,6 +31,10 @@ export interface DescribedPartition {
   readonly elr: readonly number[];
   /** Replicas whose log is damaged or on a failing disk. The log of each broker says why. */
   readonly offline: readonly number[];
+  /** While the partition moves, `replicas` has the old and the new ones. These are new. */
+  readonly adding: readonly number[];
+  /** These go when the move is done. */
+  readonly removing: readonly number[];
 }
 
 export interface DescribedTopic {

@@ -291,7 +291,8 @@ export class Admin {
         topic: name,
         topicId,
         partitions: partitionCount,
-        replicationFactor: partitions[0]?.replicas.length ?? 0,
+        replicationFactor:
+          (partitions[0]?.replicas.length ?? 0) - (partitions[0]?.adding.length ?? 0),
       }))
       .sort((a, b) => (a.topic < b.topic ? -1 : 1));
   }
@@ -629,7 +630,7 @@ function describedTopic(
   topic: NonNullable<TopicDescription['topic']>,
 ): DescribedTopic {
   const partitions = topic.partitions
-    .map(({ partition, leader, leaderEpoch, replicas, isr, elr, offline }) => ({
+    .map(({ partition, leader, leaderEpoch, replicas, isr, elr, offline, adding, removing }) => ({
       partition,
       leader: leader < 0 ? undefined : leader,
       leaderEpoch,
@@ -637,6 +638,8 @@ function describedTopic(
       isr,
       elr,
       offline,
+      adding,
+      removing,
     }))
     .sort((a, b) => a.partition - b.partition);
   const { name, topicId } = topic;

@@ -96,7 +96,7 @@ export class MovesAdmin {
       'starting moves',
       options,
     );
-    checkResults('moving', answer.results);
+    checkResults(answer.results);
   }
 
   /** Takes partitions back to the replicas that they had. Resolves to those of them that were moving. */
@@ -113,8 +113,10 @@ export class MovesAdmin {
       'cancelling moves',
       options,
     );
-    const results = answer.results.filter(({ error }) => error !== NOT_MOVING);
-    checkResults('cancelling the move of', results);
+    const results = answer.results.filter(
+      ({ error }) => errorCodeOf(error) !== 'NO_REASSIGNMENT_IN_PROGRESS',
+    );
+    checkResults(results);
     return results.map(({ topic, partition }) => ({ topic, partition }));
   }
 
@@ -168,8 +170,6 @@ export class MovesAdmin {
   }
 }
 
-const NOT_MOVING = 85;
-
 /** For the end of a message; empty if all moves make progress. */
 export function firstStall({ moves }: ListedMoves): string {
   const move = moves.find(({ stalled }) => stalled !== '');
@@ -194,16 +194,13 @@ function checkedPartition(given: TopicPartition): TopicPartition {
   return { topic: given.topic, partition: wholeWithin('partition', given.partition, 0, INT32_MAX) };
 }
 
-function checkResults(what: string, results: readonly wire.MoveResult[]): void {
+function checkResults(results: readonly wire.MoveResult[]): void {
   const refused = results.filter(({ error }) => error !== 0);
   const [first] = refused;
   if (first === undefined) return;
-  const error = brokerError(
-    `${what} ${first.topic}-${first.partition}`,
-    first.error,
-    first.message,
-  );
-  if (results.length === 1) throw error;
-  const count = `${refused.length} of ${results.length} partitions were refused`;
-  throw new RelevoError(errorCodeOf(first.error), `${error.message} (${count})`);
+  const { topic, partition, error, message } = first;
+  const why = message === '' ? brokerError(`${topic}-${partition}`, error, '').message : message;
+  const others = results.length - refused.length;
+  const rest = others === 0 ? '' : ` (${others} of ${results.length} partitions were accepted)`;
+  throw new RelevoError(errorCodeOf(error), why + rest);
 }

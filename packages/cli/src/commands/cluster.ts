@@ -1,10 +1,8 @@
 /** `relevo cluster`: shows the status, moves leadership, removes brokers and voters. */
-import { setTimeout as delay } from 'node:timers/promises';
 import { Command, Option } from 'commander';
-import { messageOf } from '@relevo/base/errors';
 import { VERSION } from '@relevo/base/version';
 import { printableCopy } from '@relevo/base/printable';
-import type { DescribedCluster } from '@relevo/client';
+import type { Admin, DescribedCluster } from '@relevo/client';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import { clusterProblems } from '../cluster-problems.ts';
 import { clusterText, type Nodes } from '../cluster-view.ts';
@@ -17,16 +15,19 @@ import {
 } from '../context.ts';
 import { askEachBroker } from '../each-broker.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { liveDisplay } from '../live-display.ts';
+import { watch } from '../live-display.ts';
+import { askActivity, type MoveActivity } from '../moves/activity.ts';
 import { table } from '../output.ts';
 import { plural } from '../units.ts';
 import { quantityBetween } from '../quantity-options.ts';
+import { addBrokerCommands } from './cluster-brokers.ts';
+import { addMoveCommands } from './cluster-moves.ts';
 
 const WATCH_EVERY_MS = 500;
 
 export function clusterCommand(host: Host): Command {
   const cluster = new Command('cluster').description(
-    'Show the cluster, move leadership, remove brokers and voters.',
+    'Show the cluster, move replicas and leadership, remove brokers and voters.',
   );
   withClusterOptions(
     cluster
@@ -45,6 +46,8 @@ export function clusterCommand(host: Host): Command {
       )
       .action(action(host, status)),
   );
+  addMoveCommands(cluster, host);
+  addBrokerCommands(cluster, host);
   withClusterOptions(
     cluster
       .command('elect-preferred [topic]')
@@ -83,34 +86,38 @@ async function status(
 ): Promise<ExitCode> {
   const { admin } = await context.connect();
   const { out } = context;
-  if (options.watch !== true) {
-    const cluster = await admin.describeCluster();
-    const known = await askBrokers(cluster);
-    out.result(clusterJson(cluster, known), () =>
-      clusterText(printableCopy(cluster), known, out.style),
-    );
-    const problems = options.check === true ? clusterProblems(cluster, known) : [];
-    if (problems.length === 0) return EXIT.ok;
-    throw new CommandError(`the cluster is not healthy: ${problems.join('; ')}`);
+  const show = ({ cluster, nodes, activity }: Status): string =>
+    out.json
+      ? JSON.stringify(clusterJson({ cluster, nodes, activity }))
+      : clusterText(printableCopy(cluster), nodes, printableCopy(activity), out.style);
+  if (options.watch === true) {
+    await watch(context, options.every, async () => show(await askStatus(admin)));
+    return EXIT.ok;
   }
-  const show = await liveDisplay(context);
-  while (!context.signal.aborted && context.out.open) {
-    try {
-      const cluster = await admin.describeCluster();
-      const known = await askBrokers(cluster);
-      const json = (): string => JSON.stringify(clusterJson(cluster, known));
-      show(out.json ? json() : clusterText(printableCopy(cluster), known, out.style));
-    } catch (thrown) {
-      // Keep watching through an election.
-      show(context.out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown));
-    }
-    await delay(options.every, undefined, { signal: context.signal }).catch(() => undefined);
-  }
-  return EXIT.ok;
+  const found = await askStatus(admin);
+  out.line(show(found));
+  const problems = options.check === true ? clusterProblems(found.cluster, found.nodes) : [];
+  if (problems.length === 0) return EXIT.ok;
+  throw new CommandError(`the cluster is not healthy: ${problems.join('; ')}`);
 }
 
-/** The cluster with the versions of its brokers and of this program, and what is wrong. */
-const clusterJson = (cluster: DescribedCluster, nodes: Nodes): object => ({
+interface Status {
+  readonly cluster: DescribedCluster;
+  readonly nodes: Nodes;
+  readonly activity: MoveActivity | undefined;
+}
+
+async function askStatus(admin: Admin): Promise<Status> {
+  const cluster = await admin.describeCluster();
+  const [nodes, activity] = await Promise.all([
+    askBrokers(cluster),
+    cluster.controllerId < 0 ? undefined : askActivity(admin),
+  ]);
+  return { cluster, nodes, activity };
+}
+
+/** The cluster with the versions of its brokers and of this program, its moves, and what is wrong. */
+const clusterJson = ({ cluster, nodes, activity }: Status): object => ({
   ...cluster,
   brokers: cluster.brokers.map((broker) => ({
     ...broker,
@@ -118,6 +125,8 @@ const clusterJson = (cluster: DescribedCluster, nodes: Nodes): object => ({
     damagedReplicas: nodes.get(broker.id)?.damagedReplicas ?? null,
     repairedSegments: nodes.get(broker.id)?.repairedSegments ?? null,
   })),
+  moves: activity?.listed ?? null,
+  suggestion: activity?.suggestion ?? null,
   clientVersion: VERSION,
   problems: clusterProblems(cluster, nodes),
 });

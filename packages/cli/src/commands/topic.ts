@@ -9,6 +9,8 @@ import {
   type Host,
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
+import { follow, throttleOf, withMoveOptions, type MoveOptions } from '../moves/following.ts';
+import { planText } from '../moves/moves-view.ts';
 import { table } from '../output.ts';
 import { collect, settingParser, type Settings } from '../setting-options.ts';
 import {
@@ -61,17 +63,24 @@ export function topicCommand(host: Host): Command {
       .action(action(host, topicOffsets)),
   );
   withClusterOptions(
-    topic
-      .command('alter <topic>')
-      .description('add partitions, change settings')
-      .option(
-        '-p, --partitions <n>',
-        'the new number of partitions',
-        integerBetween(1, PARTITIONS_MAX),
-      )
-      .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
-      .option('--unset <key>', 'reset a setting to its default; may be repeated', collect, [])
-      .action(action(host, alterTopic)),
+    withMoveOptions(
+      topic
+        .command('alter <topic>')
+        .description('add partitions, change settings or the number of replicas')
+        .option(
+          '-p, --partitions <n>',
+          'the new number of partitions',
+          integerBetween(1, PARTITIONS_MAX),
+        )
+        .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
+        .option('--unset <key>', 'reset a setting to its default; may be repeated', collect, [])
+        .option(
+          '-r, --replication-factor <n>',
+          'the new number of replicas of each partition',
+          integerBetween(1, REPLICATION_FACTOR_MAX),
+        )
+        .option('--force', 'allow fewer replicas than min.insync.replicas'),
+    ).action(action(host, alterTopic)),
   );
   withClusterOptions(
     topic
@@ -205,26 +214,46 @@ async function offsetsOf(admin: Admin, topic: string): Promise<TopicOffsets> {
   return { topic, records, partitions };
 }
 
-interface AlterOptions {
+interface AlterOptions extends MoveOptions {
   readonly partitions?: number;
   readonly config: Settings;
   readonly unset: readonly string[];
+  readonly replicationFactor?: number;
+  readonly force?: boolean;
 }
 
 async function alterTopic(
   context: CommandContext,
   topic: string,
-  { partitions, config, unset }: AlterOptions,
+  options: AlterOptions,
 ): Promise<void> {
+  const { partitions, config, unset, replicationFactor, force = false } = options;
   const settings = Object.keys(config).length + unset.length > 0;
-  if (partitions === undefined && !settings) {
-    throw usageError('nothing to change; use --partitions, --config or --unset');
+  if (replicationFactor === undefined) {
+    const stray = (['force', 'throttle', 'wait'] as const).find((name) => name in options);
+    if (stray !== undefined) throw usageError(`--${stray} needs --replication-factor`);
+    if (partitions === undefined && !settings) {
+      throw usageError(
+        'nothing to change; use --partitions, --config, --unset or --replication-factor',
+      );
+    }
   }
   const { admin } = await context.connect();
+  const { out } = context;
+  // Settings first: the new factor is checked against min.insync.replicas.
   if (settings) await admin.alterTopicConfig({ topic, set: config, unset });
   if (partitions !== undefined) await admin.createPartitions(topic, partitions);
-  const now = await admin.describeTopic(topic);
-  context.out.result(now, () => topicText(now, context.out.style));
+  if (replicationFactor === undefined) {
+    const now = await admin.describeTopic(topic);
+    out.result(now, () => topicText(now, out.style));
+    return;
+  }
+  if (!out.json && (settings || partitions !== undefined)) out.note('the other changes are made');
+  const change = { topic, replicationFactor, force, ...throttleOf(options) };
+  const plan = await admin.moves.setReplicationFactor(change);
+  out.result({ topic, replicationFactor, ...plan }, (shown) => planText(shown, out.style));
+  if (plan.moves.length > 0 || options.wait === true)
+    await follow(context, admin, options, [topic]);
 }
 
 interface DeleteRecordsOptions {

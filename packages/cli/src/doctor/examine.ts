@@ -14,6 +14,8 @@ import {
   getMetadataRequest,
   getNodeRequest,
 } from '@relevo/rpc/gen/client/metadata';
+import { BalancerService, MovesService, rebalanceRequest } from '@relevo/rpc/gen/client/moves';
+import { isIdle, type MoveActivity } from '../moves/activity.ts';
 import type {
   ClusterMetadata,
   NodeDescription,
@@ -80,6 +82,8 @@ class Examination {
         describeClusterRequest(),
       );
       if ((cluster.answer?.underMinIsr ?? 0) > 0) await this.#askMinInSync(channel, metadata);
+      const isControlled = (cluster.answer?.controllerId ?? -1) >= 0;
+      const activity = isControlled ? await this.#askActivity(channel) : undefined;
       await Promise.all(looks);
       await this.#lookForOtherWays(service, metadata);
       return {
@@ -87,6 +91,7 @@ class Examination {
         metadata,
         cluster: cluster.answer,
         clusterRefusal: cluster.error?.message,
+        activity,
       };
     });
   }
@@ -211,6 +216,14 @@ class Examination {
       ),
     );
     return answers.flatMap(({ ip, node }) => (node === undefined ? [] : [answerer(ip, node)]));
+  }
+
+  async #askActivity(channel: Channel): Promise<MoveActivity | undefined> {
+    const { answer: listed } = await this.#ask(channel, MovesService.listMoves, { topics: [] });
+    if (listed === undefined) return undefined;
+    if (!isIdle(listed)) return { listed, suggestion: undefined };
+    const { answer } = await this.#ask(channel, BalancerService.rebalance, rebalanceRequest());
+    return { listed, suggestion: answer };
   }
 
   /** min.insync.replicas of the under-replicated topics. */

@@ -1,6 +1,7 @@
 /** The facts that the doctor has collected: plain data, so that the judging code is easy to test. */
 import type { DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import type { MoveActivity } from '../moves/activity.ts';
 
 /** Result of a name lookup. */
 export type Resolution =
@@ -88,6 +89,8 @@ export interface GivenFacts {
   readonly refusal: string | undefined;
   readonly cluster: DescribeClusterResponse | undefined;
   readonly clusterRefusal: string | undefined;
+  /** Missing if the cluster cannot say. */
+  readonly activity?: MoveActivity | undefined;
 }
 
 export interface Facts {

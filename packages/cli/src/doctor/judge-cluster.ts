@@ -303,12 +303,15 @@ function problems(
   partitions: readonly NamedPartition[],
 ): Finding[] {
   const alive = metadata.brokers.filter(({ fenced }) => !fenced).length;
-  const underMin = ({ topic, isr, replicas }: NamedPartition): boolean =>
-    isr.length < Math.min(facts.minInSync.get(topic) ?? 1, replicas.length);
+  // Replicas that a move still fills are not missing.
+  const factorOf = ({ replicas, adding }: NamedPartition): number =>
+    replicas.length - adding.length;
+  const underMin = (each: NamedPartition): boolean =>
+    each.isr.length < Math.min(facts.minInSync.get(each.topic) ?? 1, factorOf(each));
   const leaderless = partitions.filter(({ leader }) => leader < 0);
   const damaged = partitions.filter(({ leader, offline }) => leader >= 0 && offline.length > 0);
   const under = partitions.filter(underMin);
-  const lacking = partitions.filter(({ isr, replicas }) => isr.length < replicas.length);
+  const lacking = partitions.filter((each) => each.isr.length < factorOf(each));
   const [toLead, toSuffice, toBeWhole] = [leaderless, under, lacking].map((ill) =>
     whoToStart(facts, metadata, ill),
   );
@@ -335,20 +338,23 @@ function problems(
     [
       'warn',
       'with a replica that is not in sync',
-      `${toBeWhole}; if all are running, wait, then see the logs of the followers`,
+      `${toBeWhole}; if all are running, wait, then see the logs of the followers; for a broker that is gone for good: relevo cluster decommission ID`,
       lacking,
     ],
     [
       'warn',
       `with more replicas than there are live brokers (${alive})`,
-      'start or add brokers: until then these partitions stay under-replicated',
-      partitions.filter(({ replicas }) => replicas.length > alive),
+      'start or add brokers, or use relevo topic alter TOPIC --replication-factor N: until then these partitions stay under-replicated',
+      partitions.filter((each) => factorOf(each) > alive),
     ],
     [
       'warn',
       'not led by the preferred leader',
       'the preferred leader takes over automatically when it is in sync; relevo cluster elect-preferred does it now',
-      partitions.filter(({ leader, replicas }) => leader >= 0 && leader !== replicas[0]),
+      partitions.filter(
+        ({ leader, replicas, adding }) =>
+          leader >= 0 && leader !== replicas[0] && adding.length === 0,
+      ),
     ],
   ];
   return kinds

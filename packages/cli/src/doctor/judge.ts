@@ -3,6 +3,7 @@ import type { Facts } from './facts.ts';
 import type { Finding } from './findings.ts';
 import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from './judge-cluster.ts';
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
+import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
 import { judgeAdvertised, judgeGiven, judgeNames } from './judge-addresses.ts';
 
@@ -17,6 +18,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeQuorum(facts),
   ...judgeController(facts),
   ...judgePartitions(facts),
+  ...judgeMoves(facts),
   ...judgeListeners(facts),
   ...judgeSecret(facts),
   ...judgeRoundTrips(facts),

@@ -514,6 +514,11 @@ export interface PartitionMetadata {
    * Offline replicas: their logs are damaged or on a failing disk. The logs of these brokers say why.
    */
   readonly offline: readonly number[];
+  /**
+   * While the partition moves, `replicas` has the old and the new ones. These are new, and these go when it is done.
+   */
+  readonly adding: readonly number[];
+  readonly removing: readonly number[];
 }
 
 /** Creates a PartitionMetadata. Missing fields get proto3's default. */
@@ -526,6 +531,8 @@ export const partitionMetadata = (init: Partial<PartitionMetadata> = {}): Partit
   partitionEpoch: init.partitionEpoch ?? 0,
   elr: init.elr ?? [],
   offline: init.offline ?? [],
+  adding: init.adding ?? [],
+  removing: init.removing ?? [],
 });
 
 export const PartitionMetadataCodec: MessageCodec<PartitionMetadata> = messageCodec(
@@ -562,6 +569,18 @@ function sizePartitionMetadata(message: PartitionMetadata, encoder: Encoder): nu
     const place = encoder.open();
     let packed = 0;
     for (const item of message.offline) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.adding.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.adding) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.removing.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.removing) packed += int32Size(item);
     size += 1 + encoder.close(place, packed);
   }
   return size;
@@ -604,6 +623,16 @@ function writePartitionMetadata(message: PartitionMetadata, encoder: Encoder): v
     encoder.nested();
     for (const item of message.offline) encoder.int32(item);
   }
+  if (message.adding.length > 0) {
+    encoder.byte(74);
+    encoder.nested();
+    for (const item of message.adding) encoder.int32(item);
+  }
+  if (message.removing.length > 0) {
+    encoder.byte(82);
+    encoder.nested();
+    for (const item of message.removing) encoder.int32(item);
+  }
 }
 
 function readPartitionMetadata(decoder: Decoder, end: number): PartitionMetadata {
@@ -615,6 +644,8 @@ function readPartitionMetadata(decoder: Decoder, end: number): PartitionMetadata
   let partitionEpoch: number = 0;
   const elr: number[] = [];
   const offline: number[] = [];
+  const adding: number[] = [];
+  const removing: number[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -654,12 +685,35 @@ function readPartitionMetadata(decoder: Decoder, end: number): PartitionMetadata
       case 66:
         for (const packed = decoder.end(); decoder.at < packed;) offline.push(decoder.int32());
         break;
+      case 72:
+        adding.push(decoder.int32());
+        break;
+      case 74:
+        for (const packed = decoder.end(); decoder.at < packed;) adding.push(decoder.int32());
+        break;
+      case 80:
+        removing.push(decoder.int32());
+        break;
+      case 82:
+        for (const packed = decoder.end(); decoder.at < packed;) removing.push(decoder.int32());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { partition, leader, leaderEpoch, replicas, isr, partitionEpoch, elr, offline };
+  return {
+    partition,
+    leader,
+    leaderEpoch,
+    replicas,
+    isr,
+    partitionEpoch,
+    elr,
+    offline,
+    adding,
+    removing,
+  };
 }
 
 export interface GetNodeRequest {}

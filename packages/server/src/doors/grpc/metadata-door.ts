@@ -2,6 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
+import { addingOf, removingOf } from '@relevo/controller/moves';
 import {
   MetadataService as methods,
   partitionMetadata,
@@ -73,7 +74,9 @@ export const viewTopic = (
     name,
     topicId,
     partitionCount: partitions.length,
-    partitions: numbers.map((partition) =>
-      partitionMetadata({ ...partitions[partition], partition }),
-    ),
+    partitions: numbers.map((partition) => {
+      const known = partitions[partition];
+      const move = known?.move && { adding: addingOf(known), removing: removingOf(known) };
+      return partitionMetadata({ ...known, ...move, partition });
+    }),
   });

@@ -1,0 +1,106 @@
+/** `relevo cluster decommission` and `can-stop`. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { Argument, Command, Option } from 'commander';
+import {
+  action,
+  integerBetween,
+  withClusterOptions,
+  type CommandContext,
+  type Host,
+} from '../context.ts';
+import { EXIT, type ExitCode } from '../exit-codes.ts';
+import { timeoutOption, withProgress } from '../moves/following.ts';
+import { planSummary } from '../moves/moves-view.ts';
+import { durationText } from '../units.ts';
+
+const ASK_EVERY_MS = 500;
+
+const idArgument = (): Argument =>
+  new Argument('<id>', 'the id that "relevo cluster status" shows').argParser(
+    integerBetween(0, 2 ** 31 - 1),
+  );
+
+export function addBrokerCommands(cluster: Command, host: Host): void {
+  withClusterOptions(
+    cluster
+      .command('decommission')
+      .description('move all replicas off a live or dead broker, and remove it for good')
+      .addArgument(idArgument())
+      .option('--no-wait', 'only begin; the cluster does the rest')
+      .addOption(timeoutOption().conflicts('wait'))
+      .addOption(new Option('--cancel', 'keep the broker after all').conflicts('timeout'))
+      .action(action(host, decommission)),
+  );
+  withClusterOptions(
+    cluster
+      .command('can-stop')
+      .description('exit code 0 if the broker can stop now without costing availability, else 1')
+      .addArgument(idArgument())
+      .option('--wait', 'wait until it can')
+      .addOption(timeoutOption().implies({ wait: true }))
+      .action(action(host, canStop)),
+  );
+}
+
+interface WaitOptions {
+  readonly wait?: boolean;
+  readonly timeout?: number;
+}
+
+async function decommission(
+  context: CommandContext,
+  broker: number,
+  { wait, timeout, cancel }: WaitOptions & { readonly cancel?: boolean },
+): Promise<void> {
+  const { brokers } = (await context.connect()).admin;
+  const { out } = context;
+  if (cancel === true) {
+    await brokers.cancelDecommission(broker);
+    out.result({ broker, cancelled: true }, () => `broker ${broker} stays in the cluster`);
+    return;
+  }
+  const plan = await brokers.decommission(broker);
+  const begun = `decommissioning broker ${broker}: ${planSummary(plan)}`;
+  if (wait === false) {
+    out.result({ broker, removed: false, ...plan }, ({ notes }) => [begun, ...notes].join('\n'));
+    if (!out.json) out.note('to follow: relevo cluster moves --watch');
+    return;
+  }
+  if (!out.json) out.note(begun, ...plan.notes);
+  const tookMs = await withProgress(
+    context,
+    (more) => brokers.waitUntilRemoved(broker, more),
+    timeout,
+  );
+  out.result(
+    { broker, removed: true, ...plan },
+    () =>
+      `broker ${broker} is removed, after ${durationText(tookMs)}; its data is no longer needed`,
+  );
+}
+
+async function canStop(
+  context: CommandContext,
+  broker: number,
+  { wait, timeout = Infinity }: WaitOptions,
+): Promise<ExitCode> {
+  const { brokers } = (await context.connect()).admin;
+  const { out } = context;
+  const endMs = performance.now() + (wait === true ? timeout : 0);
+  let check = await brokers.canStop(broker);
+  if (!check.canStop && wait === true && !out.json) {
+    out.note(`waiting until broker ${broker} can stop:`, ...listed(check.reasons));
+  }
+  while (!check.canStop && performance.now() < endMs) {
+    await delay(ASK_EVERY_MS);
+    check = await brokers.canStop(broker);
+  }
+  out.result({ broker, ...check }, ({ reasons }) =>
+    check.canStop
+      ? `broker ${broker} can stop`
+      : [`broker ${broker} cannot stop now:`, ...listed(reasons)].join('\n'),
+  );
+  return check.canStop ? EXIT.ok : EXIT.failed;
+}
+
+const listed = (reasons: readonly string[]): string[] => reasons.map((reason) => `  - ${reason}`);

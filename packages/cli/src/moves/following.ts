@@ -1,0 +1,93 @@
+/** What the commands that start moves share: their options, and waiting with progress on stderr. */
+import type { Command } from 'commander';
+import { Option } from 'commander';
+import type { Admin, ListedMoves, ProgressOptions } from '@relevo/client';
+import type { CommandContext } from '../context.ts';
+import { CommandError } from '../exit-codes.ts';
+import { quantityBetween } from '../quantity-options.ts';
+import { durationText } from '../units.ts';
+import { bytesLeft, movesSummary, progressBar, stallLines } from './moves-view.ts';
+
+/** Without a terminal, progress is a new line this often. */
+export const LINE_EVERY_MS = 5000;
+const DAY_MS = 86_400_000;
+
+export interface MoveOptions {
+  readonly throttle?: number;
+  readonly wait?: boolean;
+}
+
+const bytes = quantityBetween(1, Number.MAX_SAFE_INTEGER, 'bytes');
+
+/** Adds --throttle and --wait. */
+export const withMoveOptions = (command: Command): Command =>
+  command
+    .option(
+      '--throttle <bytes>',
+      'copy at most this much per second, for example 50MB (default: what clients leave)',
+      (text) => bytes(text.replace(/\/s$/, '')),
+    )
+    .option('--wait', 'wait until the moves are done');
+
+export const timeoutOption = (): Option =>
+  new Option('--timeout <duration>', 'stop waiting after this time, with exit code 1').argParser(
+    quantityBetween(1, DAY_MS, 'ms'),
+  );
+
+/** For the SDK. */
+export const throttleOf = ({ throttle = 0 }: MoveOptions): { bytesPerSecond: number } => ({
+  bytesPerSecond: throttle,
+});
+
+/** After moves have started: waits for them, or says how to follow them. `topics` empty: all. */
+export async function follow(
+  context: CommandContext,
+  admin: Admin,
+  { wait }: MoveOptions,
+  topics: readonly string[] = [],
+): Promise<void> {
+  const { out } = context;
+  if (wait !== true) {
+    if (!out.json) out.note('started; to follow: relevo cluster moves --watch');
+    return;
+  }
+  const tookMs = await withProgress(context, (options) => admin.moves.wait({ ...options, topics }));
+  if (!out.json) out.note(`done in ${durationText(tookMs)}`);
+}
+
+/** Runs a wait of the SDK until Ctrl-C, and returns how long it took. */
+export async function withProgress(
+  { out, signal }: CommandContext,
+  wait: (options: ProgressOptions) => Promise<void>,
+  timeoutMs?: number,
+): Promise<number> {
+  const startedMs = performance.now();
+  let lineMs = startedMs;
+  let most = 1;
+  let wasStalled = false;
+  const onProgress = (listed: ListedMoves): void => {
+    // Finished moves leave the list. Those of empty partitions count too.
+    const left = bytesLeft(listed) + listed.moves.length + listed.waiting;
+    most = Math.max(most, left);
+    const line = `${progressBar(1 - left / most)}  ${movesSummary(listed)}`;
+    const stalls = stallLines(listed);
+    const isDue = performance.now() - lineMs >= LINE_EVERY_MS;
+    if (isDue) lineMs = performance.now();
+    if (stalls.length > 0 && !wasStalled) {
+      out.progressDone();
+      out.note(...stalls);
+    }
+    wasStalled = stalls.length > 0;
+    if (out.progressTerminal) out.progress(wasStalled ? `${line}; stalled` : line);
+    else if (isDue) out.note(line, ...stalls.slice(0, 1));
+  };
+  try {
+    // With --json, stderr has only the error.
+    await wait({ signal, ...(!out.json && { onProgress }), ...(timeoutMs && { timeoutMs }) });
+  } catch (thrown) {
+    if (!signal.aborted) throw thrown;
+    throw new CommandError('stopped waiting; the moves go on: relevo cluster moves --watch');
+  }
+  out.progressDone();
+  return performance.now() - startedMs;
+}

@@ -1,0 +1,119 @@
+/** Shows plans and running moves of replicas as text. */
+import type { ListedMoves, MovePlan, PlannedMove, RunningMove } from '@relevo/client';
+import { table } from '../output.ts';
+import type { Style } from '../style.ts';
+import { bytesText, count, durationText, plural } from '../units.ts';
+
+/** A table has at most this many rows, so that it fits on a screen. */
+const ROWS_MAX = 20;
+const BAR_WIDTH = 16;
+
+/** The moves, then what the plan leaves as it is. */
+export function planText(plan: MovePlan, style: Style): string {
+  const rows = plan.moves
+    .slice(0, ROWS_MAX)
+    .map((move) => [...describe(move), isReordering(move) ? 'leader only' : bytesText(move.bytes)]);
+  return [
+    ...(rows.length === 0 ? [] : [table([...HEAD, 'to copy'], rows, style)]),
+    ...moreLine(plan.moves.length),
+    ...plan.notes.map((note) => style.yellow(note)),
+    planSummary(plan),
+  ].join('\n');
+}
+
+export const planSummary = ({ moves, bytes, expectedMs }: MovePlan): string =>
+  moves.length === 0
+    ? 'nothing to move'
+    : `${plural(moves.length, 'move')}, ${bytesText(bytes)} to copy, about ${secondsText(expectedMs)}`;
+
+/** Stalled moves come first, so that they are never cut off. */
+export function movesText(listed: ListedMoves, style: Style): string {
+  const rows = listed.moves
+    .toSorted((a, b) => Number(b.stalled !== '') - Number(a.stalled !== ''))
+    .slice(0, ROWS_MAX)
+    .map((move) => [
+      ...describe(move),
+      // Without bytes, nobody has reported yet, or there are no records.
+      progressBar(move.totalBytes === 0 ? 0 : move.copiedBytes / move.totalBytes),
+      `${bytesText(move.copiedBytes)} of ${bytesText(move.totalBytes)}`,
+      move.bytesPerSecond === 0 ? undefined : `${bytesText(move.bytesPerSecond)}/s`,
+      move.stalled === '' ? timeLeft(move) : style.red('stalled'),
+    ]);
+  const head = [...HEAD, 'progress', 'copied', 'limit', 'time left'];
+  return [
+    ...(rows.length === 0 ? [] : [table(head, rows, style), ...moreLine(listed.moves.length), '']),
+    movesSummary(listed),
+    ...decommissionLines(listed),
+    ...stallLines(listed).map((line) => style.red(line)),
+  ].join('\n');
+}
+
+export function movesSummary(listed: ListedMoves): string {
+  const { moves, waiting, remainingMs } = listed;
+  if (moves.length + waiting === 0) return 'no replicas are moving';
+  return [
+    `${plural(moves.length, 'move')} running`,
+    ...(waiting === 0 ? [] : [`${count(waiting)} waiting`]),
+    `${bytesText(bytesLeft(listed))} to copy`,
+    ...(remainingMs < 0 ? [] : [`${secondsText(remainingMs)} left`]),
+  ].join(', ');
+}
+
+export const bytesLeft = ({ moves, waitingBytes }: ListedMoves): number =>
+  moves.reduce((sum, move) => sum + Math.max(0, move.totalBytes - move.copiedBytes), waitingBytes);
+
+export const decommissionLines = ({ decommissions }: ListedMoves): string[] =>
+  decommissions.map(
+    ({ brokerId, replicas }) =>
+      `broker ${brokerId} is being decommissioned: ${plural(replicas, 'replica')} left`,
+  );
+
+/** One line for each cause: a broker that is down stalls many moves. */
+export function stallLines({ moves, decommissions }: ListedMoves): string[] {
+  const byCause = new Map<string, { readonly first: string; others: number }>();
+  for (const { topic, partition, stalled } of moves) {
+    const known = byCause.get(stalled);
+    if (known !== undefined) known.others++;
+    else if (stalled !== '') byCause.set(stalled, { first: `${topic}-${partition}`, others: 0 });
+  }
+  return [
+    ...decommissions
+      .filter(({ stalled }) => stalled !== '')
+      .map(
+        ({ brokerId, stalled }) => `the decommission of broker ${brokerId} is stalled: ${stalled}`,
+      ),
+    ...[...byCause].map(
+      ([cause, { first, others }]) =>
+        `${first} ${others === 0 ? 'is' : `and ${count(others)} more are`} stalled: ${cause}`,
+    ),
+  ].slice(0, ROWS_MAX);
+}
+
+/** 0.25 → "████░░░░░░░░░░░░  25%" */
+export function progressBar(part: number): string {
+  const done = Math.min(1, Math.max(0, part));
+  const bar = '█'.repeat(Math.floor(done * BAR_WIDTH)).padEnd(BAR_WIDTH, '░');
+  return `${bar} ${String(Math.floor(done * 100)).padStart(3)}%`;
+}
+
+const HEAD = ['partition', 'from', 'to', 'reason'] as const;
+
+const describe = ({ topic, partition, from, to, reason }: PlannedMove | RunningMove): string[] => [
+  `${topic}-${partition}`,
+  from.join(','),
+  to.join(','),
+  reason,
+];
+
+const isReordering = ({ from, to }: PlannedMove): boolean =>
+  from.length === to.length && to.every((id) => from.includes(id));
+
+const moreLine = (rows: number): string[] =>
+  rows > ROWS_MAX ? [`… and ${count(rows - ROWS_MAX)} more; --json lists all`] : [];
+
+const timeLeft = ({ remainingMs }: RunningMove): string | undefined =>
+  remainingMs < 0 ? undefined : secondsText(remainingMs);
+
+/** Estimates have no fractions of a second. */
+const secondsText = (ms: number): string =>
+  durationText(Math.max(1, Math.ceil(ms / 1000)) * 1000).replace('.0 s', ' s');
