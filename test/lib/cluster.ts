@@ -191,70 +191,114 @@ atExit(() => {
 });
 
 export class TestCluster {
-  readonly brokers: readonly BrokerProcess[];
   readonly directory: string;
   /** The command line of the brokers' version. */
   readonly cli: string;
+  readonly #options: ClusterOptions;
+  readonly #brokers: BrokerProcess[] = [];
+  /** For each broker in turn: gRPC, HTTP, Kafka, then the extra listeners. */
+  readonly #ports: number[] = [];
 
-  private constructor(brokers: readonly BrokerProcess[], directory: string, cli: string) {
-    this.brokers = brokers;
-    this.directory = directory;
-    this.cli = cli;
+  private constructor(options: ClusterOptions) {
+    this.directory = mkdtempSync(join(tmpdir(), 'relevo-cluster-'));
+    this.cli = options.cli ?? CLI;
+    this.#options = options;
+    writeFileSync(this.#secretFile, `the secret of this test cluster ${process.pid}\n`, {
+      mode: 0o600,
+    });
     living.add(this);
   }
 
   static async create(options: ClusterOptions = {}): Promise<TestCluster> {
-    const { brokers: count = 3, cli = CLI } = options;
-    const directory = mkdtempSync(join(tmpdir(), 'relevo-cluster-'));
-    const further = options.listeners ?? [];
-    const each = 3 + further.length;
-    const ports = await freePorts(count * each);
+    const { brokers: count = 3 } = options;
+    const cluster = new TestCluster(options);
+    cluster.#ports.push(...(await freePorts(count * cluster.#portsEach)));
     const ids = Array.from({ length: count }, (_, index) => index + 1);
-    const address = (id: number, index: number): string =>
-      `127.0.0.1:${ports[(id - 1) * each + index]}`;
-    const grpc: AddressOf = (id, listener) =>
-      address(id, listener === undefined ? 0 : 3 + further.indexOf(listener));
-    const isShared = options.onePort === true;
-    const http = (id: number): string => address(id, isShared ? 0 : 1);
-    const kafka = (id: number): string => address(id, isShared ? 0 : 2);
-    const voters = ids.slice(0, Math.min(count, 3)).map((id) => `${id}@${grpc(id)}`);
-    const secretFile = join(directory, 'cluster-secret');
-    writeFileSync(secretFile, `the secret of this test cluster ${process.pid}\n`, { mode: 0o600 });
-    const brokers = ids.map((id) => {
-      const settings = {
-        'cluster.id': 'test-cluster',
-        'node.id': id,
+    const voters = ids.slice(0, 3).map((id) => `${id}@${cluster.#grpc(id)}`);
+    for (const id of ids) {
+      cluster.#configure(id, {
         'process.roles': id <= 3 ? 'broker,controller' : 'broker',
-        'log.dir': join(directory, `broker-${id}`),
-        'listener.grpc': grpc(id),
-        'listener.http': http(id),
-        ...(cli === CLI && KNOWS_KAFKA && { 'listener.kafka': kafka(id) }),
-        ...(isShared && { 'listener.any': grpc(id) }),
         'controller.quorum.voters': voters.join(','),
-        'log.disk.reserve.bytes': 0,
-        ...(options.secret === false ? {} : { 'cluster.secret.file': secretFile }),
-        ...options.settings,
-        ...options.settingsOf?.(id, grpc),
-      };
-      const configFile = join(directory, `broker-${id}.yaml`);
-      const lines = Object.entries(settings).map(
-        ([key, value]) => `${key}: ${JSON.stringify(value)}`,
-      );
-      writeFileSync(configFile, `${lines.join('\n')}\n`);
-      return new BrokerProcess({
-        id,
-        address: grpc(id),
-        httpAddress: http(id),
-        kafkaAddress: kafka(id),
-        configFile,
-        logFile: join(directory, `broker-${id}.log`),
-        directory: String(settings['log.dir']),
-        cli,
-        nodeArguments: options.nodeArguments?.(id) ?? [],
-        detached: options.ownSessions === true,
       });
+    }
+    return cluster;
+  }
+
+  /** Starts a broker with the next id, which can be given a vote. Resolves when it is ready. */
+  async addBroker(settings: Settings = {}): Promise<BrokerProcess> {
+    const ports = await freePorts(this.#portsEach);
+    this.#ports.push(...ports);
+    const joining = { 'controller.quorum.bootstrap.servers': this.bootstrap.join(',') };
+    const broker = this.#configure(this.#brokers.length + 1, joining, settings);
+    broker.start();
+    await untilReady(broker, DEADLINE_MS);
+    return broker;
+  }
+
+  /** By id, with those that have ended. A decommissioned broker ends by itself, with exit code 0. */
+  get brokers(): readonly BrokerProcess[] {
+    return this.#brokers;
+  }
+
+  get #secretFile(): string {
+    return join(this.directory, 'cluster-secret');
+  }
+
+  get #portsEach(): number {
+    return 3 + (this.#options.listeners?.length ?? 0);
+  }
+
+  #address(id: number, index: number): string {
+    return `127.0.0.1:${this.#ports[(id - 1) * this.#portsEach + index]}`;
+  }
+
+  readonly #grpc: AddressOf = (id, listener) =>
+    this.#address(
+      id,
+      listener === undefined ? 0 : 3 + (this.#options.listeners ?? []).indexOf(listener),
+    );
+
+  #configure(id: number, quorum: Settings, own: Settings = {}): BrokerProcess {
+    const { directory, cli } = this;
+    const options = this.#options;
+    const isShared = options.onePort === true;
+    const address = this.#grpc(id);
+    const httpAddress = this.#address(id, isShared ? 0 : 1);
+    const kafkaAddress = this.#address(id, isShared ? 0 : 2);
+    const settings = {
+      'cluster.id': 'test-cluster',
+      'node.id': id,
+      'log.dir': join(directory, `broker-${id}`),
+      'listener.grpc': address,
+      'listener.http': httpAddress,
+      ...(cli === CLI && KNOWS_KAFKA && { 'listener.kafka': kafkaAddress }),
+      ...(isShared && { 'listener.any': address }),
+      ...quorum,
+      'log.disk.reserve.bytes': 0,
+      ...(options.secret === false ? {} : { 'cluster.secret.file': this.#secretFile }),
+      ...options.settings,
+      ...options.settingsOf?.(id, this.#grpc),
+      ...own,
+    };
+    const configFile = join(directory, `broker-${id}.yaml`);
+    const lines = Object.entries(settings).map(
+      ([key, value]) => `${key}: ${JSON.stringify(value)}`,
+    );
+    writeFileSync(configFile, `${lines.join('\n')}\n`);
+    const broker = new BrokerProcess({
+      id,
+      address,
+      httpAddress,
+      kafkaAddress,
+      configFile,
+      logFile: join(directory, `broker-${id}.log`),
+      directory: String(settings['log.dir']),
+      cli,
+      nodeArguments: options.nodeArguments?.(id) ?? [],
+      detached: options.ownSessions === true,
     });
-    return new TestCluster(brokers, directory, cli);
+    this.#brokers.push(broker);
+    return broker;
   }
 
   static async start(options: ClusterOptions = {}): Promise<TestCluster> {
@@ -286,21 +330,8 @@ export class TestCluster {
 
   /** Waits until every running broker reports over HTTP that it is ready. */
   async ready(deadlineMs = DEADLINE_MS): Promise<void> {
-    await Promise.all(
-      this.brokers
-        .filter((broker) => broker.running)
-        .map((broker) =>
-          until(
-            `broker ${broker.id} to be ready`,
-            async () => {
-              if (!broker.running)
-                throw new Error(`the broker stopped:\n${broker.logText().slice(-2000)}`);
-              return (await fetch(`http://${broker.httpAddress}/readyz`)).ok;
-            },
-            { deadlineMs },
-          ),
-        ),
-    );
+    const running = this.brokers.filter((broker) => broker.running);
+    await Promise.all(running.map((broker) => untilReady(broker, deadlineMs)));
   }
 
   /** Stops every process and removes the data, unless `keep` is set. */
@@ -314,6 +345,16 @@ export class TestCluster {
     if (options.keep !== true) rmSync(this.directory, { recursive: true, force: true });
   }
 }
+
+const untilReady = (broker: BrokerProcess, deadlineMs: number): Promise<boolean> =>
+  until(
+    `broker ${broker.id} to be ready`,
+    async () => {
+      if (!broker.running) throw new Error(`the broker stopped:\n${broker.logText().slice(-2000)}`);
+      return (await fetch(`http://${broker.httpAddress}/readyz`)).ok;
+    },
+    { deadlineMs },
+  );
 
 /** Resident memory of a process in bytes and its CPU time in ms, from /proc. */
 export function processCost(pid: number): { rssBytes: number; cpuMs: number } {

@@ -21,6 +21,7 @@ const FIXED: Readonly<Record<string, string>> = {
   'inter.broker.listener.name': 'these brokers have one listener',
   'cluster.listener.names': 'these brokers have one listener',
   'controller.quorum.voters': 'the first three brokers are also controllers',
+  'controller.quorum.bootstrap.servers': 'added brokers find the others by themselves',
   'cluster.secret.file': 'these brokers have no secret',
   'cluster.auth.required': 'these brokers have no secret',
   'log.level': 'use the option logLevel',
@@ -43,7 +44,13 @@ export const addressOf = (port: number): string => `127.0.0.1:${port}`;
 
 /** Throws a TypeError or ConfigError that lists the mistakes in `settings`. */
 export function brokerConfigs(
-  { clusterId, path, ports, kafkaPorts }: Omit<DataDirectory, 'release'>,
+  {
+    clusterId,
+    path,
+    ports,
+    kafkaPorts,
+    founders: count,
+  }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
   settings: BrokerSettings,
 ): readonly NodeConfig[] {
   const addresses = ports.map(addressOf);
@@ -53,7 +60,6 @@ export function brokerConfigs(
       throw new TypeError(`settings: ${name} cannot be set for startCluster: ${instead}`);
     }
   }
-  const count = addresses.length;
   const voters = addresses.slice(0, count < VOTERS_MAX ? 1 : VOTERS_MAX);
   return addresses.map((address, index) =>
     resolveConfig({
@@ -67,12 +73,17 @@ export function brokerConfigs(
         ...settings,
         'cluster.id': clusterId,
         'node.id': index + 1,
-        'process.roles': index < voters.length ? 'broker,controller' : 'broker',
+        'process.roles': 'broker,controller',
         'log.dir': join(path, `broker-${index + 1}`),
         'listener.grpc': address,
         'listener.http': 'none',
         'listener.kafka': kafkaAddresses[index],
-        'controller.quorum.voters': voters.map((voter, at) => `${at + 1}@${voter}`).join(','),
+        // The first voters may have been decommissioned.
+        ...(index < count
+          ? {
+              'controller.quorum.voters': voters.map((voter, at) => `${at + 1}@${voter}`).join(','),
+            }
+          : { 'controller.quorum.bootstrap.servers': addresses.slice(0, index).join(',') }),
       },
     }),
   );

@@ -17,6 +17,8 @@ export interface BrokerOptions {
   readonly flush: boolean;
   readonly logger: Logger;
   readonly startTimeoutMs: number;
+  /** Called when the broker learns that it was decommissioned. */
+  readonly onRemoved: (id: number) => void;
 }
 
 type ClusterImage = ReturnType<BrokerParts['image']>;
@@ -47,8 +49,9 @@ export class Broker {
     return this.#run !== undefined;
   }
 
-  get isController(): boolean {
-    return this.#options.config['process.roles'].includes('controller');
+  /** The ids of the controllers with a vote, as this broker knows them; undefined: it does not run. */
+  get voters(): readonly number[] | undefined {
+    return this.#run?.node.quorum()?.voters.map(({ id }) => id);
   }
 
   /** Why it does not run, or is not ready; undefined: it is ready. */
@@ -144,6 +147,11 @@ export class Broker {
       image: () => undefined,
     };
     run.node.onFatal((reason) => {
+      if (String(reason.kind) === 'decommissioned') {
+        this.#options.onRemoved(this.id);
+        void this.#end(run, 'it was decommissioned');
+        return;
+      }
       logger.error('the broker has failed', { node: this.id, error: reason });
       void this.#end(run, `it has failed: ${reason.message}`);
     });

@@ -26,6 +26,12 @@ export interface DataDirectory {
   readonly ports: readonly number[];
   /** The same for clients of the Kafka protocol. */
   readonly kafkaPorts: readonly number[];
+  /** How many of the brokers the cluster began with. */
+  readonly founders: number;
+  /** The ids of decommissioned brokers. */
+  readonly removed: readonly number[];
+  /** Records added or removed brokers, for a later cluster in the same directory. */
+  with(change: Partial<Pick<DataDirectory, 'ports' | 'kafkaPorts' | 'removed'>>): DataDirectory;
   /** Removes a temporary directory. Called once. */
   release(): Promise<void>;
 }
@@ -56,17 +62,32 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
   if (temporary.size === 0) process.on('exit', removeAll);
   temporary.add(made);
   const cancel = removeAfterExit(made);
-  return {
-    path: made,
+  const description = {
     clusterId: newClusterId(),
     ports,
     kafkaPorts,
-    release: async () => {
-      remove(made);
-      temporary.delete(made);
-      if (temporary.size === 0) process.off('exit', removeAll);
-      await cancel();
-    },
+    founders: ports.length,
+    removed: [],
+  };
+  return described(made, description, async () => {
+    remove(made);
+    temporary.delete(made);
+    if (temporary.size === 0) process.off('exit', removeAll);
+    await cancel();
+  });
+}
+
+function described(
+  path: string,
+  description: Required<Description>,
+  release: DataDirectory['release'],
+): DataDirectory {
+  writeFileSync(join(path, DESCRIPTION), `${JSON.stringify(description)}\n`);
+  return {
+    path,
+    ...description,
+    with: (change) => described(path, { ...description, ...change }, release),
+    release,
   };
 }
 
@@ -82,6 +103,9 @@ interface Description {
   readonly ports: readonly number[];
   /** Missing in directories from before Relevo served Kafka clients. */
   readonly kafkaPorts?: readonly number[];
+  /** These two are missing in directories from before clusters could grow. */
+  readonly founders?: number;
+  readonly removed?: readonly number[];
 }
 
 function keptDirectory(
@@ -109,9 +133,10 @@ function keptDirectory(
     clusterId: found?.clusterId ?? newClusterId(),
     ports: kept?.ports ?? ports,
     kafkaPorts: kept?.kafkaPorts ?? kafkaPorts,
+    founders: found?.founders ?? ports.length,
+    removed: found?.removed ?? [],
   };
-  writeFileSync(file, `${JSON.stringify(description)}\n`);
-  return { path, ...description, release: () => Promise.resolve() };
+  return described(path, description, () => Promise.resolve());
 }
 
 function readDescription(file: string): Description {
@@ -123,7 +148,10 @@ function readDescription(file: string): Description {
       const kafkaPorts = 'kafkaPorts' in read ? read.kafkaPorts : undefined;
       if (typeof clusterId === 'string' && arePorts(ports)) {
         const isComplete = arePorts(kafkaPorts) && kafkaPorts.length === ports.length;
-        return { clusterId, ports, ...(isComplete && { kafkaPorts }) };
+        const founders = 'founders' in read ? Number(read.founders) : ports.length;
+        const removed =
+          'removed' in read && Array.isArray(read.removed) ? read.removed.map(Number) : [];
+        return { clusterId, ports, founders, removed, ...(isComplete && { kafkaPorts }) };
       }
     }
   } catch (error) {

@@ -8,8 +8,11 @@ const FIRST = 20_000;
 const LAST = 32_767;
 const ATTEMPTS_MAX = 1000;
 
-/** `count` different ports of 127.0.0.1 on which nobody listens now. */
-export async function freePorts(count: number): Promise<readonly number[]> {
+/** `count` different ports of 127.0.0.1 on which nobody listens now, and which are not in `taken`. */
+export async function freePorts(
+  count: number,
+  taken: readonly number[] = [],
+): Promise<readonly number[]> {
   const found = new Set<number>();
   for (let attempt = 0; found.size < count; attempt++) {
     if (attempt === ATTEMPTS_MAX) {
@@ -18,7 +21,7 @@ export async function freePorts(count: number): Promise<readonly number[]> {
       );
     }
     const port = FIRST + Math.floor(Math.random() * (LAST - FIRST + 1));
-    if (!found.has(port) && (await isFree(port))) found.add(port);
+    if (!found.has(port) && !taken.includes(port) && (await isFree(port))) found.add(port);
   }
   return [...found];
 }

@@ -1,7 +1,8 @@
 import type { Broker } from './broker.ts';
 import { addressOf } from './broker-configs.ts';
 import type { DataDirectory } from './data-directory.ts';
-import { isWhole, wrong } from './options.ts';
+import { freePorts } from './free-ports.ts';
+import { BROKERS_MAX, isWhole, wrong } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /**
@@ -13,24 +14,58 @@ const TOPIC_WAIT_MS = 500;
 const POLL_MS = 3;
 const PARTITION_MAX = 2 ** 31 - 1;
 
+/** Creates the brokers of `data`, without the first `from`. */
+export type BrokerMaker = (
+  data: DataDirectory,
+  from: number,
+  onRemoved: (id: number) => void,
+) => readonly Broker[];
+
 export class RunningCluster implements TestCluster {
-  readonly bootstrap: readonly string[];
-  readonly kafkaBootstrap: readonly string[];
-  readonly #brokers: readonly Broker[];
-  readonly #data: DataDirectory;
+  /** By id, with those that were decommissioned. */
+  readonly #brokers: Broker[] = [];
+  readonly #make: BrokerMaker;
+  #data: DataDirectory;
   #stopping: Promise<void> | undefined;
 
-  constructor(brokers: readonly Broker[], data: DataDirectory) {
-    this.#brokers = brokers;
-    this.bootstrap = data.ports.map(addressOf);
-    this.kafkaBootstrap = data.kafkaPorts.map(addressOf);
+  constructor(data: DataDirectory, make: BrokerMaker) {
     this.#data = data;
+    this.#make = make;
   }
 
-  /** Resolves when all brokers serve clients. */
+  get bootstrap(): readonly string[] {
+    return this.#data.ports.map(addressOf);
+  }
+
+  get kafkaBootstrap(): readonly string[] {
+    return this.#data.kafkaPorts.map(addressOf);
+  }
+
+  /** Starts the brokers that have ports but do not exist yet. Resolves when they serve clients. */
   async start(): Promise<void> {
-    await Promise.all(this.#brokers.map((broker) => broker.listen()));
-    await Promise.all(this.#brokers.map((broker) => broker.ready(this.#hasQuorum)));
+    const made = this.#make(this.#data, this.#brokers.length, (id) => this.#noteRemoved(id));
+    this.#brokers.push(...made);
+    const brokers = made.filter(({ id }) => !this.#isRemoved(id));
+    await Promise.all(brokers.map((broker) => broker.listen()));
+    await Promise.all(brokers.map((broker) => broker.ready(this.#hasQuorum)));
+  }
+
+  async addBroker(): Promise<number> {
+    // The ports of a broker that is down look free.
+    const free = await freePorts(2, [...this.#data.ports, ...this.#data.kafkaPorts]);
+    this.#checkRuns();
+    const { ports, kafkaPorts } = this.#data;
+    if (ports.length === BROKERS_MAX) {
+      throw new RangeError(
+        `a cluster has at most ${BROKERS_MAX} brokers, including decommissioned ones`,
+      );
+    }
+    this.#data = this.#data.with({
+      ports: [...ports, ...free.slice(0, 1)],
+      kafkaPorts: [...kafkaPorts, ...free.slice(1)],
+    });
+    await this.start();
+    return ports.length + 1;
   }
 
   async kill(id: number): Promise<void> {
@@ -85,14 +120,27 @@ export class RunningCluster implements TestCluster {
 
   /** Whether most controllers run. Otherwise no broker can become ready, however long it waits. */
   readonly #hasQuorum = (): boolean => {
-    const controllers = this.#brokers.filter((broker) => broker.isController);
-    return controllers.filter((broker) => broker.running).length > controllers.length / 2;
+    const running = this.#brokers.filter((broker) => broker.running);
+    return running.some(({ voters = [] }) => {
+      return running.filter(({ id }) => voters.includes(id)).length > voters.length / 2;
+    });
   };
+
+  #isRemoved(id: number): boolean {
+    return this.#data.removed.includes(id);
+  }
+
+  #noteRemoved(id: number): void {
+    this.#data = this.#data.with({ removed: [...this.#data.removed, id] });
+  }
 
   #broker(id: number): Broker {
     this.#checkRuns();
     if (typeof id !== 'number') {
       throw wrong('id', `the number of a broker, from 1 to ${this.#brokers.length}`, id);
+    }
+    if (this.#isRemoved(id)) {
+      throw new Error(`broker ${id} was decommissioned: addBroker() starts a new one`);
     }
     const broker = this.#brokers.find((one) => one.id === id);
     if (broker !== undefined) return broker;

@@ -3,11 +3,11 @@ import { createLogger } from '@relevo/runtime/logger';
 import { Broker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';
 import { openDataDirectory } from './data-directory.ts';
-import type { DataDirectory } from './data-directory.ts';
 import { freePorts } from './free-ports.ts';
 import { checkedOptions } from './options.ts';
 import type { CheckedOptions, ClusterOptions } from './options.ts';
 import { RunningCluster } from './running-cluster.ts';
+import type { BrokerMaker } from './running-cluster.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /** Another program may take a port between the search and the start. */
@@ -26,10 +26,13 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
     const ports = free.slice(0, checked.brokers);
     const kafkaPorts = free.slice(checked.brokers);
     // Before anything is written, so that a wrong setting leaves no trace.
-    brokerConfigs({ clusterId: 'unknown', path: '.', ports, kafkaPorts }, checked.settings);
+    brokerConfigs(
+      { clusterId: 'unknown', path: '.', ports, kafkaPorts, founders: checked.brokers },
+      checked.settings,
+    );
     const { directory } = checked;
     const data = openDataDirectory({ path: directory, ports, kafkaPorts, mustMove: attempt > 1 });
-    const cluster = new RunningCluster(brokersIn(data, checked), data);
+    const cluster = new RunningCluster(data, brokerMaker(checked));
     try {
       await cluster.start();
       return cluster;
@@ -40,14 +43,15 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   }
 }
 
-function brokersIn(data: DataDirectory, options: CheckedOptions): readonly Broker[] {
+function brokerMaker(options: CheckedOptions): BrokerMaker {
   const { flush, startTimeoutMs, logLevel } = options;
   const logger =
     options.logger ??
     (logLevel === 'silent' ? SILENT_LOGGER : createLogger({ level: logLevel, pretty: true }));
-  return brokerConfigs(data, options.settings).map(
-    (config) => new Broker({ config, flush, logger, startTimeoutMs }),
-  );
+  return (data, from, onRemoved) =>
+    brokerConfigs(data, options.settings)
+      .slice(from)
+      .map((config) => new Broker({ config, flush, logger, startTimeoutMs, onRemoved }));
 }
 
 function isPortTaken(error: unknown): boolean {

@@ -13,6 +13,12 @@ export interface TestCluster {
   readonly kafkaBootstrap: readonly string[];
 
   /**
+   * Starts one more broker, and resolves with its id when it serves clients. The balancer then moves its share of
+   * replicas to it. To remove a broker, use `admin.brokers.decommission`: it ends by itself, and its id is not used again.
+   */
+  addBroker(): Promise<number>;
+
+  /**
    * Ends a broker as SIGKILL does: it hands nothing over, its connections break, and it writes
    * nothing any more. What it has written stays for `restart`. Other brokers take over its
    * partitions within a fraction of a second; `partitionLeader` waits for that.
