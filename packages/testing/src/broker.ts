@@ -147,7 +147,7 @@ export class Broker {
       image: () => undefined,
     };
     run.node.onFatal((reason) => {
-      if (String(reason.kind) === 'decommissioned') {
+      if (reason.kind === 'decommissioned') {
         this.#options.onRemoved(this.id);
         void this.#end(run, 'it was decommissioned');
         return;

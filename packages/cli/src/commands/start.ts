@@ -13,14 +13,22 @@ import {
   BROKERS_DEFAULT,
   BROKERS_MAX,
   PORT_DEFAULT,
+  brokersAfter,
   planLayout,
   refuseDataElsewhere,
   releaseLayout,
   writeLayout,
   type LocalBroker,
   type LocalCluster,
+  type PlannedCluster,
 } from '../local-cluster/layout.ts';
-import { BrokerProcess, endText } from '../local-cluster/processes.ts';
+import {
+  bootstrapOption,
+  joinedText,
+  reportEnd,
+  untilJoined,
+} from '../local-cluster/membership.ts';
+import { BrokerProcess } from '../local-cluster/processes.ts';
 import { table } from '../output.ts';
 import { durationText, plural } from '../units.ts';
 
@@ -34,6 +42,8 @@ const ANSWER_TIMEOUT_MS = 10_000;
 const WATCH_EVERY_MS = 1000;
 /** This many checks without an answer end the command: a minute to restart a broker by hand. */
 const SILENCES_MAX = 60;
+/** How often we look for brokers that another `relevo start` has added. */
+const ADDED_EVERY_MS = 250;
 const TOPICS_SHOWN = 10;
 
 interface StartOptions {
@@ -53,7 +63,7 @@ export function startCommand(host: Host): Command {
     )
     .option(
       '--brokers <n>',
-      `number of brokers, for a new cluster (default: ${BROKERS_DEFAULT})`,
+      `number of brokers (default: ${BROKERS_DEFAULT}); more than the cluster has: adds brokers, also while it runs`,
       integerBetween(1, BROKERS_MAX),
     )
     .option('--data <dir>', 'data directory', 'data')
@@ -77,16 +87,23 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     fresh: options.fresh === true,
   });
   refuseDataElsewhere(cluster, context.host.env);
-  await refuseTakenAddresses(cluster, cluster.isNew);
+  const { runBy, added } = cluster;
+  const starting = runBy === undefined ? cluster.brokers : added;
+  await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
   writeLayout(cluster);
-  const processes = cluster.brokers.map(
-    (broker) => new BrokerProcess(broker, context.host, options.pretty === true),
-  );
+  if (runBy !== undefined) {
+    await untilJoined(context, cluster, READY_TIMEOUT_MS);
+    return EXIT.ok;
+  }
+  const launch = (broker: LocalBroker): BrokerProcess =>
+    new BrokerProcess(broker, context.host, options.pretty === true);
+  const processes = starting.map(launch);
   try {
     await allReady(processes, context.signal);
-    await allOurs(cluster, processes);
-    await welcome(context, cluster, performance.now() - startedMs);
-    return await untilStopped(context, cluster, processes);
+    const brokers = processes.filter(({ hasLeft }) => !hasLeft).map(({ broker }) => broker);
+    await allOurs({ ...cluster, brokers }, processes);
+    await welcome(context, { ...cluster, brokers }, performance.now() - startedMs);
+    return await untilStopped(context, cluster, processes, launch);
   } finally {
     await stopAll(context, cluster, processes);
     releaseLayout(cluster);
@@ -126,7 +143,7 @@ async function allOurs(cluster: LocalCluster, processes: readonly BrokerProcess[
 /** Prints what is running and what to do next. */
 async function welcome(
   context: CommandContext,
-  cluster: LocalCluster,
+  cluster: PlannedCluster,
   readyMs: number,
 ): Promise<void> {
   const { Relevo } = await import('@relevo/client');
@@ -144,12 +161,12 @@ async function welcome(
 }
 
 function welcomeText(
-  cluster: LocalCluster,
+  cluster: PlannedCluster,
   description: DescribedCluster,
   topics: readonly ListedTopic[],
   readyMs: number,
 ): string {
-  const elsewhere = cluster.port === PORT_DEFAULT ? '' : ` --bootstrap localhost:${cluster.port}`;
+  const elsewhere = bootstrapOption(cluster.brokers);
   const topic = topics[0]?.topic ?? 'orders';
   const where = relative(process.cwd(), cluster.directory);
   const names = CLIENT_PROTOCOLS.map(({ name }) => name);
@@ -172,6 +189,7 @@ function welcomeText(
     partitionsLine(description),
     ...(topics.length === 0 ? [] : ['', topicsTable(topics)]),
     '',
+    ...(cluster.added.length === 0 ? [] : [joinedText(cluster), '']),
     'Next, in another terminal:',
     ...(topics.length > 0 ? [] : [`  npx relevo topic create ${topic} --partitions 6${elsewhere}`]),
     `  echo hello | npx relevo produce ${topic}${elsewhere}`,
@@ -213,29 +231,30 @@ function topicsTable(topics: readonly ListedTopic[]): string {
   return more === 0 ? drawn : `${drawn}\n… and ${more} more: npx relevo topic list`;
 }
 
-/** Returns when the user stops the command; throws when no broker of the cluster is left. */
+/**
+ * Returns when the user stops the command; throws when no broker of the cluster is left. Brokers that are added meanwhile
+ * join `processes`.
+ */
 async function untilStopped(
   context: CommandContext,
   cluster: LocalCluster,
-  processes: readonly BrokerProcess[],
+  processes: BrokerProcess[],
+  launch: (broker: LocalBroker) => BrokerProcess,
 ): Promise<ExitCode> {
-  const stopped = new Promise<'stopped'>((resolve) => {
-    if (context.signal.aborted) resolve('stopped');
-    context.signal.addEventListener('abort', () => resolve('stopped'), { once: true });
-  });
-  const allEnded = Promise.all(
-    processes.map(async (one) => {
-      const end = await one.ended;
-      if (context.signal.aborted) return;
-      const { id, configFile, logFile } = end.broker;
-      context.out.note(
-        `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:`,
-        `  npx relevo broker --config ${configFile}`,
-      );
-    }),
-  );
-  const nobodyLeft = allEnded.then(() => untilNobodyAnswers(context, cluster));
-  if ((await Promise.race([stopped, nobodyLeft])) === 'stopped') return EXIT.ok;
+  const { signal, out } = context;
+  const reports = processes.map((one) => reportEnd(context, cluster, one, processes));
+  while (!signal.aborted && processes.some(({ running }) => running)) {
+    for (const broker of brokersAfter(cluster, processes.at(-1)?.broker.id ?? 0)) {
+      out.note(`starting broker ${broker.id} (${broker.grpc})`);
+      const one = launch(broker);
+      processes.push(one);
+      reports.push(reportEnd(context, cluster, one, processes));
+    }
+    await delay(ADDED_EVERY_MS, undefined, { signal }).catch(() => undefined);
+  }
+  if (!signal.aborted) await Promise.all(reports);
+  await untilNobodyAnswers(context, { ...cluster, brokers: processes.map(({ broker }) => broker) });
+  if (signal.aborted) return EXIT.ok;
   throw new CommandError('all brokers have ended; see their log files');
 }
 

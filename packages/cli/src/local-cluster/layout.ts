@@ -1,12 +1,13 @@
 /**
  * The files in the data directory of `relevo start`:
  *
- *     cluster.json      cluster id, number of brokers, first port
+ *     cluster.json      cluster id, number of brokers (also removed ones), first port
  *     broker-N.yaml     configuration of broker N; written once, then left to the user; paths are relative
  *                       to the file, so that the directory can be moved and copied
  *     cluster-secret    authenticates the brokers to each other; readable only by the owner
  *     broker-N.log      log output of broker N
  *     broker-N/         data of broker N
+ *     broker-N.removed  broker N was decommissioned, and is not started again
  *     running.pid       process id of the `relevo start` that runs the cluster
  */
 import { randomBytes } from 'node:crypto';
@@ -57,12 +58,13 @@ export interface LocalCluster {
   readonly directory: string;
   readonly clusterId: string;
   readonly port: number;
+  /** Without those that were decommissioned. */
   readonly brokers: readonly LocalBroker[];
 }
 
 export interface LayoutOptions {
   readonly directory: string;
-  /** Undefined: as in the directory, else the default. */
+  /** Undefined: as in the directory, else the default. More than it has: brokers are added. */
   readonly brokers?: number | undefined;
   readonly port?: number | undefined;
   /** Delete the contents of the directory first. */
@@ -71,39 +73,105 @@ export interface LayoutOptions {
 
 interface Description {
   readonly clusterId: string;
+  /** The highest id. */
   readonly brokers: number;
   readonly port: number;
+  /** How many brokers it was created with; missing if it has never grown. */
+  readonly founders?: number;
 }
 
 /** A cluster as it exists, or as writeLayout will create it. */
 export interface PlannedCluster extends LocalCluster {
   /** Whether the directory contains no cluster yet, or will be wiped. */
   readonly isNew: boolean;
+  /** Those of `brokers` that join an existing cluster. */
+  readonly added: readonly LocalBroker[];
+  /** How many brokers it was created with. */
+  readonly founders: number;
+  /** The process of the `relevo start` that already runs it, and will start the added brokers. */
+  readonly runBy: number | undefined;
 }
 
 /** Plans a start, or throws if it is not possible. Changes nothing. */
 export function planLayout(options: LayoutOptions): PlannedCluster {
   const directory = resolve(options.directory);
   refuseForeign(directory);
-  refuseRunning(directory);
+  const runBy = runnerOf(directory);
   const found = options.fresh ? undefined : foundDescription(directory, options);
-  const { clusterId, brokers: size, port } = found ?? newDescription(options);
-  const brokers = Array.from({ length: size }, (_, index): LocalBroker => {
-    const grpcPort = port + index * PORTS_APART;
-    const id = index + 1;
-    const configFile = join(directory, `broker-${id}.yaml`);
-    const isWritten = found !== undefined && existsSync(configFile);
-    return {
-      id,
-      grpc: `${HOST}:${grpcPort}`,
-      http: `${HOST}:${grpcPort + 1}`,
-      protocols: isWritten ? protocolsIn(configFile) : defaultProtocols(grpcPort),
-      configFile,
-      logFile: join(directory, `broker-${id}.log`),
-    };
-  });
-  return { directory, brokers, clusterId, port, isNew: found === undefined };
+  const description = found ?? newDescription(options);
+  const { clusterId, brokers: lastId, port, founders = lastId } = description;
+  const isNew = found === undefined;
+  const brokerOf = (id: number): LocalBroker => localBroker(directory, port, id, isNew);
+  const present = idsUpTo(lastId).filter((id) => isNew || !existsSync(removedFile(directory, id)));
+  const added = idsToAdd(directory, present, lastId, options.brokers).map(brokerOf);
+  if (runBy !== undefined && added.length === 0) {
+    throw new CommandError(
+      `the cluster in ${directory} is already run by process ${runBy}; stop it first (if that process is ` +
+        `not relevo, remove ${pidFile(directory)}), or add brokers with a higher --brokers`,
+    );
+  }
+  const brokers = [...present.map(brokerOf), ...added];
+  return { directory, brokers, clusterId, port, isNew, added, founders, runBy };
 }
+
+const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
+
+/** The id of a decommissioned broker is not used again. */
+function idsToAdd(
+  directory: string,
+  present: readonly number[],
+  lastId: number,
+  wanted = present.length,
+): number[] {
+  const more = wanted - present.length;
+  if (more < 0) {
+    throw usageError(
+      `the cluster in ${directory} has ${present.length} brokers, and --brokers ${wanted} would lose replicas; omit ` +
+        `the option, and remove brokers while it runs: npx relevo cluster decommission ${present.at(-1)}. Or ` +
+        'delete this cluster with --fresh',
+    );
+  }
+  if (lastId + more > BROKERS_MAX) {
+    throw usageError(
+      `the cluster in ${directory} has used ${lastId} of its ${BROKERS_MAX} ids, so it cannot get ${more} more`,
+    );
+  }
+  return idsUpTo(more).map((step) => lastId + step);
+}
+
+function localBroker(directory: string, port: number, id: number, isNew: boolean): LocalBroker {
+  const grpcPort = port + (id - 1) * PORTS_APART;
+  const configFile = join(directory, `broker-${id}.yaml`);
+  const isWritten = !isNew && existsSync(configFile);
+  return {
+    id,
+    grpc: `${HOST}:${grpcPort}`,
+    http: `${HOST}:${grpcPort + 1}`,
+    protocols: isWritten ? protocolsIn(configFile) : defaultProtocols(grpcPort),
+    configFile,
+    logFile: join(directory, `broker-${id}.log`),
+  };
+}
+
+/** The brokers after `lastId`, which another `relevo start` has added to the running cluster. */
+export function brokersAfter({ directory, port }: LocalCluster, lastId: number): LocalBroker[] {
+  let ids: number[];
+  try {
+    ids = idsUpTo(readDescription(descriptionFile(directory)).brokers).slice(lastId);
+  } catch {
+    // No reason to stop running brokers. The next start reports it.
+    return [];
+  }
+  return ids
+    .filter((id) => !existsSync(removedFile(directory, id)))
+    .map((id) => localBroker(directory, port, id, false));
+}
+
+export const markRemoved = ({ directory }: LocalCluster, id: number): void =>
+  writeFileSync(
+    removedFile(directory, id),
+    `Broker ${id} was decommissioned. Its other files can be deleted.\n`,
+  );
 
 const defaultProtocols = (grpcPort: number): LocalBroker['protocols'] =>
   new Map(CLIENT_PROTOCOLS.map((one) => [one, `${HOST}:${grpcPort + one.localPortOffset}`]));
@@ -176,20 +244,29 @@ const realPath = (path: string): string =>
 
 /** Creates the missing files of the cluster; a new cluster starts with an empty directory. */
 export function writeLayout(cluster: PlannedCluster): void {
-  const { directory, brokers, clusterId, port, isNew } = cluster;
-  if (isNew) empty(directory);
-  mkdirSync(directory, { recursive: true });
+  const { directory, brokers, clusterId, port, isNew, added, founders, runBy } = cluster;
   if (isNew) {
-    const made: Description = { clusterId, brokers: brokers.length, port };
+    empty(directory);
+    mkdirSync(directory, { recursive: true });
+    writeDescription(directory, { clusterId, brokers: founders, port });
     makeSecretFile(join(directory, SECRET_FILE));
-    writeFileSync(descriptionFile(directory), `${JSON.stringify(made, null, 2)}\n`);
   }
-  for (const broker of brokers) {
+  for (const broker of runBy === undefined ? brokers : added) {
     if (!existsSync(broker.configFile))
       writeFileSync(broker.configFile, configText(cluster, broker));
     keepLogShort(broker.logFile);
   }
-  writeFileSync(pidFile(directory), `${process.pid}\n`);
+  // After their files: a running `relevo start` starts the brokers as soon as it sees this.
+  const last = added.at(-1);
+  if (last !== undefined)
+    writeDescription(directory, { clusterId, brokers: last.id, port, founders });
+  if (runBy === undefined) writeFileSync(pidFile(directory), `${process.pid}\n`);
+}
+
+function writeDescription(directory: string, description: Description): void {
+  const path = descriptionFile(directory);
+  writeFileSync(`${path}.new`, `${JSON.stringify(description, null, 2)}\n`);
+  renameSync(`${path}.new`, path);
 }
 
 export const releaseLayout = (cluster: LocalCluster): void =>
@@ -197,6 +274,8 @@ export const releaseLayout = (cluster: LocalCluster): void =>
 
 const SECRET_FILE = 'cluster-secret';
 const descriptionFile = (directory: string): string => join(directory, 'cluster.json');
+const removedFile = (directory: string, id: number): string =>
+  join(directory, `broker-${id}.removed`);
 const pidFile = (directory: string): string => join(directory, 'running.pid');
 
 const newDescription = (options: LayoutOptions): Description => ({
@@ -209,16 +288,11 @@ function foundDescription(directory: string, options: LayoutOptions): Descriptio
   const path = descriptionFile(directory);
   if (!existsSync(path)) return undefined;
   const found = readDescription(path);
-  for (const key of ['brokers', 'port'] as const) {
-    const wanted = options[key];
-    if (wanted !== undefined && wanted !== found[key]) {
-      throw usageError(
-        `the cluster in ${directory} was created with --${key} ${found[key]}, not ${wanted}; omit the ` +
-          'option, choose another directory with --data, or delete this cluster with --fresh',
-      );
-    }
-  }
-  return found;
+  if (options.port === undefined || options.port === found.port) return found;
+  throw usageError(
+    `the cluster in ${directory} was created with --port ${found.port}, not ${options.port}; omit the ` +
+      'option, choose another directory with --data, or delete this cluster with --fresh',
+  );
 }
 
 function readDescription(path: string): Description {
@@ -243,7 +317,8 @@ const isDescription = (value: unknown): value is Description =>
   'brokers' in value &&
   Number.isInteger(value.brokers) &&
   'port' in value &&
-  Number.isInteger(value.port);
+  Number.isInteger(value.port) &&
+  (!('founders' in value) || Number.isInteger(value.founders));
 
 /** Only directories created by `relevo start`, or empty ones, may be written or wiped. */
 function refuseForeign(directory: string): void {
@@ -259,15 +334,11 @@ function refuseForeign(directory: string): void {
   }
 }
 
-function refuseRunning(directory: string): void {
+function runnerOf(directory: string): number | undefined {
   const path = pidFile(directory);
-  if (!existsSync(path)) return;
+  if (!existsSync(path)) return undefined;
   const pid = Number(readFileSync(path, 'utf8'));
-  if (!Number.isInteger(pid) || pid <= 0 || pid === process.pid || !isAlive(pid)) return;
-  throw new CommandError(
-    `the cluster in ${directory} is already run by process ${pid}; stop it first (if that process is ` +
-      `not relevo, remove ${path})`,
-  );
+  return Number.isInteger(pid) && pid > 0 && pid !== process.pid && isAlive(pid) ? pid : undefined;
 }
 
 function isAlive(pid: number): boolean {
@@ -291,15 +362,21 @@ function keepLogShort(path: string): void {
 }
 
 /** Paths are relative to the file, so that it works from any directory and can be moved. */
-function configText(cluster: LocalCluster, broker: LocalBroker): string {
-  const size = cluster.brokers.length;
-  const voters = cluster.brokers.slice(0, size < VOTERS_MAX ? 1 : VOTERS_MAX);
-  const votes = voters.some((voter) => voter.id === broker.id);
+function configText(cluster: PlannedCluster, broker: LocalBroker): string {
+  // The defaults of topics stay the same on all brokers when the cluster grows.
+  const size = cluster.founders;
+  const voters = idsUpTo(size < VOTERS_MAX ? 1 : VOTERS_MAX).map(
+    (id) => `${id}@${localBroker(cluster.directory, cluster.port, id, true).grpc}`,
+  );
+  const others = cluster.brokers.filter(({ id }) => id < broker.id).map(({ grpc }) => grpc);
   const settings: Readonly<Record<string, string | number>> = {
     'cluster.id': cluster.clusterId,
     'node.id': broker.id,
-    'process.roles': votes ? 'broker,controller' : 'broker',
-    'controller.quorum.voters': voters.map((voter) => `${voter.id}@${voter.grpc}`).join(','),
+    'process.roles': 'broker,controller',
+    // The first voters may have been decommissioned.
+    ...(broker.id <= size
+      ? { 'controller.quorum.voters': voters.join(',') }
+      : { 'controller.quorum.bootstrap.servers': others.join(',') }),
     'listener.grpc': broker.grpc,
     'listener.http': broker.http,
     ...Object.fromEntries(

@@ -1,6 +1,6 @@
 /** The broker processes of `relevo start`. */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { closeSync, createWriteStream, openSync, readFileSync } from 'node:fs';
+import { appendFileSync, closeSync, openSync, readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Host } from '../context.ts';
@@ -46,7 +46,7 @@ export class BrokerProcess {
         this.#end = { broker, code, signal };
         resolve(this.#end);
       };
-      this.#child.once('exit', end);
+      this.#child.once('close', end);
       this.#child.once('error', () => end(EXIT.failed, null));
     });
   }
@@ -55,9 +55,17 @@ export class BrokerProcess {
     return this.#end === undefined;
   }
 
-  /** Resolves when the broker is ready; rejects when it ends or `signal` is aborted. */
+  /** Whether it has ended without an error, or refuses to start because it was decommissioned. */
+  get hasLeft(): boolean {
+    const code = this.#end?.code;
+    return code === EXIT.configuration
+      ? this.#errors().includes('decommissioned')
+      : code === EXIT.ok;
+  }
+
+  /** Resolves when the broker is ready or has left; rejects when it fails or `signal` is aborted. */
   async ready(signal: AbortSignal): Promise<void> {
-    while (!(await answersReady(this.broker.http))) {
+    while (!this.hasLeft && !(await answersReady(this.broker.http))) {
       this.checkRunning();
       await delay(POLL_MS, undefined, { signal });
     }
@@ -65,9 +73,9 @@ export class BrokerProcess {
     this.checkRunning();
   }
 
-  /** Throws if the process has ended, with the errors from its log. */
+  /** Throws if the process has failed, with the errors from its log. */
   checkRunning(): void {
-    if (this.#end !== undefined) throw this.#startFailure(this.#end);
+    if (this.#end !== undefined && !this.hasLeft) throw this.#startFailure(this.#end);
   }
 
   /** Asks the broker to stop, and sends SIGKILL after `patienceMs`. Returns whether the process ended without SIGKILL. */
@@ -91,11 +99,14 @@ export class BrokerProcess {
   #startFailure(end: BrokerEnd): CommandError {
     const exitCode: ExitCode = end.code === EXIT.configuration ? EXIT.configuration : EXIT.failed;
     const { id, logFile } = this.broker;
-    const errors = lastErrors(readFileSync(logFile).subarray(this.#logStart).toString());
     return new CommandError(
-      `broker ${id} ended during startup (${endText(end)}); its log is ${logFile}${errors}`,
+      `broker ${id} ended during startup (${endText(end)}); its log is ${logFile}${this.#errors()}`,
       exitCode,
     );
+  }
+
+  #errors(): string {
+    return lastErrors(readFileSync(this.broker.logFile).subarray(this.#logStart).toString());
   }
 }
 
@@ -116,11 +127,10 @@ function commandLine(program: string, broker: LocalBroker, pretty: boolean): str
 
 /** Copies a broker's output to the log file and, with its id in front, to the terminal. */
 function show(child: ChildProcess, broker: LocalBroker, host: Host): void {
-  const file = createWriteStream(broker.logFile, { flags: 'a' });
   for (const stream of [child.stdout, child.stderr]) {
     let rest = '';
     stream?.setEncoding('utf8').on('data', (text: string) => {
-      file.write(text);
+      appendFileSync(broker.logFile, text);
       const lines = (rest + text).split('\n');
       rest = lines.pop() ?? '';
       for (const line of lines) host.stderr.write(`[${broker.id}] ${line}\n`);
@@ -129,7 +139,7 @@ function show(child: ChildProcess, broker: LocalBroker, host: Host): void {
 }
 
 /** Asks /readyz; no answer counts as not ready. */
-function answersReady(address: string): Promise<boolean> {
+export function answersReady(address: string): Promise<boolean> {
   return new Promise((resolve) => {
     const asked = request(`http://${address}/readyz`, { timeout: PROBE_TIMEOUT_MS, agent: false });
     asked.once('response', (response) => {

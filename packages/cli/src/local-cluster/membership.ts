@@ -1,0 +1,95 @@
+/** Brokers that join or leave a local cluster while it runs. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { listText } from '@relevo/base/list-text';
+import type { CommandContext } from '../context.ts';
+import { CommandError } from '../exit-codes.ts';
+import { durationText } from '../units.ts';
+import { PORT_DEFAULT, markRemoved } from './layout.ts';
+import type { LocalBroker, LocalCluster, PlannedCluster } from './layout.ts';
+import { answersReady, endText, type BrokerProcess } from './processes.ts';
+
+const POLL_MS = 50;
+const ANSWER_TIMEOUT_MS = 5000;
+
+/** For commands that are shown to the user: empty if they find the cluster without an option. */
+export const bootstrapOption = ([first]: readonly LocalBroker[]): string =>
+  first === undefined || first.grpc.endsWith(`:${PORT_DEFAULT}`)
+    ? ''
+    : ` --bootstrap ${first.grpc.replace('127.0.0.1', 'localhost')}`;
+
+/** Waits for the brokers that the `relevo start` in another process starts for us. */
+export async function untilJoined(
+  { out, signal }: CommandContext,
+  cluster: PlannedCluster,
+  timeoutMs: number,
+): Promise<void> {
+  const endMs = performance.now() + timeoutMs;
+  for (const { id, http, logFile } of cluster.added) {
+    while (!(await answersReady(http))) {
+      if (performance.now() > endMs) {
+        throw new CommandError(
+          `broker ${id} was not ready after ${durationText(timeoutMs)}; see ${logFile}. If there is no such ` +
+            `file, stop process ${cluster.runBy} and run relevo start again`,
+        );
+      }
+      await delay(POLL_MS, undefined, { signal });
+    }
+  }
+  out.line(joinedText(cluster));
+}
+
+export function joinedText({ added, brokers }: PlannedCluster): string {
+  const ids = listText(
+    added.map(({ id }) => id),
+    'and',
+  );
+  const elsewhere = bootstrapOption(brokers);
+  return [
+    `${added.length === 1 ? `Broker ${ids} has` : `Brokers ${ids} have`} joined. With balancer.mode auto, replicas move there by themselves:`,
+    `  npx relevo cluster moves --watch${elsewhere}`,
+    `  npx relevo cluster rebalance${elsewhere}`,
+  ].join('\n');
+}
+
+/** Says why a broker has ended. One that was decommissioned is not started again. */
+export async function reportEnd(
+  { out, signal }: CommandContext,
+  cluster: LocalCluster,
+  one: BrokerProcess,
+  processes: readonly BrokerProcess[],
+): Promise<void> {
+  const end = await one.ended;
+  const { id, configFile, logFile } = one.broker;
+  const others = processes.filter(({ running }) => running).map(({ broker }) => broker);
+  if (signal.aborted) return;
+  if (one.hasLeft && (await isRemoved(id, others))) {
+    markRemoved(cluster, id);
+    const elsewhere =
+      id < (others[0]?.id ?? 0) ? `; commands now need${bootstrapOption(others)}` : '';
+    out.note(`broker ${id} was decommissioned, and is not started again${elsewhere}`);
+    return;
+  }
+  out.note(
+    `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:`,
+    `  npx relevo broker --config ${configFile}`,
+  );
+}
+
+/** A broker that was only stopped ends in the same way, but stays registered. False if `others` cannot say. */
+async function isRemoved(id: number, others: readonly LocalBroker[]): Promise<boolean> {
+  const { Relevo } = await import('@relevo/client');
+  const brokers = others.map(({ grpc }) => grpc);
+  try {
+    const relevo = await Relevo.connect({
+      brokers,
+      connectTimeoutMs: ANSWER_TIMEOUT_MS,
+      logLevel: 'silent',
+    });
+    const cluster = await relevo.admin
+      .describeCluster({ timeoutMs: ANSWER_TIMEOUT_MS })
+      .finally(() => relevo.close());
+    return !cluster.brokers.some((broker) => broker.id === id);
+  } catch {
+    return false;
+  }
+}
