@@ -10,6 +10,7 @@ import { KafkaCluster } from '../bench/kafka.ts';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
 import { LineProcess } from '../lib/line-process.ts';
+import { until } from '../lib/wait.ts';
 
 const SCRIPT = join(process.env['RELEVO_PEERS'] ?? PEERS, 'kafka');
 /** They are started once, and each tool runs for a moment: a quick start counts more than speed. */
@@ -335,6 +336,57 @@ test.for([...TOOLS, ...QUEUE_TOOLS])('$tool $args', async (one, context) => {
   if (process.env['RELEVO_SHOW'] === '1') console.log(`${one.tool} ${one.args}\n${printed}`);
   expect([code, printed]).toEqual([one.code ?? 0, expect.any(String)]);
   for (const part of one.prints) expect(printed).toMatch(part);
+});
+
+test('kafka-reassign-partitions plans, throttles, lists, cancels, verifies and rolls back', async (context) => {
+  const tools = java ?? context.skip();
+  const call = async (tool: string, args: string): Promise<string> => {
+    await untilMetadataIsCurrent(cluster);
+    const { code, printed } = await run(tools, { tool, args, prints: [] });
+    expect([code, printed]).toEqual([0, expect.any(String)]);
+    return printed;
+  };
+  const reassign = (args: string): Promise<string> =>
+    call('reassign.ReassignPartitionsCommand', `${server} ${args}`);
+  const fileOf = (name: string, text = ''): string => {
+    writeFileSync(join(cluster.directory, name), text);
+    return join(cluster.directory, name);
+  };
+  const throttles = async (): Promise<string> =>
+    (await call('kafka.admin.ConfigCommand', `${server} --describe --topic moved`)) +
+    (await call('kafka.admin.ConfigCommand', `${server} --describe --broker 3`));
+  const verified = (plan: string): Promise<string> =>
+    until('the move to end', async () => {
+      const printed = await reassign(`--verify ${plan}`);
+      return printed.includes('Clearing broker-level throttles') && printed;
+    });
+  await call('TopicCommand', `${server} --create --topic moved --replica-assignment 1`);
+  await call(
+    'ProducerPerformance',
+    '--topic moved --num-records 40 --record-size 100000 --throughput -1 --producer-props bootstrap.servers=BOOTSTRAP',
+  );
+  const topics = fileOf('topics.json', '{"version":1,"topics":[{"topic":"moved"}]}');
+  const generated = await reassign(
+    `--generate --topics-to-move-json-file ${topics} --broker-list 3`,
+  );
+  const [back = '', plan = ''] = (generated.match(/^\{.*/gm) ?? []).map(
+    (text, at) => `--reassignment-json-file ${fileOf(`plan-${at}.json`, text)}`,
+  );
+
+  expect(await reassign(`--execute ${plan} --throttle 1000`)).toMatch('Successfully started');
+  expect(await throttles()).toMatch(/throttled.replicas=0:3[^]*throttled.rate=1000/);
+  expect(await reassign('--list')).toMatch('moved-0: replicas: 3,1. adding: 3. removing: 1.');
+  expect(await reassign(`--verify ${plan}`)).toMatch('moved-0 is still in progress');
+  expect(await reassign(`--cancel ${plan}`)).toMatch('Successfully cancelled');
+  expect(await reassign('--list')).toMatch('No partition reassignments found.');
+
+  await reassign(`--execute ${plan} --throttle 1000`);
+  await reassign(`--execute ${plan} --additional --throttle 1000000000`);
+  expect(await verified(plan)).toMatch('moved-0 is completed');
+  expect(await throttles()).not.toMatch('throttled');
+  await reassign(`--execute ${back}`);
+  expect(await verified(back)).toMatch('moved-0 is completed');
+  expect(await call('GetOffsetShell', `${server} --topic moved`)).toMatch('moved:0:40');
 });
 
 async function run(

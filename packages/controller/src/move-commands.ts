@@ -31,15 +31,17 @@ export function decideAlterMoves(
   checkMovesLevel(image);
   checkRequest(command);
   const records: PartitionChangeRecord[] = [];
-  const seen = new Set<string>();
+  const accepted = new Map<string, MoveTarget>();
   const results = command.partitions.map((target): MoveOutcome => {
     const { topic, partition } = target;
     try {
       const name = partitionName(topic, partition);
-      if (seen.has(name)) throw new ApiError('INVALID_REQUEST', `${name} is listed twice`);
-      seen.add(name);
-      const record = changeFor(image, target, command, defaults);
+      const earlier = accepted.get(name);
+      if (earlier !== undefined && earlier.replicas.join() !== target.replicas.join())
+        throw new ApiError('INVALID_REQUEST', `${name} is listed with two different targets`);
+      const record = earlier ? undefined : changeFor(image, target, command, defaults);
       if (record !== undefined) records.push(record);
+      accepted.set(name, target);
       return { topic, partition, error: 'NONE', message: '' };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;

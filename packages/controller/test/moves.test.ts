@@ -305,6 +305,16 @@ describe('bad input changes nothing', () => {
     expect(cluster.image).toBe(image);
   });
 
+  test('of two targets for one partition, only the first counts', () => {
+    const cluster = on([1]);
+    const partitions = [[2], [2], [3]].map(
+      (replicas) => ({ topic: 't', partition: 0, replicas, reason: 'user' }) as const,
+    );
+    const { results } = cluster.run({ kind: 'alterMoves', partitions });
+    expect(results.map(({ error }) => error)).toEqual(['NONE', 'NONE', 'INVALID_REQUEST']);
+    expect(cluster.show('t')).toBe('(2) 1* e0 v1');
+  });
+
   test('a negative limit, or a cluster that cannot move replicas yet', () => {
     const command: AlterMoves = { kind: 'alterMoves', partitions: [] };
     const limit = { id: 'a', bytesPerSecond: -1 };

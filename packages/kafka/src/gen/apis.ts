@@ -15,6 +15,14 @@ import {
 import { type AlterConfigsRequest, AlterConfigsRequestCodec } from './alter-configs-request.ts';
 import { type AlterConfigsResponse, AlterConfigsResponseCodec } from './alter-configs-response.ts';
 import {
+  type AlterReplicaLogDirsRequest,
+  AlterReplicaLogDirsRequestCodec,
+} from './alter-replica-log-dirs-request.ts';
+import {
+  type AlterReplicaLogDirsResponse,
+  AlterReplicaLogDirsResponseCodec,
+} from './alter-replica-log-dirs-response.ts';
+import {
   type DescribeLogDirsRequest,
   DescribeLogDirsRequestCodec,
 } from './describe-log-dirs-request.ts';
@@ -324,6 +332,15 @@ export const AlterConfigsApi: ApiMessages<AlterConfigsRequest, AlterConfigsRespo
   key: 33,
   request: AlterConfigsRequestCodec,
   response: AlterConfigsResponseCodec,
+};
+
+export const AlterReplicaLogDirsApi: ApiMessages<
+  AlterReplicaLogDirsRequest,
+  AlterReplicaLogDirsResponse
+> = {
+  key: 34,
+  request: AlterReplicaLogDirsRequestCodec,
+  response: AlterReplicaLogDirsResponseCodec,
 };
 
 export const DescribeLogDirsApi: ApiMessages<DescribeLogDirsRequest, DescribeLogDirsResponse> = {

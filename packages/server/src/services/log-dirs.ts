@@ -37,9 +37,13 @@ export class LogDirs {
   }
 
   /** With the sizes of the logs of these topics; empty: of all. */
-  describe(caller: Caller, topics: readonly string[]): LogDir {
+  describe(
+    caller: Caller,
+    topics: readonly string[],
+    operation: 'describeCluster' | 'alterCluster' = 'describeCluster',
+  ): LogDir {
     const { access, disk, directory, partitions } = this.#deps;
-    access.check(caller, 'describeCluster', 'cluster');
+    access.check(caller, operation, 'cluster');
     return {
       nodeId: this.#nodeId,
       directory: directory.root,

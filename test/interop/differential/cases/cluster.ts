@@ -199,6 +199,12 @@ export const CLUSTER: readonly Base[] = [
     also: { resourceTypes: [4, 8, 16, 32] },
   },
   {
+    api: 'AlterReplicaLogDirs',
+    request: ({ topic }) => ({
+      dirs: [{ path: '/no/such/directory', topics: [{ name: topic, partitions: [0] }] }],
+    }),
+  },
+  {
     api: 'DescribeLogDirs',
     request: ({ topic }) => ({ topics: [{ topic, partitions: [0] }] }),
     shows: isOwn,
@@ -218,7 +224,7 @@ export const CLUSTER: readonly Base[] = [
       topics: [{ name: topic, partitions: [{ partitionIndex: 0, replicas }] }],
       timeoutMs,
     }),
-    except: DISTURBING,
+    except: replicas === null ? new RegExp(`${DISTURBING.source}|replicas=`) : DISTURBING,
   })),
   {
     api: 'ListPartitionReassignments',

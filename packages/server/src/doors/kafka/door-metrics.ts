@@ -31,6 +31,7 @@ const NAMES: Readonly<Record<number, string>> = {
   28: 'TxnOffsetCommit',
   32: 'DescribeConfigs',
   33: 'AlterConfigs',
+  34: 'AlterReplicaLogDirs',
   35: 'DescribeLogDirs',
   37: 'CreatePartitions',
   42: 'DeleteGroups',

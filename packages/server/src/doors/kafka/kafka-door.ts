@@ -36,6 +36,7 @@ import { writeTxnMarkers } from './apis/27-write-txn-markers.ts';
 import { txnOffsetCommit } from './apis/28-txn-offset-commit.ts';
 import { describeConfigs } from './apis/32-describe-configs.ts';
 import { alterConfigs } from './apis/33-alter-configs.ts';
+import { alterReplicaLogDirs } from './apis/34-alter-replica-log-dirs.ts';
 import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
 import { createPartitions } from './apis/37-create-partitions.ts';
 import { deleteGroups } from './apis/42-delete-groups.ts';
@@ -153,6 +154,7 @@ function apisOf(
       txnOffsetCommit(parts),
       describeConfigs(parts),
       alterConfigs(parts),
+      alterReplicaLogDirs(parts),
       describeLogDirs(parts),
       createPartitions(parts),
       electLeaders(parts),

@@ -1,0 +1,49 @@
+/**
+ * AlterReplicaLogDirs. A broker has one directory, so there is nothing to move. But the plans that
+ * `kafka-reassign-partitions` prints for a rollback name it.
+ */
+import { alterReplicaLogDirsResponse } from '@relevo/kafka/gen/alter-replica-log-dirs-response';
+import type { AlterReplicaLogDirsResponse } from '@relevo/kafka/gen/alter-replica-log-dirs-response';
+import type { AlterReplicaLogDirsRequest } from '@relevo/kafka/gen/alter-replica-log-dirs-request';
+import { AlterReplicaLogDirsApi } from '@relevo/kafka/gen/apis';
+import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
+import type { KafkaApi } from '../api.ts';
+
+/** The tool asks again until the move has created the replica. */
+const REPLICA_NOT_AVAILABLE = 9;
+const LOG_DIR_NOT_FOUND = 57;
+
+export const alterReplicaLogDirs = (deps: ApiDeps): KafkaApi =>
+  api(deps, {
+    ...AlterReplicaLogDirsApi,
+    handle: (request, { caller }) => {
+      const { directory, topics } = deps.logs.describe(caller, [], 'alterCluster');
+      const here = new Set(
+        topics.flatMap(({ topic, partitions }) =>
+          partitions.map(({ partition }) => `${topic} ${partition}`),
+        ),
+      );
+      return responseOf(request, (path, topic, partition) => {
+        if (path !== directory) return LOG_DIR_NOT_FOUND;
+        return here.has(`${topic} ${partition}`) ? 0 : REPLICA_NOT_AVAILABLE;
+      });
+    },
+    refuse: ({ errorCode }, request) => responseOf(request, () => errorCode),
+  });
+
+const responseOf = (
+  { dirs }: AlterReplicaLogDirsRequest,
+  errorOf: (path: string, topic: string, partition: number) => number,
+): AlterReplicaLogDirsResponse =>
+  alterReplicaLogDirsResponse({
+    results: dirs.flatMap(({ path, topics }) =>
+      topics.map(({ name, partitions }) => ({
+        topicName: name,
+        partitions: partitions.map((partitionIndex) => ({
+          partitionIndex,
+          errorCode: errorOf(path, name, partitionIndex),
+        })),
+      })),
+    ),
+  });
