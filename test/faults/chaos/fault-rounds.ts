@@ -36,14 +36,17 @@ export interface FaultPlan {
   readonly finished: () => Promise<number>;
 }
 
+/** Sends the input, or its start. Resolves with the number of records sent, when all are acknowledged. */
+export type Feed = (context: Context, plan: FaultPlan) => Promise<number>;
+
 interface Fault {
   readonly what: string;
   /** Resolves when the fault is over. */
   readonly run: () => Promise<void> | void;
 }
 
-/** Resolves when all input is acknowledged and all faults are over. */
-export async function sendUnderFaults(context: Context, plan: FaultPlan): Promise<void> {
+/** A `Feed` that sends all input. Resolves when all faults are over too. */
+export async function sendUnderFaults(context: Context, plan: FaultPlan): Promise<number> {
   const { cluster, relevo, topic, say } = context;
   const producer = relevo.producer({ lingerMs: 1 });
   const pending: Promise<unknown>[] = [];
@@ -85,6 +88,7 @@ export async function sendUnderFaults(context: Context, plan: FaultPlan): Promis
   if (failures.length > 0) throw failures[0];
   await producer.close();
   await cluster.ready();
+  return plan.input.length;
 }
 
 /** Waits as long as `finished` grows. Returns how many of `total` are left. */
@@ -172,7 +176,9 @@ async function instanceFault(fleet: Fleet, freezes: boolean): Promise<Fault> {
 }
 
 function checkBrokers({ cluster }: Context): void {
-  const crashed = cluster.brokers.find(({ running }) => !running);
+  const crashed = cluster.brokers.find(
+    (broker) => !broker.running && !broker.logText().includes('decommissioned'),
+  );
   if (crashed === undefined) return;
   throw new Error(`broker ${crashed.id} has ended by itself:\n${crashed.logText().slice(-2000)}`);
 }

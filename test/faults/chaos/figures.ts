@@ -74,7 +74,10 @@ export function named(prefix: string, name: string): string {
   return prefix === '' ? name : `${prefix}${name.charAt(0).toUpperCase()}${name.slice(1)}`;
 }
 
-export const prefixed = (prefix: string, figures: Figures): Figures =>
+export const prefixed = <Value>(
+  prefix: string,
+  figures: Readonly<Record<string, Value>>,
+): Record<string, Value> =>
   Object.fromEntries(Object.entries(figures).map(([name, value]) => [named(prefix, name), value]));
 
 /** Stops the load, verifies it, and gives its history to the independent checker. */

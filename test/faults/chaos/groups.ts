@@ -14,6 +14,7 @@ import {
   longestUncommittedMs,
   takeoverMs,
 } from './group-events.ts';
+import type { GroupEvent } from './group-events.ts';
 import { GroupLoad } from './group-load.ts';
 import { relevoInstance, type GroupProcess } from './group-process.ts';
 
@@ -94,25 +95,12 @@ export async function groups(context: Context): Promise<Figures> {
     await leaver.leave();
     await pause(WATCH_MS);
   }
-  const failed = await load.stop();
-  const ends = await relevo.admin.listOffsets({ topic, at: 'latest' });
-  await until(
-    'everything to be processed',
-    async () => {
-      const { partitions: each } = await relevo.admin.describeGroup(GROUP);
-      const committed = new Map(each.map(({ partition, offset }) => [partition, offset ?? 0]));
-      return ends.every(({ partition, offset }) => (committed.get(partition) ?? 0) >= offset);
-    },
-    { everyMs: 500 },
-  );
-  await Promise.all([...members, ...spare].map((each) => each.leave()));
-
-  const events = all.flatMap((each) => each.events).toSorted((a, b) => a.atMs - b.atMs);
-  const verdict = judgeEvents(
-    events,
-    new Set([...killed, ...(frozen === undefined ? [] : [frozen])].map(({ name }) => name)),
-  );
-  for (const line of verdict.wrong.slice(0, 5)) say(line);
+  const abrupt = [...killed, ...(frozen === undefined ? [] : [frozen])].map(({ name }) => name);
+  const { events, figures } = await finish(context, load, {
+    all,
+    running: [...members, ...spare],
+    abrupt,
+  });
   // The frozen one is silent for a reason of its own.
   const others = events.filter(({ instance }) => instance !== frozen?.name);
   const pauses = moves.map(({ name, atMs }) =>
@@ -130,6 +118,65 @@ export async function groups(context: Context): Promise<Figures> {
   say(`no commits at each kill of the coordinator: ${uncommitted.map(Math.round).join(' ')} ms`);
   say(`coordinators loaded the group in: ${loadsMs.join(' ')} ms`);
   return {
+    ...figures,
+    groupKilledTakeoverMsMax: Math.max(...takeovers),
+    groupFrozenTakeoverMsMax: frozen === undefined ? 0 : takeoverMs(events, frozen.name, frozenMs),
+    groupOthersPauseMsMax: Math.max(...pauses),
+    groupCoordinatorFailoverMsMax: Math.max(...uncommitted),
+  };
+}
+
+/** Two instances that stay, until `meanwhile` resolves. That is called once they work. */
+export async function steadyGroup(
+  context: Context,
+  meanwhile: () => Promise<void>,
+): Promise<Figures> {
+  const { cluster, relevo, topic, partitions } = context;
+  await relevo.admin.createTopic({ topic, partitions, replicationFactor: 3 });
+  const facts = { brokers: cluster.bootstrap, topic, group: GROUP };
+  const all = ['instance-1', 'instance-2'].map((name) =>
+    relevoInstance(name, join(cluster.directory, `${name}.events`), facts),
+  );
+  await Promise.all(all.map((each) => each.ready()));
+  for (const each of all) each.join();
+  const load = new GroupLoad(relevo, context);
+  const hasRecords = ({ events }: GroupProcess): boolean =>
+    events.some(({ what }) => what === 'got');
+  await until('the group to work', () => all.every(hasRecords), { everyMs: 250 });
+  await meanwhile();
+  return (await finish(context, load, { all, running: all, abrupt: [] })).figures;
+}
+
+interface Instances {
+  readonly all: readonly GroupProcess[];
+  readonly running: readonly GroupProcess[];
+  /** The names of those that were killed or frozen. */
+  readonly abrupt: readonly string[];
+}
+
+/** Stops the load, lets the instances process the rest, and checks their events. */
+async function finish(
+  { relevo, topic, say }: Context,
+  load: GroupLoad,
+  { all, running, abrupt }: Instances,
+): Promise<{ readonly events: readonly GroupEvent[]; readonly figures: Figures }> {
+  const failed = await load.stop();
+  const ends = await relevo.admin.listOffsets({ topic, at: 'latest' });
+  await until(
+    'everything to be processed',
+    async () => {
+      const { partitions: each } = await relevo.admin.describeGroup(GROUP);
+      const committed = new Map(each.map(({ partition, offset }) => [partition, offset ?? 0]));
+      return ends.every(({ partition, offset }) => (committed.get(partition) ?? 0) >= offset);
+    },
+    { everyMs: 500 },
+  );
+  await Promise.all(running.map((each) => each.leave()));
+
+  const events = all.flatMap((each) => each.events).toSorted((a, b) => a.atMs - b.atMs);
+  const verdict = judgeEvents(events, new Set(abrupt));
+  for (const line of verdict.wrong.slice(0, 5)) say(line);
+  const figures = {
     groupRecords: verdict.processed,
     groupFailedSends: failed,
     groupSkipped: ends.filter(({ partition, offset }) => verdict.doneBelow(partition) < offset)
@@ -137,9 +184,6 @@ export async function groups(context: Context): Promise<Figures> {
     groupAnomalies: verdict.wrong.length,
     groupRepeatedAfterFaults: verdict.repeated,
     groupRepeatedInVain: verdict.repeatedInVain,
-    groupKilledTakeoverMsMax: Math.max(...takeovers),
-    groupFrozenTakeoverMsMax: frozen === undefined ? 0 : takeoverMs(events, frozen.name, frozenMs),
-    groupOthersPauseMsMax: Math.max(...pauses),
-    groupCoordinatorFailoverMsMax: Math.max(...uncommitted),
   };
+  return { events, figures };
 }

@@ -1,17 +1,17 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues] [--client NAME] [--records N] [--jobs N]
- * [--faults N]`
+ * FILE] [--keep] [--groups | --transactions | --queues | --scale] [--client NAME] [--records N]
+ * [--jobs N] [--faults N] [--mib N]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions` and `--queues`.
+ * `--transactions`, `--queues` and `--scale`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { printFigures, type Figures } from '../../lib/figures.ts';
+import { printFigures, type Bars, type Figures } from '../../lib/figures.ts';
 import { refuse, refuseUnknown, chosen, countOf, writeJson } from '../../lib/command.ts';
 import { HistoryFile } from '../history/history-file.ts';
 import { TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
@@ -26,14 +26,16 @@ const { values } = parseArgs({
     kills: { type: 'string', default: '20' },
     only: { type: 'string' },
     rate: { type: 'string', default: '2400' },
-    partitions: { type: 'string', default: '6' },
+    partitions: { type: 'string' },
     freezes: { type: 'string', default: '1' },
     json: { type: 'string' },
     keep: { type: 'boolean', default: false },
     groups: { type: 'boolean', default: false },
     transactions: { type: 'boolean', default: false },
     queues: { type: 'boolean', default: false },
-    client: { type: 'string', default: 'sdk' },
+    scale: { type: 'boolean', default: false },
+    mib: { type: 'string', default: '2048' },
+    client: { type: 'string' },
     records: { type: 'string', default: '100000' },
     jobs: { type: 'string', default: '100000' },
     faults: { type: 'string', default: '30' },
@@ -45,6 +47,7 @@ const { values } = parseArgs({
 interface Suite {
   readonly scenarios: Readonly<Record<string, (context: Context) => Promise<Figures>>>;
   readonly settings?: ClusterOptions['settings'];
+  readonly bars?: Bars;
 }
 
 const COUNT_MAX = 9_999_999;
@@ -57,7 +60,8 @@ const SCENARIOS: Suite['scenarios'] = {
   whole: (context) => wholeClusterKill(context),
 };
 
-const { scenarios, settings = {} } = await chosenSuite();
+const suite = await chosenSuite();
+const { scenarios, settings = {} } = suite;
 const all: Record<string, number> = {};
 let missed = 0;
 for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
@@ -71,12 +75,12 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
       cluster,
       relevo,
       topic: `chaos-${name}`,
-      partitions: Number(values.partitions),
+      partitions: Number(values.partitions ?? (values.scale ? 100 : 6)),
       ratePerSecond: Number(values.rate),
       history: new HistoryFile(join(cluster.directory, 'history.jsonl')),
       say: (line) => console.log(`  ${line}`),
     });
-    const misses = printFigures(name, figures, bars);
+    const misses = printFigures(name, figures, suite.bars ?? bars);
     const losses = misses.filter((figure) => !isAboutSpeed(figure));
     missed += (values['losses-only'] ? losses : misses).length;
     failed = losses.length > 0;
@@ -95,8 +99,27 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
 
 /** Suites are loaded on demand, because `bench:peers` also runs this program with earlier versions of Relevo. */
 async function chosenSuite(): Promise<Suite> {
-  if ([values.groups, values.transactions, values.queues].filter(Boolean).length > 1) {
-    refuse('use only one of --groups, --transactions and --queues');
+  if (
+    [values.groups, values.transactions, values.queues, values.scale].filter(Boolean).length > 1
+  ) {
+    refuse('use only one of --groups, --transactions, --queues and --scale');
+  }
+  if (values.scale) {
+    const { scale, SCALE_BARS } = await import('./scale.ts');
+    const { TRANSACTION_SETTINGS } = await import('./transactions.ts');
+    const both = ['sdk', 'java'] as const;
+    const options = {
+      mebibytes: countOf('mib', values.mib, COUNT_MAX),
+      clients: values.client === undefined ? both : [clientAmong(both)],
+    };
+    return {
+      scenarios: {
+        calm: (context) => scale(context, { ...options, kills: false }),
+        kills: (context) => scale(context, { ...options, kills: true }),
+      },
+      settings: TRANSACTION_SETTINGS,
+      bars: SCALE_BARS,
+    };
   }
   if (values.groups) {
     const { groups, GROUP_SESSION_MS } = await import('./groups.ts');
@@ -138,9 +161,8 @@ async function chosenSuite(): Promise<Suite> {
 }
 
 function clientAmong<const Name extends string>(known: readonly Name[]): Name {
-  return (
-    known.find((name) => name === values.client) ?? refuseUnknown('client', values.client, known)
-  );
+  const { client = 'sdk' } = values;
+  return known.find((name) => name === client) ?? refuseUnknown('client', client, known);
 }
 
 writeJson(values.json, all);

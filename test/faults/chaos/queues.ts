@@ -7,7 +7,7 @@ import { pause, until } from '../../lib/wait.ts';
 import { deliveriesOf } from './deliveries.ts';
 import type { Delivery } from './deliveries.ts';
 import { TIMEOUT_MS, drain, leaderOf, sendUnderFaults } from './fault-rounds.ts';
-import type { FaultPlan, Input } from './fault-rounds.ts';
+import type { FaultPlan, Feed, Input } from './fault-rounds.ts';
 import { anomalyFigures, prefixed } from './figures.ts';
 import type { Context } from './figures.ts';
 import { Fleet } from './fleet.ts';
@@ -16,14 +16,14 @@ import { withJava, withSdk } from './programs.ts';
 import { checkQueue } from './queue-checker.ts';
 import type { DeadLetter } from './queue-checker.ts';
 import { TopicReader, writeEnds } from './topic-reader.ts';
-import type { TextRecord } from './topic-reader.ts';
+import type { TextRecord, Topic } from './topic-reader.ts';
 
-const GROUP = 'workers';
 const WORKERS = 8;
 const PARTITIONS = 2;
 const KEYS = 1000;
 const ATTEMPTS = 5;
-const DEAD_LETTERS = { topic: 'dead-letters', partitions: 2 };
+const groupOf = (topic: string): string => `${topic}-workers`;
+const deadLettersOf = (topic: string): Topic => ({ topic: `${topic}-dead-letters`, partitions: 2 });
 /** For the last answers to reach the workers. Later ones count as unknown. */
 const ANSWERS_MS = 1000;
 /** The jobs last eight workers a minute. */
@@ -36,17 +36,20 @@ interface Options {
   readonly jobs: number;
   readonly faults: number;
   readonly ordering: 'none' | 'key';
+  readonly instances?: number;
+  readonly feed?: Feed;
 }
 
 export async function queues(
   context: Context,
-  { client, jobs, faults, ordering }: Options,
+  { client, jobs, faults, ordering, instances = WORKERS, feed = sendUnderFaults }: Options,
 ): Promise<Figures> {
   const { relevo, topic, say } = context;
+  const [group, dead] = [groupOf(topic), deadLettersOf(topic)];
   await relevo.admin.createTopic({ topic, partitions: PARTITIONS, replicationFactor: 3 });
-  await relevo.admin.createTopic({ ...DEAD_LETTERS, replicationFactor: 3 });
+  await relevo.admin.createTopic({ ...dead, replicationFactor: 3 });
   await relevo.admin.queues.alter({
-    group: GROUP,
+    group,
     set: {
       'share.auto.offset.reset': 'earliest',
       'share.ordering': ordering,
@@ -54,24 +57,25 @@ export async function queues(
       'share.retry.backoff.ms': '20',
       'share.record.lock.duration.ms': String(TIMEOUT_MS),
       'share.session.timeout.ms': String(TIMEOUT_MS),
-      'errors.deadletterqueue.topic.name': DEAD_LETTERS.topic,
+      'errors.deadletterqueue.topic.name': dead.topic,
     },
   });
   const input = Array.from({ length: jobs }, (_, id) => jobOf(id));
   const finished = async (): Promise<number> => {
-    const { partitions } = await relevo.admin.queues.describe(GROUP);
+    const { partitions } = await relevo.admin.queues.describe(group);
     return partitions.reduce((sum, { startOffset }) => sum + Math.max(0, startOffset), 0);
   };
-  const fleet = startWorkers(context, { client, group: GROUP, size: WORKERS, workMs: 1 });
+  const fleet = startWorkers(context, { client, group, size: instances, workMs: 1 });
   try {
-    await sendUnderFaults(context, { faults, input, fleet, finished, roles: rolesOf(context) });
+    const sent = await feed(context, { faults, input, fleet, finished, roles: rolesOf(context) });
+    input.length = sent;
     const healedMs = clockMs();
-    const stuck = await drain(context, jobs, finished);
+    const stuck = await drain(context, sent, finished);
     const drainMs = clockMs() - healedMs;
     const deliveries = await stopWorkers(fleet);
 
-    await writeEnds(relevo, DEAD_LETTERS);
-    const deadLetters = (await new TopicReader(relevo, DEAD_LETTERS, 'read_committed').all()).map(
+    await writeEnds(relevo, dead);
+    const deadLetters = (await new TopicReader(relevo, dead, 'read_committed').all()).map(
       deadLetterOf,
     );
     const isOrdered = ordering === 'key';
@@ -85,7 +89,7 @@ export async function queues(
     });
     const prefix = isOrdered ? 'ordered' : 'queue';
     const figures = {
-      jobs,
+      jobs: sent,
       faults,
       deliveries: deliveries.length,
       deliveriesUnderFaults: deliveries.filter(({ endMs }) => endMs < healedMs).length,
@@ -121,7 +125,7 @@ export async function queueScaling(context: Context, client: Client): Promise<Fi
   await producer.close();
 
   const rateOf = async (size: number): Promise<number> => {
-    const group = `${GROUP}-${size}`;
+    const group = `${groupOf(topic)}-${size}`;
     await relevo.admin.queues.alter({ group, set: { 'share.auto.offset.reset': 'earliest' } });
     const fleet = startWorkers(context, { client, group, size, workMs });
     try {
@@ -165,9 +169,9 @@ function jobOf(id: number): Input {
 
 const rolesOf = ({ relevo, topic }: Context): FaultPlan['roles'] => ({
   'leader of the jobs': () => leaderOf(relevo, topic),
-  'leader of the dead letters': () => leaderOf(relevo, DEAD_LETTERS.topic),
-  'group coordinator': () => leaderOf(relevo, GROUPS_TOPIC, GROUP),
-  'share coordinator': () => leaderOf(relevo, SHARE_STATE_TOPIC, GROUP),
+  'leader of the dead letters': () => leaderOf(relevo, deadLettersOf(topic).topic),
+  'group coordinator': () => leaderOf(relevo, GROUPS_TOPIC, groupOf(topic)),
+  'share coordinator': () => leaderOf(relevo, SHARE_STATE_TOPIC, groupOf(topic)),
 });
 
 function startWorkers(

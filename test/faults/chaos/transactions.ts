@@ -5,19 +5,20 @@ import type { Figures } from '../../lib/figures.ts';
 import type { Command } from '../../interop/install.ts';
 import { checkCopy } from './copy-checker.ts';
 import { TIMEOUT_MS, anyOf, drain, leaderOf, sendUnderFaults } from './fault-rounds.ts';
-import type { FaultPlan } from './fault-rounds.ts';
+import type { FaultPlan, Feed } from './fault-rounds.ts';
 import { anomalyFigures } from './figures.ts';
 import type { Context } from './figures.ts';
 import { Fleet } from './fleet.ts';
 import { clockMs } from './group-events.ts';
 import { kafkaTool, withJava, withLibrdkafka, withSdk } from './programs.ts';
 import { TopicReader, writeEnds } from './topic-reader.ts';
+import type { Topic } from './topic-reader.ts';
 
-const GROUP = 'copy';
 const INSTANCES = 3;
 const KEYS = 1000;
 /** The input has another number of partitions, so the transactions of all instances interleave in each of these. */
-const OUTPUT = { topic: 'output', partitions: 5 };
+const outputOf = (topic: string): Topic => ({ topic: `${topic}-output`, partitions: 5 });
+const groupOf = (topic: string): string => `${topic}-copy`;
 
 export const TRANSACTION_SETTINGS = {
   'group.consumer.session.timeout.ms': TIMEOUT_MS,
@@ -29,41 +30,45 @@ interface Options {
   readonly client: 'sdk' | 'java' | 'librdkafka' | 'copier';
   readonly records: number;
   readonly faults: number;
+  readonly instances?: number;
+  readonly feed?: Feed;
 }
 
 export async function transactions(
   context: Context,
-  { client, records, faults }: Options,
+  { client, records, faults, instances = INSTANCES, feed = sendUnderFaults }: Options,
 ): Promise<Figures> {
   const { cluster, relevo, topic, say } = context;
+  const output = outputOf(topic);
   // A copier reads one partition.
-  const partitions = client === 'copier' ? INSTANCES : context.partitions;
+  const partitions = client === 'copier' ? instances : context.partitions;
   await relevo.admin.createTopic({ topic, partitions, replicationFactor: 3 });
-  await relevo.admin.createTopic({ ...OUTPUT, replicationFactor: 3 });
+  await relevo.admin.createTopic({ ...output, replicationFactor: 3 });
   const input = Array.from({ length: records }, (_, id) => ({
     key: `k${id % KEYS}`,
     value: String(id),
   }));
   const finished = async (): Promise<number> => {
-    const group = await relevo.admin.describeGroup(GROUP);
+    const group = await relevo.admin.describeGroup(groupOf(topic));
     return group.partitions.reduce((sum, { offset }) => sum + (offset ?? 0), 0);
   };
   const command = await commandsOf(client, context);
-  const fleet = new Fleet({ name: client, size: INSTANCES, directory: cluster.directory, command });
+  const fleet = new Fleet({ name: client, size: instances, directory: cluster.directory, command });
   try {
     // Only a reader during the faults can see a record before its transaction is decided.
-    const live = new TopicReader(relevo, OUTPUT, 'read_committed');
-    await sendUnderFaults(context, { faults, input, fleet, finished, roles: rolesOf(context) });
+    const live = new TopicReader(relevo, output, 'read_committed');
+    const sent = await feed(context, { faults, input, fleet, finished, roles: rolesOf(context) });
+    input.length = sent;
     const [underFaults, healedMs] = [live.records.length, clockMs()];
-    const stuck = await drain(context, records, finished);
+    const stuck = await drain(context, sent, finished);
     const drainMs = clockMs() - healedMs;
     await fleet.stop();
 
-    await writeEnds(relevo, OUTPUT);
-    const committed = await new TopicReader(relevo, OUTPUT, 'read_committed').all();
-    const written = await new TopicReader(relevo, OUTPUT, 'read_uncommitted').all();
+    await writeEnds(relevo, output);
+    const committed = await new TopicReader(relevo, output, 'read_committed').all();
+    const written = await new TopicReader(relevo, output, 'read_uncommitted').all();
     return {
-      transactionRecords: records,
+      transactionRecords: sent,
       transactionFaults: faults,
       transactionRecordsUnderFaults: underFaults,
       transactionAbortedRecords: written.length - committed.length,
@@ -81,8 +86,8 @@ export async function transactions(
 
 const rolesOf = ({ relevo, topic }: Context): FaultPlan['roles'] => ({
   'leader of the input': () => leaderOf(relevo, topic),
-  'leader of the output': () => leaderOf(relevo, OUTPUT.topic),
-  'group coordinator': () => leaderOf(relevo, GROUPS_TOPIC, GROUP),
+  'leader of the output': () => leaderOf(relevo, outputOf(topic).topic),
+  'group coordinator': () => leaderOf(relevo, GROUPS_TOPIC, groupOf(topic)),
   'transaction coordinator': async () => {
     const { transactions: all } = await relevo.admin.transactions.list();
     const chosen = anyOf(all.filter(({ state }) => state === 'Ongoing')) ?? anyOf(all);
@@ -94,12 +99,13 @@ async function commandsOf(
   client: Options['client'],
   { cluster, topic }: Context,
 ): Promise<(slot: number) => Command> {
-  const common = [topic, OUTPUT.topic, GROUP, String(TIMEOUT_MS)];
+  const [output, group] = [outputOf(topic), groupOf(topic)];
+  const common = [topic, output.topic, group, String(TIMEOUT_MS)];
   if (client === 'sdk')
     return () => [...withSdk('processor.ts'), cluster.bootstrap.join(','), ...common];
   if (client !== 'copier') {
     const program = client === 'java' ? withJava('Processor') : withLibrdkafka('processor.py');
-    return (slot) => [...program, cluster.kafka, ...common, `${GROUP}-${slot}`];
+    return (slot) => [...program, cluster.kafka, ...common, `${group}-${slot}`];
   }
   // It ends at the offset that was the last one when it started. The fleet then starts it again.
   const copier = await kafkaTool('TransactionalMessageCopier');
@@ -108,9 +114,9 @@ async function commandsOf(
     `--broker-list=${cluster.kafka}`,
     `--input-topic=${topic}`,
     `--input-partition=${slot}`,
-    `--output-topic=${OUTPUT.topic}`,
-    `--consumer-group=${GROUP}`,
-    `--transactional-id=${GROUP}-${slot}`,
+    `--output-topic=${output.topic}`,
+    `--consumer-group=${group}`,
+    `--transactional-id=${group}-${slot}`,
     `--transaction-timeout=${TIMEOUT_MS}`,
     '--enable-random-aborts',
   ];
