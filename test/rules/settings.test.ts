@@ -162,7 +162,7 @@ function topicRows(): string[] {
     const field = fieldOf(name);
     const { meaning = '', byDefault = '' } = comments.get(field) ?? {};
     expect([name, meaning.length > 10]).toEqual([name, true]);
-    const value = values.get(name) ?? '';
+    const value = values.get(name) || 'none';
     const isNumber = /^-?\d+$/.test(value);
     if (!isNumber) expect([name, byDefault]).toEqual([name, value]);
     const stated = isNumber ? numberText(name, Number(value), byDefault) : value;

@@ -30,11 +30,6 @@ const oneOf = (
   byDefault: string,
   why: string,
 ): SettingWithoutEffect => ({ kind: { type: 'oneOf', values }, byDefault, why });
-const replicaList = (why: string): SettingWithoutEffect => ({
-  kind: { type: 'list' },
-  byDefault: '',
-  why,
-});
 
 const SWITCH = ['true', 'false'];
 const CODECS = ['producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'];
@@ -42,7 +37,6 @@ const CODECS = ['producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'];
 const AS_PRODUCED = 'Batches keep the compression of their producers.';
 const FLUSHED = '`flush.mode` says when records are flushed to disk.';
 const LOCAL_ONLY = 'All records are on the disks of the brokers: there is no remote storage.';
-const NO_THROTTLE = 'Replication has no throttle.';
 
 export const SETTINGS_WITHOUT_EFFECT: ReadonlyMap<string, SettingWithoutEffect> = new Map([
   ['compression.gzip.level', integer(-1, -1, AS_PRODUCED, 9)],
@@ -52,9 +46,7 @@ export const SETTINGS_WITHOUT_EFFECT: ReadonlyMap<string, SettingWithoutEffect> 
   ['file.delete.delay.ms', integer(0, 60_000, 'Old segments are deleted without a delay.')],
   ['flush.messages', integer(1, LONG_MAX, FLUSHED)],
   ['flush.ms', integer(0, LONG_MAX, FLUSHED)],
-  ['follower.replication.throttled.replicas', replicaList(NO_THROTTLE)],
   ['internal.segment.bytes', integer(-INT_MAX - 1, -1, 'It is for the tests of Kafka.', INT_MAX)],
-  ['leader.replication.throttled.replicas', replicaList(NO_THROTTLE)],
   ['local.retention.bytes', integer(-2, -2, LOCAL_ONLY)],
   ['local.retention.ms', integer(-2, -2, LOCAL_ONLY)],
   [

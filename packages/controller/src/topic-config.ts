@@ -33,6 +33,11 @@ export interface TopicSettings {
    */
   readonly flushMode: FlushMode;
   /**
+   * The new replicas of moves to which `follower.replication.throttled.rate` of their brokers applies: `*`, or
+   * `PARTITION:BROKER` with commas between them. New writes are copied on top of the rate. Default: none.
+   */
+  readonly followerReplicationThrottledReplicas: string;
+  /**
    * Records that a consumer group has not read are kept longer than `retention.ms` and
    * `retention.bytes` say. A group counts as long as the cluster keeps its committed offsets.
    * While it has members, it also holds all records of its partitions without a committed offset.
@@ -51,6 +56,11 @@ export interface TopicSettings {
   readonly groupProtectsRetentionMs: number;
   /** Log bytes between two entries of the offset index. Default: 4,096. */
   readonly indexIntervalBytes: number;
+  /**
+   * The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or
+   * `PARTITION:BROKER` with commas between them. Default: none.
+   */
+  readonly leaderReplicationThrottledReplicas: string;
   /**
    * Records of a compacted topic are compacted at this age, even if only few are new. Default:
    * 9,007,199,254,740,991.
@@ -104,10 +114,12 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   cleanupPolicy: 'delete',
   deleteRetentionMs: DAY_MS,
   flushMode: 'sync',
+  followerReplicationThrottledReplicas: '',
   groupProtectsRetention: false,
   groupProtectsRetentionBytes: 10 * GIB,
   groupProtectsRetentionMs: -1,
   indexIntervalBytes: 4 * KIB,
+  leaderReplicationThrottledReplicas: '',
   maxCompactionLagMs: Number.MAX_SAFE_INTEGER,
   maxMessageBytes: MIB + 12,
   messageTimestampAfterMaxMs: HOUR_MS,
@@ -144,6 +156,8 @@ const listOf = (field: keyof TopicSettings, ...values: string[]): Setting => ({
   kind: { type: 'list', values },
 });
 
+const anyList = (field: keyof TopicSettings): Setting => ({ field, kind: { type: 'list' } });
+
 /** From 0 to 1. */
 const fraction = (field: keyof TopicSettings): Setting => ({
   field,
@@ -158,10 +172,12 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['cleanup.policy', listOf('cleanupPolicy', 'delete', 'compact')],
   ['delete.retention.ms', integer('deleteRetentionMs', 0, SAFE_MAX)],
   ['flush.mode', oneOf('flushMode', 'sync', 'os')],
+  ['follower.replication.throttled.replicas', anyList('followerReplicationThrottledReplicas')],
   ['group.protects.retention', oneOf('groupProtectsRetention', 'true', 'false')],
   ['group.protects.retention.bytes', integer('groupProtectsRetentionBytes', -1, SAFE_MAX)],
   ['group.protects.retention.ms', integer('groupProtectsRetentionMs', -1, SAFE_MAX)],
   ['index.interval.bytes', integer('indexIntervalBytes', 0, INT32_MAX)],
+  ['leader.replication.throttled.replicas', anyList('leaderReplicationThrottledReplicas')],
   ['max.compaction.lag.ms', integer('maxCompactionLagMs', 1, SAFE_MAX)],
   ['max.message.bytes', integer('maxMessageBytes', 0, INT32_MAX, { most: BATCH_BYTES_MAX })],
   ['message.timestamp.after.max.ms', integer('messageTimestampAfterMaxMs', 0, SAFE_MAX)],
