@@ -10,6 +10,7 @@
  *     verifying     all peers have subscribed, or have left    verified    tell the followers
  *                   a record of its own epoch is committed     verified
  *                   a peer subscribes with more records        behind      resign, truncate
+ *                   a follower subscribes, both ended cleanly  verifying   end the wait early
  *                   another follower subscribes with more      verifying   refuse it, wait longer
  *                   stops leading                              unverified
  *     behind        a leader answers                           truncated
@@ -126,6 +127,11 @@ export interface Situation {
   readonly nowMs: number;
 }
 
+export interface FollowerEnd extends StatedPosition {
+  /** The follower's `ReplicaState.hadCleanEnd`. Default: false. */
+  readonly hadCleanEnd?: boolean;
+}
+
 export type SubscriptionEffect =
   /** Go on: compare the epochs, and let the follower truncate if they diverge. */
   | { readonly kind: 'compare' }
@@ -155,6 +161,8 @@ type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
 /** Eligible leaders may never come back, so the wait for them is limited. */
 const PEER_WAIT_MS = 10_000;
+/** The same after a clean stop. Brokers that are started together still compare their logs. */
+const CLEAN_WAIT_MS = 1_000;
 /** How long a replica that is behind waits for the longer one to lead. */
 const TAKE_OVER_MS = 10_000;
 
@@ -176,6 +184,7 @@ export class ReplicaState {
   readonly #localId: BrokerId;
   #completeness: Completeness = UNVERIFIED;
   #condition: Condition = USABLE;
+  #hadCleanEnd = false;
 
   constructor(localId: BrokerId) {
     this.#localId = localId;
@@ -199,6 +208,15 @@ export class ReplicaState {
   /** Whether, as leader, it may tell where its log ends, and so verify its followers. */
   get isVerified(): boolean {
     return this.#completeness.kind === 'verified';
+  }
+
+  /** Whether it was opened where a clean stop had left it, and nothing has spoken against it since. */
+  get hadCleanEnd(): boolean {
+    return this.#hadCleanEnd;
+  }
+  /** Whether a clean stop may record its end. Any other log may have been short before it stopped. */
+  get endsCleanly(): boolean {
+    return this.#condition.kind === 'usable' && (this.isVerified || this.#hadCleanEnd);
   }
 
   /** As leader. Appends would make this log, and copies of it, look like the newest. */
@@ -245,9 +263,13 @@ export class ReplicaState {
 
   // ------------------------------------------------------------------------- events in any role
 
-  /** `isTruncated`: the log has the mark, from this recovery or an earlier one. */
-  opened(isTruncated: boolean): void {
+  /**
+   * `isTruncated`: the log has the mark, from this recovery or an earlier one. `hasCleanEnd`: it ends where the
+   * last stop has recorded.
+   */
+  opened(isTruncated: boolean, hasCleanEnd = false): void {
     assert(this.#completeness === UNVERIFIED, 'a log is opened before it is used');
+    this.#hadCleanEnd = hasCleanEnd && !isTruncated;
     if (!isTruncated || isMutated('cut-log-leads')) return;
     this.#completeness = { kind: 'truncated', shorter: undefined };
   }
@@ -296,17 +318,20 @@ export class ReplicaState {
   /** A follower asks to copy from `position` on. */
   followerSubscribes(
     follower: BrokerId,
-    position: StatedPosition,
+    position: FollowerEnd,
     uncleanAllowed: boolean,
     nowMs: number,
   ): SubscriptionEffect {
     const state = this.#completeness;
-    if (state.kind !== 'verifying' || !isAhead(position, state.end)) return COMPARE;
+    if (state.kind !== 'verifying') return COMPARE;
+    const areBothClean = this.#hadCleanEnd && position.hadCleanEnd === true;
+    if (areBothClean) state.untilMs = Math.min(state.untilMs, state.sinceMs + CLEAN_WAIT_MS);
+    if (!isAhead(position, state.end)) return COMPARE;
     const { leader, end } = state;
     if (!leader.peers.includes(follower)) {
       if (!this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-truncates')) return COMPARE;
-      // The wait lasts as long as this follower keeps asking.
-      if (!uncleanAllowed) state.untilMs = nowMs + PEER_WAIT_MS;
+      // The wait lasts as long as this follower keeps asking, unless its extra records cannot have been acknowledged.
+      if (!uncleanAllowed && !areBothClean) state.untilMs = nowMs + PEER_WAIT_MS;
       return { kind: 'refuse' };
     }
     // The cluster never had such an epoch there: the follower's log is damaged.
@@ -314,6 +339,7 @@ export class ReplicaState {
     if (isMutated('longer-logs-out-of-sync') && !leader.isr.includes(follower)) return COMPARE;
     if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return COMPARE;
     const untilMs = nowMs + TAKE_OVER_MS;
+    this.#hadCleanEnd = false;
     this.#completeness = { kind: 'behind', longer: follower, untilMs, shorter: undefined };
     return { kind: 'resign', truncateTo: end.endOffset };
   }

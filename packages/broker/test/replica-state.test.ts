@@ -3,7 +3,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { StatedPosition } from '@relevo/broker/divergence';
 import { ReplicaState } from '@relevo/broker/replica-state';
-import type { Situation } from '@relevo/broker/replica-state';
+import type { FollowerEnd, Situation } from '@relevo/broker/replica-state';
 import { expect, test } from 'vitest';
 
 const ids = (members: readonly number[]) => members.map(brokerId);
@@ -23,10 +23,14 @@ function play(script: string) {
     ...{ hasHeardAll: false, hasHeardInSync: false },
   };
   let nowMs = 0;
-  const subscribes = (id: number, position: StatedPosition, unclean = false) =>
+  const subscribes = (id: number, position: FollowerEnd, unclean = false) =>
     state.followerSubscribes(brokerId(id), position, unclean, nowMs);
   const events: Record<string, () => unknown> = {
     opens: () => state.opened(false),
+    'opens cleanly': () => state.opened(false, true),
+    'clean 4 has less': () => subscribes(4, { ...at(2, 19), hadCleanEnd: true }),
+    'clean 4 has more': () => subscribes(4, { ...at(2, 21), hadCleanEnd: true }),
+    'clean 3 has more': () => subscribes(3, { ...at(2, 21), hadCleanEnd: true }),
     torn: () => state.opened(true),
     leads: () => state.beganToLead(leader, at(2, 20), false, nowMs),
     'leads first': () =>
@@ -98,6 +102,12 @@ test.each<[string, string, unknown?]>([
   ['leads, 4 has less', 'verifying', COMPARE],
   ['leads, 4 has more', 'verifying', REFUSE],
   ['leads, hears 2, 10 s, 4 has more', 'verifying', COMPARE],
+  ['opens cleanly, leads, hears 2, clean 4 has more', 'verifying', REFUSE],
+  ['opens cleanly, leads, hears 2, clean 4 has more, 5 s, clean 4 has more', 'verifying', COMPARE],
+  ['opens cleanly, leads, hears 2, 5 s, 4 has more', 'verifying', REFUSE],
+  ['opens cleanly, leads, 5 s, clean 4 has more', 'verifying', REFUSE],
+  ['opens, leads, hears 2, 5 s, clean 4 has more', 'verifying', REFUSE],
+  ['opens cleanly, leads, hears 2, clean 4 has less, 5 s, clean 3 has more', 'behind', RESIGN],
   ['leads, hears 2, 5 s, news', 'verifying', undefined],
   ['leads, 10 s, news', 'verifying', undefined],
   ['leads, hears 2, 10 s, news', 'verifying', 'over'],

@@ -208,7 +208,8 @@ class RelevoNode implements Node {
     const components: readonly Component[] = [
       {
         name: 'data directory',
-        stop: () => directory.close(partitions?.highWatermarks() ?? new Map()),
+        stop: () =>
+          directory.close(partitions?.highWatermarks() ?? new Map(), partitions?.cleanEnds()),
       },
       featuresComponent(supported, deps),
       {

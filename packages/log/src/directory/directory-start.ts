@@ -3,13 +3,11 @@
  * logs.
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
 import { migrateLayout } from './data-layout.ts';
 import { knownLogs } from './durable-logs.ts';
 import {
-  CLEAN_SHUTDOWN_FILE,
   DELETED_SUFFIX,
   LOG_SUFFIX,
   QUORUM_DIRECTORY,
@@ -70,18 +68,6 @@ export function takeOwnership(
   const made = { clusterId, nodeId: brokerId, directoryId: newDirectoryId() };
   writeMetaProperties(disk, root, made);
   return made;
-}
-
-/**
- * Removes the clean-shutdown file and returns whether it was there. The removal is durable before
- * any log is opened, because the file is only valid for one start.
- */
-export function takeCleanMark(root: string, disk: Disk): boolean {
-  const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
-  if (!disk.exists(path)) return false;
-  if (!isMutated('clean-mark-stays')) disk.remove(path);
-  disk.syncDirectoryNow(root);
-  return true;
 }
 
 /**

@@ -23,21 +23,15 @@ import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Incarnation } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { utf8Encode } from '@relevo/base/bytes';
-import { replaceFileDurably } from '../files/checkpoint-file.ts';
+import { takeCleanMark, writeCleanMark } from './clean-mark.ts';
+import type { CleanMark, LogEnd } from './clean-mark.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { DirectoryOffsets } from './directory-offsets.ts';
-import {
-  makeDurably,
-  sweep,
-  takeCleanMark,
-  takeOwnership,
-  listPartitions,
-} from './directory-start.ts';
+import { makeDurably, sweep, takeOwnership, listPartitions } from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
 import { DurableLogs, lostLogs } from './durable-logs.ts';
 import type { LostLog } from './durable-logs.ts';
-import { CLEAN_SHUTDOWN_FILE, parsePartitionName } from '../files/file-names.ts';
+import { parsePartitionName } from '../files/file-names.ts';
 import { FailedLogs, notTrusted } from './failed-logs.ts';
 import { FreeSpace } from '../files/free-space.ts';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -107,6 +101,8 @@ export class LogDirectory {
   readonly incarnations: readonly Incarnation[];
   /** The last shutdown was clean: logs are opened without recovery. */
   readonly wasCleanShutdown: boolean;
+  /** Whether the last shutdown was clean, and was given this end; see `close`. */
+  readonly hasCleanEnd: CleanMark;
   /** The partitions found at start-up, opened or not. */
   readonly partitions: readonly PartitionDirectory[];
   /** Logs that had records but no directory at start-up; see `openLog`. */
@@ -169,7 +165,9 @@ export class LogDirectory {
     this.clusterId = clusterId;
     this.directoryId = directoryId;
     this.incarnations = beginIncarnation(disk, root, options.newDirectoryId());
-    this.wasCleanShutdown = takeCleanMark(root, disk);
+    const mark = takeCleanMark(root, disk);
+    this.wasCleanShutdown = mark !== undefined;
+    this.hasCleanEnd = mark ?? (() => false);
     sweep(root, disk, deps.logger);
     this.names = new DirectoryNames(disk, root);
     this.#journal = new YoungLogs(root, { ...deps, names: this.names }, options.youngBytesMax);
@@ -494,8 +492,9 @@ export class LogDirectory {
    * Closes all logs and writes the checkpoints. If all logs were closed properly, it also writes
    * the clean-shutdown file, so that the next start needs no recovery. Logs that were found but
    * never opened do not prevent that after a clean start. Rejects with a DiskError if a file cannot be written.
+   * `cleanEnds`: of the logs that are known to have lost nothing.
    */
-  async close(highWatermarks: PartitionOffsets): Promise<void> {
+  async close(highWatermarks: PartitionOffsets, cleanEnds: readonly LogEnd[] = []): Promise<void> {
     this.#closing = true;
     await Promise.allSettled(this.#opening.values());
     await this.#removal.idle();
@@ -521,8 +520,7 @@ export class LogDirectory {
       opened.has(name) || !this.#deps.disk.exists(`${this.root}/${directory}`);
     const allDone = this.wasCleanShutdown || this.partitions.every(isDone);
     if (allDone && closedCleanly.every(Boolean) && this.#unclean.size === 0) {
-      const path = `${this.root}/${CLEAN_SHUTDOWN_FILE}`;
-      await replaceFileDurably(this.#deps.disk, path, utf8Encode('{"version":0}\n'));
+      await writeCleanMark(this.root, this.#deps.disk, cleanEnds);
     }
     this.#lock.release();
   }

@@ -10,10 +10,16 @@
 import type { BrokerEpoch, BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
 import type { BrokerView } from '@relevo/broker/leader-replica';
-import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import {
+  COMPACTION_LEVEL,
+  METADATA_VERSION,
+  MOVES_LEVEL,
+  levelOf,
+} from '@relevo/controller/features';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { LogEnd } from '@relevo/log/directory/clean-mark';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type {
@@ -397,6 +403,14 @@ export class PartitionManager implements PartitionIo {
   /** For the checkpoint that the owner of the data directory writes at shutdown. */
   highWatermarks(): ReadonlyMap<string, Offset> {
     return this.#maintenance.highWatermarks();
+  }
+
+  /** For the same shutdown, after `close`: the ends of the logs that have lost nothing. */
+  cleanEnds(): readonly LogEnd[] {
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) < MOVES_LEVEL) return [];
+    return [...this.#table.values()]
+      .filter(({ isOpen, state }) => isOpen && state.endsCleanly)
+      .map(({ topicId, number, endOffset }) => ({ topicId, partition: number, endOffset }));
   }
 
   /** Stops everything: pending requests are answered and streams end. The logs stay open. */

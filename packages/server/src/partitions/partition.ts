@@ -20,7 +20,12 @@ import type {
   PartitionState,
 } from '@relevo/broker/leader-replica';
 import { ReplicaState } from '@relevo/broker/replica-state';
-import type { Report, Situation, SubscriptionEffect } from '@relevo/broker/replica-state';
+import type {
+  FollowerEnd,
+  Report,
+  Situation,
+  SubscriptionEffect,
+} from '@relevo/broker/replica-state';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { minInSyncOf } from '@relevo/controller/moves';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -161,10 +166,15 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   // -------------------------------------------------------------------------------- lifecycle
 
   /** `highWatermark`: from the checkpoint of the last run. `isTruncated`: by a recovery. */
-  opened(log: PartitionLog, highWatermark: Offset, isTruncated: boolean): void {
+  opened(
+    log: PartitionLog,
+    highWatermark: Offset,
+    isTruncated: boolean,
+    hasCleanEnd = false,
+  ): void {
     assert(this.#log === undefined, 'a log is opened once', { partition: this.name });
     this.#log = log;
-    this.state.opened(isTruncated);
+    this.state.opened(isTruncated, hasCleanEnd);
     const within = Math.min(Math.max(highWatermark, log.logStartOffset), log.syncedEndOffset);
     this.#highWatermark = within as Offset;
   }
@@ -342,7 +352,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /** A follower asks to copy from `position` on. If the result is `resign`, that has happened. */
-  followerSubscribes(follower: BrokerId, position: StatedPosition): SubscriptionEffect['kind'] {
+  followerSubscribes(follower: BrokerId, position: FollowerEnd): SubscriptionEffect['kind'] {
     const uncleanAllowed = this.#situation()?.uncleanAllowed === true;
     const nowMs = this.#deps.clock.monotonicMs();
     const effect = this.state.followerSubscribes(follower, position, uncleanAllowed, nowMs);

@@ -330,8 +330,18 @@ export class Reconciler {
 
   #opened(partition: Partition, log: PartitionLog): void {
     const { directory } = this.#deps;
-    const { name, topicId } = partition;
-    partition.opened(log, directory.highWatermark(name), directory.wasTruncated(name, topicId));
+    const { name, topicId, number } = partition;
+    const isClean = directory.hasCleanEnd({
+      topicId,
+      partition: number,
+      endOffset: log.logEndOffset,
+    });
+    partition.opened(
+      log,
+      directory.highWatermark(name),
+      directory.wasTruncated(name, topicId),
+      isClean,
+    );
     this.#waitingForSpace.delete(partition.name);
   }
 

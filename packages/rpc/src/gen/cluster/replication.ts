@@ -340,6 +340,8 @@ export interface FollowerPosition {
    */
   readonly lastEpoch: number;
   readonly logStartOffset: number;
+  /** Only when subscribing: the log was opened at the end that a clean stop had recorded. */
+  readonly hadCleanEnd: boolean;
 }
 
 /** Creates a FollowerPosition. Missing fields get proto3's default. */
@@ -350,6 +352,7 @@ export const followerPosition = (init: Partial<FollowerPosition> = {}): Follower
   syncedEndOffset: init.syncedEndOffset ?? 0,
   lastEpoch: init.lastEpoch ?? 0,
   logStartOffset: init.logStartOffset ?? 0,
+  hadCleanEnd: init.hadCleanEnd ?? false,
 });
 
 export const FollowerPositionCodec: MessageCodec<FollowerPosition> = messageCodec(
@@ -367,6 +370,7 @@ function sizeFollowerPosition(message: FollowerPosition, encoder: Encoder): numb
   if (message.syncedEndOffset !== 0) size += 1 + int64Size(message.syncedEndOffset);
   if (message.lastEpoch !== 0) size += 1 + sint32Size(message.lastEpoch);
   if (message.logStartOffset !== 0) size += 1 + int64Size(message.logStartOffset);
+  if (message.hadCleanEnd) size += 1 + 1;
   return size;
 }
 
@@ -396,6 +400,10 @@ function writeFollowerPosition(message: FollowerPosition, encoder: Encoder): voi
     encoder.byte(48);
     encoder.int64(message.logStartOffset);
   }
+  if (message.hadCleanEnd) {
+    encoder.byte(56);
+    encoder.bool(message.hadCleanEnd);
+  }
 }
 
 function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
@@ -405,6 +413,7 @@ function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
   let syncedEndOffset: number = 0;
   let lastEpoch: number = 0;
   let logStartOffset: number = 0;
+  let hadCleanEnd: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -426,12 +435,23 @@ function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
       case 48:
         logStartOffset = decoder.int64();
         break;
+      case 56:
+        hadCleanEnd = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { handle, subscribe, leaderEpoch, syncedEndOffset, lastEpoch, logStartOffset };
+  return {
+    handle,
+    subscribe,
+    leaderEpoch,
+    syncedEndOffset,
+    lastEpoch,
+    logStartOffset,
+    hadCleanEnd,
+  };
 }
 
 /**

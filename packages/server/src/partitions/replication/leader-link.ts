@@ -553,6 +553,7 @@ export class LeaderLink {
       leaderEpoch: role.replica.leaderEpoch,
       syncedEndOffset: position.endOffset,
       lastEpoch: position.lastEpoch,
+      hadCleanEnd: partition.state.hadCleanEnd,
       logStartOffset: this.#deps.starts.saved(partition),
     });
     this.#deps.turn.atEnd(this.#flush);

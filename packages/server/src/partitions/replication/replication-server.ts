@@ -299,7 +299,7 @@ export class ReplicationServer {
   }
 
   #subscribe(session: ReplicationSession, position: FollowerPosition): void {
-    const { handle, leaderEpoch, subscribe } = position;
+    const { handle, leaderEpoch, subscribe, hadCleanEnd } = position;
     if (subscribe === undefined) return;
     const { topicId, partition: number } = subscribe;
     const partition = this.#deps.table.find(topicId, number);
@@ -328,7 +328,7 @@ export class ReplicationServer {
     const end = position.syncedEndOffset as Offset;
     const stated = { lastEpoch: position.lastEpoch as LeaderEpoch, endOffset: end };
     const endsAt = partition.logEndOffset;
-    const effect = partition.followerSubscribes(session.brokerId, stated);
+    const effect = partition.followerSubscribes(session.brokerId, { ...stated, hadCleanEnd });
     if (effect === 'resign') {
       // It is reported as offline now. Without this note, a restart would take its log for failed.
       this.#deps.directory.noteOffline(partition.name, partition.topicId);

@@ -1,0 +1,51 @@
+/**
+ * The clean-shutdown file. That it exists says that all logs were closed properly. Its content may add where the logs
+ * ended that had lost nothing: `{"version":0,"ends":{"TOPICID-3":1200}}`. Older versions do not read the content.
+ */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import type { Offset, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { Disk } from '@relevo/base/ports';
+import { readHint, replaceFileDurably } from '../files/checkpoint-file.ts';
+import { CLEAN_SHUTDOWN_FILE } from '../files/file-names.ts';
+
+export interface LogEnd {
+  readonly topicId: Uuid;
+  readonly partition: number;
+  readonly endOffset: Offset;
+}
+
+/** Whether the file has this end. */
+export type CleanMark = (end: LogEnd) => boolean;
+
+export function writeCleanMark(root: string, disk: Disk, ends: readonly LogEnd[]): Promise<void> {
+  const byKey = Object.fromEntries(ends.map((end) => [keyOf(end), end.endOffset]));
+  const text = JSON.stringify({ version: 0, ...(ends.length > 0 && { ends: byKey }) });
+  return replaceFileDurably(disk, `${root}/${CLEAN_SHUTDOWN_FILE}`, utf8Encode(`${text}\n`));
+}
+
+/**
+ * Removes the file; undefined: it was not there. The removal is durable before any log is opened, because the file is only
+ * valid for one start.
+ */
+export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
+  const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
+  if (!disk.exists(path)) return undefined;
+  const ends = endsIn(path, disk);
+  if (!isMutated('clean-mark-stays')) disk.remove(path);
+  disk.syncDirectoryNow(root);
+  return (end) => ends.get(keyOf(end)) === end.endOffset;
+}
+
+/** The ends only shorten a wait, so a damaged file just has none. */
+function endsIn(path: string, disk: Disk): ReadonlyMap<string, unknown> {
+  try {
+    const content: unknown = JSON.parse(utf8Decode(readHint(disk, path) ?? new Uint8Array()));
+    const ends = content instanceof Object && 'ends' in content ? content.ends : undefined;
+    return new Map(ends instanceof Object ? Object.entries(ends) : []);
+  } catch {
+    return new Map();
+  }
+}
+
+const keyOf = ({ topicId, partition }: LogEnd): string => `${topicId}-${partition}`;
