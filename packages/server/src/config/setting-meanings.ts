@@ -20,9 +20,9 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'cluster.auth.required':
     'Whether callers of the internal services must authenticate. `auto` is for the rolling restart that introduces a secret: authentication becomes mandatory as soon as all nodes support it.',
   'controller.quorum.voters':
-    '`ID@host:port` of the controllers that found the cluster. Other nodes use it to find the cluster.',
+    '`ID@host:port` of the controllers that found the cluster, the same on each of them. Other nodes use it to find the cluster. It need not change when the voters do. Required without `controller.quorum.bootstrap.servers`.',
   'controller.quorum.bootstrap.servers':
-    'The gRPC `host:port` of some nodes of the cluster that this node joins.',
+    'The gRPC `host:port` of some nodes of an existing cluster, for a node that joins it. A node with this setting never founds a cluster.',
   'controller.quorum.election.timeout.ms':
     'A follower waits between this and twice this for its leader before it starts an election.',
   'controller.quorum.heartbeat.interval.ms':
@@ -38,6 +38,12 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'How long the preferred leader must be in sync before it becomes leader again.',
   'controlled.shutdown.timeout.ms':
     'How long a shutdown waits for leadership to move to other brokers.',
+  'leader.replication.throttled.rate':
+    'The bytes per second that this broker sends to replicas that are being moved.',
+  'follower.replication.throttled.rate':
+    'The bytes per second that this broker receives for replicas that are being moved.',
+  'replica.alter.log.dirs.io.max.bytes.per.second':
+    "Kafka's tools set it. It has no effect, because a broker has only one data directory.",
   'num.partitions':
     'Partitions of a topic that is created without a partition count. A topic can have at most 10,000: with a higher value, each new topic needs a count of its own.',
   'default.replication.factor': 'Replicas of a topic that is created without a replication factor.',
@@ -167,6 +173,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Compaction keeps tombstones (records without a value) for this long, so that consumers learn of the deletion.',
   'flush.mode':
     '`sync`: records are fsynced before they are acknowledged or count as replicated. `os`: the operating system decides when to flush, as in Kafka, so a power cut may lose acknowledged records.',
+  'follower.replication.throttled.replicas':
+    'The new replicas of moves to which `follower.replication.throttled.rate` of their brokers applies: `*`, or `PARTITION:BROKER` with commas between them. New writes are copied on top of the rate.',
   'group.protects.retention':
     'Records that a consumer group has not read are kept longer than `retention.ms` and `retention.bytes` say. A group counts as long as the cluster keeps its committed offsets. While it has members, it also holds all records of its partitions without a committed offset.',
   'group.protects.retention.bytes':
@@ -174,6 +182,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'group.protects.retention.ms':
     'Records that are older than this are deleted even if a group has not read them; -1 for no limit.',
   'index.interval.bytes': 'Log bytes between two entries of the offset index.',
+  'leader.replication.throttled.replicas':
+    'The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or `PARTITION:BROKER` with commas between them.',
   'max.compaction.lag.ms':
     'Records of a compacted topic are compacted at this age, even if only few are new.',
   'max.message.bytes':
