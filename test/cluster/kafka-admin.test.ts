@@ -489,6 +489,15 @@ describe('settings of a broker', () => {
     expect(await sourcesOf(BROKER, '1', name)).toBe('5 5=-1');
   });
 
+  test('switch the automatic creation of topics', async () => {
+    const errorOfNew = async (name: string): Promise<number | undefined> =>
+      (await metadataOf([name], { mayCreate: true })).topics[0]?.errorCode;
+    await change(BROKER, '', 'auto.create.topics.enable', 'false');
+    expect(await errorOfNew('switched')).toBe(numberOf('UNKNOWN_TOPIC_OR_PARTITION'));
+    await change(BROKER, '', 'auto.create.topics.enable', null);
+    expect(await errorOfNew('switched')).not.toBe(numberOf('UNKNOWN_TOPIC_OR_PARTITION'));
+  });
+
   test('include the level of the root logger', async () => {
     const level = async (): Promise<unknown> =>
       valueIn(await settingsOf(LOGGER, '1', clients[0]), 'root');

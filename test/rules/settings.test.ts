@@ -81,7 +81,7 @@ function validFor(key: string): string {
       resolveConfig({ file: { ...MINIMAL, [key]: wrong } });
     } catch (error) {
       if (!(error instanceof ConfigError)) throw error;
-      const said = /\): (?:must be|each voter must be) (.*)/.exec(error.message)?.[1];
+      const said = /\): (?:each \w+ )?must be (.*)/.exec(error.message)?.[1];
       if (said !== undefined) return said;
     }
   }

@@ -62,10 +62,10 @@ export function checkSettingsChange(options: BrokerSettingsChange): void {
 /** Only a node itself knows its file. */
 export async function askForSettings(
   connections: Connections,
-  { brokers, voters }: DescribedCluster,
+  { brokers, voters, observers }: DescribedCluster,
   { broker, names = [], timeoutMs = ANSWER_MS }: BrokerSettingsQuery,
 ): Promise<readonly BrokerSetting[]> {
-  const nodes = [...brokers, ...voters];
+  const nodes = [...brokers, ...voters, ...observers];
   const address = nodes.find(({ id }) => id === broker)?.address;
   if (address === undefined) {
     const known = [...new Set(nodes.map(({ id }) => id))].sort((a, b) => a - b).join(', ');

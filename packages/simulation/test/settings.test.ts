@@ -1,6 +1,10 @@
 /** Settings that change while the brokers run. */
+import { brokerId } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { PartitionImage } from '@relevo/controller/image';
+import { resolveConfig } from '@relevo/server/config/node-config';
+import { describeSettings } from '@relevo/server/config/setting-descriptions';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -173,6 +177,35 @@ test('a node starts although its new file contradicts a stored value, and says s
     ]);
   });
 });
+
+test('a broker that has joined without a list of voters describes its settings', () => {
+  const joiner = { 'controller.quorum.bootstrap.servers': 'broker-0:9093' };
+  const configured = resolveConfig({
+    file: { 'cluster.id': 'simulated', 'node.id': 7, 'log.dir': 'data', ...joiner },
+  });
+  const described = describeSettings(configured, EMPTY_IMAGE, brokerId(7));
+  expect(described.find(({ name }) => name === 'node.id')).toMatchObject({
+    value: '7',
+    source: 'file',
+  });
+});
+
+test('the scrubber follows its rate', () =>
+  staged(
+    { settings: () => ({ 'log.scrub.interval.ms': '1000', 'log.young.bytes.max': '0' }) },
+    async ({ world, cluster, relevo, admin }) => {
+      await admin.createTopic({ topic: 'orders' });
+      await relevo.producer().send({ topic: 'orders', value: 'x'.repeat(500_000) });
+      const set = { 'log.scrub.io.max.bytes.per.second': '64KiB' };
+      await admin.alterBrokerSettings({ broker: 1, set });
+      await world.sleep(9000);
+      const [fast = 0, slow = 0] = [0, 1].map((id) =>
+        cluster.process(id).metrics.values.get('relevo_scrubbed_bytes_total'),
+      );
+      expect(slow).toBeGreaterThan(0);
+      expect(fast).toBeGreaterThan(2 * slow);
+    },
+  ));
 
 test('the settings of a removed broker go with it', () =>
   staged({ voters: [0] }, async ({ world, cluster, admin, shown }) => {

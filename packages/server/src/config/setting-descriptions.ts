@@ -29,7 +29,13 @@ export interface DescribedBrokerSetting extends SourcedValue {
   readonly note: string;
 }
 
-const REQUIRED = ['cluster.id', 'node.id', 'log.dir', 'controller.quorum.voters'];
+/** These have no defaults. With any values for them, the others get theirs. */
+const REQUIRED = {
+  'cluster.id': 'any',
+  'node.id': 0,
+  'log.dir': 'any',
+  'controller.quorum.voters': '0@any:1',
+};
 
 /** Sorted by name. `id`: that of the node with this configuration, or `ALL_BROKERS`. */
 export function describeSettings(
@@ -39,15 +45,13 @@ export function describeSettings(
 ): readonly DescribedBrokerSetting[] {
   const { stored, ignored } = settingsAt(configured, image, id);
   const inFile = textsOf(configured);
-  // The roles must fit the voters.
-  const least = [...REQUIRED, 'process.roles'].map((name) => [name, inFile.get(name)]);
-  const defaults = textsOf(resolveConfig({ file: Object.fromEntries(least) }));
+  const defaults = textsOf(resolveConfig({ file: REQUIRED }));
   const others = sortedByKey(image.brokerSettings).filter(([owner]) => owner !== ALL_BROKERS);
   return CONFIG_KEYS.toSorted().map((name) => {
     const file = { source: 'file', value: inFile.get(name) ?? '' } as const;
     const byDefault = { source: 'default', value: defaults.get(name) ?? '' } as const;
     const atStart = file.value === byDefault.value ? [byDefault] : [file, byDefault];
-    const sources = [...(stored.get(name) ?? []), ...(REQUIRED.includes(name) ? [file] : atStart)];
+    const sources = [...(stored.get(name) ?? []), ...(name in REQUIRED ? [file] : atStart)];
     return {
       name,
       ...(sources[0] ?? file),

@@ -168,7 +168,7 @@ export class ControllerAdmin {
       kind: 'alterBrokerSettings',
       ...checkedChange(change, image()),
       validateOnly: request.validateOnly,
-      controllers: quorum().voters.map(({ id }) => id),
+      controllers: [...quorum().voters, ...quorum().observers].map(({ id }) => id),
       check: (before, after) => checkTogether(config, before, after),
     });
     return { index: image().index };
