@@ -16,6 +16,7 @@ export type Mutation =
   | 'any-replica-calls-lost'
   | 'assignment-unwritten'
   | 'callers-prove-nothing'
+  | 'cancel-drops-copies'
   | 'clean-mark-stays'
   | 'commit-has-old-epoch'
   | 'compacted-ends-dropped'
@@ -31,6 +32,7 @@ export type Mutation =
   | 'damaged-replica-stays'
   | 'deaf-broker-leads'
   | 'deleted-directories-stay'
+  | 'deleted-log-is-lost'
   | 'directory-names-collide'
   | 'directory-unsynced'
   | 'expiry-ignores-markers'
@@ -57,6 +59,7 @@ export type Mutation =
   | 'leads-before-first-commit'
   | 'learner-refuses-vote'
   | 'lease-has-no-end'
+  | 'listed-is-moved'
   | 'loaded-transactions-forgotten'
   | 'log-end-behind-marker'
   | 'long-names-as-they-are'
@@ -65,11 +68,14 @@ export type Mutation =
   | 'markers-before-decision'
   | 'member-epoch-ignored'
   | 'missing-segment-passes'
+  | 'moved-logs-stay'
   | 'needed-markers-compacted'
+  | 'new-replica-unheard'
   | 'no-check-quorum'
   | 'no-eligible-leaders'
   | 'no-pre-vote'
   | 'nonces-come-again'
+  | 'old-image-deletes'
   | 'older-disk-registers'
   | 'older-quorum-passes'
   | 'older-voter-is-heard'
@@ -94,6 +100,7 @@ export type Mutation =
   | 'refusals-unconfirmed'
   | 'removed-voter-rejoins'
   | 'registration-leaves-isr'
+  | 'removal-keeps-epoch'
   | 'repair-mixes-any-logs'
   | 'repeat-gets-new-epoch'
   | 'replaced-coordinator-answers'
@@ -160,6 +167,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'any-replica-calls-lost': 'a replica calls a receipt lost though it is not the current leader',
   'assignment-unwritten': 'a classic member gets an assignment whose record was refused',
   'callers-prove-nothing': 'cluster services answer callers that have not authenticated',
+  'cancel-drops-copies': 'a move is cancelled although its old replicas lack acknowledged records',
   'clean-mark-stays': 'the clean-shutdown file is still there when the logs are open',
   'commit-has-old-epoch':
     'a committed offset has the epoch of an earlier record, although markers of a later epoch lie between',
@@ -182,6 +190,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'deaf-broker-leads': 'heartbeats count though their broker hears no replies',
   'deleted-directories-stay':
     'directories of topics that were deleted while the broker was down are kept forever',
+  'deleted-log-is-lost':
+    'a log whose deletion was interrupted counts as lost when its partition comes back',
   'directory-names-collide':
     'topics that differ only in case share a directory on a disk that ignores case',
   'directory-unsynced': 'the directory of a log is not synced after a new segment',
@@ -221,6 +231,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'learner-refuses-vote': 'a new voter does not vote until it has heard of its promotion',
   'lease-has-no-end':
     'a member of a group reads on though the coordinator has been silent for too long',
+  'listed-is-moved': 'a move ends before its new replicas are in sync',
   'loaded-transactions-forgotten':
     'a new coordinator neither times out nor completes the transactions that it has loaded',
   'log-end-behind-marker':
@@ -234,12 +245,17 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a late proposal adds a broker to the in-sync set that has registered again since',
   'missing-segment-passes':
     'a log whose first segment is missing is taken for one that starts at a later offset',
+  'moved-logs-stay': 'a broker keeps the logs that were moved away while it was down',
   'needed-markers-compacted': 'compaction removes a marker though records of its transaction stay',
+  'new-replica-unheard':
+    'a leader accepts a new replica before it knows of the move, and forgets its position',
   'no-check-quorum': 'a leader of the quorum keeps leading without a majority',
   'no-eligible-leaders':
     'only the last member of an in-sync set is remembered as having all acknowledged records',
   'no-pre-vote': 'a voter starts a new term without a pre-vote',
   'nonces-come-again': 'a listener does not use a new nonce for each stream',
+  'old-image-deletes':
+    'a starting broker deletes a log because old metadata does not place it there yet',
   'older-disk-registers': 'a broker registers with an old copy of its data directory',
   'older-quorum-passes':
     'a voter accepts an old copy of its quorum directory though the rest of the disk is newer',
@@ -279,6 +295,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a controller rejects requests without confirming with a majority that it still leads',
   'registration-leaves-isr':
     'a broker that registers again leaves its in-sync sets before it has checked its logs',
+  'removal-keeps-epoch':
+    'a replica is removed without a new leader epoch, so its old position counts when it is added again',
   'repair-mixes-any-logs':
     'a repair mixes two compacted logs though one relies on a tombstone that the other has removed',
   'repeat-gets-new-epoch':

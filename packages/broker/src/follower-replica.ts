@@ -56,8 +56,9 @@ export interface LeaderStatement {
   readonly diverging: EpochEnd | undefined;
   readonly hasBatches: boolean;
   /**
-   * The leader's compaction may have removed the marker of a transaction that is open in our log. That
-   * only happens to a replica that is being copied again, and got the records from another leader.
+   * The leader's compaction may have removed the marker of a transaction that is open in our log, or the
+   * tombstone of one of our keys. That only happens to a replica that is being filled, and has records from another
+   * leader, or from before it was moved away.
    */
   readonly mayLackMarkers?: boolean;
 }

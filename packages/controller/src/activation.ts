@@ -66,6 +66,10 @@ export function decideActivation(
 /** More elections than a cluster holds while one controller is away. */
 const EPOCHS_PASSED = 1_000_000;
 
+/** Whether the partition has been through `--force-new-cluster`, which may have lost some of its changes. */
+export const mayLackChanges = ({ leaderEpoch }: PartitionImage): boolean =>
+  leaderEpoch >= EPOCHS_PASSED;
+
 /**
  * Elects the leader again, far above all epochs that can have been used. Otherwise two leaders could
  * use the same epoch for different records (P2).

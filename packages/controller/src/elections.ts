@@ -183,7 +183,8 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const isReassigned = assignment !== image && !sameAssignment(assignment, image);
   // A removed replica deletes its log. If it is added again, what it reported before must not count.
   const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
-  const isNewEpoch = leader !== image.leader || unclean || removes;
+  const isNewEpoch =
+    leader !== image.leader || unclean || (removes && !isMutated('removal-keeps-epoch'));
   if (!isrChanged && !elrChanged && !offlineChanged && !isNewEpoch && !isReassigned)
     return undefined;
   return {

@@ -1,6 +1,7 @@
 /** Starts, redirects and cancels moves, for users and for the balancer. `moves.ts` has the rules. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, partitionName } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type {
   AlterMoves,
   AlterMovesAnswer,
@@ -168,7 +169,7 @@ function cancelled(
     throw new ApiError('NO_REASSIGNMENT_IN_PROGRESS', `${name} is not moving`);
   const before = { replicas: move.from, placedByHand };
   const sure = [...isr, ...elr];
-  if (sure.every((id) => move.from.includes(id))) return before;
+  if (sure.every((id) => move.from.includes(id)) || isMutated('cancel-drops-copies')) return before;
   const complete = sure.filter((id) => !offline.includes(id));
   const kept = complete.filter((id) => move.from.includes(id));
   const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);

@@ -11,6 +11,7 @@
  * raise what acks=all needs. `changePartition` in `elections.ts` applies these rules to every change.
  */
 import type { BrokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { assignmentOf } from './parts/assignment.ts';
 import type { Assignment, Move } from './parts/assignment.ts';
 import type { PartitionImage } from './parts/partitions.ts';
@@ -24,6 +25,10 @@ export const targetOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
 /** The replicas that the move adds. */
 export const addingOf = ({ move }: Assignment): readonly BrokerId[] =>
   move?.to.filter((id) => !move.from.includes(id)) ?? [];
+
+/** Whether the move adds this replica, and it is not known to have all acknowledged records. */
+export const isNewReplica = (partition: PartitionImage, id: BrokerId): boolean =>
+  addingOf(partition).includes(id) && !partition.isr.includes(id) && !partition.elr.includes(id);
 
 /** The replicas that are removed when the move is done. */
 export const removingOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
@@ -65,7 +70,8 @@ export interface Copies {
  */
 export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
   const adding = addingOf(assignment);
-  if (!adding.every((id) => copies.serving.includes(id))) return false;
+  const isFilled = adding.every((id) => copies.serving.includes(id));
+  if (!isFilled && !isMutated('listed-is-moved')) return false;
   if (removingOf(assignment).length === 0) return true;
   const to = targetOf(assignment);
   const keeps = (ids: readonly BrokerId[], enough: number): boolean =>

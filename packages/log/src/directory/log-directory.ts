@@ -240,7 +240,7 @@ export class LogDirectory {
     return name;
   }
 
-  /** The partition as found at start-up, if it was there. */
+  /** The partition as found at start-up, if it was there and was not deleted since. */
   found(name: string): PartitionDirectory | undefined {
     return this.#found.get(name);
   }
@@ -432,6 +432,7 @@ export class LogDirectory {
    * if it belongs to another topic id.
    */
   delete(name: string, topicId: Uuid): Promise<void> {
+    if (this.#found.get(name)?.topicId === topicId) this.#found.delete(name);
     return this.#removal.delete(name, topicId);
   }
 

@@ -133,6 +133,10 @@ export class LogRemoval {
 
   async #delete(name: string, topicId: Uuid): Promise<void> {
     const { disk, logs, unclean, durableLogs, failedLogs, pathOf, root, journal } = this.#parts;
+    const forget = async (): Promise<void> => {
+      await this.#forgetInJournal(name, topicId);
+      await durableLogs.remove(name);
+    };
     const log = logs.get(name);
     unclean.delete(name);
     if (log !== undefined) {
@@ -140,10 +144,7 @@ export class LogRemoval {
       // Remove it from `durable-logs` only when no sync is running that could add it again. While
       // it is listed, the name of the directory must show that the log was deleted, not lost.
       try {
-        await log.delete(async () => {
-          await this.#forgetInJournal(name, topicId);
-          await durableLogs.remove(name);
-        });
+        await log.delete(forget);
       } finally {
         await durableLogs.remove(name);
         await failedLogs.remove(name);
@@ -156,9 +157,7 @@ export class LogRemoval {
       disk.removeTree(deleted);
       disk.rename(directory, deleted);
       await disk.syncDirectory(root);
-      await this.#forgetInJournal(name, topicId);
-      await durableLogs.remove(name);
-      disk.removeTree(deleted);
+      await forget().finally(() => disk.removeTree(deleted));
     }
     await journal.drop(name);
     await durableLogs.remove(name);

@@ -56,7 +56,7 @@ export interface RemovalSteps {
   readonly idle: () => Promise<void>;
   /**
    * Called when the directory is durably renamed for deletion. Its files are deleted after this
-   * resolves.
+   * has ended.
    */
   readonly renamed: () => Promise<void>;
 }
@@ -183,8 +183,8 @@ export class LogFiles {
     const { directory, deps } = this.#host;
     await idle();
     await deps.disk.syncDirectory(parentOf(directory));
-    await renamed();
-    deps.disk.removeTree(deleted);
+    // A full disk may fail that step, and needs the space most.
+    await renamed().finally(() => deps.disk.removeTree(deleted));
   }
 
   async #make(urgency: Urgency): Promise<void> {

@@ -8,6 +8,7 @@ import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { WaitNews } from '@relevo/broker/replica-state';
 import type { ClusterImage } from '@relevo/controller/image';
+import { replicationFactorOf } from '@relevo/controller/moves';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { partitionImage } from '../metadata/partition-image.ts';
 import type { Appends } from './appends.ts';
@@ -62,7 +63,8 @@ export interface MaintenanceDeps {
 
 export class Maintenance {
   readonly #deps: MaintenanceDeps;
-  readonly #checkpointed = new Map<string, Offset>();
+  /** Not by name: a replica that has moved away and back has a new log. */
+  readonly #checkpointed = new WeakMap<Partition, Offset | undefined>();
   /** When a damaged replica may be copied again. */
   readonly #rebuilds = new Map<
     string,
@@ -96,13 +98,13 @@ export class Maintenance {
 
   /** The high watermarks of all replicas with a working log. */
   highWatermarks(): Map<string, Offset> {
-    const all = new Map<string, Offset>();
-    for (const partition of this.#deps.table.values()) {
-      if (partition.isOpen && partition.failure === undefined) {
-        all.set(partition.name, partition.highWatermark);
-      }
-    }
-    return all;
+    return watermarksOf(this.#working());
+  }
+
+  #working(): Partition[] {
+    return [...this.#deps.table.values()].filter(
+      (each) => each.isOpen && each.failure === undefined,
+    );
   }
 
   #every(intervalMs: number, run: () => void): void {
@@ -151,7 +153,7 @@ export class Maintenance {
       if (news !== undefined) waits[news].push(partition.name);
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;
-      if (isSmall) counts.underReplicated += 1;
+      if (isSmall && this.#isUnderReplicated(partition, replica.isr)) counts.underReplicated += 1;
       if (!replica.hasEnoughInSync) counts.underMinIsr += 1;
       // Without traffic the replica would stay in sync, get the leadership back, and resign again,
       // forever.
@@ -177,6 +179,12 @@ export class Maintenance {
     metrics.diskFree.set(directory.space.freeBytes);
     metrics.diskReserve.set(directory.space.reserveBytes);
     metrics.watermarkLag.set(lag);
+  }
+
+  /** New replicas that are still being filled do not make it so. */
+  #isUnderReplicated({ topicId, number }: Partition, isr: readonly BrokerId[]): boolean {
+    const known = partitionImage(this.#deps.image(), topicId, number);
+    return known !== undefined && isr.length < replicationFactorOf(known);
   }
 
   /**
@@ -224,7 +232,6 @@ export class Maintenance {
       await directory.drop(name);
       if (this.#closed || table.find(partition.topicId, partition.number) !== partition) return;
       reconciler.setAside(name, topicId, 'its log has failed; it is copied again from the leader');
-      reconciler.forgetLog(name);
       reconciler.reopen(partition);
     } catch (error) {
       logger.error('could not set aside a damaged log', {
@@ -237,15 +244,15 @@ export class Maintenance {
   // ----------------------------------------------------------------------------------- checkpoints
 
   #checkpoint(): void {
-    const changed = new Map<string, Offset>();
-    for (const [name, highWatermark] of this.highWatermarks()) {
-      if (this.#checkpointed.get(name) !== highWatermark) changed.set(name, highWatermark);
-    }
+    const moved = this.#working().filter(
+      (each) => this.#checkpointed.get(each) !== each.highWatermark,
+    );
+    const changed = watermarksOf(moved);
     const { directory, logger } = this.#deps;
     if (changed.size === 0 && !directory.mustWrite) return;
     directory.checkpoint(changed, this.#pace).then(
       () => {
-        for (const [name, highWatermark] of changed) this.#checkpointed.set(name, highWatermark);
+        for (const each of moved) this.#checkpointed.set(each, changed.get(each.name));
       },
       (error: unknown) => {
         if (!this.#closed) logger.error('could not write checkpoints', { why: messageOf(error) });
@@ -253,3 +260,6 @@ export class Maintenance {
     );
   }
 }
+
+const watermarksOf = (partitions: readonly Partition[]): Map<string, Offset> =>
+  new Map(partitions.map(({ name, highWatermark }) => [name, highWatermark]));

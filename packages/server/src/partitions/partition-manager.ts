@@ -263,7 +263,7 @@ export class PartitionManager implements PartitionIo {
     this.#reconciler.applyImage(delta);
     this.#strays.imageChanged(image);
     this.#topics.imageChanged(delta);
-    if (delta.brokers.length === 0) return;
+    if (delta.brokers.length + delta.removedBrokers.length === 0) return;
     this.#client.applyImage(image);
     const nowMs = this.#deps.clock.monotonicMs();
     const restarted = delta.brokers.filter(({ before, after }) => before?.epoch !== after.epoch);

@@ -18,6 +18,10 @@ export class PartitionTable {
     return this.#byTopic.get(topicId)?.[partition];
   }
 
+  hasTopic(topicId: string): boolean {
+    return this.#byTopic.has(topicId);
+  }
+
   add(partition: Partition): void {
     let ofTopic = this.#byTopic.get(partition.topicId);
     if (ofTopic === undefined) this.#byTopic.set(partition.topicId, (ofTopic = []));

@@ -26,8 +26,8 @@ import type {
   Situation,
   SubscriptionEffect,
 } from '@relevo/broker/replica-state';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
-import { minInSyncOf } from '@relevo/controller/moves';
+import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
+import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
@@ -71,6 +71,8 @@ export interface PartitionDeps extends GroupCommitDeps {
 export interface FollowerRole {
   readonly leaderId: BrokerId;
   readonly replica: FollowerReplica;
+  /** A move was adding this replica when the role began. */
+  readonly isNew: boolean;
 }
 
 export interface PartitionIdentity {
@@ -246,8 +248,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return false;
   }
 
-  /** `uncleanEpoch`: the epoch of the last unclean election, see `PartitionImage`. */
-  becomeFollower(leaderId: BrokerId, epoch: LeaderEpoch, uncleanEpoch: LeaderEpoch): void {
+  becomeFollower(placement: PartitionImage): void {
+    const { leader: leaderId, leaderEpoch, uncleanEpoch } = placement;
     this.#leaveRole('NOT_LEADER_OR_FOLLOWER');
     const { log } = this;
     const committedMayBeLost = log.latestEpoch < uncleanEpoch;
@@ -255,12 +257,13 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     // records of an older epoch at the same offset.
     log.truncateTo(log.logEndOffset);
     const replica = new FollowerReplica({
-      leaderEpoch: epoch,
+      leaderEpoch,
       highWatermark: this.#highWatermark,
       syncedEndOffset: log.syncedEndOffset,
       committedMayBeLost,
     });
-    this.#follower = { leaderId, replica };
+    const isNew = isNewReplica(placement, this.#deps.leaderOptions.localId);
+    this.#follower = { leaderId, replica, isNew };
     this.#deps.events.roleChanged(this);
   }
 

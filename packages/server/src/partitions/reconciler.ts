@@ -12,7 +12,7 @@
  *     never led                           nothing: there is no log yet
  *     led here or no leader, but the log  keeps the log, idle, until another replica leads or none
  *       was truncated                       has more records
- *     no replica here, or no such topic   deletes the log of exactly that topic id
+ *     no replica here, or no such topic   deletes the log of exactly that topic id (`unplaced-logs.ts`)
  *
  * A log that held records and whose directory is missing is not created again as an empty one. The
  * replica goes offline, as with a damaged log (`maintenance.ts`).
@@ -23,9 +23,9 @@
  * restart, whose leader epochs must not be used again (P2).
  */
 import { assert } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/controller/features';
@@ -45,6 +45,7 @@ import type { PartitionTable } from './partition-table.ts';
 import { Recoveries } from './integrity/recoveries.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
 import type { StrayDirectories } from './cleanup/stray-directories.ts';
+import { UnplacedLogs } from './cleanup/unplaced-logs.ts';
 
 /** Time for partitions per event-loop turn. Heartbeats and Raft run between the turns. */
 const TURN_MS = 10;
@@ -100,9 +101,8 @@ export class Reconciler {
   readonly #waitingForSpace = new Set<string>();
   /** Replicas that are ineligible to lead, not logged yet. */
   readonly #ineligible = new Set<string>();
-  readonly #deleting = new Map<string, Promise<void>>();
+  readonly #unplaced: UnplacedLogs;
   readonly #recoveries: Recoveries;
-  #stray: readonly string[] = [];
   #scheduled = false;
   #registered = false;
   #closed = false;
@@ -114,6 +114,11 @@ export class Reconciler {
     deps.directory.names.keepUsualWhile(
       () => levelOf(deps.image().features, METADATA_VERSION) < PORTABLE_NAMES_LEVEL,
     );
+    this.#unplaced = new UnplacedLogs({
+      ...deps,
+      settingsOf: (topic) => this.settingsOf(topic),
+      review: (topicId, partition) => this.#add(topicId, partition),
+    });
     this.#recoveries = new Recoveries({
       ...deps,
       opened: (partition, log) => this.#recovered(partition, log),
@@ -133,7 +138,7 @@ export class Reconciler {
    * Directories of partitions that the image does not place here. They are kept for the operator.
    */
   get stray(): readonly string[] {
-    return this.#stray;
+    return this.#unplaced.stray;
   }
   get isRegistered(): boolean {
     return this.#registered;
@@ -149,6 +154,10 @@ export class Reconciler {
     if (areDefaultsNew) {
       this.#defaults = { ...topicDefaults };
       this.#settings = new WeakMap();
+    }
+    if (!this.#registered && isMutated('old-image-deletes')) {
+      this.#unplaced.start();
+      for (const each of delta.partitions) this.#unplaced.reconcile(each.topic.id, each.partition);
     }
     if (!this.#registered) return;
     // Removals first: a new topic may have the same name.
@@ -180,6 +189,7 @@ export class Reconciler {
 
   /** Creates a replica again after its log was set aside. */
   reopen(partition: Partition): void {
+    this.#unplaced.forget(partition.name);
     this.#deps.table.remove(partition);
     this.#byName.delete(partition.name);
     this.#add(partition.topicId, partition.number);
@@ -212,8 +222,8 @@ export class Reconciler {
       return;
     }
     this.#registered = true;
+    this.#unplaced.start();
     for (const topic of image().topicsById.values()) this.#addAll(topic);
-    this.#reportStrays();
   };
 
   #addAll(topic: TopicImage): void {
@@ -224,7 +234,8 @@ export class Reconciler {
     const { image, table, localId } = this.#deps;
     const known = image().topicsById.get(topicId)?.partitions[partition];
     if (known !== undefined && isNeverLed(known)) return;
-    const isHere = table.find(topicId, partition) !== undefined;
+    const isHere =
+      table.find(topicId, partition) !== undefined || this.#unplaced.has(topicId, partition);
     if (!isHere && known?.replicas.includes(localId) !== true) return;
     this.#queue.set(`${topicId}-${partition}`, { topicId, partition });
     if (this.#scheduled) return;
@@ -268,6 +279,8 @@ export class Reconciler {
     const topic = image().topicsById.get(key.topicId);
     const wanted = topic?.partitions[key.partition];
     const partition = table.find(key.topicId, key.partition);
+    const deleted = this.#unplaced.reconcile(key.topicId, key.partition);
+    if (deleted !== undefined) this.#count('deleted', { name: deleted });
     if (topic === undefined || wanted === undefined || !wanted.replicas.includes(localId)) {
       if (partition !== undefined) this.#delete(partition);
       return;
@@ -292,7 +305,7 @@ export class Reconciler {
     // A replica of a deleted topic with the same name that is still in the queue.
     const other = this.#byName.get(partition.name);
     if (other !== undefined) this.#delete(other);
-    const deleting = this.#deleting.get(partition.name);
+    const deleting = this.#unplaced.deleting(partition.name);
     if (deleting !== undefined) {
       void deleting.then(() => this.#add(topic.id, number));
       return undefined;
@@ -397,22 +410,6 @@ export class Reconciler {
     this.#deps.strays.added();
   }
 
-  /** Forgets a log that is gone, so that a new one can be created in its place. */
-  forgetLog(name: string): void {
-    const { directory, logger } = this.#deps;
-    directory.forget(name).catch((error: unknown) => {
-      // It is forgotten in memory. After a restart the log counts as lost again, and is handled
-      // again.
-      logger.warn(
-        'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
-        {
-          partition: name,
-          why: messageOf(error),
-        },
-      );
-    });
-  }
-
   #assign(partition: Partition, wanted: PartitionImage, settings: TopicSettings): void {
     const { localId, directory } = this.#deps;
     const { leader, leaderEpoch } = wanted;
@@ -436,7 +433,7 @@ export class Reconciler {
       partition.becomeIdle();
       this.#count('idle', partition);
     } else if (partition.follower?.replica.leaderEpoch !== leaderEpoch) {
-      partition.becomeFollower(leader, leaderEpoch, wanted.uncleanEpoch);
+      partition.becomeFollower(wanted);
       this.#count('following', partition);
     } else {
       assert(partition.follower.leaderId === leader, 'one leader per epoch', {
@@ -449,56 +446,20 @@ export class Reconciler {
   }
 
   #delete(partition: Partition): void {
-    const { directory, table, logger } = this.#deps;
-    const { name } = partition;
-    table.remove(partition);
+    const { name, topicId, number } = partition;
+    this.#deps.table.remove(partition);
     this.#byName.delete(name);
     this.#recoveries.drop(partition);
     partition.forget();
     this.#count('deleted', partition);
-    const deleting = directory.delete(name, partition.topicId).then(
-      () => undefined,
-      (error: unknown) => {
-        logger.error('could not delete a log', { partition: name, why: messageOf(error) });
-      },
-    );
-    this.#deleting.set(name, deleting);
-    void deleting.then(() => {
-      if (this.#deleting.get(name) === deleting) this.#deleting.delete(name);
-    });
+    this.#unplaced.delete(name, topicId, number);
   }
 
   // ---------------------------------------------------------------------------------- log lines
 
-  #reportStrays(): void {
-    const { directory, image, localId, logger, strays } = this.#deps;
-    for (const { name, topic, topicId, partition } of directory.lost) {
-      const { topicsById, topicsByName } = image();
-      const known = topicId === undefined ? topicsByName.get(topic) : topicsById.get(topicId);
-      if (known?.partitions[partition]?.replicas.includes(localId) === true) continue;
-      logger.info('a partition directory is missing, but not needed any more', { partition: name });
-      this.forgetLog(name);
-    }
-    this.#stray = directory.partitions
-      .filter(({ topic: of, topicId, partition }) => {
-        if (strays.isOfDeletedTopic(topicId)) return false;
-        const { topicsById, topicsByName } = image();
-        // The topic id is unreadable: go by the name.
-        const topic = topicId === undefined ? topicsByName.get(of) : topicsById.get(topicId);
-        return topic?.partitions[partition]?.replicas.includes(localId) !== true;
-      })
-      .map(({ name }) => name);
-    if (this.#stray.length === 0) return;
-    logger.warn('found partition directories that do not belong to any replica of this broker', {
-      count: this.#stray.length,
-      names: this.#stray.slice(0, NAMES_MAX),
-      do: 'they are kept; remove them when you are sure that they are not needed',
-    });
-  }
-
-  #count(what: keyof Omit<Tally, 'names'>, partition: Partition): void {
+  #count(what: keyof Omit<Tally, 'names'>, { name }: Pick<Partition, 'name'>): void {
     this.#tally[what] += 1;
-    if (this.#tally.names.length <= NAMES_MAX) this.#tally.names.push(partition.name);
+    if (this.#tally.names.length <= NAMES_MAX) this.#tally.names.push(name);
   }
 
   /** Logs one line when all logs are open. */

@@ -87,8 +87,9 @@ export class TopicMetrics {
     const read = (): Measured[] => {
       const shown = this.#choose();
       const found: Measured[] = [];
-      for (const { name: topic, traffic } of this.#topics.values()) {
-        if (shown.has(topic)) found.push({ labels: { topic }, value: pick(traffic.into) });
+      for (const [id, { name: topic, traffic }] of this.#topics) {
+        if (!shown.has(topic) || !this.#deps.table.hasTopic(id)) continue;
+        found.push({ labels: { topic }, value: pick(traffic.into) });
       }
       if (this.#hasOthers) {
         found.push({ labels: { topic: OTHER_TOPICS }, value: pick(this.#others) });

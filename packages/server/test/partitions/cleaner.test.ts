@@ -107,3 +107,23 @@ test('tombstones go from a topic that nobody writes to', async () => {
     expect(world.process(1).metrics.values.get('relevo_compactions_total')).toBe(2);
   });
 });
+
+test('a broker that gets a partition back does not bring back keys that were deleted meanwhile', async () => {
+  const world = new PartitionWorld();
+  await world.run(async () => {
+    const soon = { 'delete.retention.ms': '1000', 'max.compaction.lag.ms': '1000' };
+    const client = await compactedTopic(world, soon);
+    await put(client, 'a', '1');
+    await world.kill(3);
+    world.fence(3);
+    world.move('prices', [1, 2]);
+    await put(client, 'a', null);
+    await put(client, 'b', '1');
+    await world.world.sleep(180_000);
+    expect(await valuesOn(world, 1)).toEqual(['b=1 at 2']);
+    world.move('prices', ALL);
+    await world.boot(3);
+    await world.world.until('it is in sync', () => world.state('prices').isr.length === 3, 5000);
+    expect(await valuesOn(world, 3)).toEqual(['b=1 at 2']);
+  });
+});

@@ -121,6 +121,8 @@ export class PartitionWorld {
    * response is lost.
    */
   proposals: 'answered' | 'late' | 'lost' | 'unanswered' = 'answered';
+  /** By broker: a further delay of the metadata. */
+  readonly lateMs = new Map<number, number>();
   #directories = 0;
 
   readonly #options: WorldOptions;
@@ -233,10 +235,19 @@ export class PartitionWorld {
     });
   }
 
+  /** Moves the first partition of the topic. */
+  move(topic: string, replicas: readonly number[]): void {
+    const partitions = [
+      { topic, partition: 0, replicas: replicas.map(brokerId), reason: 'user' as const },
+    ];
+    const [result] = this.decide({ kind: 'alterMoves', partitions }).results;
+    if (result?.error !== 'NONE') throw new Error(result?.message);
+  }
+
   #publish(broker: Broker): void {
     const { image } = this;
     if (!this.process(broker.id).alive) return;
-    const delayMs = this.world.prng.between(0, PUBLISH_MAX_MS);
+    const delayMs = this.world.prng.between(0, PUBLISH_MAX_MS) + (this.lateMs.get(broker.id) ?? 0);
     broker.ports.timers.after(delayMs, () => {
       if (image.index <= broker.image.index) return;
       const delta = difference(broker.image, image);

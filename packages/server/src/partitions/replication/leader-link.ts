@@ -48,6 +48,7 @@ import {
   isReadyFor,
   makeReady,
   mayLackMarkers,
+  mayLackTombstones,
 } from './leader-parts.ts';
 import type { LogStarts } from './log-starts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
@@ -399,7 +400,9 @@ export class LeaderLink {
         isUnconfirmed: part.isUnconfirmed,
         diverging: part.diverging as EpochEnd | undefined,
         hasBatches: part.batches.length > 0,
-        mayLackMarkers: mayLackMarkers(partition.log, part),
+        mayLackMarkers:
+          mayLackMarkers(partition.log, part) ||
+          (role.isNew && mayLackTombstones(partition.log, part)),
       },
       partition,
       this.#deps.clock.monotonicMs(),

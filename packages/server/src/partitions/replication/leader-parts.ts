@@ -15,6 +15,13 @@ export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
 export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.markersRemovedBelow && log.transactions.open.size > 0;
 
+/**
+ * Whether the leader may have removed the tombstone of a key that this log has. Compaction waits for replicas that are
+ * out of sync, but it has not waited for a broker that gets a partition back and still has its old log.
+ */
+export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean =>
+  log.logEndOffset < part.gapsBelow && log.logEndOffset > log.logStartOffset;
+
 /** Prepares the log for these parts. More may be added while this runs. */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
   await log.make('ends');

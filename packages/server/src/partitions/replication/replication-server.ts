@@ -9,6 +9,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { RpcError, route } from '@relevo/base/ports';
 import type {
   Clock,
@@ -322,6 +323,11 @@ export class ReplicationServer {
     }
     if (leaderEpoch < current) {
       session.refuse(handle, leaderEpoch, 'FENCED_LEADER_EPOCH');
+      return;
+    }
+    // A new replica may learn of a move first. It asks again: its report would not count yet.
+    if (!role.replica.replicas.includes(session.brokerId) && !isMutated('new-replica-unheard')) {
+      session.refuse(handle, leaderEpoch, 'NOT_LEADER_OR_FOLLOWER');
       return;
     }
     // The numbers come from a follower of this epoch, and are checked against the leader's log.

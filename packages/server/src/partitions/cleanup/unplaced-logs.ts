@@ -1,0 +1,157 @@
+/**
+ * The logs that the image does not place on this broker. The reconciler calls this only with images
+ * that show the broker's current epoch, so they are newer than anything that the last run has seen.
+ *
+ *     a replica that ends while the broker runs    deleted at once
+ *     found at the start, and
+ *       its partition has moved away               deleted when the partition has enough in-sync replicas
+ *       the same, after --force-new-cluster        kept as stray: the metadata may lack the move that brought it here
+ *       its topic was deleted                      see `stray-directories.ts`
+ *       its topic is unknown                       kept as stray
+ *
+ * A crash may interrupt a deletion. What is left is an old copy of the log, or a log that counts as lost. If the
+ * partition comes back, the first is like any follower that was away, and the second is forgotten.
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { Logger, Timers } from '@relevo/base/ports';
+import { mayLackChanges } from '@relevo/controller/activation';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
+import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
+import type { StrayDirectories } from './stray-directories.ts';
+
+/** Delay before a failed deletion is tried again. */
+const RETRY_MS = 10_000;
+/** Directories named in a log line. */
+const NAMES_MAX = 5;
+
+export interface UnplacedLogsDeps {
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly directory: LogDirectory;
+  readonly image: () => ClusterImage;
+  readonly settingsOf: (topic: TopicImage) => TopicSettings;
+  readonly localId: BrokerId;
+  readonly strays: StrayDirectories;
+  /** Asks the reconciler to look at the partition. */
+  readonly review: (topicId: Uuid, partition: number) => void;
+}
+
+export class UnplacedLogs {
+  readonly #deps: UnplacedLogsDeps;
+  /** The names of closed logs that wait for their deletion, by topic id and partition. */
+  readonly #waiting = new Map<string, string>();
+  readonly #deleting = new Map<string, Promise<void>>();
+  #stray: readonly string[] = [];
+
+  constructor(deps: UnplacedLogsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The logs that are kept for the operator. */
+  get stray(): readonly string[] {
+    return this.#stray;
+  }
+
+  /** Sorts what the last run has left. Must be called before any log is opened. */
+  start(): void {
+    const { directory, image, localId, logger, strays } = this.#deps;
+    for (const lost of directory.lost) {
+      const known = this.#placementOf(lost);
+      const isNew = known !== undefined && isNewReplica(known, localId);
+      const isNeeded = !isNew || isMutated('deleted-log-is-lost');
+      if (known?.replicas.includes(localId) === true && isNeeded) continue;
+      logger.info('a partition directory is missing, but not needed any more', {
+        partition: lost.name,
+      });
+      this.forget(lost.name);
+    }
+    const canMove = levelOf(image().features, METADATA_VERSION) >= MOVES_LEVEL;
+    const stray: string[] = [];
+    for (const found of directory.partitions) {
+      const { name, topicId, partition } = found;
+      const known = this.#placementOf(found);
+      if (strays.isOfDeletedTopic(topicId) || known?.replicas.includes(localId) === true) continue;
+      if (!canMove || topicId === undefined || known === undefined || mayLackChanges(known))
+        stray.push(name);
+      else if (!isMutated('moved-logs-stay')) this.#waiting.set(keyOf(topicId, partition), name);
+    }
+    this.#stray = stray;
+    if (stray.length === 0) return;
+    logger.warn('found partition directories that do not belong to any replica of this broker', {
+      count: stray.length,
+      names: stray.slice(0, NAMES_MAX),
+      do: 'they are kept; remove them when you are sure that they are not needed',
+    });
+  }
+
+  /** Whether a log of the partition waits for its deletion. */
+  has(topicId: Uuid, partition: number): boolean {
+    return this.#waiting.size > 0 && this.#waiting.has(keyOf(topicId, partition));
+  }
+
+  /** Deletes the log that waits, if the other replicas can do without it. Returns its name then. */
+  reconcile(topicId: Uuid, partition: number): string | undefined {
+    const { image, localId, settingsOf } = this.#deps;
+    const key = keyOf(topicId, partition);
+    const name = this.#waiting.get(key);
+    if (name === undefined) return undefined;
+    const topic = image().topicsById.get(topicId);
+    const known = topic?.partitions[partition];
+    if (topic === undefined || known === undefined || known.replicas.includes(localId)) {
+      this.#waiting.delete(key);
+      return undefined;
+    }
+    if (known.leader < 0 || known.isr.length < minInSyncOf(settingsOf(topic), known))
+      return undefined;
+    this.#waiting.delete(key);
+    this.delete(name, topicId, partition);
+    return name;
+  }
+
+  /** Deletes the log of exactly this topic id. */
+  delete(name: string, topicId: Uuid, partition: number): void {
+    const { directory, logger, timers, review } = this.#deps;
+    const deleting = directory.delete(name, topicId).catch((error: unknown) => {
+      logger.error('could not delete a log', { partition: name, why: messageOf(error) });
+      this.#waiting.set(keyOf(topicId, partition), name);
+      timers.after(RETRY_MS, () => review(topicId, partition));
+    });
+    this.#deleting.set(name, deleting);
+    void deleting.then(() => {
+      if (this.#deleting.get(name) === deleting) this.#deleting.delete(name);
+    });
+  }
+
+  /** Resolves when the name is free for a new log. Undefined: it is. */
+  deleting(name: string): Promise<void> | undefined {
+    return this.#deleting.get(name);
+  }
+
+  /** Forgets a log that is gone, so that a new one can be created in its place. */
+  forget(name: string): void {
+    const { directory, logger } = this.#deps;
+    directory.forget(name).catch((error: unknown) => {
+      // It is forgotten in memory. After a restart the log counts as lost again, and is handled
+      // again.
+      logger.warn(
+        'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
+        { partition: name, why: messageOf(error) },
+      );
+    });
+  }
+
+  /** Goes by the name if the topic id is unreadable. */
+  #placementOf({ topic, topicId, partition }: PartitionDirectory): PartitionImage | undefined {
+    const { topicsById, topicsByName } = this.#deps.image();
+    const known = topicId === undefined ? topicsByName.get(topic) : topicsById.get(topicId);
+    return known?.partitions[partition];
+  }
+}
+
+const keyOf = (topicId: Uuid, partition: number): string => `${topicId}-${partition}`;
