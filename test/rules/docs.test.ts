@@ -27,7 +27,7 @@ describe('docs/invariants.md', () => {
   const codes = new Set(rows.map(([code = '']) => code));
 
   test('lists every code that the source uses', () => {
-    const used = /\b[KPLICNGST]\d\d?\b/g;
+    const used = /\b[KPLICNGSTM]\d\d?\b/g;
     const unknown = [...files].flatMap(([path, text]) => {
       if (!/^(packages|test)\/.*\.ts$/.test(path) || path.includes('/gen/')) return [];
       const comments = text.match(/\/\*[^]*?\*\/|\/\/.*$/gm) ?? [];

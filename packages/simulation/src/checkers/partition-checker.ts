@@ -6,6 +6,7 @@
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
+import { replicationFactorOf } from '@relevo/controller/moves';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { minInSync, topicSettings } from '@relevo/controller/topic-config';
 import {
@@ -42,6 +43,8 @@ interface Ledger extends PartitionAddress {
   sequences: Sequences;
   /** By leader epoch: the incarnation of a broker that has committed records in it. */
   readonly leaders: Map<number, PartitionIo>;
+  /** By leader epoch: the lowest replication factor. A leader may not know yet that it has risen. */
+  readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
   /** Of the committed batches, in order. */
@@ -105,6 +108,17 @@ export class PartitionChecker {
 
   uncleanElections({ topicId, partition }: PartitionAddress): readonly UncleanElection[] {
     return this.#ledgers.get(`${topicId}/${partition}`)?.uncleanElections ?? [];
+  }
+
+  /** For each image of each node. */
+  noteFactors({ topicsById }: ClusterImage): void {
+    for (const { id: topicId, name: topic, partitions } of topicsById.values()) {
+      for (const [number, state] of partitions.entries()) {
+        const { factors } = this.#ledgerOf({ topicId, topic, number });
+        const lowest = factors.get(state.leaderEpoch) ?? Infinity;
+        factors.set(state.leaderEpoch, Math.min(lowest, replicationFactorOf(state)));
+      }
+    }
   }
 
   /** Takes back what an unclean election has lost. */
@@ -190,7 +204,8 @@ export class PartitionChecker {
       if ((leaders.get(leaderEpoch) ?? io) !== io)
         yield `P2: two processes have led ${name} in epoch ${leaderEpoch}`;
       leaders.set(leaderEpoch, io);
-      if (isr.length < minInSync(topicSettings(topic.config), state.replicas.length))
+      const factor = ledger.factors.get(leaderEpoch) ?? replicationFactorOf(state);
+      if (isr.length < minInSync(topicSettings(topic.config), factor))
         yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
       ledger.isTrimmed ||= led.logStartOffset > 0;
     }
@@ -252,6 +267,7 @@ export class PartitionChecker {
       name: partitionName(topic, partition),
       sequences: new Sequences({ mayStartLate: true }),
       leaders: new Map(),
+      factors: new Map(),
       end: 0,
       isTrimmed: false,
       headers: [],

@@ -105,7 +105,7 @@ export class CheckedCluster extends SimulatedCluster {
     if (this.world.nowMs > sinceMs) this.world.tally.wholeMs.push(this.world.nowMs - sinceMs);
   }
 
-  /** Empty if all members serve with the newest metadata and without warnings, all voters vote, and all replicas are in sync. */
+  /** Empty if all members serve with the newest metadata and without warnings, all voters vote, all replicas are in sync, and none moves. */
   unhealthy({ needsPreferredLeaders = false }: { needsPreferredLeaders?: boolean } = {}): string[] {
     const found = this.unready(this.members);
     for (const id of this.members) {
@@ -118,6 +118,8 @@ export class CheckedCluster extends SimulatedCluster {
     for (const { name, partitions } of this.image.topicsById.values()) {
       for (const [number, state] of partitions.entries()) {
         const { leader, isr, replicas } = state;
+        if (state.move !== undefined)
+          found.push(`M4: the move of ${partitionName(name, number)} does not end`);
         const isLed = needsPreferredLeaders ? leader === replicas[0] : leader >= 0;
         if (!isLed || isr.length < replicas.length)
           found.push(`${partitionName(name, number)} is not led or not in sync: ${show(state)}`);

@@ -6,6 +6,7 @@ import { ImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';
 import { watchAppends } from '../checkers/log-recorder.ts';
 import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
+import { checkMoves } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
 import { QuorumChecker } from '../checkers/quorum-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
@@ -66,16 +67,18 @@ export class Monitor {
   imageChanged(id: number, image: ClusterImage): void {
     const before = this.images.newest;
     this.#report(this.images.applied(id, image));
+    this.partitions.noteFactors(image);
     if (this.images.newest === before) return;
+    this.#report(checkMoves(before, image, (what) => this.#world.count(what)));
     for (const topic of image.topicsById.values()) {
-      topic.partitions.forEach(({ leader, leaderEpoch, partitionEpoch, isr }, number) => {
+      topic.partitions.forEach(({ leader, leaderEpoch, partitionEpoch, isr, replicas }, number) => {
         const was = before.topicsById.get(topic.id)?.partitions[number];
         if (was?.partitionEpoch === partitionEpoch) return;
         if (leader >= 0 && leader !== was?.leader) this.#world.tally.elections++;
         this.#world.note(
           'leader',
           partitionName(topic.name, number),
-          `leader ${leader}, epoch ${leaderEpoch}, in sync ${isr.join()}`,
+          `leader ${leader}, epoch ${leaderEpoch}, in sync ${isr.join()} of ${replicas.join()}`,
         );
       });
     }

@@ -11,6 +11,7 @@ import { DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
+import { MOVE_DRILLS } from './move-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 
@@ -20,6 +21,7 @@ export const DRILLS: Readonly<Record<string, DrillScript>> = {
   ...QUORUM_DRILLS,
   ...CLIENT_DRILLS,
   ...GROUP_DRILLS,
+  ...MOVE_DRILLS,
 };
 
 /** Slower than `World.until` polls, so that a script can act while a message is on its way. */

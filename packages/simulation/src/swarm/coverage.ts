@@ -2,6 +2,7 @@
 import { PROFILES } from './profiles.ts';
 import {
   LAYOUTS,
+  MOVE_STEPS,
   TRIGGERS,
   VOTER_CHANGES,
   WORKLOADS,
@@ -10,7 +11,11 @@ import {
 } from './swarm-plan.ts';
 
 export const EXPECTED_COVERAGE: readonly string[] = [
-  ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES].map((kind) => `${categoryOf(kind)}: ${kind}`),
+  ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES, ...MOVE_STEPS].map(
+    (kind) => `${categoryOf(kind)}: ${kind}`,
+  ),
+  'checked: removals of replicas',
+  'moves cancelled',
   'fault: uncleanElection',
   'unclean election: committed records are lost',
   'lost with acks=leader',

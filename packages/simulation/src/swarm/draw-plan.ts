@@ -7,6 +7,7 @@ import type { ProfileName } from './profiles.ts';
 import {
   FIVE_NODES,
   LAYOUTS,
+  MOVE_STEPS,
   RECORDED_LAYOUT,
   VOTER_CHANGES,
   WORKLOADS,
@@ -66,6 +67,8 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
   const voters = prng.split('voters');
   if (voters.chance(profile.voterChanges ?? 0)) steps.push(...drawVoterChanges(voters, steps));
+  const moves = prng.split('moves');
+  if (moves.chance(profile.moves ?? 0)) steps.push(...drawMoves(moves, steps, durationMs));
   const { isUpgrade = false, damagesTwo = false, isInspected = false } = profile;
   const added = { atMs: 0, lastsMs: 50, node: 0, seed: 0 };
   if (isUpgrade) steps.unshift({ ...added, kind: 'rollingUpgrade' });
@@ -191,6 +194,30 @@ function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
       return { ...copy(step), atMs: prng.integer(0, VOTER_CHANGE_MS), trigger: 'voterChange' };
     }),
   ];
+}
+
+/** Moves begin at any time, or with a fault and on its node. Some faults are repeated, aimed at their moments. */
+function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Step[] {
+  const faults = others.filter(({ kind }) => categoryOf(kind) === 'fault');
+  const moves = Array.from({ length: prng.integer(1, 4) }, (): Step => {
+    const fault = faults.length > 0 && prng.chance(0.5) ? prng.pick(faults) : undefined;
+    return {
+      kind: prng.pick(MOVE_STEPS),
+      atMs: Math.max(0, (fault?.atMs ?? prng.integer(0, durationMs)) + prng.integer(-100, 100)),
+      lastsMs: Math.round(prng.pick([20, 200, 1_000]) * prng.between(0.5, 1.5)),
+      node: fault?.node ?? prng.integer(0, 6),
+      seed: prng.uint32(),
+    };
+  });
+  const aimed = faults
+    .filter(({ kind }) => SUDDEN.includes(kind))
+    .slice(0, prng.integer(0, 2))
+    .map((step): Step => {
+      const trigger = prng.pick<Trigger>(['logDeletion', 'isrGrown']);
+      return { ...step, atMs: prng.pick(moves).atMs, trigger, seed: prng.uint32() };
+    });
+  const added: Step = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
+  return [...(prng.chance(0.7) ? [added] : []), ...moves, ...aimed];
 }
 
 function drawSettings(prng: Prng): Record<string, string> {

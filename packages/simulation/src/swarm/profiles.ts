@@ -7,6 +7,7 @@ export type ProfileName =
   | 'replication'
   | 'quorum'
   | 'voters'
+  | 'moves'
   | 'disks'
   | 'minority'
   | 'power-cuts'
@@ -29,6 +30,8 @@ export interface Profile {
   readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
   /** The chance that voters are added or removed in a run. Default: 0. */
   readonly voterChanges?: number;
+  /** The chance that replicas are moved in a run. Default: 0. */
+  readonly moves?: number;
   /** Whether the nodes start on recorded data directories, and are upgraded. Default: false. */
   readonly isUpgrade?: boolean;
   /** Whether two of five nodes may be damaged, instead of one. All topics then have five replicas. Default: false. */
@@ -59,6 +62,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       lossy: 0.2,
     },
     voterChanges: 0.05,
+    moves: 0.35,
   },
   replication: {
     description: 'records, while processes and the network fail',
@@ -75,6 +79,20 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     kinds: ALL,
     workloads: { sdk: 0.5, probes: 0.5 },
     voterChanges: 1,
+  },
+  moves: {
+    description: 'replicas move and brokers leave, under all faults and workloads',
+    kinds: ALL,
+    workloads: {
+      ...RECORDS,
+      compaction: 0.15,
+      groups: 0.2,
+      transactions: 0.2,
+      queues: 0.2,
+      receipts: 0.1,
+      lossy: 0.15,
+    },
+    moves: 1,
   },
   disks: {
     description: 'records on slow, full, failing and damaged disks',

@@ -55,6 +55,14 @@ export const OPERATIONS = [
 ] as const;
 /** Admin operations too, but with a chance of their own: see `Profile.voterChanges`. */
 export const VOTER_CHANGES = ['addVoter', 'removeVoter'] as const;
+/** The same; see `Profile.moves`. */
+export const MOVE_STEPS = [
+  'move',
+  'redirectMove',
+  'cancelMove',
+  'moveAwayAndBack',
+  'changeFactor',
+] as const;
 /** The moments that a fault can wait for. */
 export const TRIGGERS = [
   'truncation',
@@ -69,6 +77,7 @@ export const TRIGGERS = [
   'isrGrown',
   'voterChange',
   'coordinatorWrite',
+  'logDeletion',
 ] as const;
 export const WORKLOADS = [
   'sdk',
@@ -89,8 +98,9 @@ export type NetworkFault = (typeof NETWORK_FAULTS)[number];
 export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart';
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
+export type MoveStep = (typeof MOVE_STEPS)[number];
 export type StepKind =
-  ProcessFault | NetworkFault | DiskFault | Operation | VoterChange | 'uncleanElection';
+  ProcessFault | NetworkFault | DiskFault | Operation | VoterChange | MoveStep | 'uncleanElection';
 export type Trigger = (typeof TRIGGERS)[number];
 export type WorkloadName = (typeof WORKLOADS)[number];
 
@@ -163,7 +173,9 @@ export const isVoterChange = (kind: StepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
 
 export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
-  OPERATIONS.some((each) => each === kind) || isVoterChange(kind) ? 'admin' : 'fault';
+  [...OPERATIONS, ...VOTER_CHANGES, ...MOVE_STEPS].some((each) => each === kind)
+    ? 'admin'
+    : 'fault';
 
 /** The same plan on fewer nodes, smallest first. */
 export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>

@@ -1,5 +1,6 @@
 /** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
 import { defined } from '@relevo/base/assert';
+import { movedLogs } from '../checkers/move-checker.ts';
 import { simulate } from '../cluster/run.ts';
 import type { RunOptions, Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
@@ -88,4 +89,6 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');
   await Promise.all(finishes.map((finish) => finish()));
+  const intact = cluster.members.filter((id) => !cluster.damage.injured.has(id));
+  await cluster.until(() => intact.flatMap((id) => movedLogs(cluster.image, cluster.replica(id))));
 }

@@ -22,6 +22,7 @@ const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
   // A snapshot of its own, or one from the leader.
   ['snapshot', 'write', /\/quorum\/.*\.checkpoint/],
   ['swap', 'rename', /\.compacted|\.repaired/],
+  ['logDeletion', 'rename', /-\d+$/],
   ['segmentRoll', 'open', /-\d+\/0*[1-9]\d*\.log$/],
 ];
 

@@ -3,9 +3,9 @@ import { RelevoError } from '@relevo/client/errors';
 import { drawReplicatedTopic } from '../draw-plan.ts';
 import type { Operation } from '../swarm-plan.ts';
 import { exclusive } from './step-context.ts';
-import type { Action, StepContext } from './step-context.ts';
+import type { Action, StepContext, Swarm } from './step-context.ts';
 
-const CALL = { timeoutMs: 3_000 };
+export const CALL = { timeoutMs: 3_000 } as const;
 /** The operator waits this long for a node to serve, and then goes on. */
 const PATIENCE_MS = 1_000;
 
@@ -35,7 +35,9 @@ export const OPERATION_ACTIONS: Readonly<Record<Operation, Action>> = {
   ),
 };
 
-export function mayFail(action: Action): Action {
+export function mayFail<Context extends Swarm>(
+  action: (context: Context) => ReturnType<Action>,
+): typeof action {
   return (context) =>
     action(context).catch((error: unknown) => {
       if (!(error instanceof RelevoError)) throw error;

@@ -5,6 +5,7 @@ import { categoryOf, isDamage } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';
 import type { Moments } from './moments.ts';
+import { MOVE_ACTIONS, liftLimits } from './moves.ts';
 import { NETWORK_ACTIONS } from './network-faults.ts';
 import { OPERATION_ACTIONS } from './operations.ts';
 import { PROCESS_ACTIONS } from './process-faults.ts';
@@ -17,6 +18,7 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
   ...DISK_ACTIONS,
   ...OPERATION_ACTIONS,
   ...VOTER_ACTIONS,
+  ...MOVE_ACTIONS,
 };
 /** Four election timeouts. */
 const STABLE_MS = 2_000;
@@ -33,11 +35,15 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   });
   await Promise.all([...timed, world.sleep(plan.durationMs)]);
   await outlastCut(swarm);
+  const stopLifting = plan.steps.some(({ kind }) => kind in MOVE_ACTIONS)
+    ? liftLimits(swarm)
+    : undefined;
   // Many moments come only while the cluster recovers.
   await cluster.untilWhole();
   moments.close();
   await Promise.all(aimed);
   await cluster.untilWhole();
+  await stopLifting?.();
 }
 
 async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void> {

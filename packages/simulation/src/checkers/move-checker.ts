@@ -1,0 +1,55 @@
+/** Checks what a change of the replicas may do (M1, M2), and what it must leave behind (M3). */
+import { partitionName } from '@relevo/base/ids';
+import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
+import { readYoungLogs } from '@relevo/log/journal/young-logs';
+import { show } from './metadata-watcher.ts';
+import { directoryOf } from './replica-checker.ts';
+import type { ReplicaOnDisk } from './replica-checker.ts';
+
+export function* checkMoves(
+  before: ClusterImage,
+  after: ClusterImage,
+  count: (what: string) => void,
+): Generator<string> {
+  for (const { id, name, partitions } of after.topicsById.values()) {
+    const earlier = before.topicsById.get(id)?.partitions;
+    if (earlier === undefined || earlier === partitions) continue;
+    for (const [number, state] of partitions.entries()) {
+      const was = earlier[number];
+      // An image may contain several changes.
+      if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
+      if (was.replicas.every((replica) => state.replicas.includes(replica))) continue;
+      count('checked: removals of replicas');
+      const change = `${show(was)}, then ${show(state)}`;
+      if (copiesOf(was) > 0 && copiesOf(state) === 0)
+        yield `M1: a move has removed the last complete copy of ${partitionName(name, number)}: ${change}`;
+      if (lowersInSyncCount(was, state))
+        yield `M2: a move has left ${partitionName(name, number)} with fewer in-sync replicas: ${change}`;
+    }
+  }
+}
+
+const copiesOf = ({ isr, elr }: PartitionImage): number => isr.length + elr.length;
+
+/** Replicas that stay may leave the in-sync set in the same change, for their own reasons. */
+function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boolean {
+  const old = before.move?.from ?? before.replicas;
+  if (after.replicas.length < old.length) return false;
+  const left = before.isr.filter((id) => after.replicas.includes(id) && !after.isr.includes(id));
+  return after.isr.length + left.length < before.isr.filter((id) => old.includes(id)).length;
+}
+
+/** The logs on this disk whose partitions are on other brokers. */
+export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: ReplicaOnDisk): string[] {
+  const young = readYoungLogs(disk.port(), dataDir);
+  return [...image.topicsById.values()].flatMap(({ name: topic, id, partitions }) =>
+    partitions.flatMap(({ replicas }, number) => {
+      if (replicas.some((replica) => replica === broker)) return [];
+      const name = partitionName(topic, number);
+      const isThere = disk.lookup(directoryOf(dataDir, name)) !== undefined;
+      return isThere || young.get(name)?.topicId === id
+        ? `M3: broker ${broker} still has a log of ${name}`
+        : [];
+    }),
+  );
+}

@@ -1,0 +1,105 @@
+/** Drills of replicas that move. Broker 0 is the only controller. */
+import { errorCodeOf } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { Channel } from '@relevo/base/ports';
+import { MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
+import { check } from '../cluster/run.ts';
+import { WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { TOPIC } from '../workloads/workload.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+/** A broker that is cut off from the controller goes on leading. */
+const PATIENT = { 'broker.session.timeout.ms': '20000' };
+const CANCEL: readonly number[] = [];
+
+type Move = (replicas: readonly number[]) => Promise<ErrorCode>;
+
+export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'removed-and-added': { ...withMoves(removedAndAdded), settings: PATIENT },
+  'early-new-replica': { ...withMoves(earlyNewReplica), settings: PATIENT },
+  'interrupted-deletion': withMoves(interruptedDeletion),
+  'late-cancel': withMoves(lateCancel),
+};
+
+/** Asks the controller's own broker, which no drill cuts off from it. */
+function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScript {
+  return {
+    hasOneVoter: true,
+    run: async (drill) => {
+      const channel = await new Promise<Channel>((resolve) =>
+        drill.world
+          .process('operator')
+          .boot(({ transport }) => resolve(transport.dial(addressOf(0)))),
+      );
+      await run(drill, async (replicas) => {
+        const request = alterMovesRequest({
+          partitions: [{ topic: TOPIC, partition: 0, replicas }],
+        });
+        const answer = await channel.call(MovesService.alterMoves, request, {
+          deadlineMs: WITHIN_MS,
+        });
+        return errorCodeOf(answer.results[0]?.error ?? -1);
+      });
+    },
+  };
+}
+
+/** A new replica catches up, is removed, deletes its log, and is added again. The leader learns of both at once. */
+async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
+  const { world } = drill;
+  await drill.createTopic([1]);
+  let mendFollower = drill.cut(1, 2);
+  await move([1, 2]);
+  await world.sleep(200);
+  const mendController = drill.cut(1, 0);
+  mendFollower();
+  await drill.until('the new replica has caught up', () => drill.hasAll(2));
+  await world.sleep(200);
+  mendFollower = drill.cut(1, 2);
+  await move(CANCEL);
+  await drill.until('it has deleted its log', () => !drill.hasAll(2));
+  await move([1, 2]);
+  await world.sleep(2_000);
+  mendController();
+  await world.sleep(3_000);
+  mendFollower();
+  await drill.untilWhole();
+}
+
+/** The new replica of an idle partition learns of the move before the leader does. */
+async function earlyNewReplica(drill: Drill, move: Move): Promise<void> {
+  await drill.createTopic([1]);
+  const mend = drill.cut(1, 0);
+  await move([1, 2]);
+  await drill.world.sleep(500);
+  mend();
+  await drill.untilInSync(2);
+}
+
+/** A broker dies while it deletes a log, and has the partition again when it is back. */
+async function interruptedDeletion(drill: Drill, move: Move): Promise<void> {
+  const { disk } = drill.cluster.replica(2);
+  await drill.createTopic([1, 0, 2]);
+  drill.hangDisk(2);
+  await move([1, 0]);
+  await drill.world.sleep(200);
+  await drill.cluster.process(2).kill({ unsynced: 'keep' });
+  disk.unhang();
+  await move([1, 0, 2]);
+  await drill.boot(2);
+  await drill.untilWhole();
+}
+
+/** A move is cancelled when only a new replica has all records. */
+async function lateCancel(drill: Drill, move: Move): Promise<void> {
+  await drill.createTopic([1]);
+  await drill.kill(2);
+  await move([0, 2]);
+  await drill.untilInSync(2);
+  await drill.kill(1);
+  await drill.send();
+  check((await move(CANCEL)) !== 'NONE', 'M1: a cancel has removed the only complete copy');
+  await drill.boot(1, 2);
+  await drill.until('the move is done', () => drill.partition.replicas.length === 2);
+  await drill.untilWhole();
+}

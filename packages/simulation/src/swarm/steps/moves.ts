@@ -1,0 +1,120 @@
+/** An operator moves replicas of any topic, also of the internal ones. Calls may fail, because faults go on meanwhile. */
+import type { MoveTarget } from '@relevo/client/moves-admin';
+import type { PartitionImage } from '@relevo/controller/image';
+import { targetOf } from '@relevo/controller/moves';
+import { repeat } from '../../workloads/rig.ts';
+import { isDamage } from '../swarm-plan.ts';
+import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';
+import { CALL, mayFail } from './operations.ts';
+import type { Action, StepContext, Swarm } from './step-context.ts';
+
+/** Most of them keep a move running until it is changed. 0: none. */
+const LIMITS = [0, 200, 200, 20_000];
+const FACTOR_MAX = 5;
+const LIFT_EVERY_MS = 250;
+
+interface Placed extends MoveTarget {
+  readonly state: PartitionImage;
+}
+
+export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
+  move: mayFail((context) => start(context, drawTargets(context, drawPartitions(context)))),
+
+  redirectMove: mayFail(async (context) => {
+    const partitions = drawPartitions(context);
+    await start(context, drawTargets(context, partitions), context.prng.pick(LIMITS));
+    await context.wait();
+    return start(context, drawTargets(context, partitions));
+  }),
+
+  // If the same move follows, a broker loses a replica and gets it back at once.
+  cancelMove: mayFail(async (context) => {
+    const { world, client, prng } = context;
+    const targets = drawTargets(context, drawPartitions(context));
+    if ((await start(context, targets, prng.pick(LIMITS))) === 'skipped') return 'skipped';
+    await (prng.chance(0.5) ? context.wait() : world.sleep(prng.exponential(5)));
+    const partitions = targets.map(({ topic, partition }) => ({ topic, partition }));
+    const cancelled = await client.admin.moves.cancel({ partitions, ...CALL });
+    world.count('moves cancelled', cancelled.length);
+    return prng.chance(0.5) ? start(context, targets) : undefined;
+  }),
+
+  // The broker may be down or cut off meanwhile, and so miss one of the moves or both.
+  moveAwayAndBack: mayFail(async (context) => {
+    const { id, prng } = context;
+    const before = placed(context).filter(({ replicas }) => replicas.includes(id));
+    const away = before.flatMap(({ replicas, ...at }) => {
+      const free = brokersOf(context).filter((other) => !replicas.includes(other));
+      const heir = free.length > 0 ? [prng.pick(free)] : [];
+      const rest = replicas.flatMap((each) => (each === id ? heir : each));
+      return rest.length < copiesMinOf(context.plan) ? [] : { ...at, replicas: rest };
+    });
+    await start(context, away);
+    await context.wait();
+    return start(context, before);
+  }),
+
+  changeFactor: mayFail(async (context) => {
+    const [first] = drawPartitions(context);
+    if (first === undefined) return 'skipped';
+    const change = { topic: first.topic, replicationFactor: drawFactor(context), force: true };
+    return void (await context.client.admin.moves.setReplicationFactor({ ...change, ...CALL }));
+  }),
+};
+
+/** A limit may be below the write rate. This lifts all limits until the returned function is called. */
+export const liftLimits = (swarm: Swarm): (() => Promise<void>) =>
+  repeat(async () => {
+    const limited = placed(swarm).filter(({ state }) => (state.move?.bytesPerSecond ?? 0) > 0);
+    await mayFail(() => start(swarm, limited))(swarm);
+    await swarm.world.sleep(LIFT_EVERY_MS);
+  });
+
+async function start(
+  { client }: Swarm,
+  targets: readonly MoveTarget[],
+  bytesPerSecond = 0,
+): Promise<'skipped' | void> {
+  if (targets.length === 0) return 'skipped';
+  const partitions = targets.map(({ topic, partition, replicas }) => ({
+    topic,
+    partition,
+    replicas,
+  }));
+  await client.admin.moves.start({ partitions, bytesPerSecond, ...CALL });
+}
+
+/** All partitions, with the replicas that they have or are moving to. */
+const placed = ({ cluster }: Swarm): Placed[] =>
+  [...cluster.image.topicsById.values()].flatMap(({ name: topic, partitions }) =>
+    partitions.map((state, partition) => ({ topic, partition, replicas: targetOf(state), state })),
+  );
+
+/** Some of them may be down. */
+const brokersOf = ({ cluster }: Swarm): number[] =>
+  [...cluster.image.brokers.keys()].filter((id) => !cluster.absent.has(id));
+
+function drawPartitions(context: StepContext): Placed[] {
+  const { prng } = context;
+  return prng.shuffled(placed(context)).slice(0, prng.pick([1, 3, 12]));
+}
+
+function drawTargets(context: StepContext, partitions: readonly Placed[]): MoveTarget[] {
+  const { prng } = context;
+  return partitions.map(({ topic, partition, replicas }) => {
+    const factor = prng.chance(0.7) ? replicas.length : drawFactor(context);
+    return { topic, partition, replicas: prng.shuffled(brokersOf(context)).slice(0, factor) };
+  });
+}
+
+function drawFactor(context: StepContext): number {
+  const most = Math.min(FACTOR_MAX, brokersOf(context).length);
+  return context.prng.integer(Math.min(most, copiesMinOf(context.plan)), most);
+}
+
+/** A copy must outlast the damage of the plan. The checkers of transactions and queues see a commit by its second copy. */
+const copiesMinOf = ({ steps, workloads }: SwarmPlan): number =>
+  steps.some(({ kind }) => isDamage(kind)) ||
+  workloads.some((name) => name === 'transactions' || name === 'queues')
+    ? 2
+    : 1;
