@@ -263,6 +263,25 @@ tests:
         eval_time: 1m15s
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: RelevoMovesStalled, moves run for long, and then one stalls
+    interval: 1m
+    input_series:
+      - { series: 'relevo_controller_moves{job="relevo", instance="a"}', values: '4x30' }
+      - {
+          series: 'relevo_controller_moves_stalled{job="relevo", instance="a"}',
+          values: '0x9 1x9 0x10',
+        }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMovesStalled", alertstate="firing"}) or vector(0)
+        eval_time: 14m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMovesStalled", alertstate="firing"}) or vector(0)
+        eval_time: 16m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMovesStalled", alertstate="firing"}) or vector(0)
+        eval_time: 22m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a log is damaged and copied again
     interval: 1m
     input_series:
@@ -808,3 +827,20 @@ tests:
                 records can lead. Its broker is down, or its log is damaged. `relevo topic describe`
                 says which. Start those brokers, with their disks, or see the runbook of
                 RelevoDamagedReplicas. No records are lost meanwhile.
+
+  - name: RelevoDiskNearlyFull, the rate of a move is not projected, but its result counts
+    interval: 1m
+    input_series:
+      - {
+          series: 'relevo_disk_free_bytes{job="relevo", instance="a"}',
+          values: '1e11-1e9x40 1e8x30',
+        }
+      - { series: 'relevo_disk_reserve_bytes{job="relevo", instance="a"}', values: '64e6x70' }
+      - { series: 'relevo_move_in_bytes_total{job="relevo", instance="a"}', values: '0+1e9x70' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoDiskNearlyFull", alertstate="firing"}) or vector(0)
+        eval_time: 35m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoDiskNearlyFull", alertstate="firing"}) or vector(0)
+        eval_time: 60m
+        exp_samples: [{ labels: '{}', value: 1 }]

@@ -142,6 +142,17 @@ groups:
             unreliable. The leaders' logs name the replicas that left: check the event loop, disk
             and network of their broker.
 
+      - alert: RelevoMovesStalled
+        expr: max by (namespace, job) (relevo_controller_moves_stalled) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} moves of {{ $labels.job }} make no progress'
+          description: >-
+            {{ $value }} partitions have not got closer to their new replicas for five minutes.
+            They keep their old replicas meanwhile. `relevo cluster moves` names the cause of each,
+            and what to do.
+
   - name: relevo-controllers
     rules:
       - alert: RelevoQuorumWithoutLeader
@@ -243,6 +254,7 @@ groups:
         expr: >-
           relevo_disk_free_bytes < 5 * relevo_disk_reserve_bytes
           or predict_linear(relevo_disk_free_bytes[1h], 4 * 3600) < relevo_disk_reserve_bytes
+          unless increase(relevo_move_in_bytes_total[1h]) > 2 ^ 30
         for: 15m
         labels: { severity: warning }
         annotations:

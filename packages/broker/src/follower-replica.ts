@@ -142,6 +142,10 @@ export class FollowerReplica {
     if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
     return this.#syncedEnd < answer.logEndOffset ? 'copying' : 'caughtUp';
   }
+  /** It has all that its leader is known to have committed, as an in-sync replica does. */
+  get hasCommitted(): boolean {
+    return this.hasAnswer && this.#syncedEnd >= this.#leaderHighWatermark;
+  }
   /** This log has caught up with a leader that is known to have all acknowledged records. */
   get isConfirmed(): boolean {
     return this.#isLeaderConfirmed && this.progress === 'caughtUp';

@@ -5,6 +5,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Random, Route } from '@relevo/base/ports';
+import type { ClusterLoad } from '@relevo/controller/cluster-load';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -62,6 +63,7 @@ export interface ControllerAdminDeps {
    */
   readonly confirmed: () => Promise<void>;
   readonly image: () => ClusterImage;
+  readonly load: ClusterLoad;
   readonly quorum: () => QuorumView;
   readonly features: () => readonly FeatureDescription[];
   /** See `ControllerService.metadataIndex`. */

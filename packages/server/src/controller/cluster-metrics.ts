@@ -5,6 +5,7 @@
  */
 import type { Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { MoveProgress } from '@relevo/controller/move-progress';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { clusterTotals, type ClusterTotals } from '../metadata/cluster-totals.ts';
 
@@ -54,6 +55,8 @@ const MEASURES: readonly (readonly [keyof Figures, name: string, help: string])[
   ],
 ];
 
+const WHOSE = 'as the active controller sees it; 0 on other nodes';
+
 export interface ClusterMetricsOptions {
   readonly topicDefaults: TopicSettings;
   /** Undefined where this node is not the active controller. */
@@ -74,9 +77,45 @@ export function exposeCluster(metrics: Metrics, options: ClusterMetricsOptions):
     return counted.figures;
   };
   for (const [figure, name, help] of MEASURES) {
-    const whose = 'as the active controller sees it; 0 on other nodes';
-    metrics.measure(name, `${help}, ${whose}.`, () => [{ value: figures()[figure] }]);
+    metrics.measure(name, `${help}, ${WHOSE}.`, () => [{ value: figures()[figure] }]);
   }
+}
+
+interface MoveFigures {
+  readonly moves: readonly MoveProgress[];
+  /** See `BalancerStatus`. */
+  readonly waiting: number;
+  readonly waitingBytes: number;
+}
+
+/** Counted at each scrape, because progress changes without the image. `active`: undefined on other nodes. */
+export function exposeMoves(metrics: Metrics, active: () => MoveFigures | undefined): void {
+  const measure = (name: string, help: string, of: (figures: MoveFigures) => number): void =>
+    metrics.measure(name, `${help}, ${WHOSE}.`, () => {
+      const figures = active();
+      return [{ value: figures === undefined ? 0 : of(figures) }];
+    });
+  measure(
+    'relevo_controller_moves',
+    'Partitions whose replicas are being moved',
+    ({ moves }) => moves.length,
+  );
+  measure(
+    'relevo_controller_moves_waiting',
+    'Planned moves that have not started',
+    ({ waiting }) => waiting,
+  );
+  measure(
+    'relevo_controller_moves_stalled',
+    'Moves that make no progress',
+    ({ moves }) => moves.filter(({ stalled }) => stalled !== '').length,
+  );
+  measure(
+    'relevo_controller_moves_remaining_bytes',
+    'Bytes that running and waiting moves still have to copy',
+    ({ moves, waitingBytes }) =>
+      moves.reduce((sum, move) => sum + move.totalBytes - move.copiedBytes, waitingBytes),
+  );
 }
 
 function count(image: ClusterImage, topicDefaults: TopicSettings): Figures {

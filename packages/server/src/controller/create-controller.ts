@@ -6,6 +6,7 @@ import type { Ports, Route } from '@relevo/base/ports';
 import { LoadReports } from '@relevo/controller/cluster-load';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
+import { progressOfMoves } from '@relevo/controller/move-progress';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { intentsOf } from '@relevo/raft/configuration';
 import type { LocalHealthDeps } from '../local-health.ts';
@@ -22,6 +23,7 @@ import { VoterChanges, hasObservers } from '../quorum/voter-changes.ts';
 import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { BalancerCalls } from './balancer-calls.ts';
+import { exposeMoves } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
 import { loadRoute } from './load-route.ts';
 
@@ -131,6 +133,7 @@ export function createController(
     balancer,
     confirmed: () => controller.confirmed(),
     image: () => publisher.image(),
+    load,
     quorum: () => quorumView(quorum),
     features: () => controller.features(),
     metadataIndex: (broker) => controller.metadataIndex(broker),
@@ -138,6 +141,11 @@ export function createController(
     clusterId,
     topicDefaults: defaults.topic,
   });
+  exposeMoves(deps.metrics, () =>
+    controller.isActive()
+      ? { ...balancer.status(), ...progressOfMoves(publisher.image(), load) }
+      : undefined,
+  );
   return { quorum, controller, admin, loadReports: loadRoute(load, controller, publisher) };
 }
 

@@ -4,21 +4,17 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { MoveLimit } from '@relevo/controller/commands';
-import type { ClusterImage } from '@relevo/controller/image';
+import { expectedMs } from '@relevo/controller/move-estimate';
+import { progressOfMoves } from '@relevo/controller/move-progress';
 import { topicNamed } from '@relevo/controller/refusals';
-import {
-  listMovesResponse,
-  movePlan,
-  plannedMove,
-  runningMove,
-} from '@relevo/rpc/gen/client/moves';
+import { listMovesResponse, runningMove } from '@relevo/rpc/gen/client/moves';
 import type { ListMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { ControllerAdminDeps } from './admin-service.ts';
 
 export type MoveRoutesDeps = Pick<
   ControllerAdminDeps,
-  'random' | 'execute' | 'confirmed' | 'image' | 'balancer'
+  'random' | 'execute' | 'confirmed' | 'image' | 'balancer' | 'load'
 >;
 
 export function moveRoutes(deps: MoveRoutesDeps): Route[] {
@@ -44,25 +40,34 @@ export function moveRoutes(deps: MoveRoutesDeps): Route[] {
         limit: limitOf(bytesPerSecond),
         seed: Math.floor(random.float() * 2 ** 31),
       });
-      const reason = 'replication-factor';
-      return movePlan({ moves: moves.map((move) => plannedMove({ ...move, reason })) });
+      const topicId = deps.image().topicsByName.get(wanted.topic)?.id ?? '';
+      const planned = moves.map((move) => {
+        const copies = move.to.filter((id) => !move.from.includes(id)).length;
+        const bytes = copies * (deps.load.partition(topicId, move.partition)?.bytes ?? 0);
+        return { ...move, reason: 'replication-factor', bytes };
+      });
+      return {
+        moves: planned,
+        bytes: planned.reduce((sum, { bytes }) => sum + bytes, 0),
+        expectedMs: expectedMs(planned, bytesPerSecond),
+        notes: [],
+      };
     }),
     route(methods.listMoves, async ({ topics }) => {
       await deps.confirmed();
-      return { ...listMoves(deps.image(), topics), ...deps.balancer.status() };
+      return listMoves(deps, topics);
     }),
   ];
 }
 
-function listMoves(image: ClusterImage, names: readonly string[]): ListMovesResponse {
-  const topics =
-    names.length === 0
-      ? [...image.topicsById.values()]
-      : names.map((name) => topicNamed(image, name));
-  const moves = topics.flatMap(({ name: topic, partitions }) =>
-    partitions.flatMap(({ move }, partition) =>
-      move === undefined ? [] : [runningMove({ ...move, topic, partition, remainingMs: -1 })],
-    ),
-  );
-  return listMovesResponse({ moves, remainingMs: moves.length === 0 ? 0 : -1 });
+function listMoves(deps: MoveRoutesDeps, topics: readonly string[]): ListMovesResponse {
+  const { image, load, balancer } = deps;
+  for (const name of topics) topicNamed(image(), name);
+  const status = balancer.status();
+  const { moves, remainingMs } = progressOfMoves(image(), load, { ...status, topics });
+  return listMovesResponse({
+    ...status,
+    moves: moves.map((each) => runningMove({ ...each, ...each.move, topic: each.topic.name })),
+    remainingMs,
+  });
 }

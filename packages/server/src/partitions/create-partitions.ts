@@ -3,6 +3,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import { settingsAt } from '../config/node-settings.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
@@ -36,6 +37,11 @@ export function createPartitions(
       brokerEpoch: () => lifecycle.brokerEpoch,
       lease: standing.leaseOf(lifecycle),
       synced: (tookMs) => diskProof.synced(tookMs),
+      // The files of other brokers are not known here, and are taken to be like this one's.
+      throttleOf: (id, side) =>
+        settingsAt(settings.configured, deps.image(), id).config[
+          `${side}.replication.throttled.rate`
+        ],
     },
     {
       brokerId: brokerId(config['node.id']),
@@ -81,7 +87,7 @@ export function loadReportsComponent(
     localId: brokerId(config['node.id']),
     brokerEpoch: () => (partitions.recovering === undefined ? lifecycle.brokerEpoch : undefined),
     replicas: () => partitions.replicas(),
-    copies: () => [],
+    copies: () => partitions.newReplicas.progress(),
     send: (request) => client.call(LoadService.reportLoad, request, REPORT_LIMITS),
   });
   return { name: 'load reports', start: () => reporter.start(), stop: () => reporter.close() };

@@ -5,6 +5,8 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
+import type { ClientLatency } from '@relevo/broker/client-latency';
+import type { FollowerReplica } from '@relevo/broker/follower-replica';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { LoopTurn } from './loop-turn.ts';
@@ -14,6 +16,7 @@ export interface GroupCommitDeps {
   readonly clock: Clock;
   readonly turn: LoopTurn;
   readonly metrics: PartitionMetrics;
+  readonly latency: ClientLatency;
   /** A log was synced in this many ms. */
   readonly synced: (tookMs: number) => void;
 }
@@ -23,6 +26,7 @@ interface Owner {
   readonly isOpen: boolean;
   readonly log: PartitionLog;
   readonly leader: { hasFullDisk: boolean } | undefined;
+  readonly follower: { readonly replica: FollowerReplica } | undefined;
   synced(end: Offset): void;
   fail(reason: string): void;
 }
@@ -66,6 +70,8 @@ export class GroupCommit {
       return;
     }
     const { isYoung } = log;
+    // A leader's sync is part of its acknowledgements, and nobody waits for a follower that is behind.
+    const isWaitedFor = partition.follower?.replica.hasCommitted === true;
     const startedMs = this.#deps.clock.monotonicMs();
     this.#startedMs = startedMs;
     log.sync().then(
@@ -75,6 +81,7 @@ export class GroupCommit {
           const tookMs = this.#deps.clock.monotonicMs() - startedMs;
           this.#deps.metrics.syncSeconds.observe(tookMs / 1000);
           this.#deps.synced(tookMs);
+          if (isWaitedFor) this.#deps.latency.observe(tookMs, startedMs + tookMs);
         }
         if (partition.isOpen) this.#synced(log);
       },

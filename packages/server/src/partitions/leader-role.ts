@@ -2,6 +2,8 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import type { ClientLatency } from '@relevo/broker/client-latency';
 import type { LeaderReplica } from '@relevo/broker/leader-replica';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
 import type { GroupCommit } from './group-commit.ts';
@@ -36,6 +38,11 @@ interface Owner {
   readonly groupCommit: GroupCommit;
 }
 
+interface LeaderRoleDeps {
+  readonly clock: Clock;
+  readonly latency: ClientLatency;
+}
+
 /** Stands for the size of the records between high watermark and log end when a leader starts. */
 const UNKNOWN_BYTES = 2 ** 40;
 
@@ -56,8 +63,13 @@ export class LeaderRole {
   readonly #partition: Owner;
   /** Sizes of appended batches that are not committed yet. */
   readonly #uncommitted: ProducePurgatory<number> = new ProducePurgatory();
+  readonly #deps: LeaderRoleDeps;
+  /** One uncommitted batch at a time is timed: its end, or 0, and when it was appended. */
+  #timedEnd = 0;
+  #timedMs = 0;
 
-  constructor(partition: Owner, replica: LeaderReplica) {
+  constructor(partition: Owner, replica: LeaderReplica, deps: LeaderRoleDeps) {
+    this.#deps = deps;
     this.#partition = partition;
     this.replica = replica;
     const end = replica.logEndOffset;
@@ -67,6 +79,10 @@ export class LeaderRole {
   /** The leader has appended `batch`; it is not synced or answered yet. */
   appended(batch: Uint8Array, base: Offset, next: Offset, nowMs: number): void {
     this.replica.appended(next, nowMs);
+    if (this.#timedEnd === 0) {
+      this.#timedEnd = next;
+      this.#timedMs = nowMs;
+    }
     this.#uncommitted.add(next, Infinity, batch.length);
     for (const subscriber of this.subscribers) subscriber.appended(batch, base, next);
     this.#partition.groupCommit.request();
@@ -88,6 +104,11 @@ export class LeaderRole {
   /** The high watermark has advanced. Returns the size of the batches that it has passed. */
   committed(highWatermark: Offset): number {
     this.waitingForAll.reach(highWatermark, this.#acknowledge);
+    if (this.#timedEnd > 0 && highWatermark >= this.#timedEnd) {
+      const nowMs = this.#deps.clock.monotonicMs();
+      this.#deps.latency.observe(nowMs - this.#timedMs, nowMs);
+      this.#timedEnd = 0;
+    }
     let bytes = 0;
     this.#uncommitted.reach(highWatermark, (size) => (bytes += size));
     this.boundsMoved();

@@ -9,7 +9,9 @@
  */
 import type { BrokerEpoch, BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
+import { ClientLatency } from '@relevo/broker/client-latency';
 import type { BrokerView } from '@relevo/broker/leader-replica';
+import type { ThrottleOf } from '@relevo/controller/copy-limits';
 import {
   COMPACTION_LEVEL,
   METADATA_VERSION,
@@ -71,6 +73,7 @@ import { partitionImage } from '../metadata/partition-image.ts';
 import { repairRoute } from './integrity/repair-calls.ts';
 import { Repairs } from './integrity/repairs.ts';
 import { ReplicaReports } from './integrity/replica-reports.ts';
+import { NewReplicas } from './replication/new-replicas.ts';
 import { ReplicationClient } from './replication/replication-client.ts';
 import { ReplicationServer } from './replication/replication-server.ts';
 import { Retention } from './cleanup/retention.ts';
@@ -100,6 +103,8 @@ export interface PartitionManagerDeps extends Ports {
   readonly lease: Lease;
   /** A log was synced in this many ms, so the disk works. */
   readonly synced: (tookMs: number) => void;
+  /** Default: no broker has a throttle. */
+  readonly throttleOf?: ThrottleOf;
 }
 
 export interface PartitionManagerOptions {
@@ -147,6 +152,7 @@ export interface PartitionsStatus {
 
 export class PartitionManager implements PartitionIo {
   readonly receipts: ReceiptChecks;
+  readonly newReplicas: NewReplicas;
   readonly #deps: PartitionManagerDeps;
   readonly #options: PartitionManagerOptions;
   readonly #table = new PartitionTable();
@@ -188,6 +194,7 @@ export class PartitionManager implements PartitionIo {
       ...{ ...deps, turn, metrics, table, localId, clusterId, image, reviewIsr, checks },
       deletions: this.#deletions,
       starts: new LogStarts(deps),
+      latency: new ClientLatency(),
       settingsOf: (topic: TopicImage) => this.#reconciler.settingsOf(topic),
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
@@ -196,7 +203,14 @@ export class PartitionManager implements PartitionIo {
       prioritize: (topicId, number) => this.#reconciler.prioritize(topicId, number),
     });
     this.#reads = new Reads(shared);
-    this.#server = new ReplicationServer({ ...shared, brokerEpoch });
+    this.newReplicas = new NewReplicas({
+      ...shared,
+      sentTo: (target, led) => this.#server.sentTo(target, led),
+    });
+    this.#server = new ReplicationServer({
+      ...{ ...shared, brokerEpoch },
+      limitsOf: (led, follower) => this.newReplicas.limitsOf(led, follower),
+    });
     this.#client = new ReplicationClient({ ...shared, brokerEpoch });
     this.#proposals = new IsrProposals(shared);
     this.#reports = new ReplicaReports(shared);

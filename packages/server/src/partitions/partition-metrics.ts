@@ -12,6 +12,8 @@ export class PartitionMetrics {
   readonly replicationBytesIn: Counter;
   readonly replicationBytesOut: Counter;
   readonly replicationReReads: Counter;
+  readonly moveBytesIn: Counter;
+  readonly moveBytesOut: Counter;
   readonly isrShrinks: Counter;
   readonly isrExpands: Counter;
   readonly truncations: Counter;
@@ -52,6 +54,14 @@ export class PartitionMetrics {
     this.replicationReReads = counter(
       'relevo_replication_reread_bytes_total',
       'Bytes of batches read from the log for followers that were behind.',
+    );
+    this.moveBytesIn = counter(
+      'relevo_move_in_bytes_total',
+      'Bytes of batches received in messages that fill the new replicas of moves.',
+    );
+    this.moveBytesOut = counter(
+      'relevo_move_out_bytes_total',
+      'Bytes of batches sent to the new replicas of moves while they catch up.',
     );
     this.isrShrinks = counter('relevo_isr_shrinks_total', 'Replicas that left an in-sync set.');
     this.isrExpands = counter('relevo_isr_expands_total', 'Replicas that joined an in-sync set.');

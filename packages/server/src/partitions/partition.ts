@@ -222,7 +222,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       nowMs,
     );
     this.state.beganToLead(replica, end, log.acceptsLoss, nowMs);
-    this.#leader = new LeaderRole(this, replica);
+    this.#leader = new LeaderRole(this, replica, this.#deps);
     this.reviewPeers();
     this.#watermarkMoved(this.#leader);
     if (log.syncedEndOffset < log.logEndOffset) this.groupCommit.request();

@@ -9,6 +9,7 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Timers } from '@relevo/base/ports';
+import type { ClientLatency } from '@relevo/broker/client-latency';
 import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -66,6 +67,7 @@ export interface ReadsDeps {
   readonly image: () => ClusterImage;
   readonly lease: Lease;
   readonly checks: DamageChecks;
+  readonly latency: ClientLatency;
 }
 
 export class Reads {
@@ -130,8 +132,14 @@ export class Reads {
       let batches = isNothing ? NOTHING : read(offset);
       if (skipsEmpty !== undefined) batches = withoutEmpty(batches, { skipsEmpty, end, read });
       if (batches instanceof Promise) {
+        const { clock, latency } = this.#deps;
+        const askedMs = clock.monotonicMs();
         return batches.then(
-          (bytes) => this.#records(at, options, partition, start, bytes),
+          (bytes) => {
+            const nowMs = clock.monotonicMs();
+            latency.observe(nowMs - askedMs, nowMs);
+            return this.#records(at, options, partition, start, bytes);
+          },
           (error: unknown) => notRead(partition, offset, error),
         );
       }

@@ -30,6 +30,7 @@ import type {
   CommandKind,
   CommandOf,
 } from '@relevo/controller/commands';
+import type { ThrottleOf } from '@relevo/controller/copy-limits';
 import { decide } from '@relevo/controller/decide';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
@@ -105,6 +106,7 @@ export interface Broker {
 export interface WorldOptions {
   readonly authorizer?: Authorizer;
   readonly inHandBytesMax?: number;
+  readonly throttleOf?: ThrottleOf;
   /** Default: no scrubbing. */
   readonly scrub?: ScrubberOptions;
   /** Default: compaction every second. */
@@ -324,6 +326,7 @@ export class PartitionWorld {
             outOfTouch: () => 'the scenario has ended the lease of this broker',
           },
           synced: () => (broker.syncs += 1),
+          throttleOf: (of, side) => this.#options.throttleOf?.(of, side),
         },
         {
           brokerId: brokerId(id),

@@ -36,6 +36,11 @@ export interface FollowerMessage {
   readonly creditBytes: number;
   /** Batches from this offset on arrived corrupt. The leader must check its own log. */
   readonly damaged: readonly DamagedPart[];
+  /**
+   * How much slower than tolerated this broker serves its clients, in percent; 0: it has none. Only after the leader has sent
+   * a `pace`, which it lowers above 100.
+   */
+  readonly strainPercent: number;
 }
 
 /** Creates a FollowerMessage. Missing fields get proto3's default. */
@@ -45,6 +50,7 @@ export const followerMessage = (init: Partial<FollowerMessage> = {}): FollowerMe
   unsubscribe: init.unsubscribe ?? [],
   creditBytes: init.creditBytes ?? 0,
   damaged: init.damaged ?? [],
+  strainPercent: init.strainPercent ?? 0,
 });
 
 export const FollowerMessageCodec: MessageCodec<FollowerMessage> = messageCodec(
@@ -64,6 +70,7 @@ function sizeFollowerMessage(message: FollowerMessage, encoder: Encoder): number
   if (message.creditBytes !== 0) size += 1 + uint32Size(message.creditBytes);
   for (const item of message.damaged)
     size += 1 + encoder.close(encoder.open(), sizeDamagedPart(item, encoder));
+  if (message.strainPercent !== 0) size += 1 + uint32Size(message.strainPercent);
   return size;
 }
 
@@ -92,6 +99,10 @@ function writeFollowerMessage(message: FollowerMessage, encoder: Encoder): void 
     encoder.nested();
     writeDamagedPart(item, encoder);
   }
+  if (message.strainPercent !== 0) {
+    encoder.byte(48);
+    encoder.uint32(message.strainPercent);
+  }
 }
 
 function readFollowerMessage(decoder: Decoder, end: number): FollowerMessage {
@@ -100,6 +111,7 @@ function readFollowerMessage(decoder: Decoder, end: number): FollowerMessage {
   const unsubscribe: PartitionKey[] = [];
   let creditBytes: number = 0;
   const damaged: DamagedPart[] = [];
+  let strainPercent: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -118,12 +130,15 @@ function readFollowerMessage(decoder: Decoder, end: number): FollowerMessage {
       case 42:
         damaged.push(readDamagedPart(decoder, decoder.end()));
         break;
+      case 48:
+        strainPercent = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { hello, positions, unsubscribe, creditBytes, damaged };
+  return { hello, positions, unsubscribe, creditBytes, damaged, strainPercent };
 }
 
 export interface DamagedPart {
@@ -461,12 +476,17 @@ export interface LeaderMessage {
   /** The leader's broker epoch; only in the first message of the stream. */
   readonly hello: LeaderHello | undefined;
   readonly parts: readonly LeaderPart[];
+  /**
+   * The message has backlog of a move's new replica, which is sent at this many bytes per second; 0: it has none.
+   */
+  readonly pace: number;
 }
 
 /** Creates a LeaderMessage. Missing fields get proto3's default. */
 export const leaderMessage = (init: Partial<LeaderMessage> = {}): LeaderMessage => ({
   hello: init.hello,
   parts: init.parts ?? [],
+  pace: init.pace ?? 0,
 });
 
 export const LeaderMessageCodec: MessageCodec<LeaderMessage> = messageCodec(
@@ -481,6 +501,7 @@ function sizeLeaderMessage(message: LeaderMessage, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeLeaderHello(message.hello, encoder));
   for (const item of message.parts)
     size += 1 + encoder.close(encoder.open(), sizeLeaderPart(item, encoder));
+  if (message.pace !== 0) size += 1 + int64Size(message.pace);
   return size;
 }
 
@@ -495,11 +516,16 @@ function writeLeaderMessage(message: LeaderMessage, encoder: Encoder): void {
     encoder.nested();
     writeLeaderPart(item, encoder);
   }
+  if (message.pace !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.pace);
+  }
 }
 
 function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
   let hello: LeaderHello | undefined = undefined;
   const parts: LeaderPart[] = [];
+  let pace: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -509,12 +535,15 @@ function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
       case 18:
         parts.push(readLeaderPart(decoder, decoder.end()));
         break;
+      case 24:
+        pace = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { hello, parts };
+  return { hello, parts, pace };
 }
 
 export interface LeaderHello {

@@ -25,6 +25,7 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import type { ClientLatency } from '@relevo/broker/client-latency';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { FollowerEffect } from '@relevo/broker/follower-replica';
 import { LogError } from '@relevo/log/files/log-error';
@@ -79,6 +80,7 @@ export interface LeaderLinkDeps {
   readonly localId: BrokerId;
   readonly brokerEpoch: () => BrokerEpoch;
   readonly starts: LogStarts;
+  readonly latency: ClientLatency;
 }
 
 interface Followed {
@@ -114,6 +116,8 @@ export class LeaderLink {
   #retryMs = Infinity;
   #lastMessageMs = 0;
   #closed = false;
+  /** The leader has filled a new replica here, so it wants to know the strain. */
+  #isPaced = false;
   // Contents of the next message.
   #positions: FollowerPosition[] = [];
   readonly #toAcknowledge = new Set<Followed>();
@@ -323,6 +327,11 @@ export class LeaderLink {
   #receive(message: LeaderMessage): void {
     this.#lastMessageMs = this.#deps.clock.monotonicMs();
     if (message.hello !== undefined) this.#attempts = 0;
+    if (message.pace > 0) {
+      this.#isPaced = true;
+      this.#deps.metrics.moveBytesIn.add(bytesOf(message.parts));
+      this.#deps.latency.copying(message.pace, this.#lastMessageMs);
+    }
     let bytes = 0;
     let heldBytes = 0;
     for (const part of message.parts) {
@@ -589,6 +598,8 @@ export class LeaderLink {
     this.#unsubscribe = [];
     this.#damaged = [];
     this.#credit = 0;
+    const { clock, latency } = this.#deps;
+    const strainPercent = this.#isPaced ? Math.ceil(100 * latency.strain(clock.monotonicMs())) : 0;
     // The leader handles unsubscriptions first, so a partition may be in both lists.
     stream.send(
       followerMessage({
@@ -596,10 +607,13 @@ export class LeaderLink {
         unsubscribe,
         creditBytes,
         damaged,
+        strainPercent,
       }),
     );
     while (positions.length > 0) {
-      stream.send(followerMessage({ positions: positions.splice(0, POSITIONS_MAX) }));
+      stream.send(
+        followerMessage({ positions: positions.splice(0, POSITIONS_MAX), strainPercent }),
+      );
     }
   };
 }

@@ -11,19 +11,11 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { RpcError, route } from '@relevo/base/ports';
-import type {
-  Clock,
-  Logger,
-  MessageStream,
-  CallContext,
-  Route,
-  StreamEvents,
-  Timers,
-} from '@relevo/base/ports';
+import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
 import { judgeFollower } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
+import { ReplicationService as methods, leaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,
   FollowerHello,
@@ -37,20 +29,15 @@ import type { DamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
-import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
+import type { PacedCopiesDeps } from './paced-copies.ts';
 import { ReplicationSession } from './replication-session.ts';
-import type { LoopTurn } from '../loop-turn.ts';
 
 /** Limit of subscriptions that wait for this broker's image. More are refused. */
 export const PARKED_MAX = 100_000;
 
-export interface ReplicationServerDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly turn: LoopTurn;
+export interface ReplicationServerDeps extends PacedCopiesDeps {
   readonly logger: Logger;
-  readonly metrics: PartitionMetrics;
   readonly table: PartitionTable;
   readonly directory: Pick<LogDirectory, 'noteOffline'>;
   readonly clusterId: string;
@@ -87,6 +74,11 @@ export class ReplicationServer {
   /** Brokers with an open stream. */
   get followers(): readonly BrokerId[] {
     return [...this.#sessions.keys()];
+  }
+
+  /** See `ReplicationSession.sentOf`. */
+  sentTo(follower: BrokerId, partition: Partition): Offset | undefined {
+    return this.#sessions.get(follower)?.sentOf(partition);
   }
 
   /** See `BrokerView`. */
@@ -157,19 +149,16 @@ export class ReplicationServer {
     // Both numbers were checked against the registered broker.
     const brokerId = hello.brokerId as BrokerId;
     const brokerEpoch = hello.brokerEpoch as BrokerEpoch;
-    const { turn, timers, metrics, localId } = this.#deps;
+    const { localId } = this.#deps;
     const before = this.#sessions.get(brokerId);
     if (before !== undefined) {
       before.cancel('the broker has opened another stream');
       this.#lost(before);
     }
-    stream.send({ hello: { brokerId: localId, brokerEpoch: this.#deps.brokerEpoch() }, parts: [] });
-    const session = new ReplicationSession(brokerId, brokerEpoch, {
-      turn,
-      timers,
-      metrics,
-      stream,
-    });
+    stream.send(
+      leaderMessage({ hello: { brokerId: localId, brokerEpoch: this.#deps.brokerEpoch() } }),
+    );
+    const session = new ReplicationSession(brokerId, brokerEpoch, { ...this.#deps, stream });
     this.#sessions.set(brokerId, session);
     this.#deps.logger.debug('follower connected', { follower: brokerId, brokerEpoch });
     return session;
@@ -230,6 +219,7 @@ export class ReplicationServer {
       if (position.subscribe === undefined) this.#acknowledged(session, position);
       else this.#subscribe(session, position);
     }
+    session.copies.targetStrain = message.strainPercent / 100;
     if (message.creditBytes > 0) session.addCredit(message.creditBytes);
   }
 

@@ -5,7 +5,8 @@
  * The session tracks up to which offset each partition was *sent*. If a new batch starts exactly
  * there, it is sent from memory when the turn ends. Otherwise the partition is *behind*: it waits
  * in a queue and is read from the log piece by piece, taking turns with others. The follower's
- * credit and the transport's back-pressure limit what is sent.
+ * credit and the transport's back-pressure limit what is sent. The new replicas of moves first wait
+ * in `PacedCopies`.
  *
  * High watermarks and log starts are sent with batches. Without batches they are sent alone after a
  * few milliseconds: nobody reads from a follower, and after a failover the new leader finds out itself
@@ -15,9 +16,9 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
+import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
-import { leaderPart } from '@relevo/rpc/gen/cluster/replication';
+import { leaderMessage, leaderPart } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DivergingEpoch,
   LeaderMessage,
@@ -26,8 +27,8 @@ import type {
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { LeaderRole, Subscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { LoopTurn } from '../loop-turn.ts';
+import { PacedCopies } from './paced-copies.ts';
+import type { PacedCopiesDeps, PacedCopy } from './paced-copies.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
 export const MESSAGE_BYTES_AIM: number = 1024 * 1024;
@@ -47,15 +48,12 @@ export const ALIVE_INTERVAL_MS = 1_000;
 const NOTHING: Uint8Array = new Uint8Array(0);
 const NO_GAPS = 0;
 
-export interface SessionDeps {
-  readonly turn: LoopTurn;
-  readonly timers: Timers;
-  readonly metrics: PartitionMetrics;
+export interface SessionDeps extends PacedCopiesDeps {
   readonly stream: MessageStream<LeaderMessage>;
 }
 
 /** One partition on the stream. */
-export class Subscription implements Subscriber {
+export class Subscription implements Subscriber, PacedCopy {
   readonly session: ReplicationSession;
   readonly handle: number;
   readonly partition: Partition;
@@ -69,6 +67,8 @@ export class Subscription implements Subscriber {
   startSent = -1;
   verifiedSent = false;
   hasEnded = false;
+  earnedBytes = 0;
+  pieceBytes: number | undefined;
 
   constructor(
     session: ReplicationSession,
@@ -90,6 +90,7 @@ export class Subscription implements Subscriber {
       this.sent = nextOffset;
       this.session.push(this, batch);
     } else {
+      this.session.copies.earned(this, batch.length);
       this.session.behind(this);
     }
   }
@@ -108,6 +109,7 @@ export class Subscription implements Subscriber {
 export class ReplicationSession {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
+  readonly copies: PacedCopies<Subscription>;
   readonly #deps: SessionDeps;
   readonly #subscriptions = new Map<number, Subscription>();
   readonly #byPartition = new Map<Partition, Subscription>();
@@ -117,6 +119,8 @@ export class ReplicationSession {
   /** The parts of the next message. */
   #parts: LeaderPart[] = [];
   #partBytes = 0;
+  /** See `LeaderMessage`. */
+  #pace = 0;
   readonly #behind: Subscription[] = [];
   #reads = 0;
   readonly #watermarks = new Set<Subscription>();
@@ -128,11 +132,20 @@ export class ReplicationSession {
     this.brokerId = brokerId;
     this.brokerEpoch = brokerEpoch;
     this.#deps = deps;
+    this.copies = new PacedCopies(brokerId, deps, (subscription) => {
+      this.#behind.push(subscription);
+      deps.turn.atEnd(this.#readOn);
+    });
     this.#alive();
   }
 
   subscription(handle: number): Subscription | undefined {
     return this.#subscriptions.get(handle);
+  }
+
+  /** The end of what was sent of the partition; undefined: the follower has not subscribed. */
+  sentOf(partition: Partition): Offset | undefined {
+    return this.#byPartition.get(partition)?.sent;
   }
 
   /** The follower's log is a prefix of this one: sends everything from its end on. */
@@ -209,6 +222,7 @@ export class ReplicationSession {
   close(): void {
     this.#closed = true;
     for (const handle of [...this.#subscriptions.keys()]) this.drop(handle);
+    this.copies.close();
     this.#behind.length = 0;
     this.#parts = [];
     this.#watermarkTimer?.cancel();
@@ -229,8 +243,7 @@ export class ReplicationSession {
   behind(subscription: Subscription): void {
     if (subscription.isBehind || subscription.hasEnded) return;
     subscription.isBehind = true;
-    this.#behind.push(subscription);
-    this.#deps.turn.atEnd(this.#readOn);
+    this.copies.add(subscription);
   }
 
   /** `gapsBelow`: see `LeaderPart`. */
@@ -273,12 +286,13 @@ export class ReplicationSession {
 
   readonly #flush = (): void => {
     if (this.#parts.length === 0 || this.#closed) return;
-    const parts = this.#parts;
+    const message = { hello: undefined, parts: this.#parts, pace: this.#pace };
     this.#deps.metrics.replicationBytesOut.add(this.#partBytes);
     this.#parts = [];
     this.#partBytes = 0;
+    this.#pace = 0;
     this.#sentSinceAlive = true;
-    if (!this.#deps.stream.send({ hello: undefined, parts })) this.#blocked = true;
+    if (!this.#deps.stream.send(message)) this.#blocked = true;
   };
 
   // --------------------------------------------------------------------------- catching up
@@ -302,8 +316,8 @@ export class ReplicationSession {
   }
 
   #readPiece(subscription: Subscription): void {
-    const { partition, sent } = subscription;
-    const limit = Math.min(CATCH_UP_BYTES, this.#credit);
+    const { partition, sent, pieceBytes = CATCH_UP_BYTES } = subscription;
+    const limit = Math.min(CATCH_UP_BYTES, pieceBytes, this.#credit);
     // Reserve the credit for the largest possible result; the unused rest is returned after the
     // read.
     this.#credit -= limit;
@@ -344,6 +358,8 @@ export class ReplicationSession {
       this.#deps.metrics.replicationReReads.add(batches.length);
       this.#queue(subscription, batches, mayHaveGaps ? gapsBelow : NO_GAPS);
     }
+    const pace = this.copies.took(subscription, batches.length);
+    if (pace > 0) this.#pace = pace;
     if (subscription.sent < subscription.partition.logEndOffset) this.behind(subscription);
   }
 
@@ -381,7 +397,7 @@ export class ReplicationSession {
 
   readonly #alive = (): void => {
     if (this.#closed) return;
-    if (!this.#sentSinceAlive) this.#deps.stream.send({ hello: undefined, parts: [] });
+    if (!this.#sentSinceAlive) this.#deps.stream.send(leaderMessage());
     this.#sentSinceAlive = false;
     this.#aliveTimer = this.#deps.timers.after(ALIVE_INTERVAL_MS, this.#alive);
   };

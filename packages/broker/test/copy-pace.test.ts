@@ -1,0 +1,45 @@
+/** The pace against a model of a broker whose clients wait longer the faster it copies. */
+import { ClientLatency } from '@relevo/broker/client-latency';
+import { CopyPace, GRANT_INTERVAL_MS } from '@relevo/broker/copy-pace';
+import { expect, test } from 'vitest';
+
+const MIB = 2 ** 20;
+const START_MS = 5000;
+
+/** Copies from the fifth second on. Returns the MiB of each second. */
+function copied(seconds: number, waitMs: (mibPerSecond: number, second: number) => number) {
+  const [latency, pace] = [new ClientLatency(), new CopyPace()];
+  const mib = Array.from({ length: seconds }, () => 0);
+  let recent = 0;
+  for (let nowMs = 0; nowMs < seconds * 1000; nowMs += GRANT_INTERVAL_MS) {
+    const second = Math.floor(nowMs / 1000);
+    latency.observe(waitMs(recent, second), nowMs);
+    if (nowMs < START_MS) continue;
+    pace.adjust(latency.strain(nowMs), nowMs, nowMs);
+    let bytes = 0;
+    for (let grant; (grant = pace.grant([], false, nowMs)) !== undefined;) {
+      for (const budget of grant.budgets) budget.spend(grant.bytes);
+      latency.copying(grant.bytesPerSecond, nowMs);
+      bytes += grant.bytes;
+    }
+    recent = 0.7 * recent + (0.3 * (bytes / MIB) * 1000) / GRANT_INTERVAL_MS;
+    mib[second] = (mib[second] ?? 0) + bytes / MIB;
+  }
+  return mib;
+}
+
+test('it finds the pace that clients tolerate, and does not get used to the slowdown', () => {
+  // Waits are half as long again at 55 MiB/s, and twice as long at 100.
+  const mib = copied(600, (rate) => 10 + rate / 10);
+  for (const second of [8, 65, 595]) {
+    expect(mib[second]).toBeGreaterThan(45);
+    expect(mib[second]).toBeLessThan(70);
+  }
+});
+
+test('when clients get slower for another reason, it backs off, but not for good', () => {
+  const mib = copied(60, (rate, second) => (second < 22 ? 10 : 1000) * (1 + rate / 100));
+  expect(mib[23]).toBeLessThan(5);
+  expect(Math.min(...mib.slice(6))).toBeGreaterThan(0.9);
+  expect(mib[45]).toBeGreaterThan(30);
+});

@@ -1,0 +1,142 @@
+/** The new replicas of moves that this broker fills as leader: their limits, and how far they are. */
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import { Budget } from '@relevo/broker/copy-pace';
+import type { Obstacle } from '@relevo/controller/cluster-load';
+import { copiesLedBy } from '@relevo/controller/copy-limits';
+import type { LedCopies, ThrottleOf } from '@relevo/controller/copy-limits';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
+import type { Partition } from '../partition.ts';
+import type { PartitionTable } from '../partition-table.ts';
+
+/** The rate of a copy is the average over about this time. */
+const RATE_WINDOW_MS = 5000;
+/** A target that leaves its leader waiting for this long is an obstacle. */
+const PATIENCE_MS = 5000;
+/** A backlog that has grown by this much is not just between two pieces. */
+const OUTRUN_BYTES = 32 * 2 ** 20;
+
+export interface NewReplicasDeps {
+  readonly clock: Clock;
+  readonly table: PartitionTable;
+  readonly localId: BrokerId;
+  readonly image: () => ClusterImage;
+  /** Default: no broker has one. */
+  readonly throttleOf?: ThrottleOf;
+  /** The end of what the target was sent; undefined: it has not subscribed. */
+  readonly sentTo: (target: BrokerId, partition: Partition) => number | undefined;
+}
+
+type Copy = Omit<LedCopies['copies'][number], 'limits'> & { readonly limits: readonly Budget[] };
+
+interface Seen {
+  readonly firstMs: number;
+  readonly atMs: number;
+  readonly end: number;
+  /** When the target last had no reason to be waited for. */
+  readonly activeMs: number;
+  readonly remainingBytes: number;
+  readonly leastBytes: number;
+  readonly bytesPerSecond: number;
+}
+
+export class NewReplicas {
+  readonly #deps: NewReplicasDeps;
+  #image: ClusterImage | undefined;
+  #copies = new Map<string, Copy>();
+  #budgets = new Map<string, Budget>();
+  #seen = new Map<string, Seen>();
+
+  constructor(deps: NewReplicasDeps) {
+    this.#deps = deps;
+  }
+
+  /** Undefined: the follower is not a new replica that is still being filled. */
+  limitsOf({ topicId, number }: Partition, follower: BrokerId): readonly Budget[] | undefined {
+    return this.#current().get(keyOf(topicId, number, follower))?.limits;
+  }
+
+  /** Call it about once per second. */
+  progress(): readonly CopyProgress[] {
+    const { clock, table, sentTo } = this.#deps;
+    const atMs = clock.monotonicMs();
+    const earlier = this.#seen;
+    this.#seen = new Map();
+    return [...this.#current()].flatMap(([key, { topicId, partition: number, target, limits }]) => {
+      const partition = table.find(topicId, number);
+      if (partition?.leader === undefined) return [];
+      const before = earlier.get(key);
+      const end = partition.leader.replica.followerEnd(target) ?? before?.end ?? 0;
+      const sent = sentTo(target, partition);
+      const isActive = end !== before?.end || (sent === end && !partition.isDamagedInPart);
+      const remainingBytes = bytesFrom(partition, end);
+      const seen = {
+        ...{ atMs, end, remainingBytes, firstMs: before?.firstMs ?? atMs },
+        activeMs: isActive ? atMs : before.activeMs,
+        leastBytes: Math.min(remainingBytes, before?.leastBytes ?? Infinity),
+        bytesPerSecond: before === undefined ? 0 : rateAfter(before, remainingBytes, atMs),
+      };
+      this.#seen.set(key, seen);
+      const obstacle = obstacleOf(seen, partition, limits, sent !== undefined) ?? '';
+      const bytesPerSecond = Math.round(seen.bytesPerSecond);
+      return { topicId, partition: number, target, remainingBytes, bytesPerSecond, obstacle };
+    });
+  }
+
+  #current(): ReadonlyMap<string, Copy> {
+    const { localId, throttleOf = () => undefined } = this.#deps;
+    const image = this.#deps.image();
+    if (image === this.#image) return this.#copies;
+    this.#image = image;
+    const { copies, shares } = copiesLedBy(image, localId, throttleOf);
+    // A budget keeps its debt when its rate changes.
+    const earlier = this.#budgets;
+    this.#budgets = new Map();
+    this.#copies = new Map();
+    for (const copy of copies) {
+      const limits = copy.limits.map((key) => {
+        const budget = this.#budgets.get(key) ?? earlier.get(key) ?? new Budget(0);
+        budget.bytesPerSecond = shares.get(key) ?? 0;
+        this.#budgets.set(key, budget);
+        return budget;
+      });
+      this.#copies.set(keyOf(copy.topicId, copy.partition, copy.target), { ...copy, limits });
+    }
+    return this.#copies;
+  }
+}
+
+const keyOf = (topicId: string, partition: number, target: BrokerId): string =>
+  `${topicId}-${partition}-${target}`;
+
+/** Within a segment, records count as equally large. */
+function bytesFrom({ log }: Partition, offset: number): number {
+  let bytes = 0;
+  for (const { baseOffset, nextOffset, sizeBytes } of log.segments) {
+    if (nextOffset <= Math.max(offset, baseOffset)) continue;
+    bytes += sizeBytes * Math.min(1, (nextOffset - offset) / (nextOffset - baseOffset));
+  }
+  return Math.round(bytes);
+}
+
+function rateAfter(before: Seen, remainingBytes: number, atMs: number): number {
+  const knownMs = Math.min(before.atMs - before.firstMs, RATE_WINDOW_MS);
+  const gained = before.bytesPerSecond * knownMs + 1000 * (before.remainingBytes - remainingBytes);
+  return gained / Math.max(1, knownMs + atMs - before.atMs);
+}
+
+function obstacleOf(
+  seen: Seen,
+  partition: Partition,
+  limits: readonly Budget[],
+  isSubscribed: boolean,
+): Obstacle | undefined {
+  if (seen.atMs - seen.activeMs >= PATIENCE_MS) {
+    if (partition.isDamagedInPart) return 'damaged';
+    return isSubscribed ? 'unconfirmed' : 'unconnected';
+  }
+  if (isSubscribed && limits.some(({ bytesPerSecond }) => bytesPerSecond === 0)) return 'paused';
+  const hasGrown = seen.remainingBytes - seen.leastBytes > OUTRUN_BYTES;
+  return hasGrown && seen.bytesPerSecond < 0 ? 'outrun' : undefined;
+}

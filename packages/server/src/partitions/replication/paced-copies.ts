@@ -1,0 +1,152 @@
+/**
+ * Lets the new replicas on one stream catch up at the pace of `CopyPace`. They wait here, in turns,
+ * before each piece that is read for them.
+ *
+ * Only committed records are paced. A replica cannot join the in-sync set before it has all of those,
+ * so no acknowledgement ever waits for one that waits here.
+ */
+import type { BrokerId, Offset } from '@relevo/base/ids';
+import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
+import type { ClientLatency } from '@relevo/broker/client-latency';
+import { CopyPace, GRANT_INTERVAL_MS, PIECE_BYTES_MIN } from '@relevo/broker/copy-pace';
+import type { Budget, Grant } from '@relevo/broker/copy-pace';
+import type { LeaderRole } from '../leader-role.ts';
+import type { LoopTurn } from '../loop-turn.ts';
+import type { Partition } from '../partition.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
+
+/** Bytes of backlog that the target may have been sent and not have synced. */
+const UNSYNCED_BYTES_MAX = 8 * 2 ** 20;
+/** Ordinary followers that catch up on the same stream count as this much strain. */
+const GIVE_WAY = 2;
+
+export interface PacedCopiesDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly turn: LoopTurn;
+  readonly metrics: PartitionMetrics;
+  readonly latency: ClientLatency;
+  /** See `NewReplicas`. */
+  readonly limitsOf: (partition: Partition, follower: BrokerId) => readonly Budget[] | undefined;
+}
+
+/** See `Subscription`. */
+export interface PacedCopy {
+  readonly partition: Partition;
+  readonly role: LeaderRole;
+  readonly sent: Offset;
+  readonly hasEnded: boolean;
+  /** Appended since the copy began, and not yet made up for; see `CopyPace`. */
+  earnedBytes: number;
+  /** How much the next read may take; undefined: it is not paced. */
+  pieceBytes: number | undefined;
+}
+
+export class PacedCopies<Copy extends PacedCopy> {
+  /** As the target has last reported it. */
+  targetStrain = 0;
+  readonly #target: BrokerId;
+  readonly #deps: PacedCopiesDeps;
+  readonly #release: (copy: Copy) => void;
+  readonly #pace = new CopyPace();
+  readonly #waiting = new Set<Copy>();
+  /** The piece that is being read; one at a time, because its size is only known afterwards. */
+  #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
+  #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
+  #givesWayUntilMs = -Infinity;
+  #timer: TimerHandle | undefined;
+
+  /** `release`: the copy may read its next piece. */
+  constructor(target: BrokerId, deps: PacedCopiesDeps, release: (copy: Copy) => void) {
+    this.#target = target;
+    this.#deps = deps;
+    this.#release = release;
+  }
+
+  /** The follower is behind. It is released at once, unless it is a new replica. */
+  add(copy: Copy): void {
+    const { clock, turn, limitsOf } = this.#deps;
+    const lacksCommitted = copy.sent < copy.partition.highWatermark;
+    if (lacksCommitted && limitsOf(copy.partition, this.#target) !== undefined) {
+      this.#waiting.add(copy);
+      this.earned(copy, 0);
+      turn.atEnd(this.#grant);
+      return;
+    }
+    if (lacksCommitted) this.#givesWayUntilMs = clock.monotonicMs() + 10 * GRANT_INTERVAL_MS;
+    copy.earnedBytes = 0;
+    this.#let(copy, undefined);
+  }
+
+  /** A batch was appended that could not be pushed. */
+  earned(copy: Copy, bytes: number): void {
+    copy.earnedBytes += bytes;
+    if (copy.earnedBytes >= PIECE_BYTES_MIN && this.#waiting.has(copy))
+      this.#let(copy, copy.earnedBytes);
+  }
+
+  /** A piece was read for a released copy. Returns the pace to tell the target; 0: none. */
+  took(copy: Copy, bytes: number): number {
+    if (copy.pieceBytes === undefined) return 0;
+    const { clock, latency, metrics, turn } = this.#deps;
+    metrics.moveBytesOut.add(bytes);
+    if (this.#granted?.copy !== copy) {
+      copy.earnedBytes -= bytes;
+      return 0;
+    }
+    const { grant } = this.#granted;
+    this.#granted = undefined;
+    const backlog = bytes - Math.min(bytes, Math.max(0, copy.earnedBytes));
+    copy.earnedBytes -= bytes - backlog;
+    for (const budget of grant.budgets) budget.spend(backlog);
+    this.#unsynced.push({ copy, end: copy.sent, bytes: backlog });
+    latency.copying(grant.bytesPerSecond, clock.monotonicMs());
+    turn.atEnd(this.#grant);
+    return Math.ceil(grant.bytesPerSecond);
+  }
+
+  close(): void {
+    this.#waiting.clear();
+    this.#timer?.cancel();
+  }
+
+  #let(copy: Copy, pieceBytes: number | undefined): void {
+    this.#waiting.delete(copy);
+    copy.pieceBytes = pieceBytes;
+    this.#release(copy);
+  }
+
+  readonly #grant = (): void => {
+    if (this.#waiting.size === 0) return;
+    const { clock, timers, latency, limitsOf } = this.#deps;
+    this.#timer ??= timers.after(GRANT_INTERVAL_MS, () => {
+      this.#timer = undefined;
+      this.#grant();
+    });
+    const nowMs = clock.monotonicMs();
+    const others = nowMs < this.#givesWayUntilMs ? GIVE_WAY : 0;
+    const strain = Math.max(latency.strain(nowMs), this.targetStrain, others);
+    this.#pace.adjust(strain, nowMs, clock.wallMs());
+    if (this.#granted?.copy.hasEnded === false || !this.#hasRoom()) return;
+    for (const copy of this.#waiting) {
+      const limits = copy.hasEnded ? undefined : limitsOf(copy.partition, this.#target);
+      if (limits === undefined) {
+        this.#let(copy, undefined);
+        continue;
+      }
+      // A partition that refuses writes needs this replica more than its clients need the disk.
+      const grant = this.#pace.grant(limits, !copy.role.replica.hasEnoughInSync, nowMs);
+      if (grant === undefined) continue;
+      this.#granted = { copy, grant };
+      this.#let(copy, grant.bytes + Math.max(0, copy.earnedBytes));
+      return;
+    }
+  };
+
+  #hasRoom(): boolean {
+    this.#unsynced = this.#unsynced.filter(
+      ({ copy, end }) => !copy.hasEnded && end > (copy.role.replica.followerEnd(this.#target) ?? 0),
+    );
+    return this.#unsynced.reduce((sum, { bytes }) => sum + bytes, 0) < UNSYNCED_BYTES_MAX;
+  }
+}
