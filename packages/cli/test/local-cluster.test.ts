@@ -12,6 +12,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import {
+  markRemoved,
   planLayout,
   refuseDataElsewhere,
   releaseLayout,
@@ -88,7 +89,7 @@ describe('the data directory of relevo start', () => {
       expect(config['cluster.id']).toBe(clusterId);
       expect(config['node.id']).toBe(broker.id);
       expect(config['controller.quorum.voters']).toHaveLength(voters);
-      expect(config['process.roles'].includes('controller')).toBe(broker.id <= voters);
+      expect(config['process.roles']).toContain('controller');
       expect(config['default.replication.factor']).toBe(replication);
       expect(config['min.insync.replicas']).toBe(minIsr);
     }
@@ -103,11 +104,24 @@ describe('the data directory of relevo start', () => {
     expect(readFileSync(file, 'utf8')).toContain('broker.rack');
   });
 
-  test('different numbers than at creation are refused', () => {
+  test('fewer brokers or another port than it has are refused', () => {
     prepare({ brokers: 3 });
-    expect(() => prepare({ brokers: 5 })).toThrow(/was created with --brokers 3, not 5; omit/);
+    expect(() => prepare({ brokers: 2 })).toThrow(
+      /has 3 brokers.*npx relevo cluster decommission 3/,
+    );
     expect(() => prepare({ port: 7000 })).toThrow(/was created with --port 9093, not 7000; omit/);
-    expect(prepare({ brokers: 5, fresh: true }).brokers).toHaveLength(5);
+    expect(prepare({ brokers: 2, fresh: true }).brokers).toHaveLength(2);
+  });
+
+  test('added brokers get new ids, the defaults of the others, and the addresses of those that are left', () => {
+    markRemoved(prepare({ brokers: 2 }), 1);
+    expect(prepare({ brokers: 3 }).brokers.map(({ id }) => id)).toEqual([2, 3, 4]);
+    expect(prepare().brokers.map(({ id }) => id)).toEqual([2, 3, 4]);
+    expect(settings(join(data(), 'broker-3.yaml'))).toMatchObject({
+      'controller.quorum.bootstrap.servers': '127.0.0.1:9103',
+      'default.replication.factor': 2,
+    });
+    expect(() => prepare({ brokers: 32 })).toThrow(/has used 4 of its 32 ids/);
   });
 
   test('--fresh deletes an existing cluster', () => {

@@ -31,9 +31,10 @@ export class StartedCluster {
   static async start(
     brokers: number,
     prepare?: (data: string, port: number) => void,
+    brokersMax: number = brokers,
   ): Promise<StartedCluster> {
     const directory = mkdtempSync(join(tmpdir(), 'relevo-cli-'));
-    const cluster = new StartedCluster(directory, await freePorts(brokers), brokers);
+    const cluster = new StartedCluster(directory, await freePorts(brokersMax), brokers);
     prepare?.(cluster.data, cluster.port);
     await cluster.start();
     return cluster;
@@ -65,14 +66,14 @@ export class StartedCluster {
   }
 
   /** Resolves when the welcome message is complete. */
-  async start(): Promise<void> {
+  async start(brokers: number = this.brokers): Promise<void> {
     this.#output = '';
     const child = spawn(
       process.execPath,
       [
         PROGRAM,
         'start',
-        ...['--brokers', String(this.brokers), '--port', String(this.port), '--data', this.data],
+        ...['--brokers', String(brokers), '--port', String(this.port), '--data', this.data],
       ],
       { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...PATIENT } },
     );

@@ -108,14 +108,6 @@ export interface ControllerCalls {
   /** For a change that is safe to repeat. */
   readonly call: Call;
   readonly read: Call;
-  /** Undefined: the retry was refused with `doneBefore`, because an earlier attempt had made the change. */
-  readonly change: <Request, Response>(
-    method: Method<Request, Response, 'unary'>,
-    request: NoInfer<Request>,
-    what: string,
-    options: AdminCallOptions,
-    doneBefore: ErrorCode,
-  ) => Promise<Response | undefined>;
 }
 
 interface Within {
@@ -157,7 +149,6 @@ export class Admin {
       ports: deps.ports,
       call: (...args) => this.#call(...args).catch(explainOldBroker),
       read: (...args) => this.#read(...args).catch(explainOldBroker),
-      change: (...args) => this.#change(...args).catch(explainOldBroker),
     };
     this.brokers = new BrokersAdmin(calls);
     this.moves = new MovesAdmin(calls);

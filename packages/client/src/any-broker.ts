@@ -149,15 +149,21 @@ export class AnyBroker {
 }
 
 /**
- * Brokers learn about a new topic at different times, so a first "unknown topic" may be outdated. If it
+ * Brokers learn about a new topic or broker at different times, so a first "unknown" may be outdated. If it
  * persists this long, it is correct; a user who mistyped the name should not wait for the whole deadline.
  */
 const UNKNOWN_PATIENCE_MS = 500;
 
+const UNKNOWN_CODES: readonly ErrorCode[] = [
+  'UNKNOWN_TOPIC_OR_PARTITION',
+  'UNKNOWN_TOPIC_ID',
+  'BROKER_ID_NOT_REGISTERED',
+];
+
 const saysUnknown = (error: unknown, doneBefore: ErrorCode | undefined): boolean =>
   error instanceof RpcError &&
   error.code !== undefined &&
-  ['UNKNOWN_TOPIC_OR_PARTITION', 'UNKNOWN_TOPIC_ID', doneBefore].includes(error.code);
+  (UNKNOWN_CODES.includes(error.code) || error.code === doneBefore);
 
 const isTimeout = (error: unknown): boolean =>
   error instanceof RpcError && error.status === 'DEADLINE_EXCEEDED';

@@ -1,19 +1,24 @@
 /** `admin.brokers`: takes brokers out of service, for a restart or for good. */
 import { AdminService } from '@relevo/rpc/gen/client/admin';
-import { BalancerService, MovesService, movePlan } from '@relevo/rpc/gen/client/moves';
+import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import type { ControllerCalls } from './admin.ts';
 import { checkBroker, checkCall } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { RelevoError } from './errors.ts';
 import { firstStall } from './moves-admin.ts';
 import type { MovePlan, ProgressOptions } from './moves-admin.ts';
-import { checkFunction } from './options.ts';
+import { checkFunction, flag } from './options.ts';
 import { poll } from './waiting.ts';
 
 export interface StopCheck {
   readonly canStop: boolean;
   /** What would become unavailable; at most 20. */
   readonly reasons: readonly string[];
+}
+
+export interface DecommissionOptions extends AdminCallOptions {
+  /** Also if partitions end on fewer racks. Default: false. */
+  readonly force?: boolean;
 }
 
 export class BrokersAdmin {
@@ -35,19 +40,15 @@ export class BrokersAdmin {
    * Begins to move all replicas off a live or dead broker; then the cluster takes its vote and removes it. Safe to repeat.
    * Rejects at once if that cannot work, and changes nothing then. See `waitUntilRemoved`.
    */
-  async decommission(broker: number, options: AdminCallOptions = {}): Promise<MovePlan> {
-    checkCall('call of brokers.decommission', options);
+  async decommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
+    checkCall('call of brokers.decommission', options, { force: true });
     const what = `decommissioning broker ${checkBroker(broker)}`;
-    const request = { brokerId: broker, cancel: false, force: false };
-    const method = BalancerService.decommissionBroker;
-    const plan = await this.#calls.change(
-      method,
-      request,
-      what,
-      options,
-      'BROKER_ID_NOT_REGISTERED',
-    );
-    return plan ?? movePlan();
+    const request = {
+      brokerId: broker,
+      cancel: false,
+      force: flag('force', options.force ?? false),
+    };
+    return this.#calls.call(BalancerService.decommissionBroker, request, what, options);
   }
 
   /** Keeps a broker that is being decommissioned. */

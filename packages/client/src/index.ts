@@ -118,7 +118,7 @@ export type {
   QueueRedrive,
   RedrivenJobs,
 } from './queue/queues-admin-types.ts';
-export type { BrokersAdmin, StopCheck } from './brokers-admin.ts';
+export type { BrokersAdmin, DecommissionOptions, StopCheck } from './brokers-admin.ts';
 export type {
   ListedMoves,
   MovePlan,

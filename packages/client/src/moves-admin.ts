@@ -144,6 +144,15 @@ export class MovesAdmin {
     return this.#calls[how](BalancerService.rebalance, request, 'rebalancing', options);
   }
 
+  /** Ends a rebalance, and cancels its moves. Resolves to notes: with `balancer.mode` auto, another one may begin. */
+  async cancelRebalance(options: AdminCallOptions = {}): Promise<Pick<MovePlan, 'notes'>> {
+    checkCall('call of moves.cancelRebalance', options);
+    const request = { execute: false, bytesPerSecond: 0, cancel: true };
+    const what = 'cancelling the rebalance';
+    const { notes } = await this.#calls.call(BalancerService.rebalance, request, what, options);
+    return { notes };
+  }
+
   /** The running moves with their progress, those that wait for their turn, and the brokers that are being decommissioned. */
   async list(options: MovesQuery = {}): Promise<ListedMoves> {
     checkCall('call of moves.list', options, { topics: true });
@@ -153,7 +162,7 @@ export class MovesAdmin {
   }
 
   /**
-   * Resolves when no move runs or waits for its turn; with `topics`, when none of theirs runs. Brokers and controllers may
+   * Resolves when no move, rebalance or decommission is left; with `topics`, when none of their moves runs. Brokers and controllers may
    * fail or leave meanwhile. Rejects with TIMED_OUT; the moves go on.
    */
   async wait(options: MovesWait = {}): Promise<void> {
@@ -162,10 +171,11 @@ export class MovesAdmin {
     checkFunction('onProgress', onProgress);
     await poll(this.#calls.ports, options, async (within) => {
       const listed = await this.list({ topics, ...within });
-      const left = listed.moves.length + (topics.length === 0 ? listed.waiting : 0);
-      if (left === 0) return undefined;
+      const { moves, waiting, rebalancing, decommissions } = listed;
+      const hasMore = topics.length === 0 && (rebalancing || waiting + decommissions.length > 0);
+      if (moves.length === 0 && !hasMore) return undefined;
       onProgress?.(listed);
-      return `waiting for moves, ${left} left${firstStall(listed)}`;
+      return `waiting for moves (${moves.length} running, ${waiting} not begun)${firstStall(listed)}`;
     });
   }
 }

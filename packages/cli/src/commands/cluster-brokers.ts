@@ -26,9 +26,12 @@ export function addBrokerCommands(cluster: Command, host: Host): void {
       .command('decommission')
       .description('move all replicas off a live or dead broker, and remove it for good')
       .addArgument(idArgument())
+      .option('--force', 'also if partitions end on fewer racks')
       .option('--no-wait', 'only begin; the cluster does the rest')
       .addOption(timeoutOption().conflicts('wait'))
-      .addOption(new Option('--cancel', 'keep the broker after all').conflicts('timeout'))
+      .addOption(
+        new Option('--cancel', 'keep the broker after all').conflicts(['timeout', 'force']),
+      )
       .action(action(host, decommission)),
   );
   withClusterOptions(
@@ -50,7 +53,12 @@ interface WaitOptions {
 async function decommission(
   context: CommandContext,
   broker: number,
-  { wait, timeout, cancel }: WaitOptions & { readonly cancel?: boolean },
+  {
+    wait,
+    timeout,
+    cancel,
+    force = false,
+  }: WaitOptions & { readonly cancel?: boolean; readonly force?: boolean },
 ): Promise<void> {
   const { brokers } = (await context.connect()).admin;
   const { out } = context;
@@ -59,7 +67,7 @@ async function decommission(
     out.result({ broker, cancelled: true }, () => `broker ${broker} stays in the cluster`);
     return;
   }
-  const plan = await brokers.decommission(broker);
+  const plan = await brokers.decommission(broker, { force });
   const begun = `decommissioning broker ${broker}: ${planSummary(plan)}`;
   if (wait === false) {
     out.result({ broker, removed: false, ...plan }, ({ notes }) => [begun, ...notes].join('\n'));

@@ -32,7 +32,14 @@ export function addMoveCommands(cluster: Command, host: Host): void {
       cluster
         .command('rebalance')
         .description('show the moves that would even out replicas, leaders and bytes')
-        .option('--execute', 'start them'),
+        .option('--execute', 'start them')
+        .addOption(
+          new Option('--cancel', 'end the running rebalance').conflicts([
+            'execute',
+            'throttle',
+            'wait',
+          ]),
+        ),
     ).action(action(host, rebalance)),
   );
   withClusterOptions(
@@ -80,12 +87,18 @@ function idList(text: string): readonly number[] {
 
 async function rebalance(
   context: CommandContext,
-  options: MoveOptions & { readonly execute?: boolean },
+  options: MoveOptions & { readonly execute?: boolean; readonly cancel?: boolean },
 ): Promise<void> {
   const { execute = false, wait } = options;
   if (wait === true && !execute) throw usageError('--wait needs --execute, which starts the moves');
   const { admin } = await context.connect();
   const { out } = context;
+  if (options.cancel === true) {
+    const cancelled = await admin.moves.cancelRebalance();
+    return out.result({ cancelled: true, ...cancelled }, ({ notes }) =>
+      ['the rebalance has ended', ...notes].join('\n'),
+    );
+  }
   const plan = await admin.moves.rebalance({ execute, ...throttleOf(options) });
   out.result({ ...plan, executed: execute }, (shown) => planText(shown, out.style));
   if (execute && (plan.moves.length > 0 || wait === true)) await follow(context, admin, options);

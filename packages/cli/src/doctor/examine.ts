@@ -15,7 +15,7 @@ import {
   getNodeRequest,
 } from '@relevo/rpc/gen/client/metadata';
 import { BalancerService, MovesService, rebalanceRequest } from '@relevo/rpc/gen/client/moves';
-import { isIdle, type MoveActivity } from '../moves/activity.ts';
+import { maySuggest, type MoveActivity } from '../moves/activity.ts';
 import type {
   ClusterMetadata,
   NodeDescription,
@@ -221,7 +221,7 @@ class Examination {
   async #askActivity(channel: Channel): Promise<MoveActivity | undefined> {
     const { answer: listed } = await this.#ask(channel, MovesService.listMoves, { topics: [] });
     if (listed === undefined) return undefined;
-    if (!isIdle(listed)) return { listed, suggestion: undefined };
+    if (!maySuggest(listed)) return { listed, suggestion: undefined };
     const { answer } = await this.#ask(channel, BalancerService.rebalance, rebalanceRequest());
     return { listed, suggestion: answer };
   }

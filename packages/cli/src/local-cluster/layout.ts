@@ -28,7 +28,8 @@ import { savedText } from '@relevo/base/saved-text';
 import { CLIENT_PROTOCOLS } from '@relevo/server/config/client-protocols';
 import type { ClientProtocol } from '@relevo/server/config/client-protocols';
 import { readConfig } from '@relevo/server/config/config-file';
-import { ConfigError } from '@relevo/server/config/node-config';
+import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config';
+import { retirementFile } from '@relevo/server/lifecycle/retirement';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { makeSecretFile } from './secret-file.ts';
 
@@ -177,17 +178,27 @@ const defaultProtocols = (grpcPort: number): LocalBroker['protocols'] =>
   new Map(CLIENT_PROTOCOLS.map((one) => [one, `${HOST}:${grpcPort + one.localPortOffset}`]));
 
 function protocolsIn(configFile: string): LocalBroker['protocols'] {
+  const config = configIn(configFile);
+  const addresses = new Map<ClientProtocol, string>();
+  for (const protocol of CLIENT_PROTOCOLS) {
+    const first = config?.[protocol.listenerKey][0];
+    if (first !== undefined) addresses.set(protocol, first.address);
+  }
+  return addresses;
+}
+
+/** Whether the broker has noted in its data directory that it was decommissioned. */
+export function isRetired(configFile: string): boolean {
+  const config = configIn(configFile);
+  return config !== undefined && existsSync(retirementFile(config));
+}
+
+/** Undefined: it is invalid, which the start reports. */
+function configIn(configFile: string): NodeConfig | undefined {
   try {
-    const config = readConfig(configFile, {});
-    const addresses = new Map<ClientProtocol, string>();
-    for (const protocol of CLIENT_PROTOCOLS) {
-      const [first] = config[protocol.listenerKey];
-      if (first !== undefined) addresses.set(protocol, first.address);
-    }
-    return addresses;
+    return readConfig(configFile, {});
   } catch (error) {
-    // The start reports it.
-    if (error instanceof ConfigError) return new Map();
+    if (error instanceof ConfigError) return undefined;
     throw error;
   }
 }

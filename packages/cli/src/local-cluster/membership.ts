@@ -9,7 +9,6 @@ import type { LocalBroker, LocalCluster, PlannedCluster } from './layout.ts';
 import { answersReady, endText, type BrokerProcess } from './processes.ts';
 
 const POLL_MS = 50;
-const ANSWER_TIMEOUT_MS = 5000;
 
 /** For commands that are shown to the user: empty if they find the cluster without an option. */
 export const bootstrapOption = ([first]: readonly LocalBroker[]): string =>
@@ -61,35 +60,16 @@ export async function reportEnd(
   const end = await one.ended;
   const { id, configFile, logFile } = one.broker;
   const others = processes.filter(({ running }) => running).map(({ broker }) => broker);
-  if (signal.aborted) return;
-  if (one.hasLeft && (await isRemoved(id, others))) {
+  if (one.hasLeft) {
     markRemoved(cluster, id);
     const elsewhere =
       id < (others[0]?.id ?? 0) ? `; commands now need${bootstrapOption(others)}` : '';
     out.note(`broker ${id} was decommissioned, and is not started again${elsewhere}`);
     return;
   }
+  if (signal.aborted) return;
   out.note(
     `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:`,
     `  npx relevo broker --config ${configFile}`,
   );
-}
-
-/** A broker that was only stopped ends in the same way, but stays registered. False if `others` cannot say. */
-async function isRemoved(id: number, others: readonly LocalBroker[]): Promise<boolean> {
-  const { Relevo } = await import('@relevo/client');
-  const brokers = others.map(({ grpc }) => grpc);
-  try {
-    const relevo = await Relevo.connect({
-      brokers,
-      connectTimeoutMs: ANSWER_TIMEOUT_MS,
-      logLevel: 'silent',
-    });
-    const cluster = await relevo.admin
-      .describeCluster({ timeoutMs: ANSWER_TIMEOUT_MS })
-      .finally(() => relevo.close());
-    return !cluster.brokers.some((broker) => broker.id === id);
-  } catch {
-    return false;
-  }
 }

@@ -1,11 +1,11 @@
 /** The broker processes of `relevo start`. */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { appendFileSync, closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, createWriteStream, openSync, readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import type { LocalBroker } from './layout.ts';
+import { isRetired, type LocalBroker } from './layout.ts';
 
 /** Time between readiness checks of a starting broker. */
 const POLL_MS = 15;
@@ -46,7 +46,7 @@ export class BrokerProcess {
         this.#end = { broker, code, signal };
         resolve(this.#end);
       };
-      this.#child.once('close', end);
+      this.#child.once('exit', end);
       this.#child.once('error', () => end(EXIT.failed, null));
     });
   }
@@ -55,12 +55,9 @@ export class BrokerProcess {
     return this.#end === undefined;
   }
 
-  /** Whether it has ended without an error, or refuses to start because it was decommissioned. */
+  /** Whether it has ended because it was decommissioned. */
   get hasLeft(): boolean {
-    const code = this.#end?.code;
-    return code === EXIT.configuration
-      ? this.#errors().includes('decommissioned')
-      : code === EXIT.ok;
+    return this.#end?.code === EXIT.ok && isRetired(this.broker.configFile);
   }
 
   /** Resolves when the broker is ready or has left; rejects when it fails or `signal` is aborted. */
@@ -99,14 +96,11 @@ export class BrokerProcess {
   #startFailure(end: BrokerEnd): CommandError {
     const exitCode: ExitCode = end.code === EXIT.configuration ? EXIT.configuration : EXIT.failed;
     const { id, logFile } = this.broker;
+    const errors = lastErrors(readFileSync(logFile).subarray(this.#logStart).toString());
     return new CommandError(
-      `broker ${id} ended during startup (${endText(end)}); its log is ${logFile}${this.#errors()}`,
+      `broker ${id} ended during startup (${endText(end)}); its log is ${logFile}${errors}`,
       exitCode,
     );
-  }
-
-  #errors(): string {
-    return lastErrors(readFileSync(this.broker.logFile).subarray(this.#logStart).toString());
   }
 }
 
@@ -127,10 +121,11 @@ function commandLine(program: string, broker: LocalBroker, pretty: boolean): str
 
 /** Copies a broker's output to the log file and, with its id in front, to the terminal. */
 function show(child: ChildProcess, broker: LocalBroker, host: Host): void {
+  const file = createWriteStream(broker.logFile, { flags: 'a' });
   for (const stream of [child.stdout, child.stderr]) {
     let rest = '';
     stream?.setEncoding('utf8').on('data', (text: string) => {
-      appendFileSync(broker.logFile, text);
+      file.write(text);
       const lines = (rest + text).split('\n');
       rest = lines.pop() ?? '';
       for (const line of lines) host.stderr.write(`[${broker.id}] ${line}\n`);

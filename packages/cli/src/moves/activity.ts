@@ -4,21 +4,25 @@ import { decommissionLines, movesSummary, planSummary, stallLines } from './move
 
 export interface MoveActivity {
   readonly listed: ListedMoves;
-  /** What the balancer would move. It is asked only while nothing moves. */
+  /** What the balancer would move; see `maySuggest`. */
   readonly suggestion: MovePlan | undefined;
 }
 
 const ANSWER_MS = 2000;
 
-export const isIdle = ({ moves, waiting, decommissions }: ListedMoves): boolean =>
-  moves.length + waiting + decommissions.length === 0;
+const isIdle = ({ moves, waiting, decommissions, rebalancing }: ListedMoves): boolean =>
+  moves.length + waiting + decommissions.length === 0 && !rebalancing;
+
+/** Whether to ask the balancer for its plan. In mode `auto`, it carries that out by itself. */
+export const maySuggest = (listed: ListedMoves): boolean =>
+  listed.balancerMode === 'suggest' && isIdle(listed);
 
 /** Undefined: the cluster cannot say, because it is being upgraded or elects a controller. */
 export async function askActivity({ moves }: Admin): Promise<MoveActivity | undefined> {
   const within = { timeoutMs: ANSWER_MS };
   const listed = await moves.list(within).catch(() => undefined);
   if (listed === undefined) return undefined;
-  const suggestion = isIdle(listed)
+  const suggestion = maySuggest(listed)
     ? await moves.rebalance(within).catch(() => undefined)
     : undefined;
   return { listed, suggestion };

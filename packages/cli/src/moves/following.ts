@@ -63,13 +63,13 @@ export async function withProgress(
 ): Promise<number> {
   const startedMs = performance.now();
   let lineMs = startedMs;
-  let most = 1;
+  let most = 0;
   let wasStalled = false;
   const onProgress = (listed: ListedMoves): void => {
     // Finished moves leave the list. Those of empty partitions count too.
     const left = bytesLeft(listed) + listed.moves.length + listed.waiting;
     most = Math.max(most, left);
-    const line = `${progressBar(1 - left / most)}  ${movesSummary(listed)}`;
+    const line = `${progressBar(most === 0 ? 0 : 1 - left / most)}  ${movesSummary(listed)}`;
     const stalls = stallLines(listed);
     const isDue = performance.now() - lineMs >= LINE_EVERY_MS;
     if (isDue) lineMs = performance.now();

@@ -50,7 +50,11 @@ export function movesText(listed: ListedMoves, style: Style): string {
 
 export function movesSummary(listed: ListedMoves): string {
   const { moves, waiting, remainingMs } = listed;
-  if (moves.length + waiting === 0) return 'no replicas are moving';
+  if (moves.length + waiting === 0) {
+    return listed.rebalancing
+      ? 'a rebalance plans its moves, or waits for brokers that are away'
+      : 'no replicas are moving';
+  }
   return [
     `${plural(moves.length, 'move')} running`,
     ...(waiting === 0 ? [] : [`${count(waiting)} waiting`]),

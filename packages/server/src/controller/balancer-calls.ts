@@ -65,7 +65,8 @@ export class BalancerCalls implements Duty {
   }
 
   status(): BalancerStatus {
-    return this.#balancer?.status() ?? { waiting: 0, waitingBytes: 0, decommissions: [] };
+    if (this.#balancer === undefined) throw notController(undefined);
+    return this.#balancer.status();
   }
 
   routes(): Route[] {

@@ -56,6 +56,8 @@ export interface BalancerStatus {
   readonly waitingBytes: number;
   /** `stalled` is empty if the decommission makes progress. */
   readonly decommissions: readonly { brokerId: BrokerId; replicas: number; stalled: string }[];
+  readonly rebalancing: boolean;
+  readonly balancerMode: string;
 }
 
 /** Lives as long as its node is the active controller. */
@@ -127,8 +129,10 @@ export class Balancer {
 
   status(): BalancerStatus {
     const { waiting } = this.queue;
-    const { decommissioning } = this.#deps.image();
+    const { decommissioning, balancer } = this.#deps.image();
     return {
+      rebalancing: balancer.rebalance !== 'none',
+      balancerMode: this.mode,
       waiting: waiting.length,
       waitingBytes: bytesOf(waiting),
       decommissions: [...decommissioning].map((brokerId) => {

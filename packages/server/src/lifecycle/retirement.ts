@@ -10,7 +10,7 @@ import { replaceFileDurably } from '@relevo/log/files/checkpoint-file';
 import type { NodeConfig } from '../config/node-config.ts';
 import { StartError } from '../start-error.ts';
 
-const pathOf = (config: NodeConfig): string =>
+export const retirementFile = (config: NodeConfig): string =>
   `${config['log.dir'].replace(/\/+$/, '')}/decommissioned`;
 
 const endOf = (config: NodeConfig): StartError =>
@@ -24,7 +24,7 @@ const endOf = (config: NodeConfig): StartError =>
 export const retirementOf = (
   config: NodeConfig,
   { disk }: Pick<Ports, 'disk'>,
-): StartError | undefined => (disk.exists(pathOf(config)) ? endOf(config) : undefined);
+): StartError | undefined => (disk.exists(retirementFile(config)) ? endOf(config) : undefined);
 
 /** Resolves with the reason to stop. */
 export async function retire(
@@ -33,7 +33,7 @@ export async function retire(
 ): Promise<StartError> {
   const end = endOf(config);
   try {
-    await replaceFileDurably(deps.disk, pathOf(config), utf8Encode(`${end.message}\n`));
+    await replaceFileDurably(deps.disk, retirementFile(config), utf8Encode(`${end.message}\n`));
   } catch (error) {
     deps.logger.warn('could not mark the data directory as decommissioned', {
       error: messageOf(error),

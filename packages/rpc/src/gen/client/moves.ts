@@ -433,6 +433,12 @@ export interface ListMovesResponse {
   /** Time until all are done, ms; -1: not known. */
   readonly remainingMs: number;
   readonly decommissions: readonly Decommission[];
+  /**
+   * A rebalance has begun and not ended. No moves may be listed while it plans, or waits for brokers that are away.
+   */
+  readonly rebalancing: boolean;
+  /** `auto`, `suggest` or `off`. */
+  readonly balancerMode: string;
 }
 
 /** Creates a ListMovesResponse. Missing fields get proto3's default. */
@@ -442,6 +448,8 @@ export const listMovesResponse = (init: Partial<ListMovesResponse> = {}): ListMo
   waitingBytes: init.waitingBytes ?? 0,
   remainingMs: init.remainingMs ?? 0,
   decommissions: init.decommissions ?? [],
+  rebalancing: init.rebalancing ?? false,
+  balancerMode: init.balancerMode ?? '',
 });
 
 export const ListMovesResponseCodec: MessageCodec<ListMovesResponse> = messageCodec(
@@ -459,6 +467,8 @@ function sizeListMovesResponse(message: ListMovesResponse, encoder: Encoder): nu
   if (message.remainingMs !== 0) size += 1 + sint64Size(message.remainingMs);
   for (const item of message.decommissions)
     size += 1 + encoder.close(encoder.open(), sizeDecommission(item, encoder));
+  if (message.rebalancing) size += 1 + 1;
+  if (message.balancerMode !== '') size += 1 + encoder.stringSize(message.balancerMode);
   return size;
 }
 
@@ -485,6 +495,14 @@ function writeListMovesResponse(message: ListMovesResponse, encoder: Encoder): v
     encoder.nested();
     writeDecommission(item, encoder);
   }
+  if (message.rebalancing) {
+    encoder.byte(48);
+    encoder.bool(message.rebalancing);
+  }
+  if (message.balancerMode !== '') {
+    encoder.byte(58);
+    encoder.string(message.balancerMode);
+  }
 }
 
 function readListMovesResponse(decoder: Decoder, end: number): ListMovesResponse {
@@ -493,6 +511,8 @@ function readListMovesResponse(decoder: Decoder, end: number): ListMovesResponse
   let waitingBytes: number = 0;
   let remainingMs: number = 0;
   const decommissions: Decommission[] = [];
+  let rebalancing: boolean = false;
+  let balancerMode: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -511,12 +531,18 @@ function readListMovesResponse(decoder: Decoder, end: number): ListMovesResponse
       case 42:
         decommissions.push(readDecommission(decoder, decoder.end()));
         break;
+      case 48:
+        rebalancing = decoder.bool();
+        break;
+      case 58:
+        balancerMode = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { moves, waiting, waitingBytes, remainingMs, decommissions };
+  return { moves, waiting, waitingBytes, remainingMs, decommissions, rebalancing, balancerMode };
 }
 
 export interface RunningMove {
