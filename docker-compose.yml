@@ -121,6 +121,20 @@ services:
     ports: ['127.0.0.1:19093:19093', '127.0.0.1:29093:29092']
     volumes: ['broker-3:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
+  # docker compose --profile grow up: a fourth broker, which gets its share of the replicas by itself.
+  broker-4:
+    <<: *broker
+    profiles: [grow]
+    # After "relevo cluster decommission 4" it exits, and stays stopped.
+    restart: on-failure
+    environment:
+      <<: *settings
+      RELEVO_NODE_ID: 4
+      RELEVO_ADVERTISED_GRPC: inside://broker-4:9093,outside://localhost:19094
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29094
+    ports: ['127.0.0.1:19094:19093', '127.0.0.1:29094:29092']
+    volumes: ['broker-4:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
+
   # docker compose --profile demo up: two example microservices, see packages/examples.
   producer:
     <<: *example
@@ -209,6 +223,7 @@ volumes:
   broker-1:
   broker-2:
   broker-3:
+  broker-4:
   prometheus:
   grafana:
 

@@ -70,6 +70,9 @@ done
 check bare --set podDisruptionBudget.enabled=false --set serviceAccount.create=false --set antiAffinity=none
 check secret --set clusterSecret.existing=orders-secret
 has_none secret 'randAlphaNum|helm.sh/resource-policy'
+has_none five 'kind: Job'
+check fewer --set replicas=4 --set scaleDownFrom=6
+grep -q 'kind: Job' "$out/fewer.yaml"
 refused 'at least 3' --set replicas=1
 refused 'external.host' --set external.enabled=true
 refused 'soft, hard or none' --set antiAffinity=very

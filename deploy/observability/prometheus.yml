@@ -11,6 +11,7 @@ rule_files:
 scrape_configs:
   - job_name: relevo
     static_configs:
+      # With the profile `grow`, add the fourth broker.
       - targets: [broker-1:9094, broker-2:9094, broker-3:9094]
 
   - job_name: prometheus

@@ -1,5 +1,8 @@
 # Brokers. The first three are also controllers, so at least three are required.
 replicas: 3
+# With fewer replicas than before, a Job first decommissions the brokers that go. Helm reads the
+# number before from the namespace. If the chart is rendered elsewhere (Argo CD), set it here.
+scaleDownFrom: 0
 
 image:
   repository: relevo
@@ -49,7 +52,8 @@ resources:
   limits:
     memory: 1Gi
 
-# A broker hands over its partitions before it stops.
+# A broker waits up to half of this time until it can stop without costing availability. Then it
+# hands over its partitions.
 terminationGracePeriodSeconds: 60
 
 # soft: prefer different hosts. hard: require them. none: no rule.

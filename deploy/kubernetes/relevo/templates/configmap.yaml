@@ -27,6 +27,12 @@ data:
     set -eu
     # The mounted file is readable by the group, which brokers reject. /tmp is in memory.
     (umask 077 && cat /etc/relevo-secret/cluster >/tmp/cluster-secret)
+    # A new pod on the volume of a decommissioned broker: the cluster grows again. The marker goes last.
+    if [ -e /var/lib/relevo/decommissioned ] && [ ! -e /tmp/started ]; then
+      find /var/lib/relevo -mindepth 1 -maxdepth 1 ! -name decommissioned ! -name lost+found -exec rm -r {} +
+      rm /var/lib/relevo/decommissioned
+    fi
+    touch /tmp/started
     ordinal="${HOSTNAME##*-}"
     roles=broker
     if [ "$ordinal" -lt 3 ]; then roles=broker,controller; fi

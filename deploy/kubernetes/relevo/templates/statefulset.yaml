@@ -95,6 +95,14 @@ spec:
             - name: kafka-outside
               containerPort: 29092
             {{- end }}
+          # The pod stops whatever the answer is: Kubernetes lets a hook only delay that.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - relevo cluster can-stop "${HOSTNAME##*-}" --timeout {{ max 1 (div (int .Values.terminationGracePeriodSeconds) 2) }}s
           # Recovery after a crash may take a while. After this probe the others apply.
           startupProbe:
             httpGet:
