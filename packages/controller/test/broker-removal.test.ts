@@ -34,7 +34,9 @@ test('it is refused, with the reason, while the broker runs, starts, or has repl
   cluster.fence(4);
   expect(() => cluster.run(removal(4, false))).toThrow('broker 4 is running');
   cluster.create('t', { assignment: [ids(1, 2), ids(3, 4), ids(4, 1)] });
-  expect(() => cluster.run(removal(4))).toThrow('replicas of 2 partitions (t-1, t-2): move them');
+  expect(() => cluster.run(removal(4))).toThrow(
+    'replicas of 2 partitions (t-1, t-2): start it again, or move',
+  );
   cluster.run({ kind: 'deleteTopic', name: 't' });
   cluster.run(removal(4));
   expect(() => cluster.run(removal(4))).toThrow('4 is not registered (registered: 1, 2, 3)');

@@ -4,6 +4,7 @@
  * The replicas are chosen so that topics and bytes even out on the way. What is left of the difference
  * in bytes is removed by swaps, which keep the numbers.
  */
+import type { TopicImage } from '../image.ts';
 import { costOf, lowest } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 import { largestFirst } from './repairs.ts';
@@ -18,9 +19,9 @@ export const isUneven = (more: number, less: number, { share, least }: Tolerance
   more - less > Math.max(least, share * less);
 
 /** How many replicas are compared for one move. A constant keeps the planner's time linear. */
-const SAMPLE = 48;
-/** Its multiples are spread evenly between two integers, so samples cover all topics. */
-const GOLDEN_RATIO = 0.618_033_988_75;
+const SAMPLE = 32;
+/** A prime: steps of this length visit each replica of a broker once, and mix the topics. */
+const STRIDE = 1_000_000_007;
 /** A swap must gain this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
 /** Brokers that are this far from the mean may be more than 10 % apart. */
@@ -38,8 +39,12 @@ export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
       const size = (sizeFor(source) + sizeFor(target)) / 2;
       const best = lowest(sampleOf(layout, source, target), (replica) => {
         const { topic, bytes } = replica.partition;
-        const ahead = (source.topics.get(topic) ?? 0) - (target.topics.get(topic) ?? 0);
-        return [costOf(replica, target), -Math.min(ahead, 2), Math.abs(bytes - size)];
+        const share =
+          (topic.partitions.length * replica.partition.replicas.length) / layout.serving.length;
+        const isSurplus = (source.topics.get(topic) ?? 0) > share;
+        const isWanted = (target.topics.get(topic) ?? 0) < share;
+        const spreads = Number(isSurplus) + Number(isWanted);
+        return [costOf(replica, target), -spreads, Math.abs(bytes - size)];
       });
       if (best !== undefined) layout.move(best, target, 'balance');
     },
@@ -48,21 +53,48 @@ export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
 
 export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
   const mean = meanOf(layout, 'bytes');
-  const order = (a: Broker, b: Broker): number => a.bytes - b.bytes;
   // Choosing other replicas for the moves that are planned anyway costs nothing, so it comes first.
-  yield* giveAndTake(layout, {
-    order,
-    isUneven: (heavy, light) =>
-      heavy.arrivals + light.arrivals > 0 &&
-      Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
-        OFF_MEAN * mean,
-    give: (heavy, light) => swap(layout, { heavy, light, mean, isFree: true }),
-  });
-  yield* giveAndTake(layout, {
-    order,
-    isUneven: (heavy, light) => isUneven(heavy.bytes, light.bytes, tolerance),
-    give: (heavy, light) => swap(layout, { heavy, light, mean, isFree: false }),
-  });
+  const mayChoose = (heavy: Broker, light: Broker): boolean =>
+    heavy.arrivals + light.arrivals > 0 &&
+    Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
+      OFF_MEAN * mean;
+  const mustPay = (heavy: Broker, light: Broker): boolean =>
+    isUneven(heavy.bytes, light.bytes, tolerance);
+  for (const [isFree, isApart] of [
+    [true, mayChoose],
+    [false, mustPay],
+  ] as const) {
+    yield* giveAndTake(layout, {
+      order: (a, b) => a.bytes - b.bytes,
+      isUneven: isApart,
+      give(heavy, light) {
+        const before = layout.moves;
+        const pair = { heavy, light, mean, isFree, isApart };
+        // With a replica above the mean, giving away all the others would not be enough.
+        const isHuge = ({ partition }: Replica): boolean => partition.bytes > mean;
+        const offer = offerOf(layout, heavy, light, isFree);
+        const large = heavy.movable.some(isHuge) ? offer.filter(isHuge) : offer;
+        const small = offerOf(layout, light, heavy, isFree).reverse();
+        // Swaps within a topic keep it spread.
+        const smallOfTopic = byTopic(small);
+        for (const [topic, ofTopic] of byTopic(large)) {
+          const others = smallOfTopic.get(topic);
+          if (others !== undefined) swap(layout, pair, ofTopic, others);
+          if (layout.moves > before) return;
+        }
+        swap(layout, pair, large, small);
+      },
+    });
+  }
+}
+
+function byTopic(replicas: readonly Replica[]): Map<TopicImage, Replica[]> {
+  const groups = new Map<TopicImage, Replica[]>();
+  for (const replica of replicas) {
+    const { topic } = replica.partition;
+    if (groups.get(topic)?.push(replica) === undefined) groups.set(topic, [replica]);
+  }
+  return groups;
 }
 
 interface Measure {
@@ -98,10 +130,10 @@ function* giveAndTake(layout: Layout, measure: Measure): Steps {
 
 /** Some replicas of the source that can move to the target. Empty only if none can. */
 function sampleOf(layout: Layout, { movable }: Broker, target: Broker): Replica[] {
-  const start = Math.floor(((layout.moves * GOLDEN_RATIO) % 1) * movable.length);
+  const stride = STRIDE % movable.length;
   const sample: Replica[] = [];
   for (let at = 0; at < movable.length && sample.length < SAMPLE; at++) {
-    const replica = movable[(start + at) % movable.length];
+    const replica = movable[((layout.moves * SAMPLE + at) * stride) % movable.length];
     if (replica !== undefined && layout.canMove(replica, target)) sample.push(replica);
     if (at >= 4 * SAMPLE && sample.length > 0) break;
   }
@@ -114,12 +146,17 @@ interface Pair {
   readonly mean: number;
   /** Only swaps that add no copy to the plan. */
   readonly isFree: boolean;
+  readonly isApart: Measure['isUneven'];
 }
 
-/** Swaps large replicas of the heavy broker for small ones of the light broker. */
-function swap(layout: Layout, { heavy, light, mean, isFree }: Pair): void {
-  const large = offerOf(layout, heavy, light, isFree);
-  const small = offerOf(layout, light, heavy, isFree).reverse();
+/** Swaps replicas of the heavy broker, the largest first, for replicas of the light one, the smallest first. */
+function swap(
+  layout: Layout,
+  pair: Pair,
+  large: readonly Replica[],
+  small: readonly Replica[],
+): void {
+  const { heavy, light, mean, isFree } = pair;
   const bytesOf = (replica: Replica | undefined): number => replica?.partition.bytes ?? 0;
   /** Without `back`, the two also swap their numbers of replicas. */
   const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
@@ -144,7 +181,7 @@ function swap(layout: Layout, { heavy, light, mean, isFree }: Pair): void {
     const back = small[at];
     const shift = bytesOf(out) - bytesOf(back);
     if (back === undefined || shifted + shift > wanted || !isWorthIt(out, back)) break;
-    if (!layout.fits(out, light) || !layout.fits(back, heavy)) break;
+    if (!pair.isApart(heavy, light) || !layout.fits(out, light) || !layout.fits(back, heavy)) break;
     carryOut(out, back);
     shifted += shift;
   }

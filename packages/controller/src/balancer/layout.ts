@@ -74,7 +74,17 @@ export class Layout {
   }
 
   add(partition: Omit<Partition, 'replicas' | 'reason'>, brokers: readonly Broker[]): Partition {
-    const added: Partition = { replicas: [], reason: undefined, ...partition };
+    const { topic, number, bytes, from, current, isFixed } = partition;
+    const added: Partition = {
+      topic,
+      number,
+      bytes,
+      from,
+      current,
+      isFixed,
+      replicas: [],
+      reason: undefined,
+    };
     for (const broker of brokers) {
       const replica = { partition: added, broker, slot: -1 };
       added.replicas.push(replica);

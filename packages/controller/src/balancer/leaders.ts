@@ -52,6 +52,26 @@ export function* evenLeaders(
     }
   }
 
+  const lead = (partition: Partition, { broker }: Leader): void => {
+    const { replicas } = partition;
+    const at = replicas.findIndex((replica) => replica.broker === broker);
+    count(partition, -1);
+    replicas.unshift(...replicas.splice(at, 1));
+    count(partition, 1);
+    partition.reason ??= 'balance';
+  };
+
+  // They also even out the leaders of their topics, so that a new broker leads its share of each.
+  for (const partition of layout.partitions) {
+    yield 1;
+    if (partition.reason === undefined || !mayReorder(partition)) continue;
+    const ofTopic = (leader: Leader): number => leader.topics.get(partition.topic) ?? 0;
+    const candidates = partition.replicas.flatMap(({ broker }) => leaders.get(broker) ?? []);
+    const best = lowest(candidates, (leader) => [ofTopic(leader), leader.count]);
+    const [first] = candidates;
+    if (first && best && ofTopic(first) > ofTopic(best) + 1) lead(partition, best);
+  }
+
   const sources = new Set(leaders.values());
   for (;;) {
     const source = lowest(sources, (leader) => [-leader.count]);
@@ -60,15 +80,7 @@ export function* evenLeaders(
     if (!isUneven(source.count, fewest.count, tolerance)) return;
     const chain = yield* chainFrom(source, tolerance);
     if (chain.length === 0) sources.delete(source);
-    for (const [from, to] of chain) {
-      const partition = bestOffer(from, to);
-      const { replicas } = partition;
-      const at = replicas.findIndex(({ broker }) => broker === to.broker);
-      count(partition, -1);
-      replicas.unshift(...replicas.splice(at, 1));
-      count(partition, 1);
-      partition.reason ??= 'balance';
-    }
+    for (const [from, to] of chain) lead(bestOffer(from, to), to);
     yield leaders.size + chain.length * SAMPLE;
   }
 }

@@ -33,10 +33,10 @@ export interface Tolerances {
   readonly bytes: Tolerance;
 }
 
-/** What a rebalance achieves. */
+/** What a rebalance achieves. Sizes are a little out of date, so it aims below 10 %. */
 export const EVEN: Tolerances = {
   count: { share: 0, least: 1 },
-  bytes: { share: 0.1, least: 8 * 2 ** 20 },
+  bytes: { share: 0.09, least: 8 * 2 ** 20 },
 };
 
 /** Within these, the balancer starts no rebalance by itself: new topics and ordinary growth cause no moves. */
@@ -127,9 +127,15 @@ function* layoutOf(
   const brokers = new Map<BrokerId, Broker>();
   for (const { id, rack } of [...image.brokers.values()].sort((a, b) => a.id - b.id)) {
     brokers.set(id, {
-      ...{ id, rack: rack === '' ? `broker ${id}` : `rack ${rack}`, disk: load.broker(id) },
-      ...{ arrivals: 0, arrivingBytes: 0, replicas: 0, bytes: 0 },
-      ...{ topics: new Map(), movable: [] },
+      id,
+      rack: rack === '' ? `broker ${id}` : `rack ${rack}`,
+      disk: load.broker(id),
+      arrivals: 0,
+      arrivingBytes: 0,
+      replicas: 0,
+      bytes: 0,
+      topics: new Map(),
+      movable: [],
     });
   }
   const brokerOf = (id: BrokerId): Broker => defined(brokers.get(id), 'a replica has a broker');

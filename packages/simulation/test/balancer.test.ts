@@ -1,0 +1,301 @@
+/** The balancer in whole clusters: nobody types a command unless the test does. */
+import type { ClusterImage } from '@relevo/controller/image';
+import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
+import { CheckedCluster } from '@relevo/simulation/cluster/checked-cluster';
+import { addressOf } from '@relevo/simulation/simulated-cluster';
+import { connectClient } from '@relevo/simulation/workload';
+import { World } from '@relevo/simulation/world';
+import type { Channel } from '@relevo/base/ports';
+import { expect, test } from 'vitest';
+
+const CALL = { deadlineMs: 20_000 };
+
+interface Setup {
+  readonly brokers: number;
+  /** The brokers that run when the topic is created. */
+  readonly first: number;
+  readonly partitions?: number;
+  readonly settings?: Record<string, string>;
+}
+
+class Stage {
+  readonly events: string[] = [];
+  readonly ended: [number, unknown][] = [];
+  readonly world = new World({ seed: 1, onLog: ({ event }) => this.events.push(event) });
+  readonly cluster: CheckedCluster;
+  settings: Record<string, string>;
+  /** The partitions that have moved, and the most at one time. */
+  readonly moved = new Set<number>();
+  mostMoving = 0;
+  dial!: (broker: number) => Channel;
+
+  constructor({ brokers, settings = {} }: Setup) {
+    this.settings = settings;
+    this.cluster = new CheckedCluster(this.world, {
+      brokers,
+      voters: [0, 1, 2],
+      settings: () => ({ 'process.roles': 'broker,controller', ...this.settings }),
+      components: () => [{ name: 'moves', imageChanged: (_, image) => this.#watch(image) }],
+      onEnded: (id, reason) => void this.ended.push([id, reason]),
+    });
+  }
+
+  #watch(image: ClusterImage): void {
+    const partitions = image.topicsByName.get('orders')?.partitions ?? [];
+    const moving = [...partitions.keys()].filter((at) => partitions[at]?.move !== undefined);
+    for (const partition of moving) this.moved.add(partition);
+    this.mostMoving = Math.max(this.mostMoving, moving.length);
+  }
+
+  get image(): ClusterImage {
+    return this.cluster.image;
+  }
+
+  /** By broker id. */
+  count(what: 'replicas' | 'isr' | 'leader'): number[] {
+    const all = this.cluster.partitions('orders').flatMap((partition) => [partition[what]].flat());
+    return this.cluster.ids.map((id) => all.filter((one) => one === id).length);
+  }
+
+  until(what: 'replicas' | 'isr' | 'leader', counts: readonly number[]): Promise<void> {
+    const isThere = (): boolean => this.count(what).join() === counts.join();
+    return this.cluster.until(() => (isThere() ? [] : [`${what}: ${this.count(what).join()}`]));
+  }
+
+  kill(id: number): Promise<void> {
+    return this.cluster.process(id).kill({ unsynced: 'keep' });
+  }
+
+  rebalance(through: number, more: object = {}) {
+    const request = { execute: false, bytesPerSecond: 0, cancel: false, ...more };
+    return this.dial(through).call(BalancerService.rebalance, request, CALL);
+  }
+
+  decommission(through: number, brokerId: number, cancel = false) {
+    const request = { brokerId, cancel, force: false };
+    return this.dial(through).call(BalancerService.decommissionBroker, request, CALL);
+  }
+
+  /** Each partition has one record, of 1 to 4 KB. */
+  async expectRecords(through: number): Promise<void> {
+    const relevo = await connectClient(this.world, 'reader', [addressOf(through)]);
+    const consumer = relevo.consumer({ topics: ['orders'], from: 'earliest' });
+    const seen = new Set<number>();
+    for await (const { partition } of consumer) {
+      if (seen.add(partition).size === this.cluster.partitions('orders').length) break;
+    }
+    await relevo.close();
+  }
+}
+
+const sizeOf = (partition: number): number => 1000 * (1 + ((partition * 7) % 4));
+
+async function staged(setup: Setup, act: (stage: Stage) => Promise<void>): Promise<void> {
+  const stage = new Stage(setup);
+  const { world, cluster } = stage;
+  const { first, partitions = 12 } = setup;
+  await world.run(async () => {
+    await cluster.start(cluster.ids.slice(0, first));
+    const { transport } = await world.boot('operator');
+    stage.dial = (broker) => transport.dial(addressOf(broker));
+    const relevo = await connectClient(world, 'client', cluster.addresses.slice(0, first));
+    await relevo.admin.createTopic({ topic: 'orders', partitions });
+    const producer = relevo.producer();
+    await Promise.all(
+      Array.from({ length: partitions }, (_, partition) =>
+        producer.send({ topic: 'orders', partition, value: 'x'.repeat(sizeOf(partition)) }),
+      ),
+    );
+    await relevo.close();
+    await act(stage);
+  });
+}
+
+test('a new broker gets its share with the fewest moves, a few at a time; a restart then moves nothing', async () => {
+  const settings = { 'balancer.moves.per.broker': '2' };
+  await staged({ brokers: 4, first: 3, partitions: 24, settings }, async (stage) => {
+    const { cluster, world } = stage;
+    await cluster.start([3]);
+    await stage.until('leader', [6, 6, 6, 6]);
+    await world.sleep(3000);
+    expect(stage.count('isr')).toEqual([18, 18, 18, 18]);
+    expect([stage.moved.size, stage.mostMoving]).toEqual([18, 2]);
+    const bytes = cluster.ids.map((id) =>
+      cluster
+        .partitions('orders')
+        .reduce((sum, { isr }, at) => sum + (isr.some((one) => one === id) ? sizeOf(at) : 0), 0),
+    );
+    expect(Math.max(...bytes)).toBeLessThanOrEqual(1.1 * Math.min(...bytes));
+    expect(stage.image.balancer.rebalance).toBe('none');
+
+    const before = cluster.partitions('orders').map(({ replicas }) => replicas);
+    await cluster.stop(3);
+    await world.sleep(7000);
+    await cluster.start([3]);
+    await world.sleep(7000);
+    expect(cluster.partitions('orders').map(({ replicas }) => replicas)).toEqual(before);
+  });
+});
+
+const DELAY = { 'balancer.lost.broker.delay.ms': '10000' };
+
+test('one of four brokers is killed for good: after the delay, every partition has three in-sync replicas', async () => {
+  await staged({ brokers: 4, first: 4, settings: DELAY }, async (stage) => {
+    await stage.kill(stage.cluster.controller);
+    const live = stage.cluster.ids.filter((id) => stage.cluster.process(id).alive);
+    await stage.world.sleep(9000);
+    expect(stage.count('replicas')).toEqual([9, 9, 9, 9]);
+    const whole = stage.cluster.ids.map((id) => (live.includes(id) ? 12 : 0));
+    await stage.until('replicas', whole);
+    expect(stage.count('isr')).toEqual(whole);
+    await stage.expectRecords(3);
+  });
+});
+
+test('nothing is rebuilt while many brokers are away, nor at once when one of them returns', async () => {
+  await staged({ brokers: 5, first: 5, partitions: 10, settings: DELAY }, async (stage) => {
+    await Promise.all([stage.kill(3), stage.kill(4)]);
+    await stage.world.sleep(11_000);
+    expect((await stage.rebalance(0)).notes.join()).toContain('broker 4 is away');
+    await stage.cluster.start([3]);
+    await stage.world.sleep(8000);
+    expect(stage.count('replicas')).toEqual([6, 6, 6, 6, 6]);
+    await stage.cluster.until(() => (stage.count('replicas')[4] === 0 ? [] : ['4 has replicas']));
+  });
+});
+
+test('an upgraded cluster only suggests; an executed rebalance goes on under the next controller', async () => {
+  const settings = { 'metadata.version.max': '7' };
+  await staged({ brokers: 4, first: 3, settings }, async (stage) => {
+    const { cluster, world } = stage;
+    await expect(stage.rebalance(0)).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
+    stage.settings = { 'balancer.moves.per.broker': '1' };
+    for (const id of [0, 1, 2]) {
+      await cluster.stop(id);
+      cluster.reconfigure(id);
+      await cluster.start([id]);
+    }
+    cluster.reconfigure(3);
+    await cluster.start([3]);
+    await world.until(
+      'it suggests',
+      () => stage.events.includes('the balancer suggests moves'),
+      30_000,
+    );
+    const plan = await stage.rebalance(3);
+    expect(plan.notes).toEqual([
+      'balancer.mode is suggest, so these moves do not start by themselves',
+    ]);
+    expect(plan.moves.filter(({ bytes }) => bytes > 0)).toHaveLength(9);
+    expect(stage.count('replicas')).toEqual([12, 12, 12, 0]);
+
+    await stage.rebalance(3, { execute: true });
+    await world.until('a move has begun', () => stage.count('replicas')[3] === 1, 5000);
+    const { controller } = cluster;
+    await stage.kill(controller);
+    await world.sleep(3000);
+    expect(stage.count('replicas')[3]).toBeLessThan(9);
+    await cluster.start([controller]);
+    await stage.until('replicas', [9, 9, 9, 9]);
+    await stage.until('leader', [3, 3, 3, 3]);
+    await stage.expectRecords(3);
+  });
+});
+
+test('3 → 6 → 3 brokers, with none of the first three; one of them is dead, and the mode is off', async () => {
+  await staged({ brokers: 6, first: 3, settings: { 'balancer.mode': 'off' } }, async (stage) => {
+    const { cluster, world } = stage;
+    await cluster.start([3, 4, 5]);
+    await world.sleep(3000);
+    await stage.kill(1);
+    await Promise.all([0, 1, 2].map((id) => stage.decommission(4, id)));
+    await expect(stage.decommission(4, 5)).rejects.toThrow('has replication factor 3');
+    const left = (): string => [...stage.image.brokers.keys()].sort().join();
+    await cluster.until(() => (left() === '3,4,5' && stage.ended.length === 2 ? [] : [left()]));
+    expect(stage.count('isr')).toEqual([0, 0, 0, 12, 12, 12]);
+    expect(
+      cluster
+        .node(4)
+        ?.quorum()
+        ?.voters.map(({ id }) => id)
+        .sort(),
+    ).toEqual([3, 4, 5]);
+    for (const id of [0, 2]) await cluster.stop(id);
+    await stage.until('leader', [0, 0, 0, 4, 4, 4]);
+    await stage.expectRecords(4);
+    expect((await stage.decommission(4, 0)).notes).toEqual([
+      'broker 0 has already been decommissioned',
+    ]);
+
+    // Neither the broker that has heard of it nor the one that was dead comes back; an empty directory does.
+    stage.settings = {
+      'balancer.mode': 'off',
+      'controller.quorum.bootstrap.servers': addressOf(4),
+    };
+    cluster.voters = [3, 4, 5];
+    for (const id of [0, 1]) cluster.reconfigure(id);
+    for (const id of [0, 1]) cluster.boot(id);
+    await world.until('both have ended', () => stage.ended.length === 4, 30_000);
+    for (const [, reason] of stage.ended) expect(reason).toMatchObject({ kind: 'decommissioned' });
+    expect(left()).toBe('3,4,5');
+    await cluster.stop(0);
+    cluster.wipe(0);
+    await cluster.start([0]);
+    expect(left()).toBe('0,3,4,5');
+  });
+});
+
+test('a move whose target is lost gets another one; a decommission can be cancelled', async () => {
+  const settings = { ...DELAY, 'balancer.mode': 'off' };
+  await staged({ brokers: 6, first: 4, settings }, async (stage) => {
+    const { cluster, world } = stage;
+    await cluster.start([4, 5]);
+    await world.sleep(2000);
+    await stage.decommission(0, 5);
+    await stage.decommission(0, 5, true);
+    cluster.process(4).pause();
+    await stage.decommission(0, 3);
+    await world.sleep(5000);
+    expect(stage.count('replicas')[4]).toBeGreaterThan(0);
+    const { decommissions } = await stage
+      .dial(0)
+      .call(MovesService.listMoves, { topics: [] }, CALL);
+    expect(decommissions).toMatchObject([{ brokerId: 3 }]);
+    await cluster.until(() => (stage.image.brokers.size === 5 ? [] : ['3 is registered']));
+    expect(stage.ended.map(([id]) => id)).not.toContain(5);
+    expect(cluster.partitions('orders').map(({ isr }) => isr.length)).toEqual(Array(12).fill(3));
+  });
+});
+
+test('bad input changes nothing; can-stop names what would become unavailable', async () => {
+  await staged({ brokers: 3, first: 3, partitions: 30 }, async (stage) => {
+    const canStop = (brokerId: number) =>
+      stage.dial(0).call(BalancerService.canStop, { brokerId }, CALL);
+    const { index } = stage.image;
+    const unknown = {
+      code: 'BROKER_ID_NOT_REGISTERED',
+      message: expect.stringContaining('0, 1, 2'),
+    };
+    await expect(stage.decommission(0, 7)).rejects.toMatchObject(unknown);
+    await expect(canStop(7)).rejects.toMatchObject(unknown);
+    await expect(stage.decommission(0, -1)).rejects.toThrow('-1 is not a broker id');
+    await expect(stage.decommission(0, 2)).rejects.toThrow('add a broker, or lower the factor');
+    await expect(stage.rebalance(0, { execute: true, bytesPerSecond: -1 })).rejects.toThrow(
+      'not a valid limit',
+    );
+    expect(await stage.rebalance(0, { execute: true })).toMatchObject({ moves: [], notes: [] });
+    expect(stage.image.index).toBe(index);
+
+    expect(await canStop(1)).toEqual({ canStop: true, reasons: [] });
+    await stage.cluster.stop(2);
+    await stage.world.sleep(2000);
+    expect(await canStop(2)).toEqual({ canStop: true, reasons: [] });
+    const { reasons } = await canStop(1);
+    expect(reasons).toHaveLength(20);
+    expect([reasons[0], reasons[1], reasons[19]]).toEqual([
+      'the controllers would lose their majority: 1 of 3 would be up',
+      'orders-0 would refuse writes with acks=all: 1 in sync, and min.insync.replicas is 2',
+      'and 12 more',
+    ]);
+  });
+});
