@@ -40,9 +40,9 @@ test('a broker that is killed for good is replaced without a command; a decommis
   });
   expect(await first.exited()).toBe(0);
   await untilOn('2,3,5');
-  expect((await relevo.admin.describeCluster()).voters.map(({ id }) => id).sort()).toEqual([
-    2, 3, 5,
-  ]);
+  expect(
+    (await relevo.admin.describeCluster()).voters.map(({ id }) => id).sort((a, b) => a - b),
+  ).toEqual([2, 3, 5]);
   first.start();
   expect(await first.exited()).toBe(0);
   expect(first.logLines().at(-1)).toMatchObject({

@@ -100,6 +100,8 @@ export async function runBroker(
   else ports.logger.info('stopped');
   ports.logger.flush();
   if (failed) return reportFailure('has failed', cause);
+  const isQuiet = !['debug', 'info'].includes(config['log.level']);
+  if (isFatal && isQuiet) process.stderr.write(`relevo: ${printable(cause.message)}\n`);
   return isClean ? EXIT.ok : EXIT.failed;
 }
 

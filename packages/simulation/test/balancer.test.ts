@@ -210,7 +210,7 @@ test('3 → 6 → 3 brokers, with none of the first three; one of them is dead, 
     await stage.kill(1);
     await Promise.all([0, 1, 2].map((id) => stage.decommission(4, id)));
     await expect(stage.decommission(4, 5)).rejects.toThrow('has replication factor 3');
-    const left = (): string => [...stage.image.brokers.keys()].sort().join();
+    const left = (): string => [...stage.image.brokers.keys()].sort((a, b) => a - b).join();
     await cluster.until(() => (left() === '3,4,5' && stage.ended.length === 2 ? [] : [left()]));
     expect(stage.count('isr')).toEqual([0, 0, 0, 12, 12, 12]);
     expect(
@@ -218,7 +218,7 @@ test('3 → 6 → 3 brokers, with none of the first three; one of them is dead, 
         .node(4)
         ?.quorum()
         ?.voters.map(({ id }) => id)
-        .sort(),
+        .sort((a, b) => a - b),
     ).toEqual([3, 4, 5]);
     for (const id of [0, 2]) await cluster.stop(id);
     await stage.until('leader', [0, 0, 0, 4, 4, 4]);

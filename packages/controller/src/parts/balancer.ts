@@ -81,8 +81,8 @@ export const BALANCER_RECORDS: RecordDefinitions<
       Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0
         ? flawOfMembers(lost, 0)
         : 'the limit of a rebalance is invalid',
-    replay({ kind: _, ...balancer }, { state }) {
-      state.balancer = balancer;
+    replay({ isAutoByDefault, rebalance, bytesPerSecond, lost }, { state }) {
+      state.balancer = { isAutoByDefault, rebalance, bytesPerSecond, lost };
     },
   },
 
@@ -108,7 +108,8 @@ export const BALANCER_RECORDS: RecordDefinitions<
     }),
     flaw: (record) =>
       flawOfMembers([record.brokerId], 1) ?? flawOfText('the directory id', record.directoryId, 1),
-    replay({ kind: _, ...retired }, { state }) {
+    replay({ brokerId: id, directoryId }, { state }) {
+      const retired = { brokerId: id, directoryId };
       state.retiredDirectories = [...state.retiredDirectories, retired].slice(-RETIRED_MAX);
     },
   },

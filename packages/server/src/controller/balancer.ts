@@ -27,8 +27,8 @@ import type { BalancerImage } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { VoterChanges } from '../quorum/voter-changes.ts';
-import type { Execute } from './admin-service.ts';
 import { notController } from './controller-errors.ts';
+import type { ControllerService } from './controller-service.ts';
 
 const ROUND_GAP_MS = 500;
 /** After a move has finished. Moves that finish together share a round. */
@@ -43,7 +43,7 @@ const REVIEW_MS = 30_000;
 const SLICE_STEPS = 5000;
 
 export interface BalancerDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
-  readonly execute: Execute;
+  readonly execute: ControllerService['execute'];
   readonly image: () => ClusterImage;
   readonly load: ClusterLoad;
   readonly settings: NodeSettings;
@@ -323,8 +323,11 @@ export class Balancer {
 
   /** The next round tries again, here or on the next controller. */
   #interrupted(error: unknown): void {
-    if (!(error instanceof ApiError)) throw error;
-    this.#deps.logger.debug('the balancer was interrupted', { error: error.message });
+    const { logger } = this.#deps;
+    if (error instanceof ApiError)
+      logger.debug('the balancer was interrupted', { error: error.message });
+    // The cluster serves without a balancer, and a crash would repeat on each next controller.
+    else logger.error('the balancer has failed', { error });
   }
 }
 
