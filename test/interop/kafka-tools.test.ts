@@ -2,7 +2,7 @@
  * Kafka's command-line tools against a cluster. docs/coming-from-kafka.md says where they differ.
  * They are started by the script `kafka` in RELEVO_PEERS (default: ../shared/peers); without it, the tests are skipped.
  */
-import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PEERS } from '../lib/paths.ts';
@@ -387,6 +387,36 @@ test('kafka-reassign-partitions plans, throttles, lists, cancels, verifies and r
   await reassign(`--execute ${back}`);
   expect(await verified(back)).toMatch('moved-0 is completed');
   expect(await call('GetOffsetShell', `${server} --topic moved`)).toMatch('moved:0:40');
+});
+
+test('kafka-metadata-quorum removes a running controller, and adds it again', async (context) => {
+  const tools = java;
+  if (tools === undefined) return context.skip();
+  const copy = join(cluster.directory, 'controller-3');
+  const meta = readFileSync(join(cluster.broker(3).directory, 'meta.properties'), 'utf8');
+  const directoryId = /directory\.id=(\S+)/.exec(meta)?.[1];
+  const settings = [
+    ...['node.id=3', 'process.roles=broker,controller', `log.dirs=${copy}`],
+    ...[
+      `listeners=CONTROLLER://${cluster.broker(3).address}`,
+      'controller.listener.names=CONTROLLER',
+    ],
+  ];
+  mkdirSync(copy);
+  writeFileSync(join(copy, 'meta.properties'), meta.replace('version=2', 'version=1'));
+  writeFileSync(`${copy}.properties`, settings.join('\n'));
+  const quorum = async (args: string): Promise<string> =>
+    (await run(tools, { tool: 'MetadataQuorumCommand', args: `${server} ${args}`, prints: [] }))
+      .printed;
+  const add = `--command-config ${copy}.properties add-controller`;
+  const remove = `remove-controller -i 3 --controller-directory-id=${directoryId}`;
+
+  expect(await quorum(add)).toContain('DuplicateVoterException');
+  expect(await quorum(remove)).toContain('Removed');
+  expect(await quorum(remove)).toContain('VoterNotFoundException');
+  expect(await quorum('describe --status')).toMatch(/CurrentObservers:.*"id": 3, "directoryId": "/);
+  expect(await quorum(add)).toContain('Added controller 3');
+  expect(await quorum('describe --status')).toMatch(/CurrentVoters:.*"id": 3/);
 });
 
 async function run(

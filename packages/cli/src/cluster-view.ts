@@ -65,21 +65,20 @@ const brokerState = (
 const quorumTable = (cluster: DescribedCluster, style: Style): string =>
   table(
     ['controller', 'address', 'role', 'log index', 'behind', 'last heard from'],
-    cluster.voters
-      .toSorted((a, b) => a.id - b.id)
-      .map((voter) => {
-        // Only the active controller knows more about the others.
-        if (cluster.controllerId < 0) return [voter.id, voter.address, '-', '-', '-', '-'];
-        const leads = voter.id === cluster.controllerId;
-        return [
-          voter.id,
-          voter.address,
-          leads ? 'leader' : 'follower',
-          voter.matchIndex,
-          Math.max(0, cluster.committedIndex - voter.matchIndex),
-          leads ? '-' : heardOf(voter.silentForMs),
-        ];
-      }),
+    [...cluster.voters.toSorted((a, b) => a.id - b.id), ...cluster.observers].map((voter) => {
+      // Only the active controller knows more about the others.
+      if (cluster.controllerId < 0) return [voter.id, voter.address, '-', '-', '-', '-'];
+      const leads = voter.id === cluster.controllerId;
+      const role = cluster.voters.includes(voter) ? 'follower' : 'observer';
+      return [
+        voter.id,
+        voter.address,
+        leads ? 'leader' : role,
+        voter.matchIndex,
+        Math.max(0, cluster.committedIndex - voter.matchIndex),
+        leads ? '-' : heardOf(voter.silentForMs),
+      ];
+    }),
     style,
   );
 

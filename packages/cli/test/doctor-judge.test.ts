@@ -291,8 +291,7 @@ const cases: readonly (readonly [string, Change, Expected])[] = [
     { node: only(3, { voters: VOTERS.slice(0, 2) }) },
     {
       ...{ check: 'controller', status: 'warn', subject: 'cluster' },
-      found:
-        /^controller\.quorum\.voters differs between nodes: .*3@broker-3:9093 \(on node 1, 2\); /,
+      found: /^the nodes know different voters: .*3@broker-3:9093 \(on node 1, 2\); /,
       change: /the same value on every node/,
     },
   ],

@@ -263,7 +263,12 @@ describe('following the log', () => {
         timers: ConstructorParameters<typeof MetadataStreams>[0]['timers'];
       }>((resolve) => world.process('c').boot(resolve));
       const publisher = new MetadataPublisher({ metrics: NO_METRICS });
-      const streams = new MetadataStreams({ timers: ports.timers, publisher, clusterId: 'test' });
+      const streams = new MetadataStreams({
+        timers: ports.timers,
+        publisher,
+        clusterId: 'test',
+        members: () => ({ voters: [], observers: [] }),
+      });
       const commit = (entries: readonly CommittedEntry[]): void => {
         publisher.applyCommitted(entries);
         streams.committed(entries);

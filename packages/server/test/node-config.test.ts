@@ -97,7 +97,7 @@ test.each([
   ],
   [{ ...minimal, 'listener.grpc': 'a b://h:1' }, 'name://host:port'],
   [{ ...minimal, 'listener.grpc': 'a://h:99999' }, 'name://host:port'],
-  [{ ...minimal, 'node.id': 9 }, 'not among controller.quorum.voters (1)'],
+  [{ ...minimal, 'controller.quorum.bootstrap.servers': '1@a:1' }, 'must be host:port'],
   [{ ...minimal, 'controller.quorum.voters': '1@a:1,1@b:2' }, 'duplicate node id'],
   [{ ...minimal, 'controller.quorum.voters': 'a:1' }, 'ID@host:port'],
   [{ ...minimal, 'broker.session.timeout.ms': 300 }, 'at least three times'],

@@ -119,8 +119,8 @@ function judgeMajority(
   }
   if (count % 2 === 0) {
     const change =
-      `an even number of voters tolerates no more failures than ${count - 1}: remove one from ` +
-      'controller.quorum.voters, or add one';
+      `an even number of voters tolerates no more failures than ${count - 1}: run ` +
+      '"relevo cluster remove-voter ID" or "relevo cluster add-voter ID"';
     return trouble('warn', 'quorum', 'cluster', { found, change });
   }
   return well('quorum', 'cluster', found);
@@ -159,8 +159,9 @@ export function judgeController(facts: Facts): Finding[] {
   if (voters.size > 1) {
     findings.push(
       trouble('warn', 'controller', 'cluster', {
-        found: `controller.quorum.voters differs between nodes: ${viewsText(voters)}`,
-        change: 'set controller.quorum.voters to the same value on every node',
+        found: `the nodes know different voters: ${viewsText(voters)}`,
+        change:
+          'run this again: the voters may be changing; if this persists, correct the addresses in controller.quorum.voters',
       }),
     );
   }

@@ -225,3 +225,26 @@ test('a voter that slept through a change votes for a node that it has never hea
     await it.propose(leader, 'second');
     await it.untilEqual(['second'], [sleeper.id, 4]);
   }));
+
+test('an observer that restarts at another address is reached there', () =>
+  withObservers('aaaa', async (it, leader) => {
+    await it.voter(4).process.kill({ unsynced: 'keep' });
+    it.port = 2;
+    await it.boot(4);
+    await it.propose(leader, 'second');
+    await it.untilEqual(['second']);
+    expect(leader.live.addressOf(brokerId(4))).toBe('node-4:2');
+  }));
+
+test.each([
+  { who: 'is not listed', options: listing(2) },
+  { who: 'is listed alone, but has bootstrap servers', options: { joins: true } },
+  { who: 'has bootstrap servers and is forced', options: { joins: true, forceNewCluster: true } },
+])('a node that $who founds no cluster', async ({ options }) => {
+  const it = new QuorumWorld([1], options);
+  await it.world.run(async () => {
+    await it.boot(1);
+    await it.world.sleep(5000);
+    expect(it.voter(1).live.status()).toMatchObject({ role: 'follower', term: 0, lastIndex: 0 });
+  });
+});

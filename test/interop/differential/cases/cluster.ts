@@ -10,6 +10,7 @@ const GROUP = 32;
 const own = (scene: Scene): Promise<void> => scene.ownTopic();
 /** With so little time, the outcome is a race. After the others, Kafka's controller resigns, which disturbs other cases. */
 const DISTURBING = /timeoutMs=(0|-\d|min)|32767 long|configOperation=(-|m|\+)/;
+const DIRECTORY_ID = 'ZGlyZWN0b3J5LW9mLW9uZQ';
 
 async function partitions(scene: Scene): Promise<string> {
   await scene.caughtUp();
@@ -237,4 +238,17 @@ export const CLUSTER: readonly Base[] = [
     without: ['leaderEpoch', 'highWatermark', 'logEndOffset', 'listeners'],
   },
   { api: 'UnregisterBroker', request: () => ({ brokerId: 77 }) },
+  {
+    api: 'AddRaftVoter',
+    request: () => ({
+      ...{ clusterId: null, timeoutMs, voterId: 1, voterDirectoryId: DIRECTORY_ID },
+      listeners: [{ name: 'CONTROLLER', host: '127.0.0.1', port: 1 }],
+    }),
+    // Kafka would connect to a node that is not a voter. Relevo does not use the listeners.
+    except: /voterId=|timeoutMs=|listeners\./,
+  },
+  {
+    api: 'RemoveRaftVoter',
+    request: () => ({ clusterId: null, voterId: 77, voterDirectoryId: DIRECTORY_ID }),
+  },
 ];

@@ -7,7 +7,9 @@ import type { Action, StepContext } from './step-context.ts';
 /** With fewer voters, one damaged disk would end the quorum. */
 const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
+const ADD_ATTEMPTS = 60;
 const PAUSE_MS = 500;
+const CALL = { timeoutMs: 3_000 };
 
 export const VOTER_ACTIONS: Readonly<Record<VoterChange, Action>> = {
   addVoter: exclusive('members', 'cluster', addVoter),
@@ -25,6 +27,25 @@ async function addVoter(context: StepContext): Promise<'skipped' | void> {
   cluster.reconfigure(added);
   cluster.absent.delete(added);
   await roll(context, (id) => cluster.reconfigure(id), prng.shuffled(cluster.members));
+  await giveVote(context, added);
+}
+
+/** The settings are not enough for a node that was removed before. */
+async function giveVote(context: StepContext, id: number): Promise<void> {
+  const { client, world } = context;
+  const add = mayFail(() => client.admin.addVoter(id, CALL));
+  for (let left = ADD_ATTEMPTS; left > 0; left--) {
+    // A removal with an unknown outcome may still be committed, so the controller must confirm the vote.
+    await add(context);
+    const isVoter: Action = async () =>
+      (await client.admin.describeCluster(CALL)).voters.some(
+        (voter) => voter.id === id && voter.silentForMs >= 0,
+      )
+        ? undefined
+        : 'skipped';
+    if ((await mayFail(isVoter)(context)) !== 'skipped') return;
+    await world.sleep(PAUSE_MS);
+  }
 }
 
 /** Adds a voter first if too few would remain. If the removal fails, the node becomes a voter again. */
@@ -47,10 +68,19 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
     });
     await awaitService(context, removed);
   };
-  await change(before.filter((id) => id !== removed));
-  if (await succeeds(context, () => client.admin.removeVoter(removed, { timeoutMs: 3_000 })))
-    return roll(context, (id) => cluster.reconfigure(id));
-  await change(before);
+  const after = before.filter((id) => id !== removed);
+  const remove: Action = () => client.admin.removeVoter(removed, CALL);
+  // It goes on as an observer, and no settings change.
+  if (removed < plan.brokers && prng.chance(0.5)) {
+    cluster.voters = after;
+    if (await succeeds(context, remove)) return;
+    cluster.voters = before;
+  } else {
+    await change(after);
+    if (await succeeds(context, remove)) return roll(context, (id) => cluster.reconfigure(id));
+    await change(before);
+  }
+  await giveVote(context, removed);
   return 'skipped';
 }
 
