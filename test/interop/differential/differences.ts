@@ -53,6 +53,7 @@ export const DIFFERENCES: readonly Difference[] = [
     [/(250|32767) long|=\[?empty/, bothRefuse],
     [/^Create(Topics|Partitions) .*(numPartitions|count)=(max|10001)/, bothRefuse],
     [/^(UnregisterBroker|InitProducerId|ElectLeaders) .*=(-\d|min|max)$/, bothRefuse],
+    [/^AddRaftVoter .*listeners=\[\]/, bothRefuse],
     [/^ConsumerGroupHeartbeat .*memberEpoch=-2/, bothRefuse],
     [/^Share\w+ .*(groupId|memberId|partitionIndex|lastOffset)=/, bothRefuse],
     [/^Fetch .*lastFetchedEpoch=max/, bothRefuse],

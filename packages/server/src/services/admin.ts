@@ -4,7 +4,7 @@
  */
 import { checkedBrokerId } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
-import { brokerId, uuidFromBytes } from '@relevo/base/ids';
+import { ZERO_UUID, brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import type {
@@ -326,7 +326,7 @@ export class Admin {
     await this.#deps.controller.removeVoter(voter);
   }
 
-  #checkVoterChange(caller: Caller, { nodeId, clusterId }: NamedVoter): void {
+  #checkVoterChange(caller: Caller, { nodeId, directoryId, clusterId }: NamedVoter): void {
     const { access, config } = this.#deps;
     access.check(caller, 'alterCluster', 'cluster');
     if (clusterId !== undefined && clusterId !== config['cluster.id']) {
@@ -334,6 +334,9 @@ export class Admin {
       throw new ApiError('INCONSISTENT_CLUSTER_ID', message);
     }
     if (nodeId < 0) throw new ApiError('INVALID_REQUEST', `${nodeId} is not a node id`);
+    if (directoryId === ZERO_UUID) {
+      throw new ApiError('INVALID_REQUEST', `the directory id of node ${nodeId} is missing`);
+    }
   }
 
   /** Asks `Access` about a topic that must exist. */
