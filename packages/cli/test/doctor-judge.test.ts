@@ -292,7 +292,7 @@ const cases: readonly (readonly [string, Change, Expected])[] = [
     {
       ...{ check: 'controller', status: 'warn', subject: 'cluster' },
       found: /^the nodes know different voters: .*3@broker-3:9093 \(on node 1, 2\); /,
-      change: /the same value on every node/,
+      change: /correct the addresses in controller\.quorum\.voters/,
     },
   ],
   [

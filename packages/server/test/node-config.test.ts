@@ -179,7 +179,7 @@ test('with no settings at all, the error lists the required keys and where setti
       '  - cluster.id is not set: set it to the name of the cluster, the same on every node, for example my-cluster',
       '  - node.id is not set: set it to a number that is unique in the cluster, for example 1',
       '  - log.dir is not set: set it to a data directory used by this node only, for example data/broker-1',
-      '  - controller.quorum.voters is not set: set it to ID@host:port of each controller, the same on every node, for example 1@127.0.0.1:9093',
+      '  - controller.quorum.voters is not set: set it to ID@host:port of each controller (or join a cluster with controller.quorum.bootstrap.servers), for example 1@127.0.0.1:9093',
       'Settings come from --config FILE (or the file that RELEVO_CONFIG names), from RELEVO_… variables (RELEVO_CLUSTER_ID for cluster.id) and from --set KEY=VALUE; later ones override earlier ones.',
     ].join('\n'),
   );

@@ -384,7 +384,7 @@ const REQUIRED: Readonly<Record<string, string>> = {
   'node.id': 'a number that is unique in the cluster, for example 1',
   'log.dir': 'a data directory used by this node only, for example data/broker-1',
   'controller.quorum.voters':
-    'ID@host:port of each controller, the same on every node, for example 1@127.0.0.1:9093; or set controller.quorum.bootstrap.servers to join a cluster',
+    'ID@host:port of each controller (or join a cluster with controller.quorum.bootstrap.servers), for example 1@127.0.0.1:9093',
 };
 
 export const CONFIG_KEYS: readonly string[] = Object.keys(fields);
