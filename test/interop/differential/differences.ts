@@ -51,6 +51,7 @@ export const DIFFERENCES: readonly Difference[] = [
   ...rows(
     'Another code for a malformed request',
     [/(250|32767) long|=\[?empty/, bothRefuse],
+    [/^AlterReplicaLogDirs .*249 long/, bothRefuse],
     [/^Create(Topics|Partitions) .*(numPartitions|count)=(max|10001)/, bothRefuse],
     [/^(UnregisterBroker|InitProducerId|ElectLeaders) .*=(-\d|min|max)$/, bothRefuse],
     [/^AddRaftVoter .*listeners=\[\]/, bothRefuse],

@@ -7,6 +7,7 @@ import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Counter, Logger, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isNeverLed, preferredLeader } from '@relevo/controller/image';
+import { targetOf } from '@relevo/controller/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
 import { absenceLevel } from '../absence-level.ts';
@@ -50,6 +51,7 @@ export class EventLog {
     const known = delta.partitions.filter(
       ({ before }) => before !== undefined && !isNeverLed(before),
     );
+    this.#moves(known);
     const moved = known.filter(({ before, after }) => before?.leader !== after.leader);
     const back = moved.filter((change) => isHandedBack(change, image));
     const backSet = new Set(back);
@@ -122,6 +124,29 @@ export class EventLog {
     }
   }
 
+  #moves(changes: readonly PartitionDelta[]): void {
+    const events = new Map<string, PartitionDelta[]>();
+    for (const change of changes) {
+      const event = moveEvent(change);
+      if (event === undefined) continue;
+      const same = events.get(event) ?? [];
+      same.push(change);
+      events.set(event, same);
+    }
+    for (const [event, same] of events) {
+      if (same.length > LINES_MAX) this.#logger.info(event, { partitions: same.length });
+      for (const { topic, partition, before, after } of same.length > LINES_MAX ? [] : same) {
+        const move = after.move ?? before?.move;
+        this.#logger.info(event, {
+          partition: partitionName(topic.name, partition),
+          from: move?.from ?? before?.replicas,
+          to: targetOf(after),
+          ...(move !== undefined && { reason: move.reason }),
+        });
+      }
+    }
+  }
+
   #leaders(event: string, changes: readonly PartitionDelta[]): void {
     if (changes.length === 0) return;
     if (changes.length > LINES_MAX) {
@@ -164,6 +189,12 @@ export class EventLog {
 }
 
 const size = (partition: PartitionDelta['before']): number => partition?.isr.length ?? 0;
+
+function moveEvent({ before, after }: PartitionDelta): string | undefined {
+  if (before === undefined || before.replicas === after.replicas) return undefined;
+  if (after.move !== undefined) return 'move started';
+  return before.move?.from.join() === after.replicas.join() ? 'move cancelled' : 'move done';
+}
 
 /** From a leader that could have continued to the preferred one. */
 const isHandedBack = ({ before, after }: PartitionDelta, image: ClusterImage): boolean =>
