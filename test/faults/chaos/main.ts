@@ -105,8 +105,7 @@ async function chosenSuite(): Promise<Suite> {
     refuse('use only one of --groups, --transactions, --queues and --scale');
   }
   if (values.scale) {
-    const { scale, SCALE_BARS } = await import('./scale.ts');
-    const { TRANSACTION_SETTINGS } = await import('./transactions.ts');
+    const { scale, SCALE_BARS, SCALE_SETTINGS } = await import('./scale.ts');
     const both = ['sdk', 'java'] as const;
     const options = {
       mebibytes: countOf('mib', values.mib, COUNT_MAX),
@@ -117,7 +116,7 @@ async function chosenSuite(): Promise<Suite> {
         calm: (context) => scale(context, { ...options, kills: false }),
         kills: (context) => scale(context, { ...options, kills: true }),
       },
-      settings: TRANSACTION_SETTINGS,
+      settings: SCALE_SETTINGS,
       bars: SCALE_BARS,
     };
   }

@@ -3,9 +3,11 @@
  * the other scenarios run on it, each with its own checker.
  */
 import type { Relevo } from '@relevo/client';
+import { PATIENT } from '../../lib/cluster.ts';
 import type { Bars, Figures } from '../../lib/figures.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { BulkLoad } from './bulk-load.ts';
+import { TIMEOUT_MS } from './fault-rounds.ts';
 import type { Feed } from './fault-rounds.ts';
 import { anomalyFigures, bars, prefixed, underLoad, verdictFigures } from './figures.ts';
 import type { Context } from './figures.ts';
@@ -29,6 +31,13 @@ export interface ScaleOptions {
   readonly clients: readonly ('sdk' | 'java')[];
   readonly kills: boolean;
 }
+
+/** Nothing is frozen here, so no session needs to be short. */
+export const SCALE_SETTINGS = {
+  ...PATIENT,
+  'group.min.session.timeout.ms': TIMEOUT_MS,
+  'group.initial.rebalance.delay.ms': 0,
+};
 
 const OWN_BARS: Bars = {
   ...bars,

@@ -4,9 +4,7 @@ import { ERRORS } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
-import type { Random, Route } from '@relevo/base/ports';
-import type { ClusterLoad } from '@relevo/controller/cluster-load';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { Route } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import {
@@ -44,26 +42,13 @@ import {
   type QuorumView,
 } from '../metadata/cluster-description.ts';
 import type { VoterChanges } from '../quorum/voter-changes.ts';
-import type { BalancerCalls } from './balancer-calls.ts';
 import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './move-routes.ts';
+import type { MoveRoutesDeps } from './move-routes.ts';
 
-/** Rejects with NOT_CONTROLLER if this controller is not active. */
-export type Execute = ControllerService['execute'];
-
-export interface ControllerAdminDeps {
-  readonly random: Random;
-  readonly execute: Execute;
-  readonly balancer: BalancerCalls;
+export interface ControllerAdminDeps extends MoveRoutesDeps {
   readonly removeBroker: ControllerService['removeBroker'];
   readonly voterChanges: VoterChanges;
-  /**
-   * Resolves when a majority has confirmed, since the call, that this node is the active
-   * controller. Rejects with NOT_CONTROLLER.
-   */
-  readonly confirmed: () => Promise<void>;
-  readonly image: () => ClusterImage;
-  readonly load: ClusterLoad;
   readonly quorum: () => QuorumView;
   readonly features: () => readonly FeatureDescription[];
   /** See `ControllerService.metadataIndex`. */

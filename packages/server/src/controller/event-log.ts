@@ -66,7 +66,11 @@ export class EventLog {
       'no leader can be elected',
       elected.filter(({ after }) => after.leader === NO_BROKER),
     );
-    const shrunk = known.filter(({ before, after }) => size(before) > size(after));
+    // Replicas that a move has removed do not count.
+    const shrunk = known.filter(
+      ({ before, after }) =>
+        after.replicas.filter((id) => before?.isr.includes(id)).length > size(after),
+    );
     // A broker that is gone has a line of its own.
     const isLagging = shrunk.some((change) => differing(change).some((id) => serves(image, id)));
     this.#isr(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);

@@ -2,20 +2,32 @@
 import { ERRORS } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import type { Random, Route } from '@relevo/base/ports';
+import type { ClusterLoad } from '@relevo/controller/cluster-load';
 import type { MoveLimit } from '@relevo/controller/commands';
+import type { ClusterImage } from '@relevo/controller/image';
 import { expectedMs } from '@relevo/controller/move-estimate';
 import { progressOfMoves } from '@relevo/controller/move-progress';
 import { topicNamed } from '@relevo/controller/refusals';
 import { listMovesResponse, runningMove } from '@relevo/rpc/gen/client/moves';
 import type { ListMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { ControllerAdminDeps } from './admin-service.ts';
+import type { BalancerCalls } from './balancer-calls.ts';
+import type { ControllerService } from './controller-service.ts';
 
-export type MoveRoutesDeps = Pick<
-  ControllerAdminDeps,
-  'random' | 'execute' | 'confirmed' | 'image' | 'balancer' | 'load'
->;
+export interface MoveRoutesDeps {
+  readonly random: Random;
+  /** Rejects with NOT_CONTROLLER if this controller is not active. */
+  readonly execute: ControllerService['execute'];
+  readonly balancer: BalancerCalls;
+  /**
+   * Resolves when a majority has confirmed, since the call, that this node is the active
+   * controller. Rejects with NOT_CONTROLLER.
+   */
+  readonly confirmed: () => Promise<void>;
+  readonly image: () => ClusterImage;
+  readonly load: ClusterLoad;
+}
 
 export function moveRoutes(deps: MoveRoutesDeps): Route[] {
   const { random, execute } = deps;
