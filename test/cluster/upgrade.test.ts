@@ -6,6 +6,7 @@ import { expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from '../upgrade/delivery.ts';
+import { MOVES, finishMoves } from '../upgrade/moves.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 
@@ -51,6 +52,7 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
     const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
     const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
     expect(topics.toSorted()).toEqual([...delivery, ...withRecords].toSorted());
+    if (earlier.hasMoves === true) expect(await finishMoves(relevo)).toEqual(MOVES);
     const { length } = earlier.records;
     const found = await readAll(relevo, withRecords, length);
     expect(inOrder(found)).toEqual(inOrder(earlier.records));

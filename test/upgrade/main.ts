@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { recordDelivery } from './delivery.ts';
+import { recordMoves } from './moves.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 
@@ -67,6 +68,7 @@ try {
     ...{ topic, partition, offset },
   }));
   await recordDelivery(relevo);
+  records.push(...(await recordMoves(relevo)));
   const { features } = await admin.describeCluster();
   await relevo.close();
   // One crash, so that there is something to recover, and two orderly stops.
@@ -87,6 +89,7 @@ try {
     deleted: ['deleted'],
     committed,
     hasDelivery: true,
+    hasMoves: true,
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

@@ -32,6 +32,8 @@ export interface RecordedCluster {
   readonly committed?: readonly RecordedOffset[];
   /** Whether it has what `recordDelivery` writes. Missing in versions without transactions and queues. */
   readonly hasDelivery?: boolean;
+  /** Whether it has what `recordMoves` writes. Missing in versions without moves. */
+  readonly hasMoves?: boolean;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
