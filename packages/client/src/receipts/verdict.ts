@@ -57,7 +57,7 @@ export interface ReceiptCheck {
   readonly verdict: ReceiptVerdict;
   /** The verdict in words. */
   readonly message: string;
-  /** The current replicas of the partition, sorted by broker. */
+  /** The current replicas of the partition, sorted by broker, without those that a move is still filling. */
   readonly replicas: readonly ReplicaCopy[];
 }
 

@@ -73,7 +73,7 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   }
   const byBroker = new Map<number, Inquiry[]>();
   for (const inquiry of inquiries) {
-    for (const id of places.of(inquiry.claim)?.replicas ?? []) {
+    for (const id of holdersOf(places.of(inquiry.claim))) {
       const own = byBroker.get(id) ?? [];
       byBroker.set(id, own);
       own.push(inquiry);
@@ -98,6 +98,10 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
     };
   });
 }
+
+/** A replica that a move is still filling need not have the record. */
+const holdersOf = (place: PartitionMetadata | undefined): readonly number[] =>
+  place?.replicas.filter((id) => !place.adding.includes(id) || place.isr.includes(id)) ?? [];
 
 async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<Places> {
   const { metadata, timeoutMs, signal } = deps;

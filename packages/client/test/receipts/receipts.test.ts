@@ -171,6 +171,20 @@ test(
 );
 
 describe('a replica does not count', () => {
+  test(
+    'while a move is still filling it',
+    scenario(async ({ world, cluster, admin, write, verify }) => {
+      const receipts = await write('a');
+      const moveTo = (...replicas: number[]): Promise<void> =>
+        admin.moves.start({ partitions: [{ topic, partition: 0, replicas }] });
+      await moveTo(0, 1);
+      cluster.process(2).disk.hang(/young|paid/);
+      await moveTo(0, 2);
+      await world.sleep(300);
+      expect(await verify(receipts)).toEqual(['verified: identical identical']);
+    }),
+  );
+
   test.each(['changed', 'removed'])('if its file was %s', (how) =>
     scenario(async ({ cluster, segment, write, verify }) => {
       const receipts = await write('a');

@@ -115,6 +115,10 @@ export class CheckedCluster extends SimulatedCluster {
         found.push(`node ${id} does not know all voters`);
       found.push(...(node?.warnings() ?? []).map((text) => `node ${id}: ${text}`));
     }
+    const { decommissioning, balancer } = this.image;
+    for (const id of decommissioning)
+      found.push(`M4: the decommission of broker ${id} does not end`);
+    if (balancer.rebalance !== 'none') found.push('M4: the rebalance does not end');
     for (const { name, partitions } of this.image.topicsById.values()) {
       for (const [number, state] of partitions.entries()) {
         const { leader, isr, replicas } = state;

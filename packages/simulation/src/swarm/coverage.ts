@@ -1,6 +1,7 @@
 /** What many seeds of the profile `mixed` must reach. */
 import { PROFILES } from './profiles.ts';
 import {
+  BALANCER_STEPS,
   LAYOUTS,
   MOVE_STEPS,
   TRIGGERS,
@@ -11,11 +12,14 @@ import {
 } from './swarm-plan.ts';
 
 export const EXPECTED_COVERAGE: readonly string[] = [
-  ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES, ...MOVE_STEPS].map(
+  ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES, ...MOVE_STEPS, ...BALANCER_STEPS].map(
     (kind) => `${categoryOf(kind)}: ${kind}`,
   ),
   'checked: removals of replicas',
   'moves cancelled',
+  'balancer: auto',
+  'broker decommissioned: live',
+  'broker decommissioned: dead',
   'fault: uncleanElection',
   'unclean election: committed records are lost',
   'lost with acks=leader',

@@ -5,6 +5,7 @@ import { Prng } from '../world/prng.ts';
 import { PROFILES } from './profiles.ts';
 import type { ProfileName } from './profiles.ts';
 import {
+  BALANCER_STEPS,
   FIVE_NODES,
   LAYOUTS,
   MOVE_STEPS,
@@ -68,7 +69,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const voters = prng.split('voters');
   if (voters.chance(profile.voterChanges ?? 0)) steps.push(...drawVoterChanges(voters, steps));
   const moves = prng.split('moves');
-  if (moves.chance(profile.moves ?? 0)) steps.push(...drawMoves(moves, steps, durationMs));
+  const hasMoves = moves.chance(profile.moves ?? 0);
+  if (hasMoves) steps.push(...drawMoves(moves, steps, durationMs));
+  const balancer = hasMoves ? drawBalancer(moves) : {};
   const { isUpgrade = false, damagesTwo = false, isInspected = false } = profile;
   const added = { atMs: 0, lastsMs: 50, node: 0, seed: 0 };
   if (isUpgrade) steps.unshift({ ...added, kind: 'rollingUpgrade' });
@@ -108,7 +111,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     clockDrift: isTimed ? 1e-4 : prng.pick([0, 1e-4, 5e-3]),
     clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
     snapshotEntries: prng.pick([3, 3, 15, 10_000]),
-    settings: drawSettings(prng.split('settings')),
+    settings: { ...drawSettings(prng.split('settings')), ...balancer },
     load: drawLoad(prng.split('load')),
     topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, steps }),
@@ -202,7 +205,7 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
   const moves = Array.from({ length: prng.integer(1, 4) }, (): Step => {
     const fault = faults.length > 0 && prng.chance(0.5) ? prng.pick(faults) : undefined;
     return {
-      kind: prng.pick(MOVE_STEPS),
+      kind: prng.pick<StepKind>(prng.chance(0.8) ? MOVE_STEPS : BALANCER_STEPS),
       atMs: Math.max(0, (fault?.atMs ?? prng.integer(0, durationMs)) + prng.integer(-100, 100)),
       lastsMs: Math.round(prng.pick([20, 200, 1_000]) * prng.between(0.5, 1.5)),
       node: fault?.node ?? prng.integer(0, 6),
@@ -217,8 +220,15 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
       return { ...step, atMs: prng.pick(moves).atMs, trigger, seed: prng.uint32() };
     });
   const added: Step = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
-  return [...(prng.chance(0.7) ? [added] : []), ...moves, ...aimed];
+  return [...(prng.chance(0.85) ? [added] : []), ...moves, ...aimed];
 }
+
+/** A run in mode `auto` takes several seconds longer. */
+const drawBalancer = (prng: Prng): Record<string, string> => ({
+  'balancer.mode': prng.chance(0.15) ? 'auto' : prng.pick(['suggest', 'off']),
+  'balancer.lost.broker.delay.ms': String(prng.pick([1_000, 1_000, 900_000])),
+  'balancer.moves.per.broker': String(prng.pick([2, 10, 100])),
+});
 
 function drawSettings(prng: Prng): Record<string, string> {
   const choices = {

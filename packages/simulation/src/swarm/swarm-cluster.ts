@@ -1,12 +1,13 @@
 /** The nodes of a plan, and a supervisor that restarts them. */
 import { messageOf } from '@relevo/base/errors';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import { StartError } from '@relevo/server/start-error';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
 import type { World } from '../world/world.ts';
-import { isVoterChange } from './swarm-plan.ts';
+import { isDecommission, isVoterChange } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 
 const RESTART_MS = 300;
@@ -31,6 +32,8 @@ export class SwarmCluster extends CheckedCluster {
   readonly spareVoter: number;
   /** The nodes that start as an older version. */
   readonly outdated: Set<number>;
+  /** Brokers that are down for good, unless the cluster turns out to need them. */
+  readonly dead: Set<number> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
   readonly #plan: SwarmPlan;
@@ -49,12 +52,16 @@ export class SwarmCluster extends CheckedCluster {
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
       isRecorded: (partition) => hasRecorder && RECORDED.test(partition),
-      onEnded: (id, reason) => void this.#onEnded(id, messageOf(reason)),
+      onEnded: (id, reason) =>
+        void (reason instanceof StartError && reason.kind === 'decommissioned'
+          ? this.#onRetired(id)
+          : this.#onEnded(id, messageOf(reason))),
     });
     this.#plan = plan;
     this.#settings = {
       ...drawShortSettings(world),
       ...QUEUE_SETTINGS,
+      'balancer.mode': 'suggest',
       'deleted.topic.directory.retention.ms': '200',
       ...(plan.recording !== undefined && RECORDED_SETTINGS),
       ...plan.settings,
@@ -70,6 +77,13 @@ export class SwarmCluster extends CheckedCluster {
   override boot(id: number): void {
     if (this.process(id).alive || this.absent.has(id) || (this.#holds.get(id) ?? 0) > 0) return;
     super.boot(id);
+  }
+
+  /** Starts a broker that was `dead`. */
+  revive(id: number): void {
+    if (!this.dead.delete(id)) return;
+    this.absent.delete(id);
+    this.boot(id);
   }
 
   /** Nothing starts the node during `work`. Afterwards it is started. */
@@ -103,7 +117,20 @@ export class SwarmCluster extends CheckedCluster {
   protected override settingsOf(id: number): Readonly<Record<string, string>> {
     const isBroker = id < this.#plan.brokers || id === this.spare;
     const isOnlyVoter = !isBroker && this.voters.includes(id);
-    return { ...this.#settings, ...(isOnlyVoter && { 'process.roles': 'controller' }) };
+    const isHeir = id === this.spare && this.#plan.steps.some(({ kind }) => isDecommission(kind));
+    return {
+      ...this.#settings,
+      ...(isOnlyVoter && { 'process.roles': 'controller' }),
+      ...(isHeir && { 'process.roles': 'broker,controller' }),
+    };
+  }
+
+  async #onRetired(id: number): Promise<void> {
+    if (!this.image.retiredDirectories.some(({ brokerId }) => brokerId === id))
+      throw new Error(`node-failed: node ${id} has left, but was not decommissioned`);
+    this.world.count('broker decommissioned: live');
+    this.absent.add(id);
+    await this.process(id).kill({ unsynced: 'keep' });
   }
 
   async #onEnded(id: number, reason: string): Promise<void> {

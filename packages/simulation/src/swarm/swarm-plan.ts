@@ -63,6 +63,7 @@ export const MOVE_STEPS = [
   'moveAwayAndBack',
   'changeFactor',
 ] as const;
+export const BALANCER_STEPS = ['rebalance', 'decommission', 'decommissionDead'] as const;
 /** The moments that a fault can wait for. */
 export const TRIGGERS = [
   'truncation',
@@ -99,8 +100,16 @@ export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] |
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
 export type MoveStep = (typeof MOVE_STEPS)[number];
+export type BalancerStep = (typeof BALANCER_STEPS)[number];
 export type StepKind =
-  ProcessFault | NetworkFault | DiskFault | Operation | VoterChange | MoveStep | 'uncleanElection';
+  | ProcessFault
+  | NetworkFault
+  | DiskFault
+  | Operation
+  | VoterChange
+  | MoveStep
+  | BalancerStep
+  | 'uncleanElection';
 export type Trigger = (typeof TRIGGERS)[number];
 export type WorkloadName = (typeof WORKLOADS)[number];
 
@@ -167,13 +176,16 @@ export const FIVE_NODES: Layout = { nodes: 5, brokers: 5, voters: 5 };
 export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
 
 export const isDamage = (kind: StepKind): boolean =>
-  kind === 'damagedRestart' || DAMAGE.some((each) => each === kind);
+  kind === 'damagedRestart' || kind === 'decommissionDead' || DAMAGE.some((each) => each === kind);
+
+export const isDecommission = (kind: StepKind): boolean =>
+  kind === 'decommission' || kind === 'decommissionDead';
 
 export const isVoterChange = (kind: StepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
 
 export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
-  [...OPERATIONS, ...VOTER_CHANGES, ...MOVE_STEPS].some((each) => each === kind)
+  [...OPERATIONS, ...VOTER_CHANGES, ...MOVE_STEPS, ...BALANCER_STEPS].some((each) => each === kind)
     ? 'admin'
     : 'fault';
 

@@ -89,6 +89,7 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');
   await Promise.all(finishes.map((finish) => finish()));
+  world.count('broker decommissioned: dead', cluster.dead.size);
   const intact = cluster.members.filter((id) => !cluster.damage.injured.has(id));
   await cluster.until(() => intact.flatMap((id) => movedLogs(cluster.image, cluster.replica(id))));
 }

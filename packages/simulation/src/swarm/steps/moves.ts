@@ -3,7 +3,7 @@ import type { MoveTarget } from '@relevo/client/moves-admin';
 import type { PartitionImage } from '@relevo/controller/image';
 import { targetOf } from '@relevo/controller/moves';
 import { repeat } from '../../workloads/rig.ts';
-import { isDamage } from '../swarm-plan.ts';
+import { isDamage, isDecommission } from '../swarm-plan.ts';
 import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';
 import { CALL, mayFail } from './operations.ts';
 import type { Action, StepContext, Swarm } from './step-context.ts';
@@ -108,7 +108,11 @@ function drawTargets(context: StepContext, partitions: readonly Placed[]): MoveT
 }
 
 function drawFactor(context: StepContext): number {
-  const most = Math.min(FACTOR_MAX, brokersOf(context).length);
+  const leaving = context.plan.steps.some(({ kind }) => isDecommission(kind)) ? 1 : 0;
+  const most = Math.min(
+    FACTOR_MAX,
+    Math.max(context.plan.brokers, brokersOf(context).length - leaving),
+  );
   return context.prng.integer(Math.min(most, copiesMinOf(context.plan)), most);
 }
 

@@ -68,7 +68,7 @@ export async function awaitService({ world, cluster }: StepContext, id: number):
   );
 }
 
-function addBroker(context: StepContext): Promise<void> {
+export function addBroker(context: StepContext): Promise<void> {
   const { cluster } = context;
   cluster.absent.delete(cluster.spare);
   cluster.boot(cluster.spare);

@@ -1,8 +1,9 @@
 /** Carries out the steps of a plan. */
 import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import { categoryOf, isDamage } from '../swarm-plan.ts';
+import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
+import { BALANCER_ACTIONS, outlastBalancer, watchDecommissions } from './balancing.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';
 import type { Moments } from './moments.ts';
 import { MOVE_ACTIONS, liftLimits } from './moves.ts';
@@ -19,6 +20,7 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
   ...OPERATION_ACTIONS,
   ...VOTER_ACTIONS,
   ...MOVE_ACTIONS,
+  ...BALANCER_ACTIONS,
 };
 /** Four election timeouts. */
 const STABLE_MS = 2_000;
@@ -38,12 +40,16 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const stopLifting = plan.steps.some(({ kind }) => kind in MOVE_ACTIONS)
     ? liftLimits(swarm)
     : undefined;
+  const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
+    ? watchDecommissions(swarm)
+    : undefined;
   // Many moments come only while the cluster recovers.
   await cluster.untilWhole();
   moments.close();
   await Promise.all(aimed);
   await cluster.untilWhole();
-  await stopLifting?.();
+  await Promise.all([stopLifting?.(), stopWatching?.()]);
+  await outlastBalancer(swarm);
 }
 
 async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void> {
@@ -78,11 +84,12 @@ function nodeOf({ plan, cluster: { monitor } }: Swarm, { node }: Step, prng: Prn
 /** A majority must keep one leader while a one-way cut lasts. Only then the cut ends. */
 async function outlastCut({ world, cluster, cuts }: Swarm): Promise<void> {
   if (cuts.endPermanent === undefined) return;
-  const { voters, damage, monitor } = cluster;
+  const { damage, monitor } = cluster;
   let since = { term: 0, ms: world.nowMs };
   // With a damaged voter, the cut may leave no majority.
   await cluster.until(() => {
     const { term, leader } = monitor.quorum.latest;
+    const { voters } = monitor.quorum;
     const following = voters.filter((id) => cluster.node(id)?.quorum()?.controllerId === leader);
     if (term !== since.term || following.length < voters.length / 2)
       since = { term, ms: world.nowMs };

@@ -1,0 +1,78 @@
+/** An operator starts a rebalance, or decommissions a broker. The balancer does the rest. */
+import { brokerId } from '@relevo/base/ids';
+import { targetOf } from '@relevo/controller/moves';
+import { repeat } from '../../workloads/rig.ts';
+import type { BalancerStep } from '../swarm-plan.ts';
+import { CALL, addBroker, mayFail } from './operations.ts';
+import type { Action, StepContext, Swarm } from './step-context.ts';
+
+const ATTEMPTS = 3;
+const LOOK_MS = 250;
+/** After the faults, a dead broker may be needed for so long. Then the operator repairs its machine. */
+const NEEDED_MS = 5_000;
+/** The balancer starts by itself when no broker has come or gone for 5 s. */
+const CALM_MS = 6_000;
+
+export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
+  rebalance: mayFail(async ({ client }) => {
+    await client.admin.moves.rebalance({ execute: true, ...CALL });
+  }),
+  decommission: (context) => decommission(context, () => Promise.resolve()),
+  decommissionDead: (context) =>
+    decommission(context, async (id) => {
+      const { cluster, prng } = context;
+      cluster.damage.add(id);
+      cluster.absent.add(id);
+      cluster.dead.add(id);
+      await cluster.process(id).kill({ unsynced: 'lose', silent: prng.chance(0.5) });
+    }),
+};
+
+/** The spare takes the broker's place. It may take until the end of the run, so no other step changes the members any more. */
+async function decommission(
+  context: StepContext,
+  prepare: (id: number) => Promise<void>,
+): Promise<'skipped' | void> {
+  const { world, cluster, client, plan, claimed, id } = context;
+  if (claimed.has('members') || id >= plan.brokers) return 'skipped';
+  claimed.add('members');
+  await prepare(id);
+  await addBroker(context);
+  const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
+  for (let left = ATTEMPTS; left > 0; left--) {
+    if ((await begin(context)) !== 'skipped') return;
+    await world.sleep(LOOK_MS);
+  }
+  if (cluster.image.brokers.has(brokerId(id))) cluster.revive(id);
+  return 'skipped';
+}
+
+/** After the steps, until the returned function is called: ends decommissions that cannot work. */
+export function watchDecommissions(swarm: Swarm): () => Promise<void> {
+  const { world, cluster, client } = swarm;
+  let ledMs = world.nowMs;
+  return repeat(async () => {
+    const { brokers, decommissioning, topicsById } = cluster.image;
+    const partitions = [...topicsById.values()].flatMap((topic) => topic.partitions);
+    if (partitions.every(({ leader }) => leader >= 0)) ledMs = world.nowMs;
+    // Another step has raised a replication factor meanwhile.
+    const lacksBrokers = partitions.some((each) => targetOf(each).length >= brokers.size);
+    for (const id of decommissioning) {
+      if (lacksBrokers || world.nowMs - ledMs > NEEDED_MS) cluster.revive(id);
+      if (lacksBrokers)
+        await mayFail(() => client.admin.brokers.cancelDecommission(id, CALL))(swarm);
+    }
+    await world.sleep(LOOK_MS);
+  });
+}
+
+/** Lets a balancer in mode `auto` finish its work, and turns it off: the last checks need replicas that stay. */
+export async function outlastBalancer(swarm: Swarm): Promise<void> {
+  const { world, cluster, client, plan } = swarm;
+  if (plan.settings['balancer.mode'] !== 'auto' || cluster.outdated.size > 0) return;
+  await world.sleep(CALM_MS);
+  await cluster.untilWhole();
+  await client.admin.alterBrokerSettings({ set: { 'balancer.mode': 'off' } });
+  await cluster.untilWhole();
+  world.count('balancer: auto');
+}

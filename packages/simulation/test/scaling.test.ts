@@ -1,0 +1,75 @@
+/** The whole cluster is replaced under its clients, who know only the first three brokers. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { movedLogs } from '@relevo/simulation/checkers/move-checker';
+import { CheckedCluster } from '@relevo/simulation/cluster/checked-cluster';
+import { addressOf } from '@relevo/simulation/simulated-cluster';
+import { connectClient } from '@relevo/simulation/workload';
+import { repeat } from '@relevo/simulation/workloads/rig';
+import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
+
+const FIRST = [0, 1, 2];
+const LATER = [3, 4, 5];
+const SETTINGS = {
+  'process.roles': 'broker,controller',
+  'balancer.moves.per.broker': '100',
+  'offsets.topic.num.partitions': '2',
+  'transaction.state.log.num.partitions': '2',
+  'share.coordinator.state.topic.num.partitions': '2',
+};
+
+test('no call of the SDK fails while all brokers are replaced, and nothing is lost or repeated', async () => {
+  const world = new World({ seed: 1 });
+  await world.run(async () => {
+    const cluster: CheckedCluster = new CheckedCluster(world, {
+      brokers: 6,
+      voters: FIRST,
+      settings: () => SETTINGS,
+      onEnded: (id, reason) => {
+        expect(reason).toMatchObject({ kind: 'decommissioned' });
+        cluster.absent.add(id);
+        void cluster.stop(id);
+      },
+    });
+    await cluster.start(FIRST);
+    const client = await connectClient(world, 'client', FIRST.map(addressOf));
+    const topic = 'orders';
+    await client.admin.createTopic({ topic, partitions: 2 });
+
+    const sent: string[] = [];
+    const read: string[] = [];
+    const worked = new Set<string>();
+    const text = (value: Uint8Array | null): string => utf8Decode(value ?? new Uint8Array(0));
+    const group = client.consumer({ group: 'readers', topics: [topic], from: 'earliest' });
+    const queue = client.queue({ group: 'workers', topics: [topic] });
+    const running = Promise.all([
+      group.run({ handler: ({ value }) => void read.push(text(value)) }),
+      queue.run(({ value }) => void worked.add(text(value))),
+    ]);
+    const producer = client.producer();
+    const stop = repeat(async () => {
+      const [plain, atomic] = [`p${sent.length}`, `t${sent.length}`];
+      await producer.send({ topic, key: 'k', value: plain });
+      await producer.transaction((tx) => tx.send({ topic, key: 'k', value: atomic }));
+      sent.push(plain, atomic);
+      await world.sleep(100);
+    });
+    const untilRead = (count: number): Promise<void> =>
+      world.until('all is read', () => read.length >= count && worked.size >= count, 30_000);
+    await untilRead(4);
+
+    await cluster.start(LATER);
+    for (const id of FIRST) await client.admin.brokers.decommission(id);
+    await world.until('the first brokers have left', () => cluster.absent.size === 3, 60_000);
+    await untilRead(sent.length + 4);
+    await stop();
+    await untilRead(sent.length);
+    await client.close();
+    await running;
+
+    expect(read).toEqual(sent);
+    expect([...worked].sort()).toEqual(sent.toSorted());
+    expect([...cluster.image.brokers.keys()].sort()).toEqual(LATER);
+    expect(cluster.replicas().flatMap((disk) => movedLogs(cluster.image, disk))).toEqual([]);
+  });
+});
