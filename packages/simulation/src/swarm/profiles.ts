@@ -62,7 +62,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       lossy: 0.2,
     },
     voterChanges: 0.05,
-    moves: 0.35,
+    moves: 0.25,
   },
   replication: {
     description: 'records, while processes and the network fail',

@@ -71,7 +71,7 @@ interface Tokens {
 
 /** Returns the first result that is not final yet, and throws if one is wrong. */
 export async function verify(
-  { client, world }: Swarm,
+  { client, cluster, world }: Swarm,
   { kept, replaced }: Tokens,
 ): Promise<ReceiptCheck | 'no answer' | undefined> {
   const claims = [
@@ -89,14 +89,15 @@ export async function verify(
   }
   const open = claims.flatMap(({ kind }, index) => {
     const check = defined(checks[index], 'a result for each receipt');
-    const { verdict, replicas } = check;
+    const { verdict, replicas, record } = check;
     world.count(`a ${kind} receipt is ${verdict}`);
     if (replicas.some(({ state }) => state === 'equal'))
       world.count('a receipt of a rewritten batch');
     if (!ALLOWED[kind].includes(verdict))
       throw new Error(`receipts: a ${kind} receipt is ${verdict}: ${JSON.stringify(check)}`);
-    const isFinal =
-      verdict === 'lost' || verdict === 'removed' || isOnAllReplicas(check, replaced !== undefined);
+    const factor = cluster.partitions(record?.topic ?? '')[0]?.replicas.length;
+    const isOnAll = verdict === 'verified' && copiesIn(check, replaced !== undefined) === factor;
+    const isFinal = verdict === 'lost' || verdict === 'removed' || isOnAll;
     return isFinal ? [] : [check];
   });
   return open[0];
@@ -114,10 +115,9 @@ export async function verifyAtEnd(swarm: Swarm, tokens: Tokens): Promise<void> {
   }
 }
 
-const isOnAllReplicas = ({ verdict, replicas }: ReceiptCheck, isCompacted: boolean): boolean =>
-  verdict === 'verified' &&
+const copiesIn = ({ replicas }: ReceiptCheck, isCompacted: boolean): number =>
   replicas.filter(({ state }) => state === 'identical' || (isCompacted && state === 'equal'))
-    .length === REPLICAS;
+    .length;
 
 /** A receipt for another record at the same offset. */
 function forged(token: string): string {

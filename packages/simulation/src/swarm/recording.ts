@@ -7,6 +7,7 @@ import { parentOf } from '@relevo/log/files/checkpoint-file';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import type { World } from '../world/world.ts';
 import type { Place, Recording } from './recording-format.ts';
+import { liftLimits } from './steps/moves.ts';
 import { crash } from './steps/process-faults.ts';
 import type { Swarm } from './steps/step-context.ts';
 import type { SwarmCluster } from './swarm-cluster.ts';
@@ -45,6 +46,14 @@ export async function disturbFirstStart(world: World, cluster: SwarmCluster): Pr
     }
   });
   await Promise.all(cuts);
+  await cluster.untilReady(cluster.members);
+}
+
+/** A recording may have a move that its limit keeps running. */
+export async function finishRecordedMoves(swarm: Swarm): Promise<void> {
+  const stopLifting = liftLimits(swarm);
+  await swarm.cluster.untilWhole();
+  await stopLifting();
 }
 
 /** Rejects unless the cluster returns the recorded records and offsets. */

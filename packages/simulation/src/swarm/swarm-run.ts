@@ -9,7 +9,7 @@ import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { profileNamed } from './profiles.ts';
 import type { Recording } from './recording-format.ts';
-import { checkRecording, disturbFirstStart, unpack } from './recording.ts';
+import { checkRecording, disturbFirstStart, finishRecordedMoves, unpack } from './recording.ts';
 import { startRecords, topicsOf } from './records.ts';
 import { Cuts } from './steps/cuts.ts';
 import { Moments } from './steps/moments.ts';
@@ -44,8 +44,8 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
     const moments = new Moments(world, cluster.replicas());
     if (recording !== undefined) unpack(world, recording, cluster);
     cluster.bootAll();
-    if (recording !== undefined) await disturbFirstStart(world, cluster);
-    await cluster.untilWhole();
+    if (recording === undefined) await cluster.untilWhole();
+    else await disturbFirstStart(world, cluster);
     const client = await connectClient(world, 'client', cluster.bootstrap);
     const parts = { world, plan, cluster, client };
     const swarm: Swarm = {
@@ -55,6 +55,7 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
       clientFaults: [],
       claimed: new Set(),
     };
+    if (recording !== undefined) await finishRecordedMoves(swarm);
     await run(swarm, moments);
     if (recording !== undefined) await checkRecording(swarm, recording);
     if (plan.isInspected !== true) return;
