@@ -69,7 +69,7 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
 
     expect(read).toEqual(sent);
     expect([...worked].sort()).toEqual(sent.toSorted());
-    expect([...cluster.image.brokers.keys()].sort()).toEqual(LATER);
+    expect(new Set(cluster.image.brokers.keys())).toEqual(new Set(LATER));
     expect(cluster.replicas().flatMap((disk) => movedLogs(cluster.image, disk))).toEqual([]);
   });
 });

@@ -60,7 +60,7 @@ export const MOVE_STEPS = [
   'move',
   'redirectMove',
   'cancelMove',
-  'moveAwayAndBack',
+  'emptyBroker',
   'changeFactor',
 ] as const;
 export const BALANCER_STEPS = ['rebalance', 'decommission', 'decommissionDead'] as const;

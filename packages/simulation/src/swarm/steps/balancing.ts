@@ -34,6 +34,8 @@ async function decommission(
   prepare: (id: number) => Promise<void>,
 ): Promise<'skipped' | void> {
   const { world, cluster, client, plan, claimed, id } = context;
+  for (let left = ATTEMPTS; left > 0 && claimed.has('members'); left--)
+    await world.sleep(2 * LOOK_MS);
   if (claimed.has('members') || id >= plan.brokers) return 'skipped';
   claimed.add('members');
   await prepare(id);

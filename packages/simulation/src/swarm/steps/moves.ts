@@ -6,6 +6,7 @@ import { repeat } from '../../workloads/rig.ts';
 import { isDamage, isDecommission } from '../swarm-plan.ts';
 import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';
 import { CALL, mayFail } from './operations.ts';
+import { crash } from './process-faults.ts';
 import type { Action, StepContext, Swarm } from './step-context.ts';
 
 /** Most of them keep a move running until it is changed. 0: none. */
@@ -39,8 +40,8 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
     return prng.chance(0.5) ? start(context, targets) : undefined;
   }),
 
-  // The broker may be down or cut off meanwhile, and so miss one of the moves or both.
-  moveAwayAndBack: mayFail(async (context) => {
+  // The broker loses its replicas, and may get them back. If it is down meanwhile, it misses both moves.
+  emptyBroker: async (context) => {
     const { id, prng } = context;
     const before = placed(context).filter(({ replicas }) => replicas.includes(id));
     const away = before.flatMap(({ replicas, ...at }) => {
@@ -49,10 +50,13 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
       const rest = replicas.flatMap((each) => (each === id ? heir : each));
       return rest.length < copiesMinOf(context.plan) ? [] : { ...at, replicas: rest };
     });
-    await start(context, away);
-    await context.wait();
-    return start(context, before);
-  }),
+    const move = async (): Promise<void> => {
+      await mayFail(() => start(context, away))(context);
+      await context.wait();
+      if (prng.chance(0.5)) await mayFail(() => start(context, before))(context);
+    };
+    await (prng.chance(0.5) ? crash({ ...context, wait: move }, { unsynced: 'lose' }) : move());
+  },
 
   changeFactor: mayFail(async (context) => {
     const [first] = drawPartitions(context);
