@@ -66,9 +66,12 @@ export function decideActivation(
 /** More elections than a cluster holds while one controller is away. */
 const EPOCHS_PASSED = 1_000_000;
 
-/** Whether the partition has been through `--force-new-cluster`, which may have lost some of its changes. */
-export const mayLackChanges = ({ leaderEpoch }: PartitionImage): boolean =>
-  leaderEpoch >= EPOCHS_PASSED;
+/**
+ * Whether the partition has been through `--force-new-cluster` since that leader epoch, and so may have lost
+ * changes. The jump starts from the last epoch that was not lost.
+ */
+export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
+  leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;
 
 /**
  * Elects the leader again, far above all epochs that can have been used. Otherwise two leaders could

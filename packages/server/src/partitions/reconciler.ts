@@ -305,7 +305,7 @@ export class Reconciler {
     // A replica of a deleted topic with the same name that is still in the queue.
     const other = this.#byName.get(partition.name);
     if (other !== undefined) this.#delete(other);
-    const deleting = this.#unplaced.deleting(partition.name);
+    const deleting = this.#unplaced.busy(partition.name);
     if (deleting !== undefined) {
       void deleting.then(() => this.#add(topic.id, number));
       return undefined;
@@ -446,13 +446,11 @@ export class Reconciler {
   }
 
   #delete(partition: Partition): void {
-    const { name, topicId, number } = partition;
     this.#deps.table.remove(partition);
-    this.#byName.delete(name);
+    this.#byName.delete(partition.name);
     this.#recoveries.drop(partition);
-    partition.forget();
+    this.#unplaced.end(partition);
     this.#count('deleted', partition);
-    this.#unplaced.delete(name, topicId, number);
   }
 
   // ---------------------------------------------------------------------------------- log lines

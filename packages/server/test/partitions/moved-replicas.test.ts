@@ -103,6 +103,19 @@ test('metadata that --force-new-cluster has taken back in time deletes nothing',
     expect(hasFiles(world, 4)).toBe(true);
   }));
 
+test('nor does a broker that was left running, when such metadata overtakes its own', () =>
+  scenario(async (world) => {
+    const older = world.image;
+    world.move('orders', [1, 2, 4]);
+    await inSync(world, [1, 2, 4]);
+    await world.world.sleep(100);
+    world.image = { ...older, index: world.image.index };
+    world.decide({ kind: 'activate', clusterId: older.clusterId ?? '', mayLackEpochs: true });
+    await world.world.sleep(1000);
+    expect(world.broker(4).manager.status()).toMatchObject({ partitions: 0, stray: ['orders-0'] });
+    expect(hasFiles(world, 4)).toBe(true);
+  }));
+
 test('a deletion that a crash has interrupted is no damage when the partition comes back', () =>
   scenario(async (world) => {
     const { disk } = world.process(3);

@@ -5,9 +5,9 @@
  *     a replica that ends while the broker runs    deleted at once
  *     found at the start, and
  *       its partition has moved away               deleted when the partition has enough in-sync replicas
- *       the same, after --force-new-cluster        kept as stray: the metadata may lack the move that brought it here
  *       its topic was deleted                      see `stray-directories.ts`
  *       its topic is unknown                       kept as stray
+ *     either, after --force-new-cluster            kept as stray: the metadata may lack the move that brought it here
  *
  * A crash may interrupt a deletion. What is left is an old copy of the log, or a log that counts as lost. If the
  * partition comes back, the first is like any follower that was away, and the second is forgotten.
@@ -23,6 +23,8 @@ import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
+import { partitionImage } from '../../metadata/partition-image.ts';
+import type { Partition } from '../partition.ts';
 import type { StrayDirectories } from './stray-directories.ts';
 
 /** Delay before a failed deletion is tried again. */
@@ -46,7 +48,8 @@ export class UnplacedLogs {
   readonly #deps: UnplacedLogsDeps;
   /** The names of closed logs that wait for their deletion, by topic id and partition. */
   readonly #waiting = new Map<string, string>();
-  readonly #deleting = new Map<string, Promise<void>>();
+  /** Logs that are being deleted or closed, by name. */
+  readonly #busy = new Map<string, Promise<void>>();
   #stray: readonly string[] = [];
 
   constructor(deps: UnplacedLogsDeps) {
@@ -55,7 +58,7 @@ export class UnplacedLogs {
 
   /** The logs that are kept for the operator. */
   get stray(): readonly string[] {
-    return this.#stray;
+    return this.#stray.filter((name) => this.#deps.directory.log(name) === undefined);
   }
 
   /** Sorts what the last run has left. Must be called before any log is opened. */
@@ -81,13 +84,19 @@ export class UnplacedLogs {
         stray.push(name);
       else if (!isMutated('moved-logs-stay')) this.#waiting.set(keyOf(topicId, partition), name);
     }
-    this.#stray = stray;
-    if (stray.length === 0) return;
-    logger.warn('found partition directories that do not belong to any replica of this broker', {
-      count: stray.length,
-      names: stray.slice(0, NAMES_MAX),
-      do: 'they are kept; remove them when you are sure that they are not needed',
-    });
+    if (stray.length > 0) this.#keep(stray);
+  }
+
+  #keep(stray: readonly string[]): void {
+    this.#stray = [...this.#stray, ...stray];
+    this.#deps.logger.warn(
+      'found partition directories that do not belong to any replica of this broker',
+      {
+        count: stray.length,
+        names: stray.slice(0, NAMES_MAX),
+        do: 'they are kept; remove them when you are sure that they are not needed',
+      },
+    );
   }
 
   /** Whether a log of the partition waits for its deletion. */
@@ -110,27 +119,44 @@ export class UnplacedLogs {
     if (known.leader < 0 || known.isr.length < minInSyncOf(settingsOf(topic), known))
       return undefined;
     this.#waiting.delete(key);
-    this.delete(name, topicId, partition);
+    this.#delete(name, topicId, partition);
     return name;
   }
 
-  /** Deletes the log of exactly this topic id. */
-  delete(name: string, topicId: Uuid, partition: number): void {
+  /** The image no longer has this replica. Closes its log, and deletes it if the image can be trusted. */
+  end(partition: Partition): void {
+    const { image, directory } = this.#deps;
+    const { name, topicId, number, leader, follower } = partition;
+    const known = partitionImage(image(), topicId, number);
+    partition.forget();
+    if (known === undefined || !mayLackChanges(known, (leader ?? follower)?.replica.leaderEpoch)) {
+      this.#delete(name, topicId, number);
+      return;
+    }
+    this.#keep([name]);
+    this.#occupy(name, directory.drop(name));
+  }
+
+  #delete(name: string, topicId: Uuid, partition: number): void {
     const { directory, logger, timers, review } = this.#deps;
     const deleting = directory.delete(name, topicId).catch((error: unknown) => {
       logger.error('could not delete a log', { partition: name, why: messageOf(error) });
       this.#waiting.set(keyOf(topicId, partition), name);
       timers.after(RETRY_MS, () => review(topicId, partition));
     });
-    this.#deleting.set(name, deleting);
-    void deleting.then(() => {
-      if (this.#deleting.get(name) === deleting) this.#deleting.delete(name);
+    this.#occupy(name, deleting);
+  }
+
+  #occupy(name: string, work: Promise<void>): void {
+    this.#busy.set(name, work);
+    void work.then(() => {
+      if (this.#busy.get(name) === work) this.#busy.delete(name);
     });
   }
 
   /** Resolves when the name is free for a new log. Undefined: it is. */
-  deleting(name: string): Promise<void> | undefined {
-    return this.#deleting.get(name);
+  busy(name: string): Promise<void> | undefined {
+    return this.#busy.get(name);
   }
 
   /** Forgets a log that is gone, so that a new one can be created in its place. */
