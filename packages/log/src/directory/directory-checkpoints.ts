@@ -24,6 +24,7 @@ export class DirectoryCheckpoints {
     return next;
   }
 
+  /** A failure is reported to the caller that started the checkpoint. */
   idle(): Promise<void> {
     return this.#checkpointing.catch(() => undefined);
   }

@@ -123,6 +123,7 @@ export class LogRemoval {
 
   async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
     const { opening, names } = this.#parts;
+    // A failure is reported to the caller that opens the log.
     if (opening.has(name)) await opening.get(name)?.catch(() => undefined);
     const parsed = parsePartitionName(name);
     if (parsed === undefined || !this.#isOf(name, topicId)) return;

@@ -67,6 +67,7 @@ export interface FloorSenderDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly brokerCalls: Pick<BrokerCalls, 'call'>;
+  readonly partitions: Pick<PartitionIo, 'reportFloors'>;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
   readonly brokerEpoch: () => BrokerEpoch | undefined;
@@ -170,6 +171,7 @@ export class FloorSender {
   }
 
   async #send(leader: BrokerId, request: ReturnType<typeof reportFloorsRequest>): Promise<void> {
+    if (leader === this.#deps.localId) return this.#deps.partitions.reportFloors(request);
     try {
       await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
     } catch (error) {

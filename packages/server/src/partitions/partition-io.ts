@@ -7,6 +7,7 @@ import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { Allocate } from '@relevo/base/ports';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
+import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
 import type { SkippedEmpty } from './empty-batches.ts';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
@@ -375,6 +376,9 @@ export interface PartitionIo {
    * at a limited rate.
    */
   damageReported(at: PartitionAddress, offset: number): void;
+
+  /** How far the groups that are coordinated on this broker have read. */
+  reportFloors(report: ReportFloorsRequest): void;
 
   /** Notifies `watcher` about all partitions. Call the returned function to stop. */
   watch(watcher: PartitionWatcher): () => void;

@@ -20,6 +20,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
+import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
 import { Appends } from './appends.ts';
 import { Cleaner } from './cleanup/cleaner.ts';
 import type { CleanerOptions } from './cleanup/cleaner.ts';
@@ -240,6 +241,10 @@ export class PartitionManager implements PartitionIo {
   /** For followers and group coordinators. Clients use `PartitionIo`. */
   routes(): Route[] {
     return [...this.#server.routes(), ...this.#floors.routes(), repairRoute(this.#table)];
+  }
+
+  reportFloors(report: ReportFloorsRequest): void {
+    this.#floors.report(report);
   }
 
   /** Replicas lead or follow once the image shows this broker with its current epoch. */

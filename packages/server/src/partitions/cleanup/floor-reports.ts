@@ -7,7 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
-import type { CallContext, Clock, Route } from '@relevo/base/ports';
+import type { Clock, Route } from '@relevo/base/ports';
 import { GroupFloors, lowerFloor } from '@relevo/broker/group-floors';
 import type { FloorReport, GroupFloor, LowestFloor } from '@relevo/broker/group-floors';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -45,7 +45,8 @@ export class FloorReports {
     return [
       route(methods.reportFloors, async (request, caller) => {
         await Promise.resolve();
-        this.#report(request, caller);
+        checkSpeaksFor(caller, request.brokerId);
+        this.report(request);
         return reportFloorsResponse();
       }),
     ];
@@ -78,8 +79,7 @@ export class FloorReports {
     return floors[name];
   }
 
-  #report(request: ReportFloorsRequest, caller: CallContext): void {
-    checkSpeaksFor(caller, request.brokerId);
+  report(request: ReportFloorsRequest): void {
     check(request);
     const { clock, table } = this.#deps;
     const nowMs = clock.monotonicMs();
