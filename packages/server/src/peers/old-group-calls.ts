@@ -44,8 +44,10 @@ const toJson = (value: unknown): string =>
 const fromJson = (text: string): unknown =>
   text === '' ? undefined : JSON.parse(text, (_, inner: unknown) => bytesIn(inner) ?? inner);
 
+/** A Buffer turns itself into `{ type, data }` before `toJson` sees it, on older brokers too. */
 function bytesIn(value: unknown): Uint8Array | undefined {
-  if (typeof value !== 'object' || value === null || !(BYTES in value)) return undefined;
-  const numbers = value[BYTES];
+  if (typeof value !== 'object' || value === null) return undefined;
+  const isBuffer = 'type' in value && value.type === 'Buffer' && 'data' in value;
+  const numbers = isBuffer ? value.data : BYTES in value && value[BYTES];
   return Array.isArray(numbers) ? Uint8Array.from(numbers as number[]) : undefined;
 }

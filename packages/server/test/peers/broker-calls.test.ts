@@ -4,6 +4,7 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream } from '@relevo/base/ports';
 import { BrokerCalls } from '@relevo/server/peers/broker-calls';
+import { oldGroupCall, oldGroupRoutes } from '@relevo/server/peers/old-group-calls';
 import { World } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
@@ -32,7 +33,8 @@ async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>):
     new Promise((resolve) => {
       world.process(`broker-${id}`).boot((ports) => {
         const calls = new BrokerCalls(brokerId(id), { ...ports, image: () => known });
-        void ports.transport.listen(`broker-${id}:1`, calls.routes()).then(() => resolve(calls));
+        const routes = [...calls.routes(), ...oldGroupRoutes(answer, async () => [])];
+        void ports.transport.listen(`broker-${id}:1`, routes).then(() => resolve(calls));
       });
     });
   await world.run(async () => {
@@ -81,6 +83,13 @@ test('other brokers are reached by the older route below metadata.version 7', ()
     expect([await call(OTHER, 1), await call(HERE, 1)]).toEqual(['older', 1]);
     features.set('metadata.version', 7);
     expect(await call(OTHER, 1)).toBe(1);
+  }));
+
+test('bytes that a coordinator has read from a socket survive the older route', () =>
+  withTwoBrokers(async ({ both }) => {
+    const call = both((calls) => oldGroupCall(calls));
+    const answered = await call(OTHER, { kind: 'echo', request: [Buffer.of(1, 2)] }, 1_000);
+    expect(answered).toEqual({ kind: 'echo', request: [Uint8Array.of(1, 2)] });
   }));
 
 test('a lane that is held back does not delay the others', () =>
