@@ -268,7 +268,9 @@ const serverFoldersKeepTheirOrder: Rule = (files) =>
     if (rankOf(source) < 0) return [`${path}: give its folder a place in SERVER_FOLDERS`];
     return importsOf(text)
       .map((specifier) =>
-        specifier.startsWith('.') ? posix.join(posix.dirname(source), specifier) : specifier,
+        specifier.startsWith('.')
+          ? posix.join(posix.dirname(source), specifier)
+          : specifier.replace(/^@relevo\/server\/(.+)/, '$1.ts'),
       )
       .flatMap((target) =>
         [

@@ -140,6 +140,7 @@ const BREAKS: readonly (readonly [
     ['a door imports a coordinator', 'doors', '../coordinators/groups.ts'],
     ['a door reads the image', 'doors', '@relevo/controller/image'],
     ['a door authorizes', 'doors', '../services/access.ts'],
+    ['a door uses the name of its package', 'doors', '@relevo/server/partitions/partition-io'],
     ['a service builds a message', 'services', '@relevo/rpc/gen/cluster/replication'],
     ['the quorum imports the controller', 'quorum', '../controller/proposals.ts'],
     ['a folder has no place in the order', 'misc', '../config/paths.ts'],
