@@ -46,10 +46,30 @@ test(
     refused.clear();
     refused.add('describe topic jobs');
     await expect(queues.describe('crew')).rejects.toThrow('a topic that you may not describe');
+    const misspelt = (await scene.worker('b', { topics: ['job'] })).next();
+    await expect(misspelt).rejects.toThrow('does not exist: list the existing topics');
     await queue.close();
     expect((await queues.describe('crew')).partitions).toEqual([]);
     expect((await queues.list()).groups).toHaveLength(1);
     refused.add('describe group crew').add('describe cluster ');
     expect((await queues.list()).groups).toEqual([]);
   }),
+);
+
+test(
+  'the key at which a group is stalled needs the right to read its topic',
+  queueScenario(
+    async ({ client, world, refused }) => {
+      await client.producer().send({ topic: 'failed', key: 'secret', value: '' });
+      const options = { group: 'stuck', topics: ['failed'], from: 'earliest' } as const;
+      await client.consumer(options)[Symbol.asyncIterator]().next();
+      await world.sleep(10_000);
+      const stall = async () => (await client.admin.describeGroup('stuck')).partitions[0]?.stall;
+      expect((await stall())?.key).toHaveLength(6);
+      refused.add('read topic failed');
+      expect(await stall()).toMatchObject({ offset: 0, key: undefined });
+    },
+    1,
+    { 'group.stall.ms': '1000' },
+  ),
 );

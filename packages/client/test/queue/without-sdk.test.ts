@@ -10,7 +10,7 @@ import {
   workRequest,
 } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction } from '@relevo/rpc/gen/client/queues';
-import { upTo } from '../group/group-world.ts';
+import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
 
@@ -104,6 +104,27 @@ test(
     );
     expect(Math.max(...answers.map(({ jobs }) => jobs.length))).toBeLessThan(10);
   }),
+);
+
+test.for(['read topic jobs', 'read group crew'])(
+  'open streams take and accept no more jobs when the right to %s is gone',
+  (right) =>
+    queueScenario(async (scene) => {
+      await scene.write(1);
+      const { say, ends } = await call(scene, QueuesService.work);
+      expect(await say(workRequest({ subscribe, credit: 1 }))).toHaveLength(1);
+      const [idle, sdk] = [await call(scene, QueuesService.work, 'idle'), await scene.worker('a')];
+      await idle.say(workRequest({ subscribe, credit: 10 }));
+      const next = outcomeOf(sdk.next());
+      await scene.world.sleep(1_000);
+      scene.refused.add(right);
+      await scene.write(30);
+      expect(await say(workRequest({ acknowledgements: [{ id: 1, action: ACCEPT }] }))).toEqual([]);
+      expect(await idle.say(workRequest())).toEqual([]);
+      expect([...ends, ...idle.ends, await next].join()).toMatch(
+        /^(\w+_AUTHORIZATION_FAILED,?){3}$/,
+      );
+    })(),
 );
 
 test(

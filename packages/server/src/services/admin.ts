@@ -14,7 +14,7 @@ import type {
   ElectPreferredAnswer,
 } from '@relevo/controller/commands';
 import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import { EMPTY_IMAGE, isEligible } from '@relevo/controller/image';
+import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
 import { decideAlterTopicConfig, decideCreatePartitions } from '@relevo/controller/topic-commands';
@@ -30,6 +30,7 @@ import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
 import { describeNode } from './node-description.ts';
 import type { NodeDescription, NodeState } from './node-description.ts';
+import { existingTopic } from './topics.ts';
 import type { Operation } from './operations.ts';
 import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
 import type { PresentSettings, WholeValues } from './setting-changes.ts';
@@ -321,8 +322,7 @@ export class Admin {
     access.check(caller, operation, 'topic', name);
     if (access.isOpen(caller) || image().topicsByName.has(name)) return;
     await untilCurrent();
-    // The usual error suggests a similar name, which may be hidden from this caller.
-    if (!image().topicsByName.has(name)) topicNamed(EMPTY_IMAGE, name);
+    existingTopic(this.#deps, caller, name);
   }
 
   async #settingsOf(name: string): Promise<readonly DescribedSetting[]> {

@@ -46,11 +46,16 @@ export class GroupAdmin {
     caller: Caller,
     group: string,
   ): Promise<GroupStatus & { readonly coordinator: BrokerId }> {
-    const { groups, groupService, statuses } = this.#deps;
+    const { access, groups, groupService, statuses } = this.#deps;
     const description = await groupService.call(caller, 'describeGroup', { group });
     const { brokerId: coordinator } = await groups.locate(group);
     const [status = { ...description, partitions: [] }] = await statuses.of([description]);
-    return { ...status, coordinator };
+    const partitions = status.partitions.map((at) =>
+      at.stall === undefined || access.allows(caller, 'fetch', 'topic', at.topic)
+        ? at
+        : { ...at, stall: { ...at.stall, key: undefined } },
+    );
+    return { ...status, partitions, coordinator };
   }
 
   /** Deletes a group of any type that this broker coordinates. A share group keeps its settings, as in Kafka. */

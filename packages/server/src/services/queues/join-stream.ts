@@ -33,7 +33,7 @@ export class JoinStream implements QueueStream<JoinRequest> {
     if (subscription === undefined || this.#member !== undefined) {
       throw new ApiError('INVALID_REQUEST', 'send exactly one message, with a subscription');
     }
-    this.#member = new QueueMember(this.#call.caller, subscription, memberId, this.#deps);
+    this.#member = new QueueMember(this.#call, subscription, memberId, this.#deps);
     this.#member.join().then((version) => this.#answer(version), this.#call.fail);
   }
 

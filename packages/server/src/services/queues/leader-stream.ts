@@ -17,7 +17,7 @@ import type { Refusal } from '../../partitions/partition-io.ts';
 import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '../request-limits.ts';
 import type { ShareMember } from '../../shares/share-io.ts';
 import type { Holders } from './holders.ts';
-import { JOBS_BYTES_AIM, admitWorker, checkedAction, outcomeOf } from './queue-stream.ts';
+import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 import { TopicFeed } from './topic-feed.ts';
 import type { FeedOwner } from './topic-feed.ts';
@@ -124,7 +124,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
         'this broker does not have the settings of the queue yet: retry shortly',
       );
     }
-    admitWorker(this.#deps, this.#call.caller, open);
+    this.#call.admit(open);
     if (open.holder === '' || open.holder.length > NAME_MAX) {
       throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
     }

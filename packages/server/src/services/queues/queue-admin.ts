@@ -205,11 +205,8 @@ export class QueueAdmin {
     if (!execute) return plans;
     checkPlans(plans);
     const starts = plans.map(({ topic, partition, after: startOffset }) => {
-      return {
-        topicId: checkReadable(this.#deps.image(), topic, partition),
-        partition,
-        startOffset,
-      };
+      const topicId = checkReadable(this.#deps, caller, topic, partition);
+      return { topicId, partition, startOffset };
     });
     await this.#start(group, starts);
     return plans;
@@ -310,7 +307,7 @@ export class QueueAdmin {
       await standing.untilCurrent();
     checkShareGroupsLevel(image());
     checkGroupId(group);
-    return { topicId: checkReadable(image(), topic, partition), partition };
+    return { topicId: checkReadable(this.#deps, caller, topic, partition), partition };
   }
 
   async #visibleOffsets(caller: Caller, group: string): Promise<readonly QueuePartition[]> {

@@ -2,17 +2,17 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { topicNamed } from '@relevo/controller/refusals';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import type { Refusal } from '../../partitions/partition-io.ts';
 import type { Access } from '../access.ts';
 import type { Caller } from '../caller.ts';
+import { existingTopic, type Known } from '../topics.ts';
 
 /** Returns the id of the topic, if a queue can read the partition. */
-export function checkReadable(image: ClusterImage, topic: string, partition = 0): Uuid {
+export function checkReadable(deps: Known, caller: Caller, topic: string, partition = 0): Uuid {
   checkNameLength(topic);
-  const { id } = topicNamed(image, topic);
-  const refusal = whyUnreadable(image, topic, partition);
+  const { id } = existingTopic(deps, caller, topic);
+  const refusal = whyUnreadable(deps.image(), topic, partition);
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
   return id;
 }

@@ -2,15 +2,13 @@
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { retrying } from '../../shares/retries.ts';
-import type { Caller } from '../caller.ts';
 import {
   authorizeDeadLetters,
   checkNotOwnTopic,
   checkReadable,
   deadLetterTopicIn,
 } from './queue-checks.ts';
-import { admitWorker } from './queue-stream.ts';
-import type { WorkerDeps } from './queue-stream.ts';
+import type { QueueCall, WorkerDeps } from './queue-stream.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
@@ -28,8 +26,10 @@ export interface Subscription {
   readonly clientId: string;
 }
 
+type Call = Pick<QueueCall<never>, 'caller' | 'admit'>;
+
 export class QueueMember {
-  readonly #caller: Caller;
+  readonly #call: Call;
   readonly #subscription: Subscription;
   readonly #memberId: string;
   readonly #deps: WorkerDeps;
@@ -39,8 +39,8 @@ export class QueueMember {
   #heartbeat: Promise<unknown> | undefined;
   #leaving: Promise<void> | undefined;
 
-  constructor(caller: Caller, subscription: Subscription, memberId: string, deps: WorkerDeps) {
-    this.#caller = caller;
+  constructor(call: Call, subscription: Subscription, memberId: string, deps: WorkerDeps) {
+    this.#call = call;
     this.#subscription = subscription;
     this.#memberId = memberId;
     this.#deps = deps;
@@ -81,14 +81,15 @@ export class QueueMember {
   }
 
   #admit(): void {
-    const { access, image } = this.#deps;
+    const { access } = this.#deps;
+    const { caller, admit } = this.#call;
     const { group, topics, settings } = this.#subscription;
-    admitWorker(this.#deps, this.#caller, this.#subscription);
-    if (settings.size > 0) access.check(this.#caller, 'alterSettings', 'group', group);
-    authorizeDeadLetters(access, this.#caller, settings);
-    for (const topic of topics) checkReadable(image(), topic);
+    admit(this.#subscription);
+    if (settings.size > 0) access.check(caller, 'alterSettings', 'group', group);
+    authorizeDeadLetters(access, caller, settings);
+    for (const topic of topics) checkReadable(this.#deps, caller, topic);
     if (deadLetterTopicIn(settings) === '') return;
-    checkReadable(image(), deadLetterTopicIn(settings));
+    checkReadable(this.#deps, caller, deadLetterTopicIn(settings));
     checkNotOwnTopic(settings, topics);
   }
 
@@ -135,7 +136,7 @@ export class QueueMember {
       memberEpoch,
       topics: memberEpoch === JOIN_EPOCH ? topics : undefined,
       rack: undefined,
-      caller: { clientId, host: this.#caller.address },
+      caller: { clientId, host: this.#call.caller.address },
     });
     return answer.memberEpoch;
   }

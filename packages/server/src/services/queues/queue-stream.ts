@@ -37,9 +37,13 @@ export interface WorkerDeps extends Pick<
   readonly queueSettings: QueueSettings;
 }
 
+export type Wanted = { readonly group: string; readonly topics: readonly string[] };
+
 export interface QueueCall<Response> {
   readonly stream: MessageStream<Response>;
   readonly caller: Caller;
+  /** Throws like `admitWorker`. From then on, no message passes either way without these rights. */
+  readonly admit: (wanted: Wanted) => void;
   /** Ends the call with this error. */
   readonly fail: (error: unknown) => void;
 }
@@ -62,20 +66,15 @@ export const JOBS_BYTES_AIM: number = 1024 * 1024;
 export function admitWorker(
   { access, image }: WorkerDeps,
   caller: Caller,
-  { group, topics }: { readonly group: string; readonly topics: readonly string[] },
+  { group, topics }: Wanted,
 ): void {
   access.check(caller, 'takeJobs', 'group', group);
   checkShareGroupsLevel(image());
   checkGroupId(group);
-  if (
-    topics.length === 0 ||
-    topics.length > WORKER_TOPICS_MAX ||
-    new Set(topics).size < topics.length
-  ) {
-    throw new ApiError(
-      'INVALID_REQUEST',
-      `a worker must name 1 to ${WORKER_TOPICS_MAX} topics, each once`,
-    );
+  const { length } = topics;
+  if (length === 0 || length > WORKER_TOPICS_MAX || new Set(topics).size < length) {
+    const message = `a worker must name 1 to ${WORKER_TOPICS_MAX} topics, each once`;
+    throw new ApiError('INVALID_REQUEST', message);
   }
   for (const topic of topics) {
     checkNameLength(topic);

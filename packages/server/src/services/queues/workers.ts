@@ -7,12 +7,14 @@ import type {
   LeaderWorkResponse,
 } from '@relevo/client-core/work/leader-messages';
 import type { Component } from '../../component.ts';
+import { mapStream } from '../../peers/mapped-stream.ts';
 import type { Caller } from '../caller.ts';
 import { Holders } from './holders.ts';
 import { JoinStream } from './join-stream.ts';
 import type { JoinRequest, Joined } from './join-stream.ts';
 import { LeaderStream } from './leader-stream.ts';
-import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
+import { admitWorker } from './queue-stream.ts';
+import type { QueueCall, QueueStream, Wanted, WorkerDeps } from './queue-stream.ts';
 
 export class Workers implements Component {
   readonly name = 'the workers of queues';
@@ -53,14 +55,27 @@ export class Workers implements Component {
       stream.cancel(rpcErrorOf(error));
       stop();
     };
+    let admitted: Wanted | undefined;
+    const admit = (wanted: Wanted): void => {
+      admitWorker(this.#deps, caller, wanted);
+      if (!this.#deps.access.isOpen(caller)) admitted = wanted;
+    };
     const guarded = (event: () => void): void => {
+      if (!this.#open.has(handler)) return;
       try {
-        if (this.#open.has(handler)) event();
+        if (admitted !== undefined) admit(admitted);
+        event();
       } catch (error) {
         fail(error);
       }
     };
-    const handler = create({ caller, stream, fail });
+    const send = (response: Response): boolean => {
+      let hasRoom = false;
+      guarded(() => (hasRoom = stream.send(response)));
+      return hasRoom;
+    };
+    const checked = { ...mapStream(stream, (response: Response) => response), send };
+    const handler = create({ caller, stream: checked, admit, fail });
     this.#open.set(handler, fail);
     return {
       onMessage: (request) => guarded(() => handler.onMessage(request)),

@@ -153,7 +153,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     const { group, topics, clientId, prioritized: isPrioritized } = subscription;
     const name = clientId.replaceAll(/[^\w.-]/g, '').slice(0, CLIENT_ID_LENGTH) || 'worker';
     const memberId = `${name}-${uuidFromBytes(this.#deps.random.bytes(16))}`;
-    this.#member = new QueueMember(this.#call.caller, subscription, memberId, this.#deps);
+    this.#member = new QueueMember(this.#call, subscription, memberId, this.#deps);
     const metadataIndex = await this.#member.join();
     if (metadataIndex === undefined || this.#isEnding) return;
     this.#start({ group, memberId, topics, isPrioritized, metadataIndex });
