@@ -9,7 +9,7 @@
 import { isMutated } from '@relevo/base/mutations';
 
 /** The waiting times of the coordinator, from its answers. */
-export interface Patience {
+export interface Timeouts {
   readonly heartbeatIntervalMs: number;
   readonly sessionTimeoutMs: number;
   readonly disconnectGraceMs: number;
@@ -26,7 +26,7 @@ const GRACE_MARGIN_MS = 500;
 const LATE_MS = 500;
 
 export class Lease {
-  #patience: Patience | undefined;
+  #timeouts: Timeouts | undefined;
   /** When the last answered heartbeat was sent. */
   #sentMs = 0;
   #isCut = false;
@@ -36,8 +36,8 @@ export class Lease {
   #blockedMs = -Infinity;
 
   /** A heartbeat was answered: the member still has its partitions. */
-  renew(sentMs: number, patience: Patience): void {
-    this.#patience = patience;
+  renew(sentMs: number, timeouts: Timeouts): void {
+    this.#timeouts = timeouts;
     this.#sentMs = sentMs;
     this.#isCut = false;
   }
@@ -60,14 +60,14 @@ export class Lease {
 
   /** The member has lost its partitions, or has left. */
   drop(): void {
-    this.#patience = undefined;
+    this.#timeouts = undefined;
   }
 
   /** -Infinity: there is no lease. */
   get endMs(): number {
-    const patience = this.#patience;
-    if (patience === undefined) return -Infinity;
-    const { sessionTimeoutMs, heartbeatIntervalMs, disconnectGraceMs } = patience;
+    const timeouts = this.#timeouts;
+    if (timeouts === undefined) return -Infinity;
+    const { sessionTimeoutMs, heartbeatIntervalMs, disconnectGraceMs } = timeouts;
     const session = sessionTimeoutMs - heartbeatIntervalMs;
     const grace = disconnectGraceMs - GRACE_MARGIN_MS;
     return this.#sentMs + (this.#isCut ? Math.min(session, grace) : session);
@@ -75,7 +75,7 @@ export class Lease {
 
   /** Call this before each record is handed out. */
   at(nowMs: number): LeaseState {
-    if (isMutated('lease-has-no-end') && this.#patience !== undefined) return 'held';
+    if (isMutated('lease-has-no-end') && this.#timeouts !== undefined) return 'held';
     if (nowMs >= this.endMs) return 'over';
     this.#notice(nowMs);
     return this.#sentMs < this.#blockedMs ? 'unsure' : 'held';

@@ -10,7 +10,7 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { Lease } from './lease.ts';
-import type { Patience } from './lease.ts';
+import type { Timeouts } from './lease.ts';
 
 export interface GroupPartition {
   readonly topicId: string;
@@ -48,7 +48,7 @@ export interface Heartbeat
   readonly owned?: Assignment;
 }
 
-export interface HeartbeatAnswer extends Patience {
+export interface HeartbeatAnswer extends Timeouts {
   readonly memberEpoch: number;
   /** Undefined: unchanged. */
   readonly assignment: Assignment | undefined;

@@ -1,12 +1,12 @@
 import { Lease } from '@relevo/client-core/group/lease';
 import { describe, expect, test } from 'vitest';
 
-const PATIENCE = { heartbeatIntervalMs: 1_000, sessionTimeoutMs: 45_000, disconnectGraceMs: 3_000 };
+const TIMEOUTS = { heartbeatIntervalMs: 1_000, sessionTimeoutMs: 45_000, disconnectGraceMs: 3_000 };
 
 /** A lease whose last answered heartbeat was sent at 10,000. */
 function renewed(): Lease {
   const lease = new Lease();
-  lease.renew(10_000, PATIENCE);
+  lease.renew(10_000, TIMEOUTS);
   return lease;
 }
 
@@ -20,7 +20,7 @@ describe('a lease ends before the coordinator gives the partitions to others', (
     ['the stream broke: half a second before the end of the grace period', cut, 12_500],
     [
       'answered again after that',
-      (lease: Lease) => (cut(lease), lease.renew(12_000, PATIENCE)),
+      (lease: Lease) => (cut(lease), lease.renew(12_000, TIMEOUTS)),
       56_000,
     ],
     [
@@ -38,7 +38,7 @@ describe('a lease ends before the coordinator gives the partitions to others', (
 
   test('a session shorter than the grace period ends first', () => {
     const lease = new Lease();
-    lease.renew(0, { ...PATIENCE, sessionTimeoutMs: 2_000 });
+    lease.renew(0, { ...TIMEOUTS, sessionTimeoutMs: 2_000 });
     lease.cut();
     expect(lease.endMs).toBe(1_000);
   });
@@ -50,11 +50,11 @@ describe('after this process was blocked', () => {
     lease.awake(10_000, 11_000);
     expect(lease.at(11_400)).toBe('held');
     expect(lease.at(15_000)).toBe('unsure');
-    lease.renew(10_900, PATIENCE);
+    lease.renew(10_900, TIMEOUTS);
     expect(lease.at(15_001)).toBe('unsure');
     lease.awake(15_002, 16_000);
     expect(lease.at(15_003)).toBe('unsure');
-    lease.renew(15_002, PATIENCE);
+    lease.renew(15_002, TIMEOUTS);
     expect(lease.at(15_010)).toBe('held');
   });
 
