@@ -15,7 +15,7 @@ import { parseArgs } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { uuid } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
-import type { Logger } from '@relevo/base/ports';
+import { SILENT_LOGGER, type Logger } from '@relevo/base/ports';
 import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -53,9 +53,7 @@ const MAP_BYTES = 32 * MIB;
 const LOAD_EVERY_MS = 5;
 const LOAD_ALONE_MS = 3000;
 const SILENT: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
+  ...SILENT_LOGGER,
   error: (event, fields) => console.error(event, fields),
   child: () => SILENT,
 };

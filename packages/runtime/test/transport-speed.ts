@@ -11,6 +11,7 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Codec, Logger, MessageStream, Method } from '@relevo/base/ports';
 import { route } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
@@ -34,13 +35,7 @@ const unary: Method<Uint8Array, Uint8Array, 'unary'> = {
   request: bytes,
   response: bytes,
 };
-const quiet: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: console.error,
-  child: () => quiet,
-};
+const quiet: Logger = { ...SILENT_LOGGER, error: console.error, child: () => quiet };
 const bareOptions = {
   'grpc-node.flow_control_window': IN_FLIGHT_BYTES,
   'grpc.max_receive_message_length': -1,

@@ -1,4 +1,5 @@
 /** Hints to callers that connected with another name than the broker advertises. */
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { UnadvertisedNames } from '@relevo/server/doors/grpc/unadvertised-names';
@@ -13,11 +14,8 @@ function hintsOf(
 ): readonly string[] {
   const hints: string[] = [];
   const logger: Logger = {
-    debug: () => undefined,
+    ...SILENT_LOGGER,
     info: (_, fields) => hints.push(String(fields?.['hint'])),
-    warn: () => undefined,
-    error: () => undefined,
-    child: () => logger,
   };
   const names = new UnadvertisedNames(logger, advertised);
   for (const [listener, authority] of reached)

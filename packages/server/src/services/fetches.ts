@@ -117,7 +117,7 @@ export class FetchOutlet {
   }
 }
 
-class Fetch implements WaitingFetch<HeldPartition> {
+interface Fetch extends WaitingFetch<HeldPartition> {
   readonly caller: Caller;
   readonly request: FetchRequest;
   /**
@@ -128,25 +128,8 @@ class Fetch implements WaitingFetch<HeldPartition> {
   readonly deadlineMs: number;
   readonly reply: FetchReply;
   readonly outlet: FetchOutlet | undefined;
-  keys: readonly HeldPartition[] = [];
-  missingBytes = 0;
-  cancelled = false;
-
-  constructor(facts: {
-    readonly caller: Caller;
-    readonly request: FetchRequest;
-    readonly first: number;
-    readonly deadlineMs: number;
-    readonly reply: FetchReply;
-    readonly outlet: FetchOutlet | undefined;
-  }) {
-    this.caller = facts.caller;
-    this.request = facts.request;
-    this.first = facts.first;
-    this.deadlineMs = facts.deadlineMs;
-    this.reply = facts.reply;
-    this.outlet = facts.outlet;
-  }
+  keys: readonly HeldPartition[];
+  cancelled: boolean;
 }
 
 /** Result of one pass over the partitions of a request. */
@@ -245,7 +228,17 @@ export class Fetches {
     this.#requests.add(1);
     const waitMs = Math.min(request.maxWaitMs, FETCH_WAIT_MAX_MS);
     const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-    const fetch = new Fetch({ caller, request, first: this.#count++, deadlineMs, reply, outlet });
+    const fetch: Fetch = {
+      caller,
+      request,
+      first: this.#count++,
+      deadlineMs,
+      reply,
+      outlet,
+      keys: [],
+      missingBytes: 0,
+      cancelled: false,
+    };
     for (const target of request.partitions) {
       if (target.damaged !== true || this.#deps.topics.refusal(caller, 'fetch', target)) continue;
       this.#deps.partitions.damageReported(target, target.offset);

@@ -1,4 +1,5 @@
 /** The limits of connections of Kafka clients, on a socket that a test moves by hand. */
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Socket } from '@relevo/base/ports';
 import { requestFrame } from '@relevo/kafka/frames';
 import {
@@ -88,13 +89,8 @@ class Door {
   } {
     const socket = new HandSocket();
     const silent = (): void => undefined;
-    const logger = {
-      debug: silent,
-      info: silent,
-      warn: (_: string, facts: unknown) => void this.warnings.push(JSON.stringify(facts)),
-      error: silent,
-      child: () => logger,
-    };
+    const warn = (_: string, facts: unknown) => void this.warnings.push(JSON.stringify(facts));
+    const logger = { ...SILENT_LOGGER, warn, child: () => logger };
     const connection = new Connection(
       socket,
       { listener: 'kafka:default', onlyBroker: undefined },

@@ -1,6 +1,6 @@
 /** The group APIs of the Kafka door, on a coordinator without a network. */
 import { ApiError } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { Access } from '@relevo/server/services/access';
 import { GroupAdmin } from '@relevo/server/services/groups/group-admin';
 import type { ClientCall } from '@relevo/server/services/groups/group-rules';
@@ -10,14 +10,6 @@ import type { KafkaApi, KafkaCall } from '@relevo/server/doors/kafka/api';
 import { groupApi } from '@relevo/server/doors/kafka/group-api';
 import type { GroupApi, GroupApiDeps } from '@relevo/server/doors/kafka/group-api';
 import { Coordinator } from '../../../coordination/test/coordinator.ts';
-
-export const SILENT: Logger = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};
 
 export class GroupWorld {
   readonly coordinator: Coordinator = new Coordinator();
@@ -41,7 +33,7 @@ export class GroupWorld {
     const access = new Access({ allows: (_, ...right) => !this.denied.includes(right.join(' ')) });
     const deps = { access, groups, catalog: coordinator.topics } as never;
     this.deps = {
-      logger: SILENT,
+      logger: SILENT_LOGGER,
       topics: access,
       newMemberId: () => `new-${++this.#members}`,
       groupService: new GroupService(deps),

@@ -1,13 +1,14 @@
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { ApiError } from '@relevo/base/errors';
 import type { ElectLeadersResponse } from '@relevo/kafka/gen/elect-leaders-response';
 import { electLeaders } from '@relevo/server/doors/kafka/apis/43-elect-leaders';
 import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
 import { expect, test } from 'vitest';
-import { SILENT, ask } from './group-world.ts';
+import { ask } from './group-world.ts';
 
 test('a refused election has a small response, whatever name and partitions the client sends', async () => {
   const api = electLeaders({
-    logger: SILENT,
+    logger: SILENT_LOGGER,
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
     admin: {
       electPreferredLeaders: (_, topic) =>

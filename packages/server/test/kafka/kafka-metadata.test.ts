@@ -1,3 +1,4 @@
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
@@ -9,7 +10,7 @@ import { metadata } from '@relevo/server/doors/kafka/apis/03-metadata';
 import { Endpoints } from '@relevo/server/doors/kafka/endpoints';
 import { knownTopics } from '../known-topics.ts';
 import { expect, test } from 'vitest';
-import { SILENT, ask } from './group-world.ts';
+import { ask } from './group-world.ts';
 
 const ID = 'A'.repeat(22) as Uuid;
 const BROKER = 1 as BrokerId;
@@ -26,7 +27,7 @@ const IMAGE: ClusterImage = {
 test('a topic that a request repeats is in the response once', async () => {
   const known = { topics: knownTopics(() => IMAGE), brokerId: BROKER };
   const endpoints = new Endpoints({ ...known, usesDialedHost: () => false });
-  const api = metadata({ ...known, logger: SILENT, endpoints });
+  const api = metadata({ ...known, logger: SILENT_LOGGER, endpoints });
   const orders = { name: 'orders', topicId: ZERO_UUID };
   const asked = [orders, { ...orders, name: 'gone' }, orders];
   const request = metadataRequest({ topics: asked });

@@ -1,3 +1,4 @@
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch } from '@relevo/base/ids';
 import { InitProducerIdApi } from '@relevo/kafka/gen/apis';
@@ -10,7 +11,7 @@ import { initProducerId } from '@relevo/server/doors/kafka/apis/22-init-producer
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
-import { SILENT, ask } from './group-world.ts';
+import { ask } from './group-world.ts';
 import { NO_TRANSACTIONS, RecordsClient, UNKNOWN_ID, codeOf } from './records-client.ts';
 
 type Scenario = (kafka: RecordsClient, client: TestClient, world: PartitionWorld) => Promise<void>;
@@ -209,7 +210,7 @@ describe('an idempotent Kafka producer', () => {
   ])('asks again for an id while the broker cannot give one: %s', async (error) => {
     const api = initProducerId({
       transactions: NO_TRANSACTIONS,
-      logger: SILENT,
+      logger: SILENT_LOGGER,
       producerIds: { init: () => Promise.reject(error) },
     });
     const response = await ask<InitProducerIdResponse>(api, 5, initProducerIdRequest({}));

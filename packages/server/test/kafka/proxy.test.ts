@@ -1,6 +1,7 @@
 /** What `kafka.proxy` asks of other brokers, and when. The other brokers answer when the test says so. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { neverLed } from '@relevo/controller/parts/partitions';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -71,14 +72,7 @@ class Cluster {
       throw new Error('broker 1 leads nothing');
     };
     const logs = { describe: serve };
-    const silent = (): void => undefined;
-    const logger = {
-      debug: silent,
-      info: silent,
-      warn: silent,
-      error: silent,
-      child: () => logger,
-    };
+    const logger = SILENT_LOGGER;
     this.#apis = proxiedApis(
       new Map([
         [

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { makeIncarnation } from '@relevo/base/incarnation';
-import type { Logger } from '@relevo/base/ports';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import { PeerMemory } from '@relevo/server/quorum/peer-memory';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -14,13 +14,8 @@ const STARTS = ['AAAAAAAAAAAAAAAAAAAAAA', 'BBBBBBBBBBBBBBBBBBBBBB', 'CCCCCCCCCCC
 const PATH = '/data/peer-starts';
 
 function open(disk: SimulatedDisk, warnings: string[] = []): PeerMemory {
-  const logger: Logger = {
-    debug: () => undefined,
-    info: () => undefined,
-    warn: (text) => void warnings.push(text),
-    error: (text) => void warnings.push(text),
-    child: () => logger,
-  };
+  const warn = (text: string): void => void warnings.push(text);
+  const logger = { ...SILENT_LOGGER, warn, error: warn };
   return new PeerMemory('/data', { disk: disk.port(), logger });
 }
 

@@ -29,11 +29,12 @@ import type {
 import { CLIENT_ITEMS_MAX } from '@relevo/kafka/client-limits';
 import { FrameReader, apiKeyOf, readRequestHeader, responseFrame } from '@relevo/kafka/frames';
 import type { RequestHeader } from '@relevo/kafka/frames';
+import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
 import { MalformedMessage } from '@relevo/kafka/versioned';
 import type { ProducerOutlet } from '../../services/produces.ts';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
-import { API_VERSIONS_KEY, unsupportedApiVersions } from './apis/18-api-versions.ts';
+import { unsupportedApiVersions } from './apis/18-api-versions.ts';
 import { UNCOUNTED_BYTES } from './arrivals.ts';
 import type { Arrivals, Arriving } from './arrivals.ts';
 import type { DoorMetrics } from './door-metrics.ts';
@@ -272,7 +273,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     const api = this.#deps.apis.get(apiKey);
     const [min, max] = api?.request.versions ?? [0, -1];
     const isKnown = version >= min && version <= max;
-    if (api === undefined || (!isKnown && apiKey !== API_VERSIONS_KEY)) {
+    if (api === undefined || (!isKnown && apiKey !== ApiVersionsApi.key)) {
       if (api === undefined) throw new MalformedMessage(unsupportedApi(apiKey));
       throw new MalformedMessage(unsupportedVersion(apiKey, version));
     }
@@ -379,7 +380,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     let parts: readonly Uint8Array[] | undefined;
     try {
       const { version, correlationId } = header;
-      const isPlain = api.key === API_VERSIONS_KEY;
+      const isPlain = api.key === ApiVersionsApi.key;
       if (response !== undefined) {
         parts = responseFrame(api.response, response, version, correlationId, isPlain);
       }

@@ -3,22 +3,19 @@ import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL } from '@relevo/controller/features';
 import { responseFrame } from '@relevo/kafka/frames';
-import { ApiVersionsRequestCodec } from '@relevo/kafka/gen/api-versions-request';
 import type { ApiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import {
-  ApiVersionsResponseCodec,
   apiVersion,
   apiVersionsResponse,
   finalizedFeatureKey,
   supportedFeatureKey,
 } from '@relevo/kafka/gen/api-versions-response';
 import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
+import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
 import type { Topics } from '../../../services/topics.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-
-export const API_VERSIONS_KEY = 18;
 
 /** Kafka's features. Each is on from a `metadata.version` of this cluster. */
 const FEATURES = [
@@ -63,9 +60,7 @@ export interface ApiVersionsDeps {
 
 export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
   api(deps, {
-    key: API_VERSIONS_KEY,
-    request: ApiVersionsRequestCodec,
-    response: ApiVersionsResponseCodec,
+    ...ApiVersionsApi,
     handle: (request, { version }) => {
       if (version >= NAMED_FROM) checkSoftware(request);
       const { metadataVersion } = deps.topics;
@@ -94,5 +89,5 @@ export const unsupportedApiVersions = (
 ): readonly Uint8Array[] => {
   const errorCode = errorNumber('UNSUPPORTED_VERSION');
   const message = apiVersionsResponse({ errorCode, apiKeys: announced(apis) });
-  return responseFrame(ApiVersionsResponseCodec, message, 0, correlationId, true);
+  return responseFrame(ApiVersionsApi.response, message, 0, correlationId, true);
 };

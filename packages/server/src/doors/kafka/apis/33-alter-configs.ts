@@ -7,12 +7,8 @@ import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { alterApi } from '../config-resources.ts';
 
-const MESSAGES = {
-  ...AlterConfigsApi,
-};
-
 export const alterConfigs = (deps: ApiDeps): KafkaApi =>
-  alterApi(deps, MESSAGES, (resource: AlterConfigsResource) => {
+  alterApi(deps, AlterConfigsApi, (resource: AlterConfigsResource) => {
     const wanted = settingsOf(resource);
     return (present) => replacedSettings(present, wanted);
   });

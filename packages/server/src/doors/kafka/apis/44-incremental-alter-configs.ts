@@ -11,12 +11,8 @@ import { alterApi } from '../config-resources.ts';
 /** By their numbers. */
 const OPERATIONS = ['set', 'unset', 'append', 'subtract'] as const;
 
-const MESSAGES = {
-  ...IncrementalAlterConfigsApi,
-};
-
 export const incrementalAlterConfigs = (deps: ApiDeps): KafkaApi =>
-  alterApi(deps, MESSAGES, (resource: AlterConfigsResource) => {
+  alterApi(deps, IncrementalAlterConfigsApi, (resource: AlterConfigsResource) => {
     const changes = changesOf(resource);
     return (present) => changedSettings(present, changes);
   });
