@@ -11,9 +11,8 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
-import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Codec, Logger, MessageStream, Method } from '@relevo/base/ports';
-import { route } from '@relevo/base/ports';
+import { SILENT_LOGGER, route } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
 const IN_FLIGHT_BYTES = 8 * 1024 * 1024;

@@ -1,6 +1,5 @@
 /** Hints to callers that connected with another name than the broker advertises. */
-import { SILENT_LOGGER } from '@relevo/base/ports';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { UnadvertisedNames } from '@relevo/server/doors/grpc/unadvertised-names';
 import { expect, test } from 'vitest';

@@ -8,6 +8,8 @@ import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
+import { EMPTY_IMAGE, type ClusterImage, type TopicImage } from '@relevo/controller/image';
+import { topicNamed } from '@relevo/controller/refusals';
 import type { Caller } from './caller.ts';
 import { OPERATIONS } from './operations.ts';
 import type { Action, Operation, ResourceType, Row } from './operations.ts';
@@ -75,6 +77,12 @@ export function refusalOf(operation: Operation, type: ResourceType, name: string
   const message = `${operation} needs the right "${actionOf(operation, type)}" on ${resource}: ask an operator for it`;
   return new ApiError(REFUSALS[type], message);
 }
+
+export type Known = { readonly access: Access; readonly image: () => ClusterImage };
+
+/** Throws like `topicNamed`, but suggests no name that may be hidden from the caller. */
+export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): TopicImage =>
+  image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);
 
 const REFUSALS: Readonly<Record<ResourceType, ErrorCode>> = {
   cluster: 'CLUSTER_AUTHORIZATION_FAILED',

@@ -8,14 +8,12 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isTopicName } from '@relevo/base/topic-name';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type {
   BrokerImage,
   ClusterImage,
   PartitionImage,
   TopicImage,
 } from '@relevo/controller/image';
-import { topicNamed } from '@relevo/controller/refusals';
 import type { Standing } from '../lifecycle/standing.ts';
 import { addressOn } from '../metadata/broker-address.ts';
 import { partitionImage } from '../metadata/partition-image.ts';
@@ -253,14 +251,6 @@ export class Topics {
       ? topicsByName.get(wanted)
       : topicsById.get(wanted.id as Uuid);
   }
-}
-
-export type Known = Pick<TopicsDeps, 'access' | 'image'>;
-
-/** For services. Throws like `topicNamed`, but suggests no name that may be hidden from the caller. */
-export function existingTopic({ access, image }: Known, caller: Caller, name: string): Topic {
-  const isOpen = access.isOpen(caller);
-  return image().topicsByName.get(name) ?? topicNamed(isOpen ? image() : EMPTY_IMAGE, name);
 }
 
 const brokerOn = (broker: BrokerImage, listener: string): Broker => ({

@@ -4,9 +4,8 @@ import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import type { Refusal } from '../../partitions/partition-io.ts';
-import type { Access } from '../access.ts';
+import { existingTopic, type Access, type Known } from '../access.ts';
 import type { Caller } from '../caller.ts';
-import { existingTopic, type Known } from '../topics.ts';
 
 /** Returns the id of the topic, if a queue can read the partition. */
 export function checkReadable(deps: Known, caller: Caller, topic: string, partition = 0): Uuid {
