@@ -14,7 +14,7 @@ import type {
   ElectPreferredAnswer,
 } from '@relevo/controller/commands';
 import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import { EMPTY_IMAGE, isEligible } from '@relevo/controller/image';
+import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
 import {
@@ -31,7 +31,7 @@ import { checkAddsVoters } from '../quorum/voter-changes.ts';
 import type { ControllerAdminClient, TopicToCreate } from '../lifecycle/admin-client.ts';
 import { addressOn } from '../metadata/broker-address.ts';
 import { describeCluster, type ClusterDescription } from '../metadata/cluster-description.ts';
-import { refusalOf } from './access.ts';
+import { existingTopic, refusalOf } from './access.ts';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
 import { describeNode } from './node-description.ts';
@@ -346,8 +346,7 @@ export class Admin {
     access.check(caller, operation, 'topic', name);
     if (access.isOpen(caller) || image().topicsByName.has(name)) return;
     await untilCurrent();
-    // The usual error suggests a similar name, which may be hidden from this caller.
-    if (!image().topicsByName.has(name)) topicNamed(EMPTY_IMAGE, name);
+    existingTopic(this.#deps, caller, name);
   }
 
   async #settingsOf(name: string): Promise<readonly DescribedSetting[]> {
