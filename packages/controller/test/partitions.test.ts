@@ -357,3 +357,12 @@ test('blocks of producer ids never overlap', () => {
   expect(cluster.run(request)).toEqual({ first: 1001, count: 1000 });
   expect(cluster.image.nextProducerId).toBe(2001);
 });
+
+test('a leader with a cut log that is elected again uncleanly starts a new epoch', () => {
+  const cluster = new Cluster().start(1, 2);
+  const config = new Map([['unclean.leader.election.enable', 'true']]);
+  cluster.create('t', { assignment: [ids(1, 2)], config });
+  cluster.restart(2);
+  cluster.report('t', 1, false, true);
+  expect(cluster.partition('t')).toMatchObject({ leader: 1, leaderEpoch: 1, uncleanEpoch: 1 });
+});
