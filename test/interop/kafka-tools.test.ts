@@ -369,6 +369,8 @@ test('kafka-reassign-partitions plans, throttles, lists, cancels, verifies and r
   const generated = await reassign(
     `--generate --topics-to-move-json-file ${topics} --broker-list 3`,
   );
+  // So the rollback also needs AlterReplicaLogDirs.
+  expect(generated).toContain(cluster.broker(1).directory);
   const [back = '', plan = ''] = (generated.match(/^\{.*/gm) ?? []).map(
     (text, at) => `--reassignment-json-file ${fileOf(`plan-${at}.json`, text)}`,
   );
