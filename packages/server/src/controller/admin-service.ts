@@ -43,8 +43,8 @@ import {
 } from '../metadata/cluster-description.ts';
 import type { VoterChanges } from '../quorum/voter-changes.ts';
 import type { ControllerService } from './controller-service.ts';
-import { moveRoutes } from './move-routes.ts';
-import type { MoveRoutesDeps } from './move-routes.ts';
+import { moveRoutes } from './admin-moves.ts';
+import type { MoveRoutesDeps } from './admin-moves.ts';
 
 export interface ControllerAdminDeps extends MoveRoutesDeps {
   readonly removeBroker: ControllerService['removeBroker'];
