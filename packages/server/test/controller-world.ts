@@ -232,7 +232,7 @@ export class ControllerWorld {
           {
             ...ports,
             publisher,
-            members: () => ({ voters: [], observers: [] }),
+            members: () => ({ voters: [], observers: [], history: '' }),
             propose: (data) => voter?.propose(data) ?? this.quorum.propose(id, ports, data),
             confirm: (isPatient) => voter?.readBarrier(isPatient) ?? this.quorum.confirm(id, ports),
           },

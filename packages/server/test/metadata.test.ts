@@ -267,7 +267,7 @@ describe('following the log', () => {
         timers: ports.timers,
         publisher,
         clusterId: 'test',
-        members: () => ({ voters: [], observers: [] }),
+        members: () => ({ voters: [], observers: [], history: '' }),
       });
       const commit = (entries: readonly CommittedEntry[]): void => {
         publisher.applyCommitted(entries);

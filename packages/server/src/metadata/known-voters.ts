@@ -20,6 +20,7 @@ import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 
 const FILE = 'controllers';
+const HISTORY = 'history ';
 const LINE = /^(voter|other) (\d+) (\S+)$/;
 /** How many nodes are remembered besides the voters. */
 const OTHERS_MAX = 100;
@@ -61,7 +62,8 @@ export class KnownVoters {
         return found === kind ? this.#located({ id: Number(id), address }) : [];
       });
     const voters = lines.length > 0 ? stored('voter') : config['controller.quorum.voters'];
-    this.#members = { voters, observers: [] };
+    const history = lines.find((line) => line.startsWith(HISTORY))?.slice(HISTORY.length) ?? '';
+    this.#members = { voters, observers: [], history };
     this.#others = stored('other');
   }
 
@@ -96,13 +98,19 @@ export class KnownVoters {
     const voters = members.voters.map((voter) => this.#located(voter));
     const observers = members.observers.map((observer) => this.#located(observer));
     const all = distinct([...voters, ...observers, ...this.voters(), ...this.#others]);
-    this.#members = { voters, observers };
+    this.#members = { voters, observers, history: members.history };
     this.#others = all.slice(voters.length, voters.length + OTHERS_MAX);
     const lines = this.#lines();
     if (this.#closed || lines.toSorted().join() === before.toSorted().join()) return;
     const { disk, logger } = this.#deps;
     this.#writing = this.#writing
-      .then(() => replaceFileDurably(disk, this.#path, encodeCheckpoint(lines)))
+      .then(() =>
+        replaceFileDurably(
+          disk,
+          this.#path,
+          encodeCheckpoint([...lines, HISTORY + members.history]),
+        ),
+      )
       .catch((error: unknown) => {
         const facts = { path: this.#path, error: messageOf(error) };
         logger.warn('could not save the addresses of the controllers', facts);
@@ -167,7 +175,13 @@ export class KnownVoters {
     try {
       const request = { clusterId: this.#config['cluster.id'] };
       const options = { deadlineMs: ANSWER_MS };
-      const { voters } = await channel.call(DiscoveryService.findControllers, request, options);
+      const { voters, history } = await channel.call(
+        DiscoveryService.findControllers,
+        request,
+        options,
+      );
+      // Founders that have left and were wiped may have founded another cluster with our id.
+      if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {
       troubles.push(`${address}: ${messageOf(error)}`);

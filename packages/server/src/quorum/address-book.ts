@@ -52,10 +52,10 @@ export class AddressBook {
   }
 
   /** Returns whether the members have changed. */
-  update(members: Configuration): boolean {
+  update(members: Configuration, history: string): boolean {
     if (members === this.#members || members.voters.length === 0) return false;
     this.#members = members;
-    this.#known?.learn({ voters: members.voters, observers: members.learners });
+    this.#known?.learn({ voters: members.voters, observers: members.learners, history });
     return true;
   }
 

@@ -150,6 +150,7 @@ export class MemberUpkeep {
   #stepFor(newcomer: Newcomer, status: RaftStatus, nowMs: number): MembershipChange | undefined {
     const { member, sinceMs, lastMs } = newcomer;
     const { id } = member;
+    if (nowMs - lastMs > OBSERVER_GONE_MS) this.#newcomers.delete(id);
     if (nowMs - lastMs >= SILENT_MS) return undefined;
     const present = findMember(status.configuration, id);
     if (present === undefined) return { kind: 'addLearner', member };

@@ -11,7 +11,6 @@ import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Route, TimerHandle } from '@relevo/base/ports';
-import { isVoter } from '@relevo/raft/configuration';
 import type { Member, MembershipChange } from '@relevo/raft/configuration';
 import type { Entry, Message } from '@relevo/raft/messages';
 import type { RaftOptions } from '@relevo/raft/options';
@@ -196,7 +195,7 @@ export class RaftDriver {
       hasObservers: () => this.#deps.hasObservers?.() ?? false,
       change: (change) => this.changeMembership(change),
     });
-    if (isVoter(core.configuration, voter.key)) opened.directory.removeSetAside();
+    if (voter.isMember(voter.key)) opened.directory.removeSetAside();
     this.#deps.logger.info('quorum joined', {
       term: hardState.term,
       lastIndex: core.status().lastIndex,
@@ -414,7 +413,8 @@ export class RaftDriver {
     try {
       while (this.#state === 'running') {
         this.#commitMembers(core);
-        if (this.#book.update(core.configuration)) this.meetVoters();
+        const history = this.#storage?.identity.history ?? '';
+        if (this.#book.update(core.configuration, history)) this.meetVoters();
         this.#barrier = undefined;
         const ready = core.ready(this.#nowMs());
         if (ready === undefined) break;

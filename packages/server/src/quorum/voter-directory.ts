@@ -18,7 +18,7 @@
  * `quorum-voter` is written before the first promise of the voter, so that a lost directory is not
  * mistaken for a new one. A voter that rejoins does not found a cluster: the leader removes its old
  * identity from the members and adds the new one, first as a learner. The damaged directory is
- * deleted when the voter votes again. The only voter of a cluster refuses to start, because nobody
+ * deleted when it starts as a member again. The only voter of a cluster refuses to start, because nobody
  * could add it again.
  */
 import { messageOf } from '@relevo/base/errors';
@@ -222,7 +222,7 @@ export class VoterDirectory {
     replaceFileNow(disk, this.#notePath, encodeCheckpoint([text, start]));
   }
 
-  /** Deletes damaged directories: the voter votes again, so they are not needed any more. */
+  /** Deletes damaged directories: the node is a member again, so they are not needed any more. */
   removeSetAside(): void {
     const { disk, logger } = this.#deps;
     const { root } = this.#options;

@@ -63,12 +63,15 @@ export interface QuorumMembers {
   readonly voters: readonly MemberAddress[];
   /** Controllers without a vote. */
   readonly observers: readonly MemberAddress[];
+  /** The founding that the quorum's log goes back to; empty: unknown. */
+  readonly history: string;
 }
 
 /** Creates a QuorumMembers. Missing fields get proto3's default. */
 export const quorumMembers = (init: Partial<QuorumMembers> = {}): QuorumMembers => ({
   voters: init.voters ?? [],
   observers: init.observers ?? [],
+  history: init.history ?? '',
 });
 
 export const QuorumMembersCodec: MessageCodec<QuorumMembers> = messageCodec(
@@ -83,6 +86,7 @@ function sizeQuorumMembers(message: QuorumMembers, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeMemberAddress(item, encoder));
   for (const item of message.observers)
     size += 1 + encoder.close(encoder.open(), sizeMemberAddress(item, encoder));
+  if (message.history !== '') size += 1 + encoder.stringSize(message.history);
   return size;
 }
 
@@ -97,11 +101,16 @@ function writeQuorumMembers(message: QuorumMembers, encoder: Encoder): void {
     encoder.nested();
     writeMemberAddress(item, encoder);
   }
+  if (message.history !== '') {
+    encoder.byte(26);
+    encoder.string(message.history);
+  }
 }
 
 function readQuorumMembers(decoder: Decoder, end: number): QuorumMembers {
   const voters: MemberAddress[] = [];
   const observers: MemberAddress[] = [];
+  let history: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -111,12 +120,15 @@ function readQuorumMembers(decoder: Decoder, end: number): QuorumMembers {
       case 18:
         observers.push(readMemberAddress(decoder, decoder.end()));
         break;
+      case 26:
+        history = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { voters, observers };
+  return { voters, observers, history };
 }
 
 export interface MemberAddress {
