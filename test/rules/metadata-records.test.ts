@@ -17,7 +17,10 @@ function exampleOf(field: protobuf.Field, seed: number): unknown {
   return field.repeated ? [one, valueOf(field, seed + 100), valueOf(field, seed + 200)] : one;
 }
 
-function valueOf({ type, resolvedType }: protobuf.Field, seed: number): unknown {
+/** Fields that take only certain words. */
+const WORDS: Readonly<Record<string, string>> = { reason: 'balance', rebalance: 'requested' };
+
+function valueOf({ name, type, resolvedType }: protobuf.Field, seed: number): unknown {
   if (resolvedType instanceof protobuf.Type) {
     return Object.fromEntries(
       resolvedType.fieldsArray.map((field) => [field.name, exampleOf(field, seed * 10 + field.id)]),
@@ -26,7 +29,7 @@ function valueOf({ type, resolvedType }: protobuf.Field, seed: number): unknown 
   if (resolvedType instanceof protobuf.Enum) return Object.values(resolvedType.values).at(-1);
   if (type === 'bytes') return Uint8Array.of(seed);
   // Valid as an id, too.
-  if (type === 'string') return String(seed).padStart(22, 'x');
+  if (type === 'string') return WORDS[name] ?? String(seed).padStart(22, 'x');
   return type === 'bool' ? true : seed;
 }
 

@@ -38,6 +38,12 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'How long the preferred leader must be in sync before it becomes leader again.',
   'controlled.shutdown.timeout.ms':
     'How long a shutdown waits for leadership to move to other brokers.',
+  'balancer.mode':
+    'With `auto`, the controller evens out the brokers and replaces lost ones. With `suggest`, it logs that it would.',
+  'balancer.lost.broker.delay.ms':
+    'A broker that is away for this long is lost: the balancer rebuilds its replicas on others.',
+  'balancer.moves.per.broker':
+    "How many of the balancer's moves a broker sends or receives at a time.",
   'leader.replication.throttled.rate':
     'The bytes per second that this broker sends to replicas that are being moved.',
   'follower.replication.throttled.rate':

@@ -12,7 +12,7 @@ import { topicNamed } from '@relevo/controller/refusals';
 import { listMovesResponse, runningMove } from '@relevo/rpc/gen/client/moves';
 import type { ListMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { BalancerCalls } from './balancer-calls.ts';
+import type { BalancerCalls } from './admin-balancer.ts';
 import type { ControllerService } from './controller-service.ts';
 
 export interface MoveRoutesDeps {

@@ -22,7 +22,7 @@ import { quorumView } from '../quorum/quorum-view.ts';
 import { VoterChanges, hasObservers } from '../quorum/voter-changes.ts';
 import { StartError, startError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
-import { BalancerCalls } from './balancer-calls.ts';
+import { BalancerCalls } from './admin-balancer.ts';
 import { exposeMoves } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
 import { loadRoute } from './load-route.ts';

@@ -3,7 +3,7 @@ import { EVEN } from '@relevo/controller/balancer/plan';
 import { Balancer } from '@relevo/server/controller/balancer';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { MIB, PlannedCluster, fewestMoves, spread } from '../../controller/test/planned-cluster.ts';
+import { MIB, PlannedCluster, fewestMoves, spread } from './planned-cluster.ts';
 
 /** A tenth of the brokers is new. The others have 1,113 replicas each, with sizes that differ 600-fold. */
 function grown(brokers: number, racks: number): PlannedCluster {
