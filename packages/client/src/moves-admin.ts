@@ -53,7 +53,7 @@ export interface MovesQuery extends AdminCallOptions {
 }
 
 export interface ProgressOptions {
-  /** Default: no limit. The wait also fails if the cluster does not answer for 30 s. */
+  /** Default: no limit. The wait also fails if the cluster does not answer for a minute. */
   readonly timeoutMs?: number;
   /** Ends the wait, not the moves. */
   readonly signal?: AbortSignal;

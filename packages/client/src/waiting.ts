@@ -119,8 +119,12 @@ const POLLING: RetryPolicy = { initialMs: 20, maxMs: 500 };
 /** The time that one look gets: enough even just before the deadline, and not for ever without one. */
 const LOOK_MS_MIN = 1_000;
 const LOOK_MS_MAX = 30_000;
+const FAILING_MS_MAX = 60_000;
 
-/** Calls `look` until it resolves to undefined. Otherwise it says what is missing, for the TIMED_OUT after `timeoutMs`. */
+/**
+ * Calls `look` until it resolves to undefined. Otherwise it says what is missing, for the TIMED_OUT after `timeoutMs`. Retriable
+ * errors end the wait only if they last, because an election can take longer than a call waits for a controller.
+ */
 export async function poll(
   { clock, timers, random }: Pick<Ports, 'clock' | 'timers' | 'random'>,
   { timeoutMs = Infinity, signal }: PollLimits,
@@ -128,9 +132,21 @@ export async function poll(
 ): Promise<void> {
   const endMs = clock.monotonicMs() + timeoutMs;
   const leftMs = (): number => endMs - clock.monotonicMs();
+  let answeredMs = clock.monotonicMs();
   for (let attempt = 0; ; attempt++) {
     const lookMs = Math.min(Math.max(leftMs(), LOOK_MS_MIN), LOOK_MS_MAX);
-    const missing = await look({ timeoutMs: lookMs, ...(signal && { signal }) });
+    let missing: string | undefined;
+    try {
+      missing = await look({ timeoutMs: lookMs, ...(signal && { signal }) });
+      answeredMs = clock.monotonicMs();
+    } catch (error) {
+      const mayPass =
+        error instanceof RelevoError &&
+        error.retriable &&
+        error.code !== 'UNKNOWN_TOPIC_OR_PARTITION';
+      if (!mayPass || clock.monotonicMs() - answeredMs >= FAILING_MS_MAX) throw error;
+      missing = `failing: ${error.message}`;
+    }
     if (missing === undefined) return;
     if (leftMs() <= 0) throw new RelevoError('TIMED_OUT', `after ${timeoutMs} ms still ${missing}`);
     await sleep(timers, Math.min(leftMs(), backoffMs(POLLING, attempt, random)), signal);

@@ -35,7 +35,9 @@ export function movesText(listed: ListedMoves, style: Style): string {
       ...describe(move),
       // Without bytes, nobody has reported yet, or there are no records.
       progressBar(move.totalBytes === 0 ? 0 : move.copiedBytes / move.totalBytes),
-      `${bytesText(move.copiedBytes)} of ${bytesText(move.totalBytes)}`,
+      move.totalBytes === 0
+        ? undefined
+        : `${bytesText(move.copiedBytes)} of ${bytesText(move.totalBytes)}`,
       move.bytesPerSecond === 0 ? undefined : `${bytesText(move.bytesPerSecond)}/s`,
       move.stalled === '' ? timeLeft(move) : style.red('stalled'),
     ]);
