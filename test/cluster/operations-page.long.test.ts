@@ -74,7 +74,11 @@ async function run(section: string): Promise<string> {
 
 async function connected<Result>(use: (relevo: Relevo) => Promise<Result>): Promise<Result> {
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
-  return use(relevo).finally(() => relevo.close());
+  try {
+    return await use(relevo);
+  } finally {
+    await relevo.close();
+  }
 }
 
 /** The numbers in each partition. */
@@ -121,7 +125,8 @@ test('the commands of the page work, and no record is lost, repeated or reordere
     expect(await cluster.broker(4).exited()).toBe(0);
     await run('Replace a machine');
     expect(await replicas()).toEqual({ 1: PARTITIONS, 2: PARTITIONS, 5: PARTITIONS });
-    expect((await admin.describeCluster()).voters.map(({ id }) => id).sort()).toEqual([1, 2, 5]);
+    const { voters } = await admin.describeCluster();
+    expect(new Set(voters.map(({ id }) => id))).toEqual(new Set([1, 2, 5]));
     expect(await run('Change a setting')).toMatch(/log\.level +debug +broker/);
     await run('Upgrade');
     await cluster.ready();

@@ -79,6 +79,7 @@ import { describeLogDirs } from './log-dirs.ts';
 import type { LogDir } from './log-dirs.ts';
 import type { Metadata } from './metadata.ts';
 import { MovesAdmin } from './moves-admin.ts';
+import type { ControllerCalls } from './moves-admin.ts';
 import {
   EARLIEST_TIMESTAMP,
   LATEST_TIMESTAMP,
@@ -100,14 +101,6 @@ export interface AdminDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
-}
-
-/** Calls that the active controller answers, for `admin.moves` and `admin.brokers`. */
-export interface ControllerCalls {
-  readonly ports: ClientPorts;
-  /** For a change that is safe to repeat. */
-  readonly call: Call;
-  readonly read: Call;
 }
 
 interface Within {

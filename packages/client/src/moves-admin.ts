@@ -2,10 +2,11 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import type * as wire from '@relevo/rpc/gen/client/moves';
-import type { ControllerCalls } from './admin.ts';
 import { checkCall, checkNumbers, checkTopic } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
+import type { ClientPorts } from './client-ports.ts';
 import { RelevoError, brokerError } from './errors.ts';
+import type { Call } from './groups-admin.ts';
 import { checkFunction, checkNames, flag, invalid, list, wholeWithin } from './options.ts';
 import type { TopicPartition } from './topic-partition.ts';
 import { poll } from './waiting.ts';
@@ -62,6 +63,14 @@ export interface ProgressOptions {
 }
 
 export type MovesWait = ProgressOptions & Pick<MovesQuery, 'topics'>;
+
+/** Calls that the active controller answers, for `admin.moves` and `admin.brokers`. */
+export interface ControllerCalls {
+  readonly ports: ClientPorts;
+  /** For a change that is safe to repeat. */
+  readonly call: Call;
+  readonly read: Call;
+}
 
 const INT32_MAX = 2 ** 31 - 1;
 
