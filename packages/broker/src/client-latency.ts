@@ -15,7 +15,9 @@ const SLACK_MS = 1;
 /** "Usual" is the geometric mean of about this many windows. */
 const USUAL_WINDOWS = 10;
 /** After a fast copy it only counts as this many, because the load may have changed meanwhile. */
-const OUTDATED_WINDOWS = 2;
+const OUTDATED_WINDOWS = 3;
+/** The strain is a mean of about this many windows. Single ones differ so much that they would keep the pace at its floor. */
+const RECENT_WINDOWS = 3;
 /** Copied bytes are still on their way for this long. */
 const DRAIN_MS = 200;
 /** Without a wait for this long, there are no clients. */
@@ -28,7 +30,8 @@ export class ClientLatency {
   #usualLog = 0;
   #learned = 0;
   #disturbedUntilMs = -Infinity;
-  #strain = 0;
+  /** The logarithm of the recent waits over the usual ones. */
+  #recentLog = 0;
 
   /** A client has waited this long. */
   observe(waitedMs: number, nowMs: number): void {
@@ -45,10 +48,10 @@ export class ClientLatency {
     this.#learned = Math.min(this.#learned, OUTDATED_WINDOWS);
   }
 
-  /** The waits of the last window over what is tolerated. 0: there are no clients. */
+  /** The recent waits over what is tolerated. 0: there are no clients. */
   strain(nowMs: number): number {
     this.#roll(nowMs);
-    return nowMs - this.#windowEndMs > IDLE_MS ? 0 : this.#strain;
+    return nowMs - this.#windowEndMs > IDLE_MS ? 0 : Math.exp(this.#recentLog) / TOLERANCE;
   }
 
   #roll(nowMs: number): void {
@@ -61,6 +64,6 @@ export class ClientLatency {
     }
     // Clients that came during a copy are not known to be any faster without it.
     const usualLog = this.#learned === 0 ? log : this.#usualLog;
-    this.#strain = Math.exp(log - usualLog) / TOLERANCE;
+    this.#recentLog += (log - usualLog - this.#recentLog) / RECENT_WINDOWS;
   }
 }

@@ -18,6 +18,8 @@ export const GRANT_INTERVAL_MS = 10;
 export const PIECE_BYTES_MIN: number = 64 * 1024;
 
 const START_BYTES_PER_SECOND = 16 * 2 ** 20;
+/** The strain shows a change of the pace late, so a larger exponent would overshoot. */
+const GAIN = 0.3;
 /** The most that the pace changes in one window. */
 const RISE_MAX = 1.25;
 const FALL_MAX = 0.5;
@@ -73,7 +75,7 @@ export class CopyPace {
     const elapsedMs = nowMs - this.#adjustedMs;
     if (elapsedMs >= WINDOW_MS) {
       const riseMax = this.#hasHeldBack && !isProbing ? RISE_MAX : 1;
-      const factor = Math.max(FALL_MAX, Math.min(strain ** -0.5, riseMax));
+      const factor = Math.max(FALL_MAX, Math.min(strain ** -GAIN, riseMax));
       const next = elapsedMs > FORGET_MS ? START_BYTES_PER_SECOND : this.#bytesPerSecond * factor;
       this.#bytesPerSecond = Math.max(next, FLOOR_BYTES_PER_SECOND);
       this.#adjustedMs = nowMs;

@@ -17,7 +17,9 @@ function copied(seconds: number, waitMs: (mibPerSecond: number, second: number) 
     if (nowMs < START_MS) continue;
     pace.adjust(latency.strain(nowMs), nowMs, nowMs);
     let bytes = 0;
-    for (let grant; (grant = pace.grant([], false, nowMs)) !== undefined;) {
+    while (bytes < 100 * MIB) {
+      const grant = pace.grant([], false, nowMs);
+      if (grant === undefined) break;
       for (const budget of grant.budgets) budget.spend(grant.bytes);
       latency.copying(grant.bytesPerSecond, nowMs);
       bytes += grant.bytes;
@@ -42,4 +44,13 @@ test('when clients get slower for another reason, it backs off, but not for good
   expect(mib[23]).toBeLessThan(5);
   expect(Math.min(...mib.slice(6))).toBeGreaterThan(0.9);
   expect(mib[45]).toBeGreaterThan(30);
+});
+
+test('waits that vary widely by themselves do not keep it at its floor', () => {
+  let [seed, calls] = [1, 0];
+  const mib = copied(100, (rate) => {
+    if (calls++ % 10 === 0) seed = (seed * 48_271) % (2 ** 31 - 1);
+    return Math.exp((6 * seed) / 2 ** 31) * (10 + rate / 10);
+  });
+  expect(mib.reduce((sum, each) => sum + each) / 95).toBeGreaterThan(25);
 });

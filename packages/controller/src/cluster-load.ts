@@ -166,6 +166,7 @@ class ReportedBroker implements BrokerLoad {
       if (known.size > 0) this.#topics.set(topicId, known);
       else this.#topics.delete(topicId);
     }
+    if (report.hasMore) return;
     this.#copies.clear();
     for (const copy of report.copies) {
       const { topicId, partition } = copy;

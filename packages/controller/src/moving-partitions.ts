@@ -13,13 +13,17 @@ const found = new WeakMap<TopicImage, readonly MovingPartition[]>();
 
 export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {
   for (const topic of image.topicsById.values()) {
-    let moving = found.get(topic);
-    if (moving === undefined) {
-      moving = topic.partitions.flatMap((placement, partition) =>
-        placement.move === undefined ? [] : { topic, partition, placement, move: placement.move },
-      );
-      found.set(topic, moving);
-    }
+    const moving = found.get(topic) ?? movingIn(topic);
+    found.set(topic, moving);
     yield* moving;
   }
+}
+
+function movingIn(topic: TopicImage): readonly MovingPartition[] {
+  const moving: MovingPartition[] = [];
+  topic.partitions.forEach((placement, partition) => {
+    const { move } = placement;
+    if (move !== undefined) moving.push({ topic, partition, placement, move });
+  });
+  return moving;
 }

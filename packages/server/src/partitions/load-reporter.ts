@@ -102,10 +102,11 @@ export class LoadReporter {
     const space = { diskBytes: disk.capacityBytes(directory.root), freeBytes, reserveBytes };
     this.#last = undefined;
     for (const [page, changes] of pages.entries()) {
+      const hasMore = page < pages.length - 1;
       const { startOver } = await this.#deps.send({
-        ...{ brokerId, brokerEpoch, sequence: ++this.#sequence, ...space, copies },
+        ...{ brokerId, brokerEpoch, sequence: ++this.#sequence, ...space, hasMore },
         isFirst: last === undefined && page === 0,
-        hasMore: page < pages.length - 1,
+        copies: hasMore ? [] : copies,
         topics: [...changes.values()],
       });
       if (startOver || this.#closed) return;

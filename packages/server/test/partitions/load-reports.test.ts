@@ -5,7 +5,6 @@ import type { ReportLoadRequest } from '@relevo/rpc/gen/cluster/load';
 import { LoadReporter } from '@relevo/server/partitions/load-reporter';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from './partition-world.ts';
-import { leading } from './replicated-world.ts';
 
 const ONE = brokerId(1);
 
@@ -13,15 +12,15 @@ const ONE = brokerId(1);
 async function reporting(world: PartitionWorld, partitions: number) {
   await world.boot(1);
   world.upgrade();
+  const { ports, directory, manager, epoch } = world.broker(1);
   world.createTopic(
     'orders',
     Array.from({ length: partitions }, () => [1]),
   );
-  await leading(world, 1, partitions);
+  await world.world.until('it leads', () => manager.status().leading === partitions, 60_000);
   const controller = { term: 1, requests: [] as ReportLoadRequest[], losesNext: false };
   const image = (): ClusterImage => ({ ...world.image, term: term(controller.term) });
   const load = new LoadReports(image);
-  const { ports, directory, manager, epoch } = world.broker(1);
   new LoadReporter({
     ...{ ...ports, directory, image, localId: ONE },
     brokerEpoch: () => epoch,
@@ -92,5 +91,17 @@ test('a new controller does not know a broker until it has all its replicas agai
     load.receive(ONE, { ...report, sequence: 102 });
     load.receive(ONE, { ...report, sequence: 99, isFirst: true, freeBytes: 7 });
     expect(load.broker(ONE)?.freeBytes).toBe(5);
+  });
+});
+
+test('many replicas are reported in several requests, and then cost nothing', async () => {
+  const world = new PartitionWorld();
+  await world.run(async () => {
+    const { controller, load, topicId } = await reporting(world, 2100);
+    expect(controller.requests.map(({ hasMore }) => hasMore)).toEqual([true, false]);
+    expect(new Set(replicasIn(controller.requests.splice(0))).size).toBe(2100);
+    expect(load.partition(topicId, 2099)).toBeDefined();
+    await world.world.sleep(6000);
+    expect(controller.requests).toMatchObject([{ topics: [] }]);
   });
 });

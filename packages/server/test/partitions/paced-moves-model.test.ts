@@ -1,6 +1,7 @@
 /** How fast the new replicas of moves are filled, on simulated brokers. */
 import { brokerId } from '@relevo/base/ids';
 import { DEFAULT_DISK_LATENCY } from '@relevo/simulation/simulated-disk';
+import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from './partition-world.ts';
@@ -9,6 +10,7 @@ import type { TestClient, WorldOptions } from './partition-world.ts';
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const BATCH = ['x'.repeat(32 * KIB)];
+const LOG = '/data/moved-0/00000000000000000000.log';
 
 interface Stage {
   readonly world: PartitionWorld;
@@ -181,3 +183,25 @@ test('a returning follower is not slowed by a limit or a throttle of its partiti
     ]);
   });
 });
+
+test.each([
+  ['damaged', 1, (disk: SimulatedDisk) => disk.flipBit(LOG, 200 * KIB, 3)],
+  ['unconfirmed', 3, (disk: SimulatedDisk) => disk.hang(/\.log$/)],
+])('a copy that cannot go on is reported as %s', (obstacle, id, fault) =>
+  staged({ leaders: [1], bytes: 256 * KIB }, async (stage) => {
+    const { world } = stage;
+    // Recent records are not read from the disk.
+    await world.stop(1);
+    world.fence(1);
+    await world.boot(1);
+    move(stage, 64 * KIB).catch(() => undefined);
+    await world.world.sleep(1000);
+    fault(world.process(id).disk);
+    const seen: (string | undefined)[] = [];
+    for (let second = 0; second < 12; second++) {
+      seen.push(world.broker(1).manager.newReplicas.progress()[0]?.obstacle);
+      await world.world.sleep(1000);
+    }
+    expect([...new Set(seen)]).toEqual(['', obstacle]);
+  }),
+);

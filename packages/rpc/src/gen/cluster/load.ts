@@ -32,7 +32,7 @@ export interface ReportLoadRequest {
   readonly freeBytes: number;
   readonly reserveBytes: number;
   readonly topics: readonly TopicLoad[];
-  /** All new replicas that this broker fills as leader. */
+  /** All new replicas that this broker fills as leader. Not with has_more. */
   readonly copies: readonly CopyProgress[];
 }
 
