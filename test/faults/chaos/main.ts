@@ -51,6 +51,7 @@ interface Suite {
 }
 
 const COUNT_MAX = 9_999_999;
+const partitions = Number(values.partitions ?? (values.scale ? 100 : 6));
 const kills = Number(values.kills);
 const SCENARIOS: Suite['scenarios'] = {
   leader: (context) => leaderKills(context, { kills, controllerToo: false }),
@@ -75,7 +76,7 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
       cluster,
       relevo,
       topic: `chaos-${name}`,
-      partitions: Number(values.partitions ?? (values.scale ? 100 : 6)),
+      partitions,
       ratePerSecond: Number(values.rate),
       history: new HistoryFile(join(cluster.directory, 'history.jsonl')),
       say: (line) => console.log(`  ${line}`),
@@ -105,7 +106,7 @@ async function chosenSuite(): Promise<Suite> {
     refuse('use only one of --groups, --transactions, --queues and --scale');
   }
   if (values.scale) {
-    const { scale, SCALE_BARS, SCALE_SETTINGS } = await import('./scale.ts');
+    const { scale, SCALE_BARS, scaleSettings } = await import('./scale.ts');
     const both = ['sdk', 'java'] as const;
     const options = {
       mebibytes: countOf('mib', values.mib, COUNT_MAX),
@@ -116,7 +117,7 @@ async function chosenSuite(): Promise<Suite> {
         calm: (context) => scale(context, { ...options, kills: false }),
         kills: (context) => scale(context, { ...options, kills: true }),
       },
-      settings: SCALE_SETTINGS,
+      settings: scaleSettings(partitions),
       bars: SCALE_BARS,
     };
   }

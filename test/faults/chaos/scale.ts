@@ -33,11 +33,13 @@ export interface ScaleOptions {
 }
 
 /** Nothing is frozen here, so no session needs to be short. */
-export const SCALE_SETTINGS = {
+export const scaleSettings = (partitions: number): Record<string, string | number | boolean> => ({
   ...PATIENT,
+  // The default for 100 partitions; a small run stays small.
+  'offsets.topic.num.partitions': Math.min(50, Math.ceil(partitions / 2)),
   'group.min.session.timeout.ms': TIMEOUT_MS,
   'group.initial.rebalance.delay.ms': 0,
-};
+});
 
 const OWN_BARS: Bars = {
   ...bars,
