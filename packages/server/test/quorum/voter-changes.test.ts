@@ -1,3 +1,4 @@
+import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
@@ -14,7 +15,7 @@ const votersOf = (leader: Voter): number[] =>
   leader.live.status().configuration.voters.map(({ id }) => id);
 
 const changesOn = ({ live, ports, image }: Voter): VoterChanges =>
-  new VoterChanges({ ...ports!, quorum: live, image });
+  new VoterChanges({ ...defined(ports, 'the ports'), quorum: live, image });
 
 const removeVoter = (leader: Voter, id: number): Promise<void> =>
   changesOn(leader).remove(brokerId(id));
@@ -174,6 +175,8 @@ test('a removed voter runs on without a vote, also after a restart, until it is 
 
 test('an observer that was dropped while it was cut off joins again', () =>
   withObservers('aaaa', async (it, leader) => {
+    // Until then it still introduces itself, as at its start.
+    await it.world.sleep(2000);
     const mend = it.world.cut('node-4', ['node-1', 'node-2', 'node-3']);
     await it.until('it is dropped', () => leader.live.status().peers.length === 2, 35_000);
     mend();
