@@ -290,6 +290,8 @@ export class ModelBroker {
           replicas: [1, 2, 3],
           isr: [1, 2, 3],
           elr: [],
+          adding: [],
+          removing: [],
           offline: [],
           partitionEpoch: epoch,
         })),
