@@ -87,6 +87,7 @@ test('a clean stop does not vouch for a log that was short before', () =>
     drill.shortenLog(2, drill.acknowledged - 2);
     await drill.boot(0, 2);
     await drill.until('the short log leads', () => drill.leads(2));
+    await drill.world.sleep(2000);
     await stop(drill, 0, 2);
 
     await drill.boot(0, 2);
