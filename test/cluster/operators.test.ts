@@ -143,7 +143,7 @@ test('a broker whose replicas would be lost cannot be forgotten', async () => {
     return brokers.find(({ id }) => id === 4)?.fenced === true;
   });
   await expect(admin.unregisterBroker(4)).rejects.toThrow(
-    'broker 4 has replicas of 1 partitions (alone-0): move them away with "relevo cluster decommission 4"',
+    'broker 4 has replicas of 1 partitions (alone-0): start it again, or move them away with "relevo cluster decommission 4"',
   );
 });
 
