@@ -46,8 +46,14 @@ export class RunningCluster implements TestCluster {
     const made = this.#make(this.#data, this.#brokers.length, (id) => this.#noteRemoved(id));
     this.#brokers.push(...made);
     const brokers = made.filter(({ id }) => !this.#isRemoved(id));
-    await Promise.all(brokers.map((broker) => broker.listen()));
-    await Promise.all(brokers.map((broker) => broker.ready(this.#hasQuorum)));
+    // One that was decommissioned while it was down learns that only now.
+    const unlessRemoved = (id: number) => (error: unknown) => {
+      if (!this.#isRemoved(id)) throw error;
+    };
+    await Promise.all(brokers.map((one) => one.listen().catch(unlessRemoved(one.id))));
+    await Promise.all(
+      brokers.map((one) => one.ready(this.#hasQuorum).catch(unlessRemoved(one.id))),
+    );
   }
 
   async addBroker(): Promise<number> {
