@@ -1,5 +1,5 @@
 /** `relevo cluster rebalance`, `move` and `moves`. */
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { InvalidArgumentError, Option, type Command } from 'commander';
 import { printableCopy } from '@relevo/base/printable';
 import type { Admin } from '@relevo/client';
 import {
