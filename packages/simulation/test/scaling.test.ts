@@ -62,6 +62,7 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
     for (const id of FIRST) await client.admin.brokers.decommission(id);
     await world.until('the first brokers have left', () => cluster.absent.size === 3, 60_000);
     await untilRead(sent.length + 4);
+    await client.admin.createTopic({ topic: 'later', partitions: 1 });
     await stop();
     await untilRead(sent.length);
     await client.close();
