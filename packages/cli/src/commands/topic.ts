@@ -237,10 +237,14 @@ async function alterTopic(
         'nothing to change; use --partitions, --config, --unset or --replication-factor',
       );
     }
+  } else if (settings || partitions !== undefined) {
+    // If the cluster refused the factor, the other changes would already be made.
+    throw usageError(
+      '--replication-factor needs a command of its own: make the other changes first',
+    );
   }
   const { admin } = await context.connect();
   const { out } = context;
-  // Settings first: the new factor is checked against min.insync.replicas.
   if (settings) await admin.alterTopicConfig({ topic, set: config, unset });
   if (partitions !== undefined) await admin.createPartitions(topic, partitions);
   if (replicationFactor === undefined) {
@@ -248,7 +252,6 @@ async function alterTopic(
     out.result(now, () => topicText(now, out.style));
     return;
   }
-  if (!out.json && (settings || partitions !== undefined)) out.note('the other changes are made');
   const change = { topic, replicationFactor, force, ...throttleOf(options) };
   const plan = await admin.moves.setReplicationFactor(change);
   out.result({ topic, replicationFactor, ...plan }, (shown) => planText(shown, out.style));
