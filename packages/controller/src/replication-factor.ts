@@ -4,6 +4,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
 import type {
   ClusterDefaults,
   Decision,
@@ -27,17 +28,18 @@ export function decideSetReplicationFactor(
   const { replicationFactor, limit, seed } = command;
   const topic = topicNamed(image, command.topic);
   const brokers = liveBrokers(image);
-  checkFactor(topic, replicationFactor, new Set(brokers.map(({ id }) => id)));
+  checkFactor(image, topic, replicationFactor);
   if (!command.force) checkMinInSync(topic, replicationFactor, defaults);
   const existing = topic.partitions;
+  const reason = 'replication-factor';
   const moves = resizeReplicas(image, { existing, replicationFactor, brokers, seed }).flatMap(
     (to, partition) => {
       const known = defined(existing[partition], 'a partition');
-      if (to.length === targetOf(known).length) return [];
+      // The running moves of an earlier call get the limit of this one.
+      if (to.length === targetOf(known).length && known.move?.reason !== reason) return [];
       return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
     },
   );
-  const reason = 'replication-factor';
   const partitions = moves.map((move) => ({ ...move, replicas: move.to, reason }) as const);
   const decided = decideAlterMoves(image, { kind: 'alterMoves', partitions, limit }, defaults);
   const refused = decided.response.results.find(({ error }) => error !== 'NONE');
@@ -45,10 +47,11 @@ export function decideSetReplicationFactor(
   return { ...decided, response: { moves } };
 }
 
-function checkFactor({ partitions }: TopicImage, wanted: number, live: ReadonlySet<number>): void {
+function checkFactor(image: ClusterImage, { partitions }: TopicImage, wanted: number): void {
+  const live = new Set(liveBrokers(image).map(({ id }) => id));
+  const isAway = (id: BrokerId): boolean => !live.has(id) && !image.decommissioning.has(id);
   const most = partitions.reduce(
-    (least, each) =>
-      Math.min(least, live.size + targetOf(each).filter((id) => !live.has(id)).length),
+    (least, each) => Math.min(least, live.size + targetOf(each).filter(isAway).length),
     REPLICATION_FACTOR_MAX,
   );
   if (Number.isInteger(wanted) && wanted >= 1 && wanted <= most) return;

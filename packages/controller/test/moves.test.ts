@@ -1,4 +1,5 @@
 /** Replicas move (KIP-455). `Cluster.show` explains the notation. */
+import { brokerId } from '@relevo/base/ids';
 import type { AlterMoves, SetReplicationFactor } from '@relevo/controller/commands';
 import { HandBackSchedule, DEFAULT_HAND_BACK } from '@relevo/controller/hand-back';
 import { minInSyncOf, targetOf } from '@relevo/controller/moves';
@@ -344,7 +345,9 @@ describe('another replication factor', () => {
     for (const replicas of targets(cluster))
       expect(replicas.map((id) => racks[id - 1]).toSorted()).toEqual(['a', 'b', 'c']);
     expect(counts(cluster)).toEqual([6, 6, 6, 6, 6, 6]);
-    expect(cluster.run(factor(3)).moves).toEqual([]);
+    const planned = targets(cluster);
+    cluster.run(factor(3));
+    expect(targets(cluster)).toEqual(planned);
     // Back before anything was copied.
     cluster.run(factor(1, true));
     expect(cluster.topic('t').partitions.map(({ replicas }) => replicas)).toEqual(before);
@@ -364,6 +367,21 @@ describe('another replication factor', () => {
     even.create('t', { partitions: 30 });
     even.run(factor(2));
     expect(Math.max(...counts(even)) - Math.min(...counts(even))).toBeLessThanOrEqual(2);
+  });
+
+  test('a repeated change lists the moves that still run, and gives them its limit', () => {
+    const cluster = on([1, 2, 3]);
+    expect(cluster.run(factor(3)).moves).toEqual([]);
+    const { moves } = cluster.run({ ...factor(4), limit: { id: 'slow', bytesPerSecond: 1 } });
+    expect(cluster.run(factor(4)).moves).toEqual(moves);
+    expect(cluster.partition('t').move).toMatchObject({ bytesPerSecond: 0 });
+  });
+
+  test('does not count on a broker that is being decommissioned', () => {
+    const cluster = brokers(['', '', '', '']);
+    cluster.create('t', { assignment: [ids(1, 2, 3)] });
+    cluster.run({ kind: 'decommissionBroker', brokerId: brokerId(3), isActive: true });
+    expect(() => cluster.run(factor(4))).toThrow('use a replication factor up to 3');
   });
 
   test('below min.insync.replicas needs force, and the topic stays writable', () => {
