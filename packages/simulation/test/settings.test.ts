@@ -68,6 +68,10 @@ test("a broker's value wins over the cluster's, the file's and the default, also
     },
   ));
 
+test('balancer.mode shows the mode that counts, also if nobody has set it', async () => {
+  await staged({}, async ({ shown }) => expect(await shown('balancer.mode')).toBe('auto default'));
+});
+
 test('an invalid change gets one clear error and changes nothing', () =>
   staged({}, async ({ cluster, admin }) => {
     const refused = async (set: Record<string, string>, error: object, broker?: number) => {

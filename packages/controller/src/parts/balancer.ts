@@ -40,6 +40,10 @@ export type BalancerRecord =
   | { readonly kind: 'brokerDecommission'; readonly brokerId: BrokerId; readonly isActive: boolean }
   | ({ readonly kind: 'directoryRetirement' } & RetiredDirectory);
 
+/** `balancer.mode` if nobody has set it. */
+export const defaultModeOf = ({ isAutoByDefault }: BalancerImage): 'auto' | 'suggest' =>
+  isAutoByDefault ? 'auto' : 'suggest';
+
 const IDLE: BalancerImage = {
   isAutoByDefault: false,
   rebalance: 'none',

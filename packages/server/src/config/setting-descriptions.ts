@@ -1,5 +1,7 @@
 /** The settings of a node as text, with where their values come from. */
 import type { BrokerId } from '@relevo/base/ids';
+import { defaultModeOf } from '@relevo/controller/parts/balancer';
+import type { BalancerState } from '@relevo/controller/parts/balancer';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
@@ -40,12 +42,13 @@ const REQUIRED = {
 /** Sorted by name. `id`: that of the node with this configuration, or `ALL_BROKERS`. */
 export function describeSettings(
   configured: NodeConfig,
-  image: BrokerSettingsState,
+  image: BrokerSettingsState & BalancerState,
   id: BrokerId,
 ): readonly DescribedBrokerSetting[] {
   const { stored, ignored } = settingsAt(configured, image, id);
-  const inFile = textsOf(configured);
-  const defaults = textsOf(resolveConfig({ file: REQUIRED }));
+  const mode = defaultModeOf(image.balancer);
+  const inFile = textsOf({ ...configured, 'balancer.mode': configured['balancer.mode'] ?? mode });
+  const defaults = textsOf({ ...resolveConfig({ file: REQUIRED }), 'balancer.mode': mode });
   const others = sortedByKey(image.brokerSettings).filter(([owner]) => owner !== ALL_BROKERS);
   return CONFIG_KEYS.toSorted().map((name) => {
     const file = { source: 'file', value: inFile.get(name) ?? '' } as const;
