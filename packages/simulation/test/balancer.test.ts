@@ -1,5 +1,6 @@
 /** The balancer in whole clusters: nobody types a command unless the test does. */
 import type { ClusterImage } from '@relevo/controller/image';
+import { targetOf } from '@relevo/controller/moves';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { CheckedCluster } from '@relevo/simulation/cluster/checked-cluster';
 import { addressOf } from '@relevo/simulation/simulated-cluster';
@@ -264,6 +265,41 @@ test('a move whose target is lost gets another one; a decommission can be cancel
     await cluster.until(() => (stage.image.brokers.size === 5 ? [] : ['3 is registered']));
     expect(stage.ended.map(([id]) => id)).not.toContain(5);
     expect(cluster.partitions('orders').map(({ isr }) => isr.length)).toEqual(Array(12).fill(3));
+  });
+});
+
+test('a rebalance that is executed again gives its limit to the moves that run', async () => {
+  await staged({ brokers: 4, first: 3 }, async (stage) => {
+    await stage.cluster.start([3]);
+    await stage.rebalance(0, { execute: true, bytesPerSecond: 1 });
+    await stage.until('replicas', [12, 12, 12, 9]);
+    await stage.rebalance(0, { execute: true, bytesPerSecond: 1e6 });
+    await stage.until('replicas', [9, 9, 9, 9]);
+  });
+});
+
+test('a slow rebalance does not hold up the rebuilding of a lost broker', async () => {
+  const settings = { ...DELAY, 'balancer.moves.per.broker': '1' };
+  await staged({ brokers: 5, first: 4, settings }, async (stage) => {
+    await stage.cluster.start([4]);
+    await stage.rebalance(0, { execute: true, bytesPerSecond: 1 });
+    await stage.world.until('a move has begun', () => stage.count('replicas')[4] === 1, 5000);
+    await stage.kill(3);
+    await stage.world.until('3 is empty', () => stage.count('replicas')[3] === 0, 30_000);
+    for (const { isr } of stage.cluster.partitions('orders')) expect(isr).toHaveLength(3);
+  });
+});
+
+test('a cancelled decommission does not cancel a change of the replication factor', async () => {
+  await staged({ brokers: 5, first: 5 }, async (stage) => {
+    const change = { topic: 'orders', replicationFactor: 4, force: false, bytesPerSecond: 1 };
+    await stage.dial(0).call(MovesService.setReplicationFactor, change, CALL);
+    await stage.decommission(0, 4);
+    await stage.world.sleep(2000);
+    await stage.decommission(0, 4, true);
+    await stage.world.sleep(500);
+    const factors = stage.cluster.partitions('orders').map((one) => targetOf(one).length);
+    expect(factors).toEqual(Array(12).fill(4));
   });
 });
 

@@ -7,7 +7,7 @@ import { addingOf, targetOf } from '../moves.ts';
 import { fullDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
 import { DISK_USE, roomOf } from './layout.ts';
-import { canCopy, isBalancers } from './plan.ts';
+import { canCopy, emptiesBroker, isBalancers } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
 
 /** Limits the size of a log entry, and how many clients look for new leaders at once. */
@@ -43,16 +43,21 @@ export class MoveQueue {
 
   /** Takes the moves that can start now. Drops those that no longer fit the cluster: the next plan replaces them. */
   take(image: ClusterImage, load: ClusterLoad, perBroker: number): PlannedMove[] {
-    const busy = new Map<BrokerId, number>();
-    const occupy = (ids: readonly BrokerId[]): void => {
-      for (const id of ids) busy.set(id, (busy.get(id) ?? 0) + 1);
+    const all = new Map<BrokerId, number>();
+    // Moves that empty a broker wait only for each other: those of a rebalance can take hours.
+    const urgent = new Map<BrokerId, number>();
+    const occupy = (ids: readonly BrokerId[], isUrgent: boolean): void => {
+      for (const busy of isUrgent ? [all, urgent] : [all]) {
+        for (const id of ids) busy.set(id, (busy.get(id) ?? 0) + 1);
+      }
     };
     for (const { state } of this.running.values()) {
       const targets = addingOf(state).filter(
         (id) => isEligible(image, id) && !state.isr.includes(id),
       );
       // A move that waits for a broker does not keep others from starting.
-      if (targets.length > 0 && canCopy(state)) occupy([state.leader, ...targets]);
+      if (targets.length === 0 || !canCopy(state)) continue;
+      occupy([state.leader, ...targets], state.move !== undefined && emptiesBroker(state.move));
     }
     const taken: PlannedMove[] = [];
     this.waiting = this.waiting.filter((move) => {
@@ -61,12 +66,13 @@ export class MoveQueue {
       if (state === undefined) return false;
       const targets = move.to.filter((id) => !state.replicas.includes(id));
       const involved = targets.length === 0 ? [] : [state.leader, ...targets];
+      const busy = emptiesBroker(move) ? urgent : all;
       if (involved.some((id) => (busy.get(id) ?? 0) >= perBroker)) return true;
       const canTake = (id: BrokerId): boolean =>
         isEligible(image, id) &&
         move.bytes / targets.length <= roomOf(load.broker(id), DISK_USE.max);
       if (canCopy(state) && isAsPlanned(state, move) && targets.every(canTake)) {
-        occupy(involved);
+        occupy(involved, emptiesBroker(move));
         taken.push(move);
       }
       return false;
@@ -76,8 +82,7 @@ export class MoveQueue {
 }
 
 /** A user may have moved it since. */
-function isAsPlanned(state: PartitionImage, { from, reason }: PlannedMove): boolean {
+function isAsPlanned(state: PartitionImage, move: PlannedMove): boolean {
   const isFixed = state.placedByHand === true || state.move !== undefined;
-  const mustLeave = reason === 'decommission' || reason === 'lost-broker';
-  return targetOf(state).join() === from.join() && (mustLeave || !isFixed);
+  return targetOf(state).join() === move.from.join() && (emptiesBroker(move) || !isFixed);
 }

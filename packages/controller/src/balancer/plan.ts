@@ -116,6 +116,10 @@ export function* plan(request: PlanRequest): Steps<Plan> {
 export const isBalancers = ({ reason }: Move): boolean =>
   reason !== 'user' && reason !== 'replication-factor';
 
+/** These moves go before those of a rebalance. */
+export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>
+  reason === 'decommission' || reason === 'lost-broker';
+
 /** New replicas copy from the leader. */
 export const canCopy = (partition: PartitionImage): boolean =>
   partition.leader !== NO_BROKER || isNeverLed(partition);

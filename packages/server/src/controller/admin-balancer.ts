@@ -125,10 +125,11 @@ export class BalancerCalls implements Duty {
     }
     const { moves, obstacles, notes } = await balancer.plan({ rebuilds: true, tolerances: EVEN });
     const running = balancer.queue.running.size;
-    if (execute && moves.length > 0) {
+    if (execute && moves.length + running > 0) {
       const change = { rebalance: 'requested', bytesPerSecond } as const;
       await this.#deps.execute({ kind: 'alterBalancer', change });
     }
+    if (execute) await this.#renewLimits(balancer);
     const { away, lost, areMany } = balancer.absences();
     const awaited = areMany ? [...away, ...lost] : away;
     const isIdle = this.#deps.image().balancer.rebalance === 'none' && balancer.mode !== 'auto';
@@ -181,6 +182,20 @@ export class BalancerCalls implements Duty {
       plan.moves.filter(({ from }) => from.includes(brokerId)),
       plan.obstacles.filter((one) => one.brokerId === brokerId).map(({ text }) => text),
     );
+  }
+
+  /** Gives the running moves the limit that they would start with now. */
+  async #renewLimits(balancer: Balancer): Promise<void> {
+    const renewed = [...balancer.queue.running.values()].map(
+      async ({ topic, partition, state: { move } }) => {
+        if (move === undefined) return;
+        const limit = balancer.limitFor(move.reason);
+        if ((limit?.bytesPerSecond ?? 0) === move.bytesPerSecond) return;
+        const partitions = [{ topic, partition, replicas: move.to, reason: move.reason }];
+        await this.#deps.execute({ kind: 'alterMoves', partitions, limit });
+      },
+    );
+    await Promise.all(renewed);
   }
 
   /** A move that cannot be cancelled safely goes on. */

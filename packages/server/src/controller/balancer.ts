@@ -15,14 +15,17 @@ import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
-import { EVEN, EVEN_ENOUGH, plan } from '@relevo/controller/balancer/plan';
+import { EVEN, EVEN_ENOUGH, isBalancers, plan } from '@relevo/controller/balancer/plan';
 import type { Obstacle, Plan, PlanRequest, PlannedMove } from '@relevo/controller/balancer/plan';
 import { Presence } from '@relevo/controller/balancer/presence';
 import type { Absences } from '@relevo/controller/balancer/presence';
 import type { ClusterLoad } from '@relevo/controller/cluster-load';
+import type { MoveLimit } from '@relevo/controller/commands';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { MoveReason } from '@relevo/controller/parts/assignment';
+import { defaultModeOf } from '@relevo/controller/parts/balancer';
 import type { BalancerImage } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { NodeSettings } from '../config/node-settings.ts';
@@ -106,9 +109,7 @@ export class Balancer {
 
   get mode(): 'auto' | 'suggest' | 'off' {
     const { settings, image } = this.#deps;
-    return (
-      settings.current['balancer.mode'] ?? (image().balancer.isAutoByDefault ? 'auto' : 'suggest')
-    );
+    return settings.current['balancer.mode'] ?? defaultModeOf(image().balancer);
   }
 
   absences(): Absences {
@@ -144,6 +145,12 @@ export class Balancer {
         return { brokerId, replicas, stalled: stalled ?? '' };
       }),
     };
+  }
+
+  /** The limit of the rebalance; undefined for the moves that would also run without one. */
+  limitFor(reason: MoveReason): MoveLimit | undefined {
+    if (reason === 'decommission' || (reason === 'lost-broker' && this.mode === 'auto')) return;
+    return { id: 'rebalance', bytesPerSecond: this.#deps.image().balancer.bytesPerSecond };
   }
 
   /** Plans in slices. Rejects with NOT_CONTROLLER if the balancer is stopped meanwhile. */
@@ -259,23 +266,17 @@ export class Balancer {
   async #start(): Promise<void> {
     const { execute, load, settings } = this.#deps;
     const image = this.#deps.image();
-    const shared = { id: 'rebalance', bytesPerSecond: image.balancer.bytesPerSecond };
     const taken = this.queue.take(image, load, settings.current['balancer.moves.per.broker']);
     const started = taken.map(async ({ topicId, topic, partition, to, reason }) => {
-      // A move that gets another target keeps its limit, and stays the user's.
       const move = image.topicsById.get(topicId)?.partitions[partition]?.move;
-      const own = move && { id: move.limitId, bytesPerSecond: move.bytesPerSecond };
-      const limit = own ?? (reason === 'decommission' ? undefined : shared);
-      const target = {
-        topic,
-        partition,
-        replicas: to,
-        reason: move?.reason === 'user' ? move.reason : reason,
-      };
+      // A user's move that gets another target stays the user's, and keeps its limit.
+      const users = move !== undefined && !isBalancers(move) ? move : undefined;
       await execute({
         kind: 'alterMoves',
-        partitions: [target],
-        limit,
+        partitions: [{ topic, partition, replicas: to, reason: users?.reason ?? reason }],
+        limit: users
+          ? { id: users.limitId, bytesPerSecond: users.bytesPerSecond }
+          : this.limitFor(reason),
         keepReplicationFactor: !move,
       });
     });
