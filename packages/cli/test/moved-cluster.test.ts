@@ -23,3 +23,12 @@ test('the records are moved, and nothing remains or is created at the old place'
   expect(stdout).toBe('a\nb\n');
   expect(existsSync(join(cluster.directory, 'data'))).toBe(false);
 }, 60_000);
+
+test('the next start suggests commands for a topic of the user, not for an internal one', async () => {
+  const consume = ['consume', 'orders', '--group', 'mail', '--from', 'earliest', '--max', '1'];
+  await relevo([...consume, '--bootstrap', cluster.bootstrap]);
+  await cluster.signal('SIGTERM');
+  await cluster.start();
+  expect(cluster.output).toContain('__consumer_offsets');
+  expect(cluster.output).toContain('relevo produce orders');
+}, 120_000);

@@ -45,6 +45,7 @@ const SILENCES_MAX = 60;
 /** How often we look for brokers that another `relevo start` has added. */
 const ADDED_EVERY_MS = 250;
 const TOPICS_SHOWN = 10;
+const INTERNAL_PREFIX = '__';
 
 interface StartOptions {
   readonly brokers?: number;
@@ -167,7 +168,8 @@ function welcomeText(
   readyMs: number,
 ): string {
   const elsewhere = bootstrapOption(cluster.brokers);
-  const topic = topics[0]?.topic ?? 'orders';
+  const own = topics.find((each) => !each.topic.startsWith(INTERNAL_PREFIX));
+  const topic = own?.topic ?? 'orders';
   const where = relative(process.cwd(), cluster.directory);
   const names = CLIENT_PROTOCOLS.map(({ name }) => name);
   return [
@@ -191,7 +193,7 @@ function welcomeText(
     '',
     ...(cluster.added.length === 0 ? [] : [joinedText(cluster), '']),
     'Next, in another terminal:',
-    ...(topics.length > 0 ? [] : [`  npx relevo topic create ${topic} --partitions 6${elsewhere}`]),
+    ...(own ? [] : [`  npx relevo topic create ${topic} --partitions 6${elsewhere}`]),
     `  echo hello | npx relevo produce ${topic}${elsewhere}`,
     `  npx relevo consume ${topic} --from earliest --follow${elsewhere}`,
     `  npx relevo cluster status --watch${elsewhere}`,
