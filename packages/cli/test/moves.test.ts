@@ -40,6 +40,8 @@ test.each([
   ['topic alter orders --replication-factor 1', 1, /min\.insync\.replicas.*force/],
   ['topic alter orders --replication-factor 4', 1, /3 /],
   ['topic alter orders --force', 2, /--force needs --replication-factor/],
+  ['topic alter orders --replication-factor 1 --partitions 9', 2, /a command of its own/],
+  ['topic alter orders --replication-factor 1 --config retention.ms=1d', 2, /a command of its own/],
 ])(
   '%s is refused with one error, and changes nothing',
   async (line, exitCode, message) => {

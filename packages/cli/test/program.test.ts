@@ -39,8 +39,6 @@ describe('relevo', () => {
     [['topic', 'create', 't', '-p', '0'], 'Use an integer from 1 to 10000.'],
     [['topic', 'create', 't', '-c', 'retention.ms'], 'use KEY=VALUE'],
     [['topic', 'alter', 't'], 'nothing to change'],
-    [['topic', 'alter', 't', '--replication-factor', '1', '--partitions', '9'], 'of its own'],
-    [['topic', 'alter', 't', '--replication-factor', '1', '--config', 'a=b'], 'of its own'],
     [['produce', 't', '--acks', '2'], 'Allowed choices are all, leader, none.'],
     [['produce', 't', '--key-separator', ''], '--key-separator must not be empty'],
     [['produce', 't', '--key-separator', '\\q'], 'is not a valid escape'],
