@@ -134,7 +134,7 @@ function runAll(steps: readonly Step[]): Cluster {
     }
     const after = cluster.image.topicsByName.get('a');
     if (before !== undefined && after?.id === before.id)
-      checkRemovals(before.partitions[0]!, after.partitions[0]!);
+      checkRemovals(before.partitions[0], after.partitions[0]);
   });
   return cluster;
 }

@@ -228,7 +228,10 @@ export const availableBytes = (stats: {
   readonly bavail: number;
   readonly bsize: number;
   readonly frsize?: number;
-}): number => stats.bavail * (stats.frsize ?? stats.bsize);
+}): number => stats.bavail * blockBytes(stats);
+
+const blockBytes = (stats: { readonly bsize: number; readonly frsize?: number }): number =>
+  stats.frsize ?? stats.bsize;
 
 export class NodeDisk implements Disk {
   /** Linux reports a failed sync only once. So the next sync of the directory repeats an error that the freer got. */
@@ -342,7 +345,7 @@ export class NodeDisk implements Disk {
 
   capacityBytes(path: string): number {
     const stats = attempt('stat the file system of', path, () => statfsSync(path));
-    return availableBytes({ ...stats, bavail: stats.blocks - stats.bfree + stats.bavail });
+    return (stats.blocks - stats.bfree + stats.bavail) * blockBytes(stats);
   }
 
   lock(directory: string): { release(): void } {

@@ -19,6 +19,7 @@ const config = resolveConfig({
 test('contains its settings, its clock and its metadata state', () => {
   const state = {
     ...{ clockMs: 1234, controllerId: 3, metadataIndex: 77, unready: undefined },
+    voters: config['controller.quorum.voters'],
     membership: 'secret' as const,
     offline: [{ partition: 'orders-3', reason: 'the log is damaged' }],
     damaged: [{ partition: 'orders-4', reason: 'it is being repaired' }],
@@ -52,6 +53,7 @@ test('contains its settings, its clock and its metadata state', () => {
 test('an unknown controller is -1', () => {
   const state = {
     ...{ clockMs: 0, controllerId: undefined, metadataIndex: 0, unready: 'starting' },
+    voters: [],
     membership: 'none' as const,
     offline: [],
     damaged: [],

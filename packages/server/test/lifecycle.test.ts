@@ -21,7 +21,10 @@ describe('the controller to ask', () => {
   const broken = new RpcError('UNAVAILABLE', 'connection refused');
 
   test('is each controller in turn, while none is known', () => {
-    const locator = new ControllerLocator({ addresses: () => ['c1:1', 'c2:1'], known: () => undefined });
+    const locator = new ControllerLocator({
+      addresses: () => ['c1:1', 'c2:1'],
+      known: () => undefined,
+    });
     const asked = Array.from({ length: 3 }, () => {
       const address = locator.address();
       expect(locator.failed(address, broken)).toBe(false);
@@ -32,7 +35,10 @@ describe('the controller to ask', () => {
 
   test('is the one in the metadata until it fails, then others until the metadata names a new one', () => {
     let known = info(2);
-    const locator = new ControllerLocator({ addresses: () => ['c1:1', 'c2:1'], known: () => known });
+    const locator = new ControllerLocator({
+      addresses: () => ['c1:1', 'c2:1'],
+      known: () => known,
+    });
     expect(locator.address()).toBe('c2:1');
     locator.failed('c2:1', broken);
     expect(locator.address()).toBe('c2:1');
@@ -44,7 +50,10 @@ describe('the controller to ask', () => {
   });
 
   test('is the one that an error names, until that one fails', () => {
-    const locator = new ControllerLocator({ addresses: () => ['c1:1', 'c2:1'], known: () => undefined });
+    const locator = new ControllerLocator({
+      addresses: () => ['c1:1', 'c2:1'],
+      known: () => undefined,
+    });
     expect(locator.failed('c1:1', notController(info(3)))).toBe(true);
     expect(locator.address()).toBe('c3:1');
     locator.worked('c3:1');
@@ -54,7 +63,10 @@ describe('the controller to ask', () => {
   });
 
   test('changes if a controller refuses without naming another one', () => {
-    const locator = new ControllerLocator({ addresses: () => ['c1:1', 'c2:1'], known: () => undefined });
+    const locator = new ControllerLocator({
+      addresses: () => ['c1:1', 'c2:1'],
+      known: () => undefined,
+    });
     expect(locator.failed('c1:1', notController(info(1)))).toBe(false);
     expect(locator.failed('c2:1', notController(undefined))).toBe(false);
     expect(notController(undefined).status).toBe(ERRORS.NOT_CONTROLLER.status);

@@ -14,6 +14,7 @@ import type { Context } from './figures.ts';
 import { clockMs } from './group-events.ts';
 import { steadyGroup } from './groups.ts';
 import { MoveKills } from './move-kills.ts';
+import { withJava } from './programs.ts';
 import { queues } from './queues.ts';
 import { transactions } from './transactions.ts';
 
@@ -56,6 +57,8 @@ export const SCALE_BARS: Bars = Object.fromEntries(
 
 export async function scale(context: Context, options: ScaleOptions): Promise<Figures> {
   const { relevo, say } = context;
+  // Compiling blocks this process, which would stall the loads that already run.
+  if (options.clients.includes('java')) for (const name of ['Processor', 'Worker']) withJava(name);
   say(`writing ${options.mebibytes} MiB to ${context.partitions} partitions …`);
   const bulk = new BulkLoad(relevo, { topic: 'bulk', partitions: context.partitions });
   await bulk.fill(options.mebibytes * 2 ** 20);

@@ -77,7 +77,7 @@ test('only the broker that a caller is connected to decides, also for a consumer
   const relays = new Relays();
   const { world, refusing } = relays;
   return relays.run(async () => {
-    await world.until('the level is reached', () => relays.level() === PEERS_LEVEL, 30_000);
+    await world.until('the level is reached', () => relays.level() >= PEERS_LEVEL, 30_000);
     const [remote, local] = [relays.read(0), relays.read(1)];
     expect(await relays.send(1, 'a')).toBe('acknowledged');
     await world.until('both have read', () => remote.length + local.length === 2, 1_000);
@@ -127,7 +127,7 @@ test('records are written and read once while the cluster changes to the cluster
     while (sent.length < 20) await send();
     expect(relays.level()).toBe(PEERS_LEVEL - 1);
     const last = upgrade(2);
-    while (relays.level() !== PEERS_LEVEL && sent.length < 2_000) await send();
+    while (relays.level() < PEERS_LEVEL && sent.length < 2_000) await send();
     await last;
     await send();
     relays.refusing.add(1);
