@@ -5,6 +5,7 @@ import { BatchBuilder } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { World } from '@relevo/simulation/world';
 import { ModelCluster } from './model-cluster.ts';
+import { truncate } from './model-log.ts';
 import { take } from './support.ts';
 
 const PLACE = { topic: 'orders', partition: 0 };
@@ -20,7 +21,7 @@ function write(cluster: ModelCluster, ...values: string[]): void {
 /** The consumer has read a to d. Then another broker leads, which lacks c and d and has e and f. */
 async function truncated(
   options: Omit<ConsumerOptions<DefaultData, DefaultData>, 'topics' | 'partitions'>,
-  check: (consumer: Consumer) => Promise<void>,
+  check: (consumer: Consumer, cluster: ModelCluster) => Promise<void>,
 ): Promise<void> {
   const world = new World({ seed: 1, limitMs: 10_000 });
   await world.run(async () => {
@@ -32,7 +33,7 @@ async function truncated(
     expect(await take(consumer, 4)).toEqual(['a', 'b', 'c', 'd']);
     cluster.lose(cluster.partition('orders', 0), 2, 2);
     write(cluster, 'e', 'f');
-    await check(consumer);
+    await check(consumer, cluster);
     await client.close();
   });
 }
@@ -53,3 +54,33 @@ test('with onTruncation "seek" it reads the records that replaced them, and repo
     expect(told).toEqual([{ ...PLACE, position: 4, divergence: 2 }]);
   });
 });
+
+test.each(['seek', 'error'] as const)(
+  'a leader with an epoch that it never saw is asked again about the epoch before (%s)',
+  async (onTruncation) => {
+    const told: number[] = [];
+    const onTruncated = ({ divergence }): void => void told.push(divergence);
+    await truncated({ onTruncation, onTruncated }, async (consumer, cluster) => {
+      const next = (count: number) =>
+        take(consumer, count).catch(async ({ truncation }) => {
+          await consumer.seek({ ...PLACE, offset: truncation.divergence });
+          return next(count);
+        });
+      expect(await next(2)).toEqual(['e', 'f']);
+      const partition = cluster.partition('orders', 0);
+      partition.leaderEpoch++;
+      cluster.move(partition, 1);
+      write(cluster, 'g');
+      expect(await next(1)).toEqual(['g']);
+      // The next leader has e, and then records of the epoch that was skipped.
+      const { leaderEpoch } = partition;
+      truncate(partition, 3);
+      partition.leaderEpoch = leaderEpoch - 1;
+      write(cluster, 'x', 'y', 'z');
+      partition.leaderEpoch = leaderEpoch;
+      cluster.move(partition, 2);
+      expect(await next(3)).toEqual(['x', 'y', 'z']);
+      expect(told).toEqual([2, 4, 3]);
+    });
+  },
+);

@@ -89,6 +89,8 @@ export class PartitionReader {
   endOffset = -1;
   /** Records from this offset on are not returned. */
   until: number = Infinity;
+  /** Set after a truncation, until the next seek. The logs may diverge even earlier (KIP-279). */
+  divergence: number | undefined;
   bufferedBytes = 0;
   readonly #deps: ReaderDeps;
   readonly #chunks = new Fifo<Chunk>();
@@ -186,10 +188,12 @@ export class PartitionReader {
 
   /**
    * Continues fetching and reading at `offset` and drops the fetched records. `lastEpoch`: leader epoch of
-   * the record before it, if known.
+   * the record before it, if known. At a divergence it is known here, so the leader checks that record too.
    */
   moveTo(offset: number, lastEpoch?: number): void {
     this.abandonFetch();
+    if (offset === this.divergence) lastEpoch ??= this.epochBefore(offset);
+    if (offset !== this.position) this.divergence = undefined;
     const known = this.#epochs.filter((start) => start.offset < offset);
     // Keep what is known about earlier epochs if it is consistent with `lastEpoch`.
     if (lastEpoch === undefined || lastEpoch < 0) this.#epochs = [];

@@ -443,6 +443,7 @@ export class PartitionSet<Key, Value> {
       this.#fetcher.pump();
       return;
     }
+    reader.divergence = divergence;
     const truncation = { topic, partition, position, divergence };
     this.#deps.ports.logger.warn('records that were read are no longer in the log', {
       ...{ partition: name, position, divergence },
