@@ -162,7 +162,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const isrChanged = !sameMembers(isr, image.isr);
   const elrChanged = !sameMembers(elr, image.elr);
   const offlineChanged = !sameMembers(offline, image.offline);
-  const leaderChanged = leader !== image.leader;
+  const leaderChanged = leader !== image.leader || unclean;
   if (!isrChanged && !elrChanged && !offlineChanged && !leaderChanged) return undefined;
   return {
     kind: 'partitionChange',
