@@ -91,7 +91,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
       await until('all replicas to be in sync', isInSync);
     }
 
-    await until('the new level', async () => (await level()) === 7);
+    await until('the new level', async () => (await level()) === 8);
     await relevo.admin.alterTopicConfig({ topic, set: { 'retention.ms': -1 } });
     for (const partition of PARTITIONS) await write(partition, BATCH_BYTES_MAX - 100);
     for await (const record of relevo.consumer({ topics: [topic], from: 'earliest' })) {

@@ -117,7 +117,10 @@ export class SwarmCluster extends CheckedCluster {
   protected override settingsOf(id: number): Readonly<Record<string, string>> {
     const isBroker = id < this.#plan.brokers || id === this.spare;
     const isOnlyVoter = !isBroker && this.voters.includes(id);
-    const isHeir = id === this.spare && this.#plan.steps.some(({ kind }) => isDecommission(kind));
+    const { steps } = this.#plan;
+    // Before the upgrade, a controller cannot join unless the voters list it.
+    const mayJoin = !steps.some(({ kind }) => kind === 'rollingUpgrade');
+    const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {
       ...this.#settings,
       ...(isOnlyVoter && { 'process.roles': 'controller' }),
