@@ -159,8 +159,10 @@ function nextEntry(
   return undefined;
 }
 
-/** Whether the file ends within the entry at `at`. */
-function endsWithin(file: Uint8Array, at: number): boolean {
+/** Whether the file ends within the entry at `from`, or within the first one after lost entries. */
+function endsWithin(file: Uint8Array, from: number): boolean {
+  let at = from;
+  while (file[at] === 0) at++;
   if (file.length - at < ENTRY_OVERHEAD) return true;
   if (!hasMagic(file, at)) return false;
   const view = new DataView(file.buffer, file.byteOffset + at, file.length - at);

@@ -1,0 +1,21 @@
+import { concatBytes } from '@relevo/base/bytes';
+import { NO_ENTRY, encodeEntry, encodeKey, scanEntries } from '@relevo/log/journal/young-entries';
+import { crc32c } from '@relevo/record/crc32c';
+import { expect, test } from 'vitest';
+
+const key = encodeKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
+const records = new Uint8Array(50).fill(7);
+const entry = encodeEntry({ kind: 'records', key, position: 0, records }, NO_ENTRY, crc32c);
+
+function gapsOf(...parts: Uint8Array[]): string[] {
+  const gaps: string[] = [];
+  const bad = ({ isTorn }) => void gaps.push(isTorn ? 'torn' : 'damaged');
+  scanEntries(concatBytes(parts), crc32c, { entry: () => undefined, bad });
+  return gaps;
+}
+
+test('a lost entry and half of the next one in the last sector are a power cut, not damage', () => {
+  const lost = new Uint8Array(entry.length);
+  expect(gapsOf(entry, lost, entry.subarray(0, 60))).toEqual(['torn']);
+  expect(gapsOf(entry, lost, entry.with(60, 0xff))).toEqual(['damaged']);
+});
