@@ -61,17 +61,17 @@ test.each(['seek', 'error'] as const)(
     const told: number[] = [];
     const onTruncated = ({ divergence }): void => void told.push(divergence);
     await truncated({ onTruncation, onTruncated }, async (consumer, cluster) => {
-      const next = (count: number) =>
+      const readOn = (count: number) =>
         take(consumer, count).catch(async ({ truncation }) => {
           await consumer.seek({ ...PLACE, offset: truncation.divergence });
-          return next(count);
+          return readOn(count);
         });
-      expect(await next(2)).toEqual(['e', 'f']);
+      expect(await readOn(2)).toEqual(['e', 'f']);
       const partition = cluster.partition('orders', 0);
       partition.leaderEpoch++;
       cluster.move(partition, 1);
       write(cluster, 'g');
-      expect(await next(1)).toEqual(['g']);
+      expect(await readOn(1)).toEqual(['g']);
       // The next leader has e, and then records of the epoch that was skipped.
       const { leaderEpoch } = partition;
       truncate(partition, 3);
@@ -79,7 +79,7 @@ test.each(['seek', 'error'] as const)(
       write(cluster, 'x', 'y', 'z');
       partition.leaderEpoch = leaderEpoch;
       cluster.move(partition, 2);
-      expect(await next(3)).toEqual(['x', 'y', 'z']);
+      expect(await readOn(3)).toEqual(['x', 'y', 'z']);
       expect(told).toEqual([2, 4, 3]);
     });
   },
