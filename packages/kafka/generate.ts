@@ -334,6 +334,7 @@ const SCALARS: ReadonlyMap<string, Scalar> = new Map([
   ['uint16', integer(2)],
   ['int32', integer(4)],
   ['int64', integer(8)],
+  ['float64', { type: 'number', default: '0', size: 8 }],
   ['bool', { type: 'boolean', default: 'false', size: 1 }],
   ['uuid', { type: 'string', default: 'ZERO_UUID', size: 16 }],
   ['string', { type: 'string', default: "''" }],

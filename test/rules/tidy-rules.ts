@@ -178,7 +178,7 @@ const testsImportPackagesByName: Rule = (files) =>
 
 const serverMeetsRuntimeInMain: Rule = (files) =>
   eachSource(files, /^packages\/server\/src\//, (path, text) =>
-    path !== 'packages/server/src/main.ts' &&
+    !/^packages\/server\/src\/(main|machine-setup)\.ts$/.test(path) &&
     importsOf(text).some((specifier) => specifier.startsWith('@relevo/runtime'))
       ? [`${path}: only main.ts of the server may import @relevo/runtime`]
       : [],

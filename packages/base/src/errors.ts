@@ -62,6 +62,15 @@ export type ErrorCode =
   | 'GROUP_AUTHORIZATION_FAILED'
   | 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'
   | 'CLUSTER_AUTHORIZATION_FAILED'
+  | 'UNSUPPORTED_SASL_MECHANISM'
+  | 'ILLEGAL_SASL_STATE'
+  | 'SECURITY_DISABLED'
+  | 'SASL_AUTHENTICATION_FAILED'
+  | 'THROTTLING_QUOTA_EXCEEDED'
+  | 'RESOURCE_NOT_FOUND'
+  | 'DUPLICATE_RESOURCE'
+  | 'UNACCEPTABLE_CREDENTIAL'
+  | 'LOGIN_UNAVAILABLE'
   | 'INVALID_TIMESTAMP'
   | 'UNSUPPORTED_VERSION'
   | 'TOPIC_ALREADY_EXISTS'
@@ -198,6 +207,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'PERMISSION_DENIED',
     'the caller lacks a right on the transactional id',
   ),
+  SECURITY_DISABLED: facts(
+    54,
+    false,
+    'FAILED_PRECONDITION',
+    'rights are not checked in this cluster',
+  ),
   CLUSTER_AUTHORIZATION_FAILED: facts(
     31,
     false,
@@ -205,6 +220,18 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'the caller lacks a right on the cluster, or has not authenticated as the node that may make this call',
   ),
   INVALID_TIMESTAMP: facts(32, false, 'INVALID_ARGUMENT', 'the timestamp is out of range'),
+  UNSUPPORTED_SASL_MECHANISM: facts(
+    33,
+    false,
+    'UNAUTHENTICATED',
+    'the login mechanism is not enabled here',
+  ),
+  ILLEGAL_SASL_STATE: facts(
+    34,
+    false,
+    'FAILED_PRECONDITION',
+    'the listener has no logins, or the steps of a login are out of order',
+  ),
   UNSUPPORTED_VERSION: facts(
     35,
     false,
@@ -250,6 +277,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
   INVALID_PRODUCER_EPOCH: facts(47, false, 'ABORTED', 'a newer producer uses this id'),
   UNKNOWN_PRODUCER_ID: facts(59, false, 'NOT_FOUND', 'the broker has no state for this producer'),
   STORAGE_ERROR: facts(56, true, 'UNAVAILABLE', 'a disk of the broker failed'),
+  SASL_AUTHENTICATION_FAILED: facts(
+    58,
+    false,
+    'UNAUTHENTICATED',
+    'the login is missing or was refused',
+  ),
   FETCH_SESSION_ID_NOT_FOUND: facts(
     70,
     true,
@@ -469,7 +502,21 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'UNAVAILABLE',
     'an open transaction may still change the committed offset',
   ),
+  THROTTLING_QUOTA_EXCEEDED: facts(
+    89,
+    true,
+    'RESOURCE_EXHAUSTED',
+    'the caller has used up a quota',
+  ),
   PRODUCER_FENCED: facts(90, false, 'ABORTED', 'a newer producer uses this transactional id'),
+  RESOURCE_NOT_FOUND: facts(91, false, 'NOT_FOUND', 'the user or its password does not exist'),
+  DUPLICATE_RESOURCE: facts(92, false, 'ALREADY_EXISTS', 'a request names a user twice'),
+  UNACCEPTABLE_CREDENTIAL: facts(
+    93,
+    false,
+    'INVALID_ARGUMENT',
+    'the name of a user or the hash of its password is invalid',
+  ),
   TRANSACTIONAL_ID_NOT_FOUND: facts(105, false, 'NOT_FOUND', 'the transactional id does not exist'),
   TRANSACTION_ABORTABLE: facts(120, false, 'ABORTED', 'the transaction cannot be committed'),
   INVALID_RECORD_STATE: facts(
@@ -522,6 +569,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     false,
     'FAILED_PRECONDITION',
     'the data directory belongs to a broker that was decommissioned',
+  ),
+  LOGIN_UNAVAILABLE: facts(
+    10_007,
+    true,
+    'UNAVAILABLE',
+    'the broker cannot check the login or the rights now',
   ),
 };
 

@@ -58,6 +58,38 @@ export type Crc32c = (bytes: Uint8Array) => number;
 /** HMAC-SHA-256 (RFC 2104) of `bytes` under `key`: 32 bytes. */
 export type HmacSha256 = (key: Uint8Array, bytes: Uint8Array) => Uint8Array;
 
+export type HashName = 'sha256' | 'sha512';
+
+/** What logins need. Text is hashed as UTF-8. */
+export interface Cryptography {
+  readonly hash: (name: HashName, bytes: Uint8Array) => Uint8Array;
+  readonly hmac: (name: HashName, key: Uint8Array, text: string) => Uint8Array;
+  /** As long as one hash. Takes milliseconds, off the event loop. */
+  readonly pbkdf2: (
+    name: HashName,
+    password: string,
+    salt: Uint8Array,
+    iterations: number,
+  ) => Promise<Uint8Array>;
+  /** In constant time. */
+  readonly isEqual: (a: Uint8Array, b: Uint8Array) => boolean;
+}
+
+/** `exp`: when the token expires, in seconds since 1970. */
+export type TokenClaims = Readonly<Record<string, unknown>> & { readonly exp: number };
+
+export interface TokenVerifier {
+  /** Checks signature, issuer and audience. Rejects with SASL_AUTHENTICATION_FAILED or LOGIN_UNAVAILABLE. */
+  verify(token: string): Promise<TokenClaims>;
+}
+
+export interface CertificateExpiry {
+  /** `certificate`: the node's own, or that of an intermediate CA. `ca`: that of its root CA. */
+  readonly kind: string;
+  /** Since 1970. */
+  readonly expiresMs: number;
+}
+
 // ---------------------------------------------------------------------------------------------- Disk
 
 export type DiskErrorCode = 'NOT_FOUND' | 'EXISTS' | 'FULL' | 'IO' | 'LOCKED' | 'DENIED';
@@ -272,14 +304,43 @@ export interface Channel {
   close(): void;
 }
 
-/** Who a caller has proved to be. Clients are anonymous. */
+/** Who a caller has proved to be. */
 export type Principal =
-  { readonly kind: 'anonymous' } | { readonly kind: 'node'; readonly nodeId: BrokerId };
+  | { readonly kind: 'anonymous' }
+  | { readonly kind: 'node'; readonly nodeId: BrokerId }
+  | {
+      readonly kind: 'user';
+      readonly name: string;
+      /** From the claim of a token. */
+      readonly roles?: readonly string[];
+      /** It has logged in with the password in the node's own file, and may do everything. */
+      readonly isAdmin?: boolean;
+    };
 
 export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
+/** The other side of a connection with TLS. Without a certificate, both fields are missing. */
+export interface TlsPeer {
+  /** The subject of its verified certificate, as in RFC 2253. */
+  readonly subject?: string;
+  /** Why its certificate is not accepted. Also set when the connection is closed because its CA was dropped. */
+  readonly rejection?: string;
+}
+
+/** What is proved about a connection. It is the same object for as long as the connection lives. */
+export interface Origin {
+  /** The client's IP address, from the connection itself or from a trusted proxy. */
+  readonly host: string;
+  /** Undefined: plaintext. */
+  readonly tls?: TlsPeer | undefined;
+}
+
 /** What a handler knows about a call besides its message. */
 export interface CallContext {
+  readonly origin: Origin;
+  /** The headers `authorization` and `client-id`. */
+  readonly authorization?: string | undefined;
+  readonly clientId?: string | undefined;
   /** The caller's address, for logs. */
   readonly address: string;
   /** The name (`:authority`) that the caller used to reach us; empty if unknown. */
@@ -306,7 +367,15 @@ export type BidiHandler<Request, Response> = (
 ) => StreamEvents<Request>;
 
 /** A method with its handler, without their message types. Made by `route`. */
-export type Route =
+export type Route = {
+  /**
+   * Called before a message of the call is read. The handler gets the context that it returns. If it
+   * throws or rejects, the call is refused.
+   */
+  readonly admit?: (context: CallContext) => CallContext | Promise<CallContext>;
+  /** A lower limit for the size of a request. */
+  readonly requestBytesMax?: number;
+} & (
   | {
       readonly kind: 'unary';
       readonly method: Method<unknown, unknown>;
@@ -321,7 +390,8 @@ export type Route =
       readonly kind: 'bidi';
       readonly method: Method<unknown, unknown>;
       readonly handler: BidiHandler<unknown, unknown>;
-    };
+    }
+);
 
 type HandlerOf<Kind extends MethodKind, Request, Response> = Kind extends 'unary'
   ? UnaryHandler<Request, Response>
@@ -376,6 +446,7 @@ export interface Socket {
    * Anybody can write such a header, so trust the addresses only for what concerns this client itself.
    */
   readonly isProxied: boolean;
+  readonly origin: Origin;
   /**
    * Queues the parts, in their order. They must not change until `onSent` is called, which also happens when the
    * connection has ended. False means that the queue is full: the parts were still queued, but wait for `onDrain`
@@ -481,4 +552,5 @@ export interface Ports {
   readonly memory: Memory;
   readonly crc32c: Crc32c;
   readonly hmacSha256: HmacSha256;
+  readonly cryptography: Cryptography;
 }

@@ -115,10 +115,10 @@ export class AdminCalls {
   }
 }
 
-export function explainOldBroker(error: unknown): never {
+export function explainOldBroker(error: unknown, ability = 'move replicas'): never {
   const cause = error instanceof RelevoError ? error.cause : undefined;
   if (!(cause instanceof RpcError) || cause.status !== 'UNIMPLEMENTED') throw error;
-  const message = 'a broker runs a version that cannot move replicas: upgrade all nodes first';
+  const message = `a broker runs a version that cannot ${ability}: upgrade all nodes first`;
   throw new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }
 

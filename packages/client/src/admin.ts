@@ -83,6 +83,7 @@ import { QueuesAdmin } from './queue/queues-admin.ts';
 import type { ReceiptCheck } from './receipts/verdict.ts';
 import { verifyReceipts } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
+import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
 
@@ -107,6 +108,8 @@ export class Admin {
   readonly queues: QueuesAdmin;
   /** Lists, describes and aborts transactions. */
   readonly transactions: TransactionAdmin;
+  /** Users, rights, roles and quotas. */
+  readonly security: SecurityAdmin;
   readonly #deps: AdminDeps;
   readonly #calls: AdminCalls;
   readonly #groups: GroupsAdmin;
@@ -119,13 +122,16 @@ export class Admin {
     const call = this.#calls.anywhere;
     this.#groups = new GroupsAdmin(call);
     this.queues = new QueuesAdmin(call, { ...deps, listOffsets: (at) => this.listOffsets(at) });
-    const calls: ControllerCalls = {
+    const callsTo = (ability: string): ControllerCalls => ({
       ports: deps.ports,
-      call: (...args) => this.#calls.call(...args).catch(explainOldBroker),
-      read: (...args) => this.#calls.read(...args).catch(explainOldBroker),
-    };
-    this.brokers = new BrokersAdmin(calls);
-    this.moves = new MovesAdmin(calls);
+      call: (...args) =>
+        this.#calls.call(...args).catch((error: unknown) => explainOldBroker(error, ability)),
+      read: (...args) =>
+        this.#calls.read(...args).catch((error: unknown) => explainOldBroker(error, ability)),
+    });
+    this.brokers = new BrokersAdmin(callsTo('move replicas'));
+    this.moves = new MovesAdmin(callsTo('move replicas'));
+    this.security = new SecurityAdmin(callsTo('keep users and rights'));
   }
 
   /**

@@ -2,7 +2,10 @@ import type { Ports, Transport } from '@relevo/base/ports';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
 /** The SDK's connections to the outside world. `connect` creates real ones, the simulator its own. */
-export type ClientPorts = Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c'> & {
+export type ClientPorts = Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'cryptography'
+> & {
   readonly transport: Dialer;
   readonly codecs: CompressionCodecs;
 };

@@ -1,17 +1,25 @@
 /** The real ports for Node.js, used by `Relevo.connect`. */
+import { createSecureContext } from 'node:tls';
+import type { ConnectionOptions, SecureContext } from 'node:tls';
+import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
+import { cryptography } from '@relevo/runtime/cryptography';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { createLogger } from '@relevo/runtime/logger';
 import type { LogLevel } from '@relevo/runtime/logger';
+import { tlsConnect } from '@relevo/runtime/tls-connect';
 import { loggerWith } from './client-logger.ts';
 import type { ClientLogger } from './client-logger.ts';
 import type { ClientPorts } from './client-ports.ts';
+import { RelevoError } from './errors.ts';
+import type { ConnectionSecurity } from './security/connection-options.ts';
+import { loginWith } from './security/login.ts';
 
-export interface ClientPortsOptions {
+export interface ClientPortsOptions extends ConnectionSecurity {
   readonly clientId: string;
   readonly logger?: ClientLogger | undefined;
   readonly logLevel?: LogLevel | undefined;
@@ -21,18 +29,35 @@ export interface ClientPortsOptions {
 const LOGGERS = new Map<LogLevel, Logger>();
 
 export function createClientPorts(options: ClientPortsOptions): ClientPorts {
-  const { clientId } = options;
+  const { clientId, tls, sasl } = options;
   const base = options.logger ?? sharedLogger(options.logLevel ?? 'info');
   const logger = loggerWith(base, { client: clientId });
+  const ports = { clock: new SystemClock(), random: new CryptoRandom(), cryptography };
   return {
-    clock: new SystemClock(),
+    ...ports,
     timers: new NodeTimers(),
-    random: new CryptoRandom(),
-    transport: new GrpcDialer(`${clientId} relevo/${VERSION}`),
+    transport: new GrpcDialer({
+      userAgent: `${clientId} relevo/${VERSION}`,
+      clientId,
+      tls: tls && tlsConnect({ secureContext: contextOf(tls), ...tls }),
+      login: sasl && loginWith(sasl, ports),
+    }),
     logger,
     crc32c,
     codecs,
   };
+}
+
+function contextOf(tls: ConnectionOptions): SecureContext {
+  try {
+    return createSecureContext(tls);
+  } catch (cause) {
+    throw new RelevoError(
+      'INVALID_ARGUMENT',
+      `the certificate or key in tls cannot be used: ${messageOf(cause)}`,
+      { cause },
+    );
+  }
 }
 
 function sharedLogger(level: LogLevel): Logger {

@@ -120,6 +120,10 @@ export function isRetriable(error: unknown): boolean {
   );
 }
 
+/** The broker has refused the login of a call, before it read any of its messages. */
+export const isLoginRefusal = (error: RpcError | undefined): boolean =>
+  error?.status === 'UNAUTHENTICATED' || error?.code === 'ILLEGAL_SASL_STATE';
+
 /** False if the broker said that it did nothing; true if the answer may have been lost. */
 export const mayHaveHappened = (error: unknown): boolean =>
   !(error instanceof RpcError) || error.code === undefined || error.code === 'REQUEST_TIMED_OUT';

@@ -152,3 +152,15 @@ export type {
   RecordsDeletion,
   TopicConfig,
 } from './admin-options.ts';
+export type { AuditEvent } from '@relevo/base/audit-event';
+export type { Acl, Right } from '@relevo/base/rights';
+export type { SaslOptions, SecurityOptions } from './security/connection-options.ts';
+export type {
+  Grant,
+  Quota,
+  RightsAnswer,
+  RightsQuestion,
+  RoleMember,
+  SecurityAdmin,
+} from './security/security-admin.ts';
+export type { NeededRight, Tasks } from './security/tasks.ts';

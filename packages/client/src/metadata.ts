@@ -24,7 +24,14 @@ import { ClusterView } from './cluster-view.ts';
 import type { KnownBroker, PartitionView, TopicView, ViewChange } from './cluster-view.ts';
 import { StatusKeeper } from './connection-status.ts';
 import type { Connections } from './connections.ts';
-import { RelevoError, abortedError, brokerError, closedError } from './errors.ts';
+import {
+  RelevoError,
+  abortedError,
+  brokerError,
+  callError,
+  closedError,
+  isLoginRefusal,
+} from './errors.ts';
 import { bounded, deferred, onAbort, sleep } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
@@ -289,7 +296,11 @@ export class Metadata {
     const address = this.#nextAddress();
     this.#watch = new Watch(this.#ports, this.#connections, address, {
       onUpdate: (update) => this.#onUpdate(address, update),
-      onEnd: (reason) => this.#onWatchEnd(address, reason),
+      onEnd: (reason, error) => {
+        if (!this.#isReady && isLoginRefusal(error))
+          this.#ready.reject(callError(`logging in at ${address}`, error));
+        this.#onWatchEnd(address, reason);
+      },
     });
   }
 
@@ -362,9 +373,12 @@ export class Metadata {
     for (const listener of [...this.#listeners]) listener(change);
   }
 
-  /** Nobody listens at any address, so waiting would only hide a wrong address or a stopped cluster. */
+  /** Nobody listens at any address, or TLS fails at each, so waiting would only hide a wrong address or a stopped cluster. */
   #failIfRefused(): void {
     this.#mustFailFast = false;
+    if ([...this.#failures.values()].every((reason) => reason.includes(TLS_REFUSED))) {
+      return this.#ready.reject(new RelevoError('NO_BROKER', this.#reasons()));
+    }
     const { transport } = this.#ports;
     const probes = this.#bootstrap.map((address) => transport.probe(address, PROBE_TIMEOUT_MS));
     Promise.all(probes)
@@ -389,10 +403,13 @@ export class Metadata {
   }
 
   #unreachable(timeoutMs: number): RelevoError {
-    const message = `no broker answered within ${timeoutMs} ms (${this.#reasons()}); ${ADVICE}`;
+    const message = `no broker answered within ${timeoutMs} ms (${this.#reasons()}); ${ADVICE}, and whether they need TLS`;
     return new RelevoError('NO_BROKER', message);
   }
 }
+
+/** In the error of a handshake that waiting cannot mend. */
+const TLS_REFUSED = 'TLS failed';
 
 const ADVICE =
   'check that the cluster is running and that these are the gRPC addresses of its brokers';
@@ -400,7 +417,7 @@ const ADVICE =
 interface WatchEvents {
   onUpdate(update: MetadataUpdate): void;
   /** Called once, as the last event. */
-  onEnd(reason: string): void;
+  onEnd(reason: string, error?: RpcError): void;
 }
 
 /** The metadata watch of one broker. */
@@ -426,7 +443,7 @@ class Watch {
       { topics: [] },
       {
         onMessage: (update) => this.#onMessage(update),
-        onEnd: (error) => this.#finish(error?.message ?? 'the broker ended the stream'),
+        onEnd: (error) => this.#finish(error?.message ?? 'the broker ended the stream', error),
       },
     );
   }
@@ -455,10 +472,10 @@ class Watch {
     this.#timer = this.#ports.timers.after(waitMs, () => this.#checkSilence());
   }
 
-  #finish(reason: string): void {
+  #finish(reason: string, error?: RpcError): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#timer.cancel();
-    this.#events.onEnd(reason);
+    this.#events.onEnd(reason, error);
   }
 }

@@ -30,8 +30,10 @@ import { register } from './prometheus.ts';
 import type { MetricsRegistry } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
+import { checkedSecurity } from './security/connection-options.ts';
+import type { SecurityOptions } from './security/connection-options.ts';
 
-export interface RelevoOptions {
+export interface RelevoOptions extends SecurityOptions {
   /**
    * gRPC addresses (host:port) of one or more brokers: a list, or a text with commas as in RELEVO_BOOTSTRAP. The client
    * finds the others through them. Required, unless `brokers` is given.
@@ -49,6 +51,7 @@ export interface RelevoOptions {
   readonly signal?: AbortSignal;
   /**
    * Names this client in its log lines and metrics, and in the user agent of its requests, which brokers log with errors.
+   * Quotas and the audit log know it too.
    * Up to 100 letters, digits and `. _ : / -`. Default: relevo.
    */
   readonly clientId?: string;
@@ -73,6 +76,9 @@ const NAMES: NamesOf<RelevoOptions> = {
   clientId: true,
   logLevel: true,
   logger: true,
+  tls: true,
+  ssl: true,
+  sasl: true,
 };
 
 export class Relevo {
@@ -104,14 +110,17 @@ export class Relevo {
 
   /**
    * Connects over gRPC. Rejects with INVALID_ARGUMENT, or with NO_BROKER if no broker answers in time. The
-   * message then has the reason for each broker.
+   * message then has the reason for each broker. A refused login rejects at once, with SASL_AUTHENTICATION_FAILED.
    */
   static async connect(options: RelevoOptions): Promise<Relevo> {
     const { clientId } = checkedOptions(options);
     // Imported here, so that `Relevo.over` does not load gRPC.
     const { createClientPorts } = await import('./default-ports.ts');
     const { logger, logLevel } = options;
-    return Relevo.over(createClientPorts({ clientId, logger, logLevel }), options);
+    return Relevo.over(
+      createClientPorts({ clientId, logger, logLevel, ...checkedSecurity(options) }),
+      options,
+    );
   }
 
   /** Connects through the given ports. The simulator uses this. */

@@ -16,6 +16,7 @@ import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
+import type { SecurityRecord } from './parts/security.ts';
 import type { MetadataRecord } from './records.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
@@ -389,6 +390,11 @@ export interface AlterBrokerSettings {
   readonly check: (before: BrokerSettingsState, after: BrokerSettingsState) => void;
 }
 
+export interface AlterSecurity {
+  readonly kind: 'alterSecurity';
+  readonly records: readonly SecurityRecord[];
+}
+
 export type Nothing = Readonly<Record<never, never>>;
 
 /** All commands with their answers. */
@@ -409,6 +415,7 @@ export interface Commands {
   readonly alterTopicConfig: { command: AlterTopicConfig; answer: Nothing };
   readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
   readonly alterBrokerSettings: { command: AlterBrokerSettings; answer: Nothing };
+  readonly alterSecurity: { command: AlterSecurity; answer: Nothing };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
   readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };

@@ -27,6 +27,7 @@ import { decideAlterMoves } from './move-commands.ts';
 import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
 import { decideAllocateProducerIds } from './producer-id-commands.ts';
 import { decideSetReplicationFactor } from './replication-factor.ts';
+import { decideAlterSecurity } from './security-commands.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
@@ -59,6 +60,7 @@ const DECIDERS: Deciders = {
   alterTopicConfig: decideAlterTopicConfig,
   alterGroupConfig: decideAlterGroupConfig,
   alterBrokerSettings: decideAlterBrokerSettings,
+  alterSecurity: decideAlterSecurity,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,
   alterMoves: decideAlterMoves,

@@ -32,6 +32,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 6: batches above 8 MiB. Older brokers cannot replicate them. All of Kafka's values of topic settings.
  * - 7: brokers relay the work of clients over the cluster service `Peers`, with the caller.
  * - 8: replicas move; settings of brokers in the metadata; voters change on request.
+ * - 9: users, rights, quotas and the audit log.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -70,9 +71,12 @@ export const PEERS_LEVEL = 7;
 /** From this level on, replicas move, and settings of brokers and the voters change on request. */
 export const MOVES_LEVEL = 8;
 
+/** From this level on, the metadata has users, rights and quotas, and nodes write the audit log. */
+export const SECURITY_LEVEL = 9;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 8 }],
+  [METADATA_VERSION, { min: 0, max: 9 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

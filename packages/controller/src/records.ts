@@ -20,6 +20,8 @@ import type { GroupSettingRecord, GroupsState } from './parts/groups.ts';
 import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
 import { PARTITION_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
+import { SECURITY_FIELDS, SECURITY_RECORDS } from './parts/security.ts';
+import type { SecurityRecord, SecurityState } from './parts/security.ts';
 import { TOPIC_FIELDS, TOPIC_RECORDS } from './parts/topics.ts';
 import type { TopicRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 
@@ -29,7 +31,8 @@ export type MetadataState = ClusterState &
   BalancerState &
   BrokerSettingsState &
   TopicsState &
-  GroupsState;
+  GroupsState &
+  SecurityState;
 
 export type MetadataRecord =
   | ClusterRecord
@@ -39,7 +42,8 @@ export type MetadataRecord =
   | BrokerSettingRecord
   | TopicRecord
   | PartitionRecord
-  | GroupSettingRecord;
+  | GroupSettingRecord
+  | SecurityRecord;
 
 /** In the order of the snapshot: a part comes after the parts that its records refer to. */
 export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
@@ -50,6 +54,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...BALANCER_FIELDS,
   ...TOPIC_FIELDS,
   ...GROUP_FIELDS,
+  ...SECURITY_FIELDS,
 };
 
 const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
@@ -61,6 +66,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
   ...GROUP_RECORDS,
+  ...SECURITY_RECORDS,
 };
 
 export type RecordKind = MetadataRecord['kind'];

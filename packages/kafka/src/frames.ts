@@ -99,7 +99,8 @@ const NEW_MEMORY: Memory = { take: allocateUnsafe, give: () => undefined };
 
 /** Cuts the bytes of a connection into frames. */
 export class FrameReader {
-  readonly #bytesMax: number;
+  /** May change between frames. */
+  bytesMax: number;
   readonly #onFrame: (frame: Uint8Array, isOwn: boolean) => void;
   readonly #hasRoom: (bytes: number, start: Uint8Array) => boolean;
   readonly #memory: Memory;
@@ -122,7 +123,7 @@ export class FrameReader {
     hasRoom: (bytes: number, start: Uint8Array) => boolean = () => true,
     memory: Memory = NEW_MEMORY,
   ) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#onFrame = onFrame;
     this.#hasRoom = hasRoom;
     this.#memory = memory;
@@ -149,8 +150,8 @@ export class FrameReader {
       if (this.#sizeBytes < SIZE_BYTES) {
         this.#size = (this.#size << 8) | (bytes[at++] ?? 0);
         if (++this.#sizeBytes < SIZE_BYTES) continue;
-        if (this.#size < 0 || this.#size > this.#bytesMax) {
-          const message = `a request of ${this.#size >>> 0} bytes: at most ${this.#bytesMax} are allowed`;
+        if (this.#size < 0 || this.#size > this.bytesMax) {
+          const message = `a request of ${this.#size >>> 0} bytes: at most ${this.bytesMax} are allowed`;
           throw new MalformedMessage(message);
         }
       }

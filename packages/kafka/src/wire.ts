@@ -191,6 +191,11 @@ export class Encoder {
     this.#word(value - high * TWO_32);
   }
 
+  float64(value: number): void {
+    new DataView(this.#bytes.buffer, this.#bytes.byteOffset).setFloat64(this.#at, value);
+    this.#at += 8;
+  }
+
   varint(value: number): void {
     let rest = value;
     while (rest > 0x7f) {
@@ -341,6 +346,10 @@ export class Decoder {
     const at = this.#advance(8);
     const value = this.#word(at) * TWO_32 + (this.#word(at + 4) >>> 0);
     return Math.max(Number.MIN_SAFE_INTEGER, Math.min(value, Number.MAX_SAFE_INTEGER));
+  }
+
+  float64(): number {
+    return new DataView(this.#bytes.buffer, this.#bytes.byteOffset).getFloat64(this.#advance(8));
   }
 
   varint(): number {

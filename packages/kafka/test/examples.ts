@@ -87,6 +87,8 @@ function arbitraryItem(
       return fc.integer({ min: 0, max: 65_535 });
     case 'int16':
       return fc.integer({ min: -32_768, max: 32_767 });
+    case 'float64':
+      return fc.double({ noNaN: true });
     case 'bool':
       return fc.boolean();
     case 'int32':
@@ -141,6 +143,8 @@ export function exampleOf({ schema, version }: MessageVersion, shape: Shape): Va
         return number > 0;
       case 'int8':
         return 0 - (number % 128);
+      case 'float64':
+        return number * 1.25;
       case 'uint16':
         return number * 257;
       case 'int16':

@@ -5,8 +5,9 @@
  */
 import { Channel as GrpcChannel, Metadata, connectivityState, credentials } from '@grpc/grpc-js';
 import { status as grpcStatus } from '@grpc/grpc-js';
-import type { ChannelInterface, StatusObject } from '@grpc/grpc-js';
+import type { CallCredentials, ChannelInterface, StatusObject } from '@grpc/grpc-js';
 import { messageOf } from '@relevo/base/errors';
+import { parseHostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
@@ -23,9 +24,10 @@ import {
   WRITES_AHEAD,
 } from './grpc-options.ts';
 import { Frame } from './grpc-frame.ts';
-import { decodingOf, withoutRetryBuffer } from './grpc-internals.ts';
-import { fromGrpcStatus } from './grpc-status.ts';
+import { credentialsWith, decodingOf, withoutRetryBuffer } from './grpc-internals.ts';
+import { fromGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream, tooLarge } from './grpc-stream.ts';
+import type { TlsConnect } from './tls-connect.ts';
 
 type GrpcCall = ReturnType<ChannelInterface['createCall']>;
 
@@ -37,17 +39,35 @@ const NOTHING: Codec<never> = {
   },
 };
 
+export interface DialOptions {
+  /** Who calls, in a few words. Brokers log it with the errors of a call. */
+  readonly userAgent?: string;
+  /** For quotas and the audit log. */
+  readonly clientId?: string;
+  /** Default: plaintext. */
+  readonly tls?: TlsConnect | undefined;
+  /**
+   * Called once per channel. Its result gives the header `authorization` for a call of a method, when the channel is
+   * connected. If that rejects, the call fails with the same error.
+   */
+  readonly login?: ((channel: Channel) => Authorize) | undefined;
+}
+
+export type Authorize = (path: string) => Promise<string | undefined>;
+
 export class GrpcClientChannel implements Channel {
   readonly address: string;
-  readonly #userAgent: string | undefined;
+  readonly #options: DialOptions;
+  readonly #authorize: Authorize | undefined;
   #channel: ChannelInterface | undefined;
   #connectTimer: NodeJS.Timeout | undefined;
   readonly #streams: Set<ClientStream<unknown, unknown>> = new Set();
   #closed = false;
 
-  constructor(address: string, userAgent?: string) {
+  constructor(address: string, options: DialOptions = {}) {
     this.address = address;
-    this.#userAgent = userAgent;
+    this.#options = options;
+    this.#authorize = options.login?.(this);
   }
 
   call<Request, Response>(
@@ -109,6 +129,7 @@ export class GrpcClientChannel implements Channel {
   ): ClientStream<In, Out> {
     const stream = new ClientStream(encoder, decoder, {
       address: this.address,
+      clientId: this.#options.clientId,
       released: (released) => {
         this.#streams.delete(released);
         this.#discardIfFailed();
@@ -122,14 +143,17 @@ export class GrpcClientChannel implements Channel {
       stream.refuse(events, tooLarge(body.length));
     } else {
       this.#discardIfFailed();
-      stream.start(this.#connected().createCall(path, deadline, null, null, null), events, body);
+      const call = this.#connected().createCall(path, deadline, null, null, null);
+      if (this.#authorize !== undefined)
+        call.setCredentials(authorization(this.#authorize, path, stream));
+      stream.start(call, events, body);
     }
     return stream;
   }
 
   /** The grpc-js channel, created if necessary. A timer limits how long it may take to connect. */
   #connected(): ChannelInterface {
-    const channel = this.#channel ?? openChannel(this.address, this.#userAgent);
+    const channel = this.#channel ?? openChannel(this.address, this.#options);
     this.#channel = channel;
     if (channel.getConnectivityState(true) !== connectivityState.READY) {
       this.#connectTimer ??= setTimeout(() => this.#checkConnected(channel), CONNECT_TIMEOUT_MS);
@@ -165,16 +189,38 @@ export class GrpcClientChannel implements Channel {
   }
 }
 
-function openChannel(address: string, userAgent: string | undefined): GrpcChannel {
+const authorization = (
+  authorize: Authorize,
+  path: string,
+  stream: MessageStream<never>,
+): CallCredentials =>
+  credentials.createFromMetadataGenerator((_, done) => {
+    authorize(path)
+      .then((value) => done(null, header('authorization', value)))
+      .catch((error: unknown) => stream.cancel(toRpcError(error)));
+  });
+
+function header(name: string, value: string | undefined): Metadata {
+  const metadata = new Metadata();
+  if (value !== undefined) metadata.set(name, value);
+  return metadata;
+}
+
+function openChannel(address: string, { userAgent, tls }: DialOptions): GrpcChannel {
   const named = userAgent !== undefined && { 'grpc.primary_user_agent': userAgent };
   const options = { ...CHANNEL_OPTIONS, ...named };
-  const channel = new GrpcChannel(`dns:${address}`, credentials.createInsecure(), options);
+  const host = parseHostPort(address)?.host ?? address;
+  const security = tls
+    ? credentialsWith((socket) => tls(socket, host))
+    : credentials.createInsecure();
+  const channel = new GrpcChannel(`dns:${address}`, security, options);
   withoutRetryBuffer(channel);
   return channel;
 }
 
 interface ClientStreamOptions {
   readonly address: string;
+  readonly clientId: string | undefined;
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** The server has sent headers. */
   readonly connected: () => void;
@@ -194,7 +240,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   /** Starts the call. If there is a `body`, it is the only message to send. */
   start(call: GrpcCall, events: StreamEvents<In>, body: Frame | undefined): void {
     this.#call = call;
-    call.start(new Metadata(), {
+    call.start(header('client-id', this.#options.clientId), {
       onReceiveMetadata: () => this.#options.connected(),
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveStatus: (status) => this.#onStatus(status),

@@ -5,22 +5,20 @@ import { parseHostPort } from '@relevo/base/host-port';
 import type { HostPort } from '@relevo/base/host-port';
 import type { Channel, ProbeResult, Transport } from '@relevo/base/ports';
 import { GrpcClientChannel } from './grpc-channel.ts';
+import type { DialOptions } from './grpc-channel.ts';
 
 export class GrpcDialer implements Pick<Transport, 'dial' | 'probe'> {
-  readonly #userAgent: string | undefined;
+  readonly #options: DialOptions;
 
-  /**
-   * `userAgent`: who calls, in a few words. Brokers log it with the errors of a call. Default: none.
-   */
-  constructor(userAgent?: string) {
-    this.#userAgent = userAgent;
+  constructor(options: DialOptions = {}) {
+    this.#options = options;
     // grpc-js also prints connection errors to stderr, which we already report. Set GRPC_VERBOSITY to see them.
     if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
   }
 
   dial(address: string): Channel {
     splitAddress(address);
-    return new GrpcClientChannel(address, this.#userAgent);
+    return new GrpcClientChannel(address, this.#options);
   }
 
   probe(address: string, timeoutMs: number): Promise<ProbeResult> {

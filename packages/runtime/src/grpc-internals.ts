@@ -4,6 +4,7 @@
  */
 import type { Http2Server, ServerHttp2Session, ServerHttp2Stream, ServerOptions } from 'node:http2';
 import type { Socket } from 'node:net';
+import { CallCredentials, ChannelCredentials } from '@grpc/grpc-js';
 import type { Channel, Server, ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { assert } from '@relevo/base/assert';
 
@@ -35,6 +36,20 @@ export function withoutRetryBuffer(channel: Channel): void {
     SAME_LAYOUT,
   );
   internalChannel.createRetryingCall = internalChannel.createLoadBalancingCall;
+}
+
+/** Credentials that leave the TLS handshake to `secure`. Those of grpc-js take few options, and cannot change. */
+export function credentialsWith(secure: (socket: Socket) => Promise<Socket>): ChannelCredentials {
+  return new (class extends ChannelCredentials {
+    override _isSecure = (): boolean => true;
+    override _equals = (other: ChannelCredentials): boolean => other === this;
+    override _createSecureConnector: ChannelCredentials['_createSecureConnector'] = () => ({
+      connect: async (socket) => ({ socket: await secure(socket), secure: true }),
+      waitForReady: () => Promise.resolve(),
+      getCallCredentials: () => CallCredentials.createEmpty(),
+      destroy: () => undefined,
+    });
+  })();
 }
 
 /** Both methods have the same parameters, and return calls with the same methods. */
@@ -77,6 +92,10 @@ export function receiveUpTo(
   decoder.maxReadMessageLength = bytesMax;
   return { stream, decoder };
 }
+
+/** The connection of a call; undefined: it has ended. */
+export const sessionOf = (call: ServerInterceptingCallInterface): object | undefined =>
+  (call as unknown as { stream: ServerHttp2Stream }).stream.session;
 
 /** The reader of a client's call; undefined: the call is not connected yet. */
 export function decodingOf(call: object): Decoding | undefined {

@@ -13,6 +13,7 @@ import { ANONYMOUS, RpcError } from '@relevo/base/ports';
 import type {
   Listener,
   Logger,
+  Origin,
   CallContext,
   Route,
   ServerStreamHandler,
@@ -23,6 +24,7 @@ import type { ClientBook } from './client-limits.ts';
 import type { Frame } from './grpc-frame.ts';
 import {
   receiveUpTo,
+  sessionOf,
   watchConnections,
   widenStreamWindows,
   withoutHeaders,
@@ -40,6 +42,7 @@ import { GrpcStream } from './grpc-stream.ts';
 import { LargeArrivals } from './large-arrivals.ts';
 import type { LargeMessage } from './large-arrivals.ts';
 import { cannotListen } from './listen-error.ts';
+import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 
 export interface ListenOptions {
@@ -67,6 +70,10 @@ export class GrpcListener implements Listener {
   readonly #logger: Logger;
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
+  /** By HTTP/2 session. */
+  readonly #origins = new WeakMap<object, Origin>();
+  /** Set while a connection is handed to grpc-js, which makes its session at once. */
+  #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
   /** Clients may wait for other nodes, so these never wait for clients. */
   readonly #arrivals = { client: new LargeArrivals(), cluster: new LargeArrivals() };
@@ -129,8 +136,11 @@ export class GrpcListener implements Listener {
     if (this.#shared !== undefined) {
       const injector = this.#server.createConnectionInjector(credentials);
       watch();
-      const take = (socket: Socket): void => injector.injectConnection(socket);
-      const listener = await this.#shared.serve('gRPC', take);
+      const listener = await this.#shared.serve('gRPC', (socket, _, origin) => {
+        this.#injected = origin;
+        injector.injectConnection(socket);
+        this.#injected = undefined;
+      });
       this.#address = listener.address;
       this.#leave = () => listener.close(0);
       return;
@@ -146,6 +156,7 @@ export class GrpcListener implements Listener {
   }
 
   #onSession(session: ServerHttp2Session): void {
+    this.#origins.set(session, this.#injected ?? { host: hostOf(session.socket.remoteAddress) });
     session.setLocalWindowSize(WINDOW_BYTES);
     // Invalid data ends only its own connection.
     session.on('error', () => undefined);
@@ -169,6 +180,7 @@ export class GrpcListener implements Listener {
       const address = call.getPeer();
       const context: CallContext = {
         address,
+        origin: this.#origins.get(sessionOf(call) ?? call) ?? { host: hostOf() },
         authority: call.getHost(),
         listener: this.#name,
         principal: ANONYMOUS,
@@ -246,9 +258,9 @@ class TakenCall extends ServerInterceptingCall {
 class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #route: Route;
   readonly #call: ServerInterceptingCallInterface;
-  readonly #context: CallContext;
   readonly #logger: Logger;
   readonly #onReleased: () => void;
+  #context: CallContext;
   /** The request has arrived (for calls with a single request). */
   #requested = false;
   /** Whatever the caller calls itself. */
@@ -276,8 +288,10 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#takeTurns(arrivals);
     this.#call.start({
       onReceiveMetadata: (metadata) => {
-        this.#userAgent = metadata.get('user-agent')[0]?.toString();
-        this.#attachHandler();
+        const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
+        this.#userAgent = header('user-agent');
+        const told = { authorization: header('authorization'), clientId: header('client-id') };
+        this.#guard(() => this.#admit({ ...this.#context, ...told }));
       },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveHalfClose: () => this.onPeerEnd(),
@@ -289,7 +303,10 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   #takeTurns(arrivals: LargeArrivals): void {
-    const { stream, decoder } = receiveUpTo(this.#call, MESSAGE_BYTES_MAX);
+    const { stream, decoder } = receiveUpTo(
+      this.#call,
+      this.#route.requestBytesMax ?? MESSAGE_BYTES_MAX,
+    );
     stream.on('data', () => {
       const bytes = decoder.readMessageSize;
       if (bytes <= LARGE_MESSAGE_BYTES || decoder.readMessageRemaining === 0) return;
@@ -315,7 +332,17 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#endTurn = undefined;
   }
 
-  #attachHandler(): void {
+  #admit(context: CallContext): void {
+    const admitted = this.#route.admit?.(context) ?? context;
+    if (!(admitted instanceof Promise)) return this.#attachHandler(admitted);
+    admitted
+      .then((later) => this.#attachHandler(later))
+      .catch((thrown: unknown) => this.handlerFailed(thrown));
+  }
+
+  #attachHandler(context: CallContext): void {
+    if (this.finished) return;
+    this.#context = context;
     const route = this.#route;
     switch (route.kind) {
       case 'unary':

@@ -5,7 +5,8 @@ import { describingRoutes } from './grpc-describe.ts';
 import type { DescribeOptions } from './grpc-describe.ts';
 import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
-import type { SharedPort } from './shared-port.ts';
+import type { ListenPorts } from './listen-ports.ts';
+import type { TlsConnect } from './tls-connect.ts';
 
 export interface GrpcTransportOptions {
   /** Logs handlers that fail with anything other than an ApiError or RpcError. */
@@ -14,8 +15,9 @@ export interface GrpcTransportOptions {
   readonly describe?: DescribeOptions | undefined;
   /** Counts and limits what clients have open. Default: with the default limits. */
   readonly clients?: ClientBook;
-  /** Its port also has other protocols. Default: none. */
-  readonly shared?: SharedPort | undefined;
+  readonly listenPorts?: ListenPorts | undefined;
+  /** For connections to others. Default: plaintext. */
+  readonly tls?: TlsConnect | undefined;
 }
 
 export class GrpcTransport extends GrpcDialer implements Transport {
@@ -23,20 +25,20 @@ export class GrpcTransport extends GrpcDialer implements Transport {
   readonly #clients: ClientBook;
 
   constructor(options: GrpcTransportOptions) {
-    super();
+    super({ tls: options.tls });
     this.#options = options;
     this.#clients = options.clients ?? new ClientBook();
   }
 
   listen(address: string, routes: readonly Route[], name = ''): Promise<GrpcListener> {
     splitAddress(address);
-    const { logger, describe, shared } = this.#options;
+    const { logger, describe, listenPorts } = this.#options;
     const served = describe
       ? [...routes, ...describingRoutes(routes, { ...describe, logger })]
       : routes;
     return GrpcListener.open({
       ...{ address, routes: served, name, clients: this.#clients, logger },
-      shared: address === shared?.address ? shared : undefined,
+      shared: listenPorts?.at(address),
     });
   }
 }

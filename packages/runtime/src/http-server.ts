@@ -1,6 +1,10 @@
 /** HTTP endpoints for operators and orchestrators: `/metrics`, `/healthz`, `/readyz`. */
 import type { Socket } from 'node:net';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { Origin } from '@relevo/base/ports';
+import type { FastifyRequest } from 'fastify';
 import type { PromMetrics } from './metrics.ts';
+import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 
 export interface HttpServerOptions {
@@ -14,7 +18,9 @@ export interface HttpServerOptions {
   readonly unready: () => string | undefined;
   /** Problems that need attention although the process is ready. `/readyz` lists the first 20. */
   readonly warnings?: () => readonly string[];
-  /** Serve on this port instead, which also has other protocols. */
+  /** Rejects if the caller may not see metrics and warnings, which name topics. Default: all may. */
+  readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
+  /** Serve on this port instead, which has TLS or other protocols. */
   readonly shared?: SharedPort | undefined;
 }
 
@@ -35,7 +41,19 @@ export interface HttpServer {
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   const { fastify } = await import('fastify');
   const app = fastify({ logger: false, forceCloseConnections: true });
-  app.get('/metrics', async (_request, reply) => {
+  const origins = new WeakMap<Socket, Origin>();
+  const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> => {
+    const origin = origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
+    return options.admit?.(origin, headers.authorization).catch((error: unknown) => error);
+  };
+  app.get('/metrics', async (request, reply) => {
+    const refusal = await refusalOf(request);
+    if (refusal !== undefined) {
+      const refused = reply
+        .code(statusOf(refusal))
+        .header('www-authenticate', 'Basic realm="relevo"');
+      return refused.send({ status: 'refused', reason: messageOf(refusal) });
+    }
     const { contentType, body } = await options.metrics.text();
     return reply.type(contentType).send(body);
   });
@@ -44,11 +62,12 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
     problem: () => string | undefined,
     warningsOf: () => readonly string[] = () => [],
   ): void => {
-    app.get(path, (_request, reply) => {
+    app.get(path, async (request, reply) => {
       const reason = problem();
       const warnings = warningsOf().slice(0, WARNINGS_MAX);
-      const more = warnings.length === 0 ? {} : { warnings };
-      void reply
+      const more =
+        warnings.length === 0 || (await refusalOf(request)) !== undefined ? {} : { warnings };
+      return reply
         .code(reason === undefined ? 200 : 503)
         .send(
           reason === undefined ? { status: 'ok', ...more } : { status: 'failing', reason, ...more },
@@ -61,7 +80,8 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   if (shared !== undefined) {
     await app.ready();
     const open = new Set<Socket>();
-    const listener = await shared.serve('HTTP', (socket) => {
+    const listener = await shared.serve('HTTP', (socket, _, origin) => {
+      origins.set(socket, origin);
       open.add(socket);
       socket.once('close', () => open.delete(socket));
       socket.setTimeout(IDLE_MS, () => socket.destroy()).resume();
@@ -82,6 +102,11 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const taken = app.server.address();
   const takenPort = typeof taken === 'object' && taken !== null ? taken.port : port;
   return { address: `${host}:${takenPort}`, close: () => app.close() };
+}
+
+function statusOf(refusal: unknown): number {
+  if (!(refusal instanceof ApiError) || refusal.retriable) return 503;
+  return refusal.code === 'CLUSTER_AUTHORIZATION_FAILED' ? 403 : 401;
 }
 
 function cannotListen(address: string, error: unknown): Error {

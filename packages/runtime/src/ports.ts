@@ -4,16 +4,16 @@ import { ClientBook } from './client-limits.ts';
 import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
+import { cryptography } from './cryptography.ts';
 import type { DescribeOptions } from './grpc-describe.ts';
 import { systemDisk } from './windows-disk.ts';
-import { GrpcTransport } from './grpc-transport.ts';
 import { hmacSha256 } from './hmac.ts';
 import { createLogger } from './logger.ts';
 import type { ClosableLogger, LoggerOptions } from './logger.ts';
 import { memory } from './memory.ts';
 import { PromMetrics } from './metrics.ts';
-import { SharedPort } from './shared-port.ts';
-import { NodeSockets } from './sockets.ts';
+import { createNetwork } from './network.ts';
+import type { Network, NetworkOptions } from './network.ts';
 
 export interface PortsOptions {
   readonly logger?: LoggerOptions;
@@ -21,36 +21,34 @@ export interface PortsOptions {
   readonly describe?: DescribeOptions | undefined;
   /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
-  /** An address at which gRPC, HTTP and Kafka clients are served. Default: each has its own. */
-  readonly sharedAddress?: string | undefined;
+  /** Default: plaintext, and a port for each listener. */
+  readonly network?: NetworkOptions;
 }
 
 /** All ports, with the extra methods of the Node.js implementations. */
-export interface ProcessPorts extends Ports {
+export interface ProcessPorts extends Ports, Network {
   readonly logger: ClosableLogger;
   readonly metrics: PromMetrics;
-  readonly shared: SharedPort | undefined;
+  readonly transport: Network['transport'];
 }
 
+/** Throws like `createNetwork`. */
 export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
   const clients = clientBook(options.clientLimits, logger, metrics);
-  const { sharedAddress, describe } = options;
-  const shared = sharedAddress === undefined ? undefined : new SharedPort(sharedAddress);
   return {
     clock: new SystemClock(),
     timers: new NodeTimers(),
     random: new CryptoRandom(),
     disk: systemDisk(),
-    transport: new GrpcTransport({ logger, clients, describe, shared }),
-    sockets: new NodeSockets(clients, shared),
-    shared,
+    ...createNetwork(options.network ?? {}, { logger, clients, describe: options.describe }),
     logger,
     metrics,
     memory,
     crc32c,
     hmacSha256,
+    cryptography,
   };
 }
 

@@ -93,3 +93,7 @@ function readBinary(bytes: Uint8Array): ProxyHeader | undefined {
 /** host:port, for an IPv6 address with brackets. */
 export const addressText = (host: string, port: number | string | undefined): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+
+/** An IP address without brackets. A listener for IPv4 and IPv6 sees IPv4 callers as ::ffff:127.0.0.1. */
+export const hostOf = (host = 'unknown'): string =>
+  host.replaceAll(/^\[?(::ffff:(?=\d+\.))?|]$/g, '');

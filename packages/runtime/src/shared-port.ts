@@ -7,15 +7,17 @@
  *
  * Any other protocol brings its own `ProtocolMatcher`, which is asked first.
  *
+ * A header of the PROXY protocol may come before all that, and then a TLS handshake.
  * The connection is then handed to the server of that protocol, which reads it as if it had accepted it itself.
  */
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { assert } from '@relevo/base/assert';
-import type { Listener, ProtocolMatcher } from '@relevo/base/ports';
+import type { Listener, Origin, ProtocolMatcher, TlsPeer } from '@relevo/base/ports';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
-import { readProxyHeader } from './proxy-header.ts';
+import type { NodeTls } from './node-tls.ts';
+import { hostOf, readProxyHeader } from './proxy-header.ts';
 import type { ToldAddresses } from './proxy-header.ts';
 
 export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
@@ -24,7 +26,24 @@ export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
  * Gets a paused connection with everything that has arrived. `told`: the addresses in a header of the PROXY protocol,
  * which has been removed.
  */
-export type TakeSocket = (socket: Socket, told: ToldAddresses | undefined) => void;
+export type TakeSocket = (socket: Socket, told: ToldAddresses | undefined, origin: Origin) => void;
+
+export interface PortTls {
+  readonly node: NodeTls;
+  readonly asksForCertificate: boolean;
+  /** Plaintext is served too. */
+  readonly isOptional: boolean;
+}
+
+export interface SharedPortOptions {
+  readonly tls?: PortTls | undefined;
+  readonly isTrustedProxy?: (socket: Socket) => boolean;
+}
+
+/** The first byte of a TLS handshake. */
+const TLS_HANDSHAKE = 0x16;
+/** TLS's alert "unexpected message". Kafka's clients recognise it, and tell their user. */
+const TLS_ALERT = Uint8Array.of(0x15, 3, 3, 0, 2, 2, 10);
 
 /** A connection that has not said by then what it speaks is closed. */
 const FIRST_BYTES_MS = 10_000;
@@ -34,12 +53,14 @@ const UNDECIDED_MAX = 1_000;
 export class SharedPort {
   /** host:port, as configured. */
   readonly address: string;
+  readonly #options: SharedPortOptions;
   readonly #takers = new Map<Protocol, TakeSocket>();
   /** Oldest first. */
   readonly #undecided = new Set<Socket>();
   #server: Promise<Server> | undefined;
 
-  constructor(address: string) {
+  constructor(address: string, options: SharedPortOptions = {}) {
+    this.#options = options;
     this.address = address;
   }
 
@@ -58,7 +79,7 @@ export class SharedPort {
 
   #open(): Promise<Server> {
     const { host, port } = splitAddress(this.address);
-    const server = createServer({ noDelay: true }, (socket) => this.#accept(socket));
+    const server = createServer({ noDelay: true }, (socket) => void this.#accept(socket));
     return new Promise((resolve, reject) => {
       server.once('error', (error) => reject(cannotListen(this.address, error)));
       server.listen({ host, port }, () => resolve(server));
@@ -75,56 +96,80 @@ export class SharedPort {
     server?.close();
   }
 
-  #accept(socket: Socket): void {
+  /** Never resolves if the connection is closed before its protocol is known. */
+  async #accept(plain: Socket): Promise<void> {
+    const decided = this.#limit(plain);
+    const { told } = await peek(plain, readProxyHeader, ({ bytes }) => bytes);
+    const isBelieved = told !== undefined && this.#options.isTrustedProxy?.(plain) === true;
+    const host = hostOf(isBelieved ? told.peer.replace(/:\d+$/, '') : plain.remoteAddress);
+    const [socket, tls] = await this.#decrypted(plain);
+    const take = this.#takers.get(
+      await peek(socket, (bytes) => protocolOf(bytes, this.#takers.keys())),
+    );
+    decided();
+    if (take === undefined || socket.destroyed) socket.destroy();
+    else take(socket, told, { host, tls });
+  }
+
+  /** Counts the connection as undecided, until the returned function is called. */
+  #limit(socket: Socket): () => void {
     this.#undecided.add(socket);
     const [oldest] = this.#undecided;
     if (this.#undecided.size > UNDECIDED_MAX) oldest?.destroy();
-    let first: Uint8Array = new Uint8Array(0);
-    const ignore = (): void => undefined;
+    const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);
     const leave = (): void => {
       this.#undecided.delete(socket);
       clearTimeout(timer);
     };
-    const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);
+    socket.once('close', leave).on('error', leave);
+    return leave;
+  }
+
+  async #decrypted(socket: Socket): Promise<[Socket, TlsPeer?]> {
+    const { tls } = this.#options;
+    if (tls === undefined) return [socket];
+    const isTls = (await peek(socket, ([first]) => first)) === TLS_HANDSHAKE;
+    return new Promise((resolve) => {
+      if (isTls) tls.node.accept(socket, tls.asksForCertificate, (...secure) => resolve(secure));
+      else if (tls.isOptional) resolve([socket]);
+      else {
+        tls.node.refused(
+          socket,
+          `the client speaks plaintext, but ${this.address} needs TLS: turn it on in the client`,
+        );
+        socket.resume().end(TLS_ALERT);
+      }
+    });
+  }
+}
+
+/**
+ * Reads until `recognise` has an answer, and puts back all but the `used` bytes. The socket is paused then.
+ * It is closed if `recognise` throws.
+ */
+function peek<Found>(
+  socket: Socket,
+  recognise: (bytes: Uint8Array) => Found | undefined,
+  used: (found: Found) => number = () => 0,
+): Promise<Found> {
+  return new Promise((resolve) => {
+    let first: Uint8Array = new Uint8Array(0);
     const onBytes = (bytes: Buffer): void => {
       first = first.length === 0 ? bytes : Buffer.concat([first, bytes]);
-      const found = recognise(first, this.#takers.keys());
-      if (found === undefined) return;
-      socket.off('data', onBytes).off('close', leave).off('error', ignore);
-      leave();
-      const take = found === 'broken' ? undefined : this.#takers.get(found.protocol);
-      if (found === 'broken' || take === undefined) {
-        socket.on('error', ignore).destroy();
-        return;
+      try {
+        const found = recognise(first);
+        if (found === undefined) return;
+        socket
+          .off('data', onBytes)
+          .pause()
+          .unshift(first.subarray(used(found)));
+        resolve(found);
+      } catch {
+        socket.destroy();
       }
-      socket.pause();
-      socket.unshift(first.subarray(found.from));
-      take(socket, found.told);
     };
-    socket.on('data', onBytes).on('close', leave).on('error', ignore);
-  }
-}
-
-interface Recognised {
-  readonly protocol: Protocol;
-  /** Where the bytes of the protocol start. */
-  readonly from: number;
-  readonly told: ToldAddresses | undefined;
-}
-
-/** Undefined: more bytes are needed. */
-function recognise(
-  bytes: Uint8Array,
-  served: Iterable<Protocol>,
-): Recognised | 'broken' | undefined {
-  try {
-    const header = readProxyHeader(bytes);
-    if (header === undefined) return undefined;
-    const protocol = protocolOf(bytes.subarray(header.bytes), served);
-    return protocol && { protocol, from: header.bytes, told: header.told };
-  } catch {
-    return 'broken';
-  }
+    socket.on('data', onBytes).resume();
+  });
 }
 
 /** Undefined: more bytes are needed. */

@@ -1,13 +1,20 @@
 /** The `Sockets` port: TCP connections on Node.js. */
 import { connect, createServer } from 'node:net';
 import type { Server, Socket as NetSocket } from 'node:net';
-import type { Listener, ProtocolMatcher, Socket, SocketHandler, Sockets } from '@relevo/base/ports';
+import type {
+  Listener,
+  Origin,
+  ProtocolMatcher,
+  Socket,
+  SocketHandler,
+  Sockets,
+} from '@relevo/base/ports';
 import type { ClientBook } from './client-limits.ts';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
-import { addressText, readProxyHeader } from './proxy-header.ts';
+import type { ListenPorts } from './listen-ports.ts';
+import { addressText, hostOf, readProxyHeader } from './proxy-header.ts';
 import type { ToldAddresses } from './proxy-header.ts';
-import type { SharedPort } from './shared-port.ts';
 
 /** With more queued bytes than this, `send` returns false. */
 const QUEUED_BYTES_MAX = 64 * 1024;
@@ -19,12 +26,12 @@ const NO_BYTES = new Uint8Array(0);
 
 export class NodeSockets implements Sockets {
   readonly #clients: ClientBook | undefined;
-  readonly #shared: SharedPort | undefined;
+  readonly #ports: ListenPorts | undefined;
 
-  /** `clients` counts the connections that others open. `shared`: its port also has other protocols. */
-  constructor(clients?: ClientBook, shared?: SharedPort) {
+  /** `clients` counts the connections that others open. */
+  constructor(clients?: ClientBook, ports?: ListenPorts) {
     this.#clients = clients;
-    this.#shared = shared;
+    this.#ports = ports;
   }
 
   async listen(
@@ -34,7 +41,7 @@ export class NodeSockets implements Sockets {
   ): Promise<Listener> {
     const { host, port } = splitAddress(address);
     const open = new Set<NetSocket>();
-    const take = (socket: NetSocket, opening: Opening): void => {
+    const take = (socket: NetSocket, opening: Opening, origin?: Origin): void => {
       open.add(socket);
       const peer = addressOf(socket.remoteAddress, socket.remotePort);
       const connection = { close: () => socket.destroy() };
@@ -44,12 +51,13 @@ export class NodeSockets implements Sockets {
         this.#clients?.disconnected(peer, connection);
       });
       if (this.#clients !== undefined) watchUse(socket, peer, this.#clients);
-      new Connection(socket, accept, opening);
+      new Connection(socket, accept, opening, origin);
     };
-    if (address === this.#shared?.address) {
-      const listener = await this.#shared.serve(matches ?? 'Kafka', (socket, told) => {
+    const shared = this.#ports?.at(address);
+    if (shared !== undefined) {
+      const listener = await shared.serve(matches ?? 'Kafka', (socket, told, origin) => {
         socket.setKeepAlive(true, KEEPALIVE_MS).resume();
-        take(socket, told ?? 'none');
+        take(socket, told ?? 'none', origin);
       });
       return {
         address: listener.address,
@@ -129,9 +137,8 @@ async function untilClosed(open: ReadonlySet<NetSocket>, graceMs: number): Promi
   clearTimeout(cutting);
 }
 
-/** A listener for IPv4 and IPv6 sees IPv4 callers as ::ffff:127.0.0.1. */
 const addressOf = (host: string | undefined, port: number | undefined): string =>
-  addressText((host ?? 'unknown').replace(/^::ffff:/, ''), port);
+  addressText(hostOf(host), port);
 
 /**
  * What stands in front of the first bytes: nothing, perhaps a header of the PROXY protocol, or one that somebody
@@ -140,6 +147,7 @@ const addressOf = (host: string | undefined, port: number | undefined): string =
 type Opening = 'none' | 'unread' | ToldAddresses;
 
 class Connection implements Socket {
+  readonly origin: Origin;
   readonly #socket: NetSocket;
   #peer: string;
   #local: string;
@@ -147,7 +155,8 @@ class Connection implements Socket {
   /** The start of a connection, until it is known whether it is a header. */
   #first: Uint8Array | undefined;
 
-  constructor(socket: NetSocket, handler: SocketHandler, opening: Opening) {
+  constructor(socket: NetSocket, handler: SocketHandler, opening: Opening, origin?: Origin) {
+    this.origin = origin ?? { host: hostOf(socket.remoteAddress) };
     this.#socket = socket;
     this.#peer = addressOf(socket.remoteAddress, socket.remotePort);
     this.#local = addressOf(socket.localAddress, socket.localPort);

@@ -6,7 +6,7 @@ import type { Component } from './component.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import type { NodeSettings } from './config/node-settings.ts';
 import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
-import { BrokerCalls } from './peers/broker-calls.ts';
+import type { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
@@ -35,6 +35,7 @@ import { createRecordServices } from './services/record-services.ts';
 import { createRelay } from './services/relay/create-relay.ts';
 import { relayWork } from './services/relay/relayed-worker.ts';
 import { SharesOfLeaders } from './services/relay/shares-of-leaders.ts';
+import type { SecurityServices } from './services/security/create-security.ts';
 import type { Topics } from './services/topics.ts';
 import { createTransactionServices } from './services/transactions/create-transaction-services.ts';
 import { GroupConsumers } from './services/relay/group-consumers.ts';
@@ -43,7 +44,8 @@ import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
 
 /** `transport` authenticates as a member of the cluster. */
-export interface ClientServicesDeps extends NodeDeps {
+export interface ClientServicesDeps extends NodeDeps, SecurityServices {
+  readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
   readonly publisher: MetadataPublisher;
   readonly partitions: PartitionIo;
@@ -68,10 +70,9 @@ export function clientServices(
   options: StartOptions,
 ): Component[] {
   const nodeId = brokerId(config['node.id']);
-  const brokerCalls = new BrokerCalls(nodeId, nodeDeps);
   const records = createRecordServices(config, nodeDeps);
-  const { relay, leaders } = createRelay({ ...nodeDeps, ...records, brokerCalls });
-  const deps = { ...nodeDeps, ...records, relay, leaders, brokerCalls };
+  const { relay, leaders } = createRelay({ ...nodeDeps, ...records });
+  const deps = { ...nodeDeps, ...records, relay, leaders };
   const offsets = new LogOffsets(deps);
   const { groups, component: groupCoordinators } = createGroups(config, deps);
   const { component: transactionCoordinators, ...running } = createTransactions(config, {
@@ -103,7 +104,6 @@ export function clientServices(
   const routing = new Routing(brokerId(config['node.id']), { ...deps, groups });
   const forDoors = { ...deps, ...transactionServices, ...groupServices, groupConsumers, routing };
   return [
-    brokerCalls,
     records.component,
     relay,
     recordsOverGrpc(deps),

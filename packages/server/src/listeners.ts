@@ -2,15 +2,17 @@
 import type { Listener, Logger, Transport } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Component } from './component.ts';
-import { insecureListeners } from './config/listener-security.ts';
+import { securityOf } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
-import { routesOn, logAudience } from './security/listener-audience.ts';
+import { guardedRoutes } from './doors/grpc/guarded-routes.ts';
+import type { GuardDeps } from './doors/grpc/guarded-routes.ts';
+import { routesOn, logAudience, logOpenListeners } from './security/listener-audience.ts';
 import type { Members } from './security/members.ts';
 
 /** How long open calls may take to finish when the listeners close. */
 const GRACE_MS = 500;
 
-export interface ListenersDeps {
+export interface ListenersDeps extends GuardDeps {
   readonly transport: Transport;
   readonly logger: Logger;
   readonly directory: LogDirectory;
@@ -35,7 +37,11 @@ export class Listeners {
     const routes = members?.guard(all) ?? all;
     const advertised = this.#config['advertised.grpc'];
     for (const [index, { listener: name, address }] of this.#config['listener.grpc'].entries()) {
-      const served = routesOn(name, this.#config['cluster.listener.names'], routes);
+      const served = guardedRoutes(
+        routesOn(name, this.#config, routes),
+        securityOf(this.#config, name),
+        this.#deps,
+      );
       const listener = await transport.listen(address, served, name);
       this.#open.push(listener);
       logger.info('listening', {
@@ -47,11 +53,7 @@ export class Listeners {
       });
     }
     logAudience(this.#config, members !== undefined, logger);
-    for (const listener of insecureListeners(this.#config)) {
-      logger.warn(`${listener} is NOT secure: it is plaintext, without TLS or authentication`, {
-        do: 'relevo has no TLS or SASL: let only trusted clients reach this port, and give the listener another name',
-      });
-    }
+    logOpenListeners(this.#config, logger);
     members?.start();
   }
 

@@ -2,7 +2,6 @@
  * A broker process: runs a node on the real ports. Reads the configuration, starts the node, serves
  * HTTP, and shuts down cleanly on SIGTERM or SIGINT.
  */
-import { readFileSync, statSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
@@ -14,9 +13,9 @@ import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
+import { networkOptions, readSecrets } from './machine-setup.ts';
 import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
-import { SecretError, checkSecretMode, secretsIn } from './security/cluster-secret.ts';
 import { StartError } from './start-error.ts';
 
 /** `configuration` is EX_CONFIG of sysexits: do not restart without changing something. */
@@ -35,24 +34,26 @@ export async function runBroker(
   options: StartOptions = {},
 ): Promise<number> {
   let config: NodeConfig;
-  let clusterSecrets: readonly Uint8Array[];
+  let secrets: ReturnType<typeof readSecrets>;
+  let clientLimits: ClientLimits;
+  let ports: ProcessPorts;
   const warnings: string[] = [];
   const warn = (warning: string): void => void warnings.push(warning);
   try {
     config = readConfig(configFile, { environment: process.env, flags }, warn);
-    clusterSecrets = readClusterSecrets(config['cluster.secret.file'], warn);
+    secrets = readSecrets(config, warn);
+    clientLimits = clientLimitsOf(config);
+    ports = createPorts({
+      logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
+      describe: { isReady: (): boolean => node.unready() === undefined },
+      clientLimits,
+      network: networkOptions(config),
+    });
   } catch (error) {
     process.stderr.write(`${printable(messageOf(error), '\n')}\n`);
     return EXIT.configuration;
   }
   adaptHeapGrowth();
-  const clientLimits = clientLimitsOf(config);
-  const ports = createPorts({
-    logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
-    describe: { isReady: (): boolean => node.unready() === undefined },
-    clientLimits,
-    sharedAddress: config['listener.any'] === 'none' ? undefined : config['listener.any'],
-  });
   for (const reason of warnings)
     ports.logger.warn('the configuration should be corrected', { reason });
   const links = serviceLinksIn(process.env);
@@ -67,7 +68,7 @@ export async function runBroker(
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
   const stop = stopSignal(ports);
-  const node = createNode(config, { ...ports, codecs, clusterSecrets }, options);
+  const node = createNode(config, { ...ports, ...secrets, codecs }, options);
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));
   node.settings.onChange((current) => Object.assign(clientLimits, clientLimitsOf(current)));
   // Subscribed before the start, because the node can already fail while it starts: a peer may
@@ -122,21 +123,6 @@ async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {
   }
 }
 
-function readClusterSecrets(file: string, warn: (warning: string) => void): readonly Uint8Array[] {
-  if (file === '') return [];
-  let mode: number;
-  let bytes: Buffer;
-  try {
-    ({ mode } = statSync(file));
-    bytes = readFileSync(file);
-  } catch (error) {
-    throw new SecretError(`cluster.secret.file cannot be read: ${messageOf(error)}`);
-  }
-  // Windows has access lists instead, and reports every writable file as 0666.
-  if (process.platform !== 'win32') checkSecretMode(mode, file);
-  return secretsIn(bytes, file, warn);
-}
-
 /** Prints what is wrong and what to do as the last line, and returns the matching exit code. */
 function reportFailure(what: 'cannot start' | 'has failed', error: unknown): number {
   const bug = error instanceof TypeError && error.stack !== undefined;
@@ -157,7 +143,8 @@ function serveHttp(
     host: listener.slice(0, colon).replace(/^\[|\]$/g, ''),
     port: Number(listener.slice(colon + 1)),
     metrics: ports.metrics,
-    shared: listener === ports.shared?.address ? ports.shared : undefined,
+    shared: ports.listenPorts.at(listener),
+    admit: (origin, authorization) => node.admitMonitor(origin, authorization),
     unhealthy: () => node.unhealthy(),
     unready: () => node.unready(),
     warnings: () => node.warnings(),

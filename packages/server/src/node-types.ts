@@ -1,4 +1,4 @@
-import type { Ports } from '@relevo/base/ports';
+import type { CertificateExpiry, Origin, Ports, TokenVerifier } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -40,6 +40,8 @@ export interface Node {
    * cannot be used.
    */
   warnings(): readonly string[];
+  /** Rejects with an ApiError unless this caller of `listener.http` may see metrics and warnings. */
+  admitMonitor(origin: Origin, authorization: string | undefined): Promise<void>;
   /** Called once, when the node has failed and must be stopped. */
   onFatal(listener: (reason: StartError) => void): void;
 }
@@ -51,6 +53,11 @@ export interface NodeDeps extends Ports {
    * Empty: the cluster has none.
    */
   readonly clusterSecrets: readonly Uint8Array[];
+  /** From `sasl.admin.password.file`. */
+  readonly adminPassword?: string | undefined;
+  /** Undefined: OAUTHBEARER is not configured. */
+  readonly tokens?: TokenVerifier | undefined;
+  readonly certificates?: () => readonly CertificateExpiry[];
   readonly codecs: CompressionCodecs;
 }
 
@@ -68,7 +75,7 @@ export interface BrokerParts {
 
 /** Options of a single start, which are not settings. */
 export interface StartOptions {
-  /** Decides what clients may do. Default: everything. */
+  /** Decides what clients may do. Default: the rules in the metadata, as `acl.mode` says. */
   readonly authorizer?: Authorizer;
   /**
    * An operator has decided that this voter continues without the others; see

@@ -2,7 +2,10 @@
  * One node, built on the ports: `main.ts` runs it on a machine, `simulation` in a seeded world.
  * This file creates the parts and puts them in order; their folders say what they do.
  */
+import { defined } from '@relevo/base/assert';
 import type { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { Origin } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
@@ -38,11 +41,12 @@ import {
   loadReportsComponent,
   partitionsComponent,
 } from './partitions/create-partitions.ts';
+import { BrokerCalls } from './peers/broker-calls.ts';
 import { createQuorumNames } from './quorum/quorum-names.ts';
 import { quorumView } from './quorum/quorum-view.ts';
 import { createMembers } from './security/create-members.ts';
-import { Access } from './services/access.ts';
 import { createClusterServices } from './services/cluster-services.ts';
+import { createSecurity } from './services/security/create-security.ts';
 import { StartError, startError } from './start-error.ts';
 
 export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
@@ -52,6 +56,7 @@ export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOpt
 interface Assembled {
   readonly components: readonly Component[];
   readonly health: NodeHealth;
+  readonly admitMonitor: Node['admitMonitor'];
   readonly quorum: () => QuorumView | undefined;
 }
 
@@ -123,6 +128,10 @@ class RelevoNode implements Node {
     return offline.map(({ partition, reason }) => `${partition} is offline here: ${reason}`);
   }
 
+  admitMonitor(origin: Origin, authorization: string | undefined): Promise<void> {
+    return defined(this.#node, 'a started node').admitMonitor(origin, authorization);
+  }
+
   onFatal(listener: (reason: StartError) => void): void {
     this.#fatalListeners.push(listener);
   }
@@ -152,7 +161,6 @@ class RelevoNode implements Node {
     const transport = members?.transport ?? this.#deps.transport;
     const supported = supportedFeatures(config, this.#options.features);
     const ports = { ...this.#deps, transport, localHealth: new LocalHealth(this.#deps) };
-    const access = new Access(this.#options.authorizer);
     const deps = {
       ...ports,
       publisher,
@@ -161,7 +169,6 @@ class RelevoNode implements Node {
       directory,
       onFatal,
       supported,
-      access,
       known,
     };
     const measured = { ...deps, timers: deps.localHealth.timers };
@@ -192,7 +199,21 @@ class RelevoNode implements Node {
       createPartitions(config, { ...deps, client, lifecycle, standing, diskProof }, topicDefaults);
     const health = new NodeHealth({ standing, directory, partitions, members });
     const unready = (): string | undefined => this.unready();
-    const node = { ...deps, controller: controllerAdmin, client, standing, topicDefaults };
+    const brokerCalls = new BrokerCalls(brokerId(config['node.id']), deps);
+    const below = {
+      ...deps,
+      controller: controllerAdmin,
+      client,
+      standing,
+      topicDefaults,
+      brokerCalls,
+    };
+    const { revocations, auditLog, admitMonitor, ...security } = createSecurity(
+      config,
+      { ...below, partitions },
+      this.#options.authorizer,
+    );
+    const node = { ...below, ...security };
     const { component: clusterServices, ...cluster } = createClusterServices(config, {
       ...node,
       ...{ defaults, partitions, lifecycle, health, unready },
@@ -201,7 +222,7 @@ class RelevoNode implements Node {
       lifecycle &&
       partitions &&
       clientServices(config, { ...node, ...cluster, partitions, lifecycle }, this.#options);
-    const listeners = new Listeners(config, { ...deps, members, components: () => components });
+    const listeners = new Listeners(config, { ...node, members, components: () => components });
 
     // Started first to last, stopped last to first. Image changes reach the partitions before any
     // client sees them.
@@ -220,6 +241,7 @@ class RelevoNode implements Node {
       },
       { name: 'disk proof', stop: () => diskProof.close() },
       { name: 'controller client', stop: () => client.close() },
+      revocations,
       // The listeners open before the quorum starts, because the voters must reach each other, and
       // close before it stops.
       { name: 'listeners, opened', start: () => listeners.open() },
@@ -230,9 +252,11 @@ class RelevoNode implements Node {
       ...(lifecycle && partitions
         ? [loadReportsComponent(config, partitions, { ...deps, client, lifecycle })]
         : []),
+      brokerCalls,
+      auditLog,
       ...(services ?? []),
       clusterServices,
-      metadataOverGrpc(config, { ...deps, ...cluster }),
+      metadataOverGrpc(config, { ...node, ...cluster }),
       quorumLeadership(controller?.quorum, deps),
       { name: 'quorum names', start: () => names.start(), stop: () => names.close() },
       ...(lifecycle === undefined ? [] : [lifecycleComponent(lifecycle, config, deps)]),
@@ -240,6 +264,11 @@ class RelevoNode implements Node {
     publisher.subscribe((delta, changed) => {
       for (const component of components) component.imageChanged?.(delta, changed);
     });
-    return { components, health, quorum: () => controller && quorumView(controller.quorum) };
+    return {
+      components,
+      health,
+      admitMonitor,
+      quorum: () => controller && quorumView(controller.quorum),
+    };
   }
 }

@@ -138,7 +138,7 @@ export class Broker {
     const isReady = (): boolean => run.node.unready() === undefined;
     const run: Run = {
       life,
-      node: createNode(config, mortalPorts(life, { flush, logger, isReady }), {
+      node: createNode(config, mortalPorts(life, { config, flush, logger, isReady }), {
         components: ({ image }) => {
           run.image = image;
           return [];

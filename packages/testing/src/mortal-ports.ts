@@ -6,11 +6,13 @@ import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { GrpcTransport } from '@relevo/runtime/grpc-transport';
+import { cryptography } from '@relevo/runtime/cryptography';
 import { hmacSha256 } from '@relevo/runtime/hmac';
 import { memory } from '@relevo/runtime/memory';
 import { PromMetrics } from '@relevo/runtime/metrics';
-import { NodeSockets } from '@relevo/runtime/sockets';
+import { createNetwork } from '@relevo/runtime/network';
+import type { NodeConfig } from '@relevo/server/config/node-config';
+import { networkOptions, readSecrets } from '@relevo/server/machine-setup';
 import type { NodeDeps } from '@relevo/server/node-types';
 import type { Life } from './life.ts';
 import { MortalDisk } from './mortal-disk.ts';
@@ -19,31 +21,45 @@ import { MortalSockets } from './mortal-sockets.ts';
 import { MortalTransport } from './mortal-transport.ts';
 
 export interface MortalPortsOptions extends MortalDiskOptions {
+  readonly config: NodeConfig;
   readonly logger: Logger;
   readonly isReady: () => boolean;
 }
 
-export const mortalPorts = (
+export function mortalPorts(
   life: Life,
-  { flush, logger, isReady }: MortalPortsOptions,
-): NodeDeps => ({
-  clock: new SystemClock(),
-  timers: new MortalTimers(life),
-  random: new CryptoRandom(),
-  disk: new MortalDisk(life, { flush }),
-  transport: new MortalTransport(life, new GrpcTransport({ logger, describe: { isReady } })),
-  sockets: new MortalSockets(life, new NodeSockets()),
-  logger,
-  metrics: new PromMetrics(),
-  memory,
-  crc32c,
-  hmacSha256,
-  codecs: {
-    compress: (type, bytes) => life.outcome(codecs.compress(type, bytes)),
-    decompress: (...args) => life.outcome(codecs.decompress(...args)),
-  },
-  clusterSecrets: [],
-});
+  { config, flush, logger, isReady }: MortalPortsOptions,
+): NodeDeps {
+  const { transport, sockets, tokens, certificates, closeTls } = createNetwork(
+    networkOptions(config),
+    { logger, describe: { isReady } },
+  );
+  life.atEnd(closeTls);
+  return {
+    clock: new SystemClock(),
+    timers: new MortalTimers(life),
+    random: new CryptoRandom(),
+    disk: new MortalDisk(life, { flush }),
+    transport: new MortalTransport(life, transport),
+    sockets: new MortalSockets(life, sockets),
+    logger,
+    metrics: new PromMetrics(),
+    memory,
+    crc32c,
+    hmacSha256,
+    codecs: {
+      compress: (type, bytes) => life.outcome(codecs.compress(type, bytes)),
+      decompress: (...args) => life.outcome(codecs.decompress(...args)),
+    },
+    cryptography: {
+      ...cryptography,
+      pbkdf2: (...args) => life.outcome(cryptography.pbkdf2(...args)),
+    },
+    tokens: tokens && { verify: (token) => life.outcome(tokens.verify(token)) },
+    certificates,
+    ...readSecrets(config, (reason) => logger.warn(reason)),
+  };
+}
 
 class MortalTimers implements Timers {
   readonly #timers = new NodeTimers();

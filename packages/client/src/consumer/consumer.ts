@@ -322,7 +322,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   #onDeleted(topic: string): void {
-    const message = `topic "${topic}" was deleted while it was consumed`;
+    const message = `topic "${topic}" was deleted while it was consumed, or this user has lost its rights on it`;
     this.#close(new RelevoError('UNKNOWN_TOPIC_OR_PARTITION', message));
   }
 

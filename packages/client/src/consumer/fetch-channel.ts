@@ -31,7 +31,7 @@ export interface SentFetch {
 
 export interface FetchChannelEvents {
   onAnswer(sent: SentFetch, response: FetchResponse): void;
-  onBroken(sent: readonly SentFetch[], failedInARow: number): void;
+  onBroken(sent: readonly SentFetch[], failedInARow: number, error?: RpcError): void;
   /** The channel can be used again after `isReady` was false. */
   onReady(): void;
 }
@@ -49,6 +49,8 @@ export class FetchChannel {
   #reopenTimer: TimerHandle | undefined;
   #watchdog: TimerHandle | undefined;
   #failedInARow = 0;
+  /** The broker holds requests back until then, for a quota. */
+  #throttledUntilMs = -Infinity;
 
   constructor(
     address: string,
@@ -128,6 +130,8 @@ export class FetchChannel {
   #onAnswer(response: FetchResponse): void {
     this.#connections.answers++;
     this.#failedInARow = 0;
+    if (response.throttleTimeMs !== undefined)
+      this.#throttledUntilMs = this.#ports.clock.monotonicMs() + response.throttleTimeMs;
     const sent = this.#sent.get(response.correlationId);
     if (sent === undefined) return;
     this.#sent.delete(response.correlationId);
@@ -149,7 +153,7 @@ export class FetchChannel {
       this.#reopenTimer = undefined;
       this.#events.onReady();
     });
-    this.#events.onBroken(broken, this.#failedInARow);
+    this.#events.onBroken(broken, this.#failedInARow, error);
   }
 
   #watchFor(ms: number): TimerHandle {
@@ -158,7 +162,8 @@ export class FetchChannel {
       const [oldest] = this.#sent.values();
       if (oldest === undefined) return;
       const limitMs = this.#maxWaitMs + GRACE_MS;
-      const ageMs = this.#ports.clock.monotonicMs() - oldest.sentMs;
+      const ageMs =
+        this.#ports.clock.monotonicMs() - Math.max(oldest.sentMs, this.#throttledUntilMs);
       if (ageMs < limitMs || this.#arrival.isMoving(this.#stream)) {
         this.#watchdog = this.#watchFor(ageMs < limitMs ? limitMs - ageMs : GRACE_MS);
         return;

@@ -8,13 +8,13 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import type { TimerHandle } from '@relevo/base/ports';
+import type { RpcError, TimerHandle } from '@relevo/base/ports';
 import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
 import { whyNoLeader } from '../cluster-view.ts';
 import type { PartitionView } from '../cluster-view.ts';
 import type { Connections } from '../connections.ts';
-import { RelevoError, brokerError } from '../errors.ts';
+import { RelevoError, brokerError, callError, isLoginRefusal } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import { wireIsolation } from '../isolation.ts';
 import type { Metadata } from '../metadata.ts';
@@ -190,7 +190,7 @@ export class Fetcher {
     if (known !== undefined) return known;
     const channel = new FetchChannel(address, this.#deps, this.#settings, {
       onAnswer: (sent, response) => this.#onAnswer(sent, response),
-      onBroken: (sent, failedInARow) => this.#onBroken(sent, failedInARow),
+      onBroken: (...broken) => this.#onBroken(...broken),
       onReady: () => this.pump(),
     });
     this.#channels.set(address, channel);
@@ -271,11 +271,13 @@ export class Fetcher {
     if (reader.generation === generation && !reader.isFetching) this.#retryLater(reader);
   }
 
-  #onBroken(sent: readonly SentFetch[], failedInARow: number): void {
+  #onBroken(sent: readonly SentFetch[], failedInARow: number, error?: RpcError): void {
     for (const { reader, generation } of sent.flatMap(({ readers }) => readers)) {
       if (reader.generation !== generation) continue;
       if (!isMutated('fetch-waits-for-ever')) reader.isFetching = false;
-      this.stalled(reader, 'LEADER_NOT_AVAILABLE', 'the leader cannot be reached');
+      if (isLoginRefusal(error) && this.#isRunning)
+        this.#events.onFailed(reader, callError(reader.name, error));
+      else this.stalled(reader, 'LEADER_NOT_AVAILABLE', 'the leader cannot be reached');
     }
     if (failedInARow > 1) this.#deps.metadata.refresh();
     this.pump();

@@ -350,7 +350,7 @@ export class Accumulator {
     const state = this.#topics.get(topic.name);
     if (state?.view.topicId !== topic.topicId) return;
     this.#topics.delete(topic.name);
-    const message = `topic "${topic.name}" was deleted before the record was acknowledged`;
+    const message = `topic "${topic.name}" was deleted before the record was acknowledged, or this user has lost its rights on it`;
     this.#closeWriters(
       state.writers,
       (outcomeUnknown) =>

@@ -12,6 +12,7 @@ import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/pro
 import type { Attempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
+import { isLoginRefusal } from '../errors.ts';
 import { deferred } from '../waiting.ts';
 import type { ProducerBatch } from './producer-batch.ts';
 
@@ -61,6 +62,8 @@ export class ProduceChannel {
   #reopenTimer: TimerHandle | undefined;
   #watchdog: TimerHandle | undefined;
   #failedInARow = 0;
+  /** The broker's silence until then is its quota's doing. */
+  #throttledUntilMs = -Infinity;
   #closed = false;
   /** Resolves when the stream has ended after `close`. */
   readonly #ended = deferred<void>();
@@ -148,6 +151,7 @@ export class ProduceChannel {
   #onAnswer(answer: ProduceResponse): void {
     this.#connections.answers++;
     this.#failedInARow = 0;
+    if (answer.throttleTimeMs !== undefined) this.#throttle(answer.throttleTimeMs);
     const sent = this.#sent.get(answer.correlationId);
     if (sent === undefined) return;
     this.#sent.delete(answer.correlationId);
@@ -155,7 +159,7 @@ export class ProduceChannel {
   }
 
   #onEnd(error: RpcError | undefined): void {
-    const { logger, random, timers } = this.#ports;
+    const { logger, random } = this.#ports;
     const { address } = this;
     logger.debug('produce stream ended', { address, error: error?.message, sent: this.#sent.size });
     const broken = [...this.#sent.values()];
@@ -167,18 +171,30 @@ export class ProduceChannel {
     // Streams also end for harmless reasons, so the first retry is immediate.
     const attempt = this.#failedInARow++;
     const waitMs = attempt === 0 ? 0 : backoffMs(CLIENT_STREAM_RETRY, attempt - 1, random);
-    this.#reopenTimer = timers.after(waitMs, () => {
-      this.#reopenTimer = undefined;
-      this.#wake();
-    });
+    this.#pause(waitMs);
     if (attempt > 0) this.#options.onTrouble();
     // A broker of an earlier version ends the stream at a message that is too large for it.
     const isRefused = error?.code === 'MESSAGE_TOO_LARGE';
     const [largest] = isRefused ? broken.toSorted((a, b) => b.bytes - a.bytes) : [];
     for (const sent of broken) {
       if (sent === largest) sent.user.onAnswer(sent.attempt, tooLargeFor(address, sent.bytes));
+      else if (error !== undefined && isLoginRefusal(error))
+        sent.user.onAnswer(sent.attempt, loginRefusal(error));
       else sent.user.onBroken(sent.attempt);
     }
+  }
+
+  #throttle(ms: number): void {
+    this.#throttledUntilMs = this.#ports.clock.monotonicMs() + ms;
+    this.#pause(ms);
+  }
+
+  #pause(ms: number): void {
+    this.#reopenTimer?.cancel();
+    this.#reopenTimer = this.#ports.timers.after(ms, () => {
+      this.#reopenTimer = undefined;
+      this.#wake();
+    });
   }
 
   #wake(): void {
@@ -193,7 +209,8 @@ export class ProduceChannel {
       const [oldest] = this.#sent.values();
       if (oldest === undefined) return;
       const limitMs = this.#options.requestTimeoutMs + GRACE_MS;
-      const ageMs = this.#ports.clock.monotonicMs() - oldest.sentMs;
+      const ageMs =
+        this.#ports.clock.monotonicMs() - Math.max(oldest.sentMs, this.#throttledUntilMs);
       if (ageMs < limitMs) {
         // A leader that is cut off still accepts requests, but cannot answer them.
         if (ageMs >= LATE_MS) this.#options.onTrouble();
@@ -213,3 +230,6 @@ const tooLargeFor = (address: string, bytes: number): ProduceResponse =>
     message: `the batch has ${bytes} bytes, which is too much for the broker at ${address}: upgrade all nodes, or send smaller batches`,
     notWritten: true,
   });
+
+const loginRefusal = ({ message }: RpcError): ProduceResponse =>
+  produceResponse({ error: ERRORS.SASL_AUTHENTICATION_FAILED.number, message, notWritten: true });

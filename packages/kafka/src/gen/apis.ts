@@ -203,6 +203,57 @@ import {
   type DescribeProducersResponse,
   DescribeProducersResponseCodec,
 } from './describe-producers-response.ts';
+import { type SaslHandshakeRequest, SaslHandshakeRequestCodec } from './sasl-handshake-request.ts';
+import {
+  type SaslHandshakeResponse,
+  SaslHandshakeResponseCodec,
+} from './sasl-handshake-response.ts';
+import { type DescribeAclsRequest, DescribeAclsRequestCodec } from './describe-acls-request.ts';
+import { type DescribeAclsResponse, DescribeAclsResponseCodec } from './describe-acls-response.ts';
+import { type CreateAclsRequest, CreateAclsRequestCodec } from './create-acls-request.ts';
+import { type CreateAclsResponse, CreateAclsResponseCodec } from './create-acls-response.ts';
+import { type DeleteAclsRequest, DeleteAclsRequestCodec } from './delete-acls-request.ts';
+import { type DeleteAclsResponse, DeleteAclsResponseCodec } from './delete-acls-response.ts';
+import {
+  type SaslAuthenticateRequest,
+  SaslAuthenticateRequestCodec,
+} from './sasl-authenticate-request.ts';
+import {
+  type SaslAuthenticateResponse,
+  SaslAuthenticateResponseCodec,
+} from './sasl-authenticate-response.ts';
+import {
+  type DescribeClientQuotasRequest,
+  DescribeClientQuotasRequestCodec,
+} from './describe-client-quotas-request.ts';
+import {
+  type DescribeClientQuotasResponse,
+  DescribeClientQuotasResponseCodec,
+} from './describe-client-quotas-response.ts';
+import {
+  type AlterClientQuotasRequest,
+  AlterClientQuotasRequestCodec,
+} from './alter-client-quotas-request.ts';
+import {
+  type AlterClientQuotasResponse,
+  AlterClientQuotasResponseCodec,
+} from './alter-client-quotas-response.ts';
+import {
+  type DescribeUserScramCredentialsRequest,
+  DescribeUserScramCredentialsRequestCodec,
+} from './describe-user-scram-credentials-request.ts';
+import {
+  type DescribeUserScramCredentialsResponse,
+  DescribeUserScramCredentialsResponseCodec,
+} from './describe-user-scram-credentials-response.ts';
+import {
+  type AlterUserScramCredentialsRequest,
+  AlterUserScramCredentialsRequestCodec,
+} from './alter-user-scram-credentials-request.ts';
+import {
+  type AlterUserScramCredentialsResponse,
+  AlterUserScramCredentialsResponseCodec,
+} from './alter-user-scram-credentials-response.ts';
 import {
   type ShareGroupHeartbeatRequest,
   ShareGroupHeartbeatRequestCodec,
@@ -578,6 +629,72 @@ export const DescribeProducersApi: ApiMessages<
   key: 61,
   request: DescribeProducersRequestCodec,
   response: DescribeProducersResponseCodec,
+};
+
+export const SaslHandshakeApi: ApiMessages<SaslHandshakeRequest, SaslHandshakeResponse> = {
+  key: 17,
+  request: SaslHandshakeRequestCodec,
+  response: SaslHandshakeResponseCodec,
+};
+
+export const DescribeAclsApi: ApiMessages<DescribeAclsRequest, DescribeAclsResponse> = {
+  key: 29,
+  request: DescribeAclsRequestCodec,
+  response: DescribeAclsResponseCodec,
+};
+
+export const CreateAclsApi: ApiMessages<CreateAclsRequest, CreateAclsResponse> = {
+  key: 30,
+  request: CreateAclsRequestCodec,
+  response: CreateAclsResponseCodec,
+};
+
+export const DeleteAclsApi: ApiMessages<DeleteAclsRequest, DeleteAclsResponse> = {
+  key: 31,
+  request: DeleteAclsRequestCodec,
+  response: DeleteAclsResponseCodec,
+};
+
+export const SaslAuthenticateApi: ApiMessages<SaslAuthenticateRequest, SaslAuthenticateResponse> = {
+  key: 36,
+  request: SaslAuthenticateRequestCodec,
+  response: SaslAuthenticateResponseCodec,
+};
+
+export const DescribeClientQuotasApi: ApiMessages<
+  DescribeClientQuotasRequest,
+  DescribeClientQuotasResponse
+> = {
+  key: 48,
+  request: DescribeClientQuotasRequestCodec,
+  response: DescribeClientQuotasResponseCodec,
+};
+
+export const AlterClientQuotasApi: ApiMessages<
+  AlterClientQuotasRequest,
+  AlterClientQuotasResponse
+> = {
+  key: 49,
+  request: AlterClientQuotasRequestCodec,
+  response: AlterClientQuotasResponseCodec,
+};
+
+export const DescribeUserScramCredentialsApi: ApiMessages<
+  DescribeUserScramCredentialsRequest,
+  DescribeUserScramCredentialsResponse
+> = {
+  key: 50,
+  request: DescribeUserScramCredentialsRequestCodec,
+  response: DescribeUserScramCredentialsResponseCodec,
+};
+
+export const AlterUserScramCredentialsApi: ApiMessages<
+  AlterUserScramCredentialsRequest,
+  AlterUserScramCredentialsResponse
+> = {
+  key: 51,
+  request: AlterUserScramCredentialsRequestCodec,
+  response: AlterUserScramCredentialsResponseCodec,
 };
 
 export const ShareGroupHeartbeatApi: ApiMessages<

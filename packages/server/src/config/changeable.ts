@@ -10,6 +10,7 @@ export type Scope = 'broker' | 'cluster';
 /** Code that uses one of these must get it from `NodeSettings`, not from the configuration of the start. */
 export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, Scope>([
   ['log.level', 'broker'],
+  ['acl.mode', 'cluster'],
 
   // Defaults of topics
   ['auto.create.topics.enable', 'cluster'],

@@ -12,6 +12,7 @@ import {
   type NodeConfig,
 } from './node-config.ts';
 import { dataDirectory, secretFile, type PathContext } from './paths.ts';
+import { SECURITY_FILES } from './security-config.ts';
 
 /** A `---` that only comments and blank lines follow. */
 const EMPTY_LAST_DOCUMENT = /\n--- *(?:\n *(?:#.*)?)*$/;
@@ -34,13 +35,11 @@ export function readConfig(
     environment,
     warn,
   });
+  const files = ['cluster.secret.file', ...SECURITY_FILES] as const;
   return {
     ...config,
     'log.dir': dataDirectory(config['log.dir'], contextOf('log.dir')),
-    'cluster.secret.file': secretFile(
-      config['cluster.secret.file'],
-      contextOf('cluster.secret.file'),
-    ),
+    ...Object.fromEntries(files.map((key) => [key, secretFile(key, config[key], contextOf(key))])),
   };
 }
 

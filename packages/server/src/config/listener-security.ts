@@ -1,17 +1,170 @@
 /**
- * In Kafka the name of a listener chooses its security protocol. Here it is only a name: no listener
- * has TLS or SASL. One that is called `SASL_SSL` starts all the same, so its owner must be told.
+ * What protects each listener. As in Kafka, that is its entry in `listener.security.protocol.map`, or else its
+ * name. While nothing of security is configured, a name is only a name: a listener that is called
+ * `SASL_SSL` starts all the same, so its owner must be told.
  */
+import { SCRAM_MECHANISMS } from '@relevo/base/scram';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
+import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import type { NodeConfig } from './node-config.ts';
+import type { AclMode, Mechanism, SecurityConfig } from './security-config.ts';
 
+export interface ListenerSecurity {
+  readonly hasTls: boolean;
+  readonly login: 'none' | 'sasl' | 'certificate';
+  /** Clients without a login are anonymous, and not refused. */
+  readonly isLoginOptional: boolean;
+}
+
+const HTTP_LISTENER = 'http';
+const PROTOCOL = /^(SASL_)?(PLAINTEXT|SSL)$/;
 const PROMISES_SECURITY = /ssl|tls|sasl|scram|https|grpcs|(?<![a-z])secure/i;
 
-/** The listeners whose names promise security, each as `listener.kafka SSL://host:port`. */
-export const insecureListeners = (config: NodeConfig): string[] =>
+export function securityOf(config: SecurityConfig, listener: string): ListenerSecurity {
+  const protocol = protocolOf(config, listener) ?? 'PLAINTEXT';
+  const clientAuth = protocol === 'SSL' ? config['ssl.client.auth'] : 'none';
+  const hasSasl = protocol.startsWith('SASL_');
+  return {
+    hasTls: protocol.endsWith('SSL'),
+    login: hasSasl ? 'sasl' : clientAuth === 'none' ? 'none' : 'certificate',
+    isLoginOptional:
+      config['security.transition'] !== 'none' || !(hasSasl || clientAuth === 'required'),
+  };
+}
+
+export const httpListenerName = (config: NodeConfig): string =>
+  config['listener.any'] === 'none' ? HTTP_LISTENER : DEFAULT_LISTENER;
+
+/** The listeners of gRPC and of the other protocols for clients, each with its setting. */
+export const clientListeners = (
+  config: NodeConfig,
+): (ListenerAddress & ListenerSecurity & { readonly key: string })[] =>
   ['listener.grpc' as const, ...CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey)].flatMap(
-    (key) =>
-      config[key]
-        .filter(({ listener }) => PROMISES_SECURITY.test(listener))
-        .map(({ listener, address }) => `${key} ${listener}://${address}`),
+    (key) => config[key].map((one) => ({ ...one, ...securityOf(config, one.listener), key })),
   );
+
+/** The listeners whose names promise security that they do not have, each as `listener.kafka SSL://host:port`. */
+export const insecureListeners = (config: NodeConfig): string[] =>
+  clientListeners(config)
+    .filter(
+      ({ listener, hasTls, login }) =>
+        PROMISES_SECURITY.test(listener) && !hasTls && login === 'none',
+    )
+    .map(({ key, listener, address }) => `${key} ${listener}://${address}`);
+
+export const hasLogins = (config: NodeConfig): boolean =>
+  clientListeners(config).some(({ login }) => login !== 'none');
+
+export function aclModeOf(config: NodeConfig): AclMode {
+  const withLogins = config['security.transition'] === 'none' ? 'enforce' : 'learn';
+  return config['acl.mode'] ?? (hasLogins(config) ? withLogins : 'off');
+}
+
+export function mechanismsOf(config: SecurityConfig): readonly Mechanism[] {
+  const tokens =
+    config['sasl.oauthbearer.jwks.endpoint.url'] === '' ? [] : ['OAUTHBEARER' as const];
+  return config['sasl.enabled.mechanisms'] ?? [...SCRAM_MECHANISMS, 'PLAIN', ...tokens];
+}
+
+/** Undefined: it needs an entry in the map. */
+function protocolOf(config: SecurityConfig, listener: string): string | undefined {
+  const map = config['listener.security.protocol.map'].map((entry) =>
+    entry.toUpperCase().split(/ *: */),
+  );
+  const isConfigured =
+    map.length > 0 ||
+    config['sasl.enabled.mechanisms'] !== undefined ||
+    config['ssl.certificate.location'] +
+      config['sasl.admin.password.file'] +
+      config['sasl.oauthbearer.jwks.endpoint.url'] !==
+      '';
+  if (!isConfigured) return 'PLAINTEXT';
+  const name = listener.toUpperCase();
+  return map.find(([mapped]) => mapped === name)?.[1] ?? PROTOCOL.exec(name)?.[0];
+}
+
+/** Combinations that cannot work, or that would protect less than they seem to. One message each. */
+export function securityMistakes(config: NodeConfig): string[] {
+  const unmapped = new Set(
+    clientListeners(config)
+      .map(({ listener }) => listener)
+      .filter((name) => protocolOf(config, name) === undefined),
+  );
+  if (unmapped.size > 0) {
+    return [...unmapped].map(
+      (name) =>
+        `the listener "${name}" has no security protocol: add ${name}:SASL_SSL (or SSL, SASL_PLAINTEXT, PLAINTEXT) to listener.security.protocol.map`,
+    );
+  }
+  return [...tlsRules(config), ...loginRules(config)].flatMap(([isBroken, message]) =>
+    isBroken ? [message] : [],
+  );
+}
+
+type Rules = readonly (readonly [isBroken: boolean, message: string])[];
+
+function tlsRules(config: NodeConfig): Rules {
+  const all = [...clientListeners(config), securityOf(config, httpListenerName(config))];
+  const ofNodes = new Set(
+    config['cluster.listener.names'].map((name) => securityOf(config, name).hasTls),
+  );
+  const hasSubjects = config['cluster.node.subjects'] !== '';
+  const hasCertificateLogins = all.some(({ login }) => login === 'certificate');
+  return [
+    [
+      all.some(({ hasTls }) => hasTls) && config['ssl.certificate.location'] === '',
+      'a listener has TLS, but ssl.certificate.location is not set: set it and ssl.key.location to PEM files',
+    ],
+    [
+      config['ssl.client.auth'] !== 'none' && !hasCertificateLogins,
+      'ssl.client.auth is for listeners with the protocol SSL, and there is none: change listener.security.protocol.map, or remove it',
+    ],
+    [
+      (hasSubjects || hasCertificateLogins) && config['ssl.ca.location'] === '',
+      'callers are known by their certificates, but ssl.ca.location is not set: set it to a PEM file with the CAs that sign them',
+    ],
+    [
+      ofNodes.size > 1,
+      'only some listeners in cluster.listener.names have TLS: give it to all or none of them',
+    ],
+    [
+      hasSubjects && (ofNodes.has(false) || config['security.transition'] !== 'none'),
+      'cluster.node.subjects needs TLS on all of cluster.listener.names, and no security.transition: until then, use cluster.secret.file',
+    ],
+  ];
+}
+
+function loginRules(config: NodeConfig): Rules {
+  const secret = config['cluster.auth.required'];
+  const knowsNodes =
+    secret === true ||
+    (secret === 'auto' && config['security.transition'] !== 'none') ||
+    config['cluster.node.subjects'] !== '';
+  const hasAdmin =
+    config['sasl.admin.password.file'] !== '' &&
+    clientListeners(config).some(({ login }) => login === 'sasl') &&
+    mechanismsOf(config).some((mechanism) => mechanism !== 'OAUTHBEARER');
+  const ofTokens = [
+    'sasl.oauthbearer.jwks.endpoint.url',
+    'sasl.oauthbearer.expected.issuer',
+    'sasl.oauthbearer.expected.audience',
+  ] as const;
+  return [
+    [
+      hasLogins(config) && !knowsNodes,
+      'logins need nodes that authenticate each other: set cluster.secret.file (`relevo secret create FILE` creates one) and remove cluster.auth.required, or set cluster.node.subjects',
+    ],
+    [
+      aclModeOf(config) === 'enforce' && !hasAdmin && config['super.users'] === '',
+      'with acl.mode enforce, nobody could grant rights without sasl.admin.password.file and a SASL listener, or super.users',
+    ],
+    ...ofTokens.map(
+      (key) =>
+        [
+          mechanismsOf(config).includes('OAUTHBEARER') && config[key].length === 0,
+          `OAUTHBEARER needs ${key}: set it`,
+        ] as const,
+    ),
+  ];
+}

@@ -18,6 +18,9 @@ import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
 import { groupFields, groupMistakes } from './group-config.ts';
 import type { GroupConfig } from './group-config.ts';
+import { securityMistakes } from './listener-security.ts';
+import { securityFields } from './security-config.ts';
+import type { SecurityConfig } from './security-config.ts';
 import { shareCoordinatorFields } from './share-coordinator-config.ts';
 import type { ShareCoordinatorConfig } from './share-coordinator-config.ts';
 import { DEFAULT_LISTENER, namedAddresses } from './listener-addresses.ts';
@@ -157,6 +160,7 @@ const fields = {
   ...shareCoordinatorFields,
   ...transactionFields,
   ...protocolFields,
+  ...securityFields,
   'metrics.topics.max': integer(0, 100_000).default(200),
   'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
   'log.pretty': boolean.default(false),
@@ -174,7 +178,7 @@ export interface Voter {
 
 /** The settings under the keys of the file. Durations in ms, sizes in bytes. */
 export interface NodeConfig
-  extends GroupConfig, ShareCoordinatorConfig, TransactionConfig, ProtocolsConfig {
+  extends GroupConfig, ShareCoordinatorConfig, TransactionConfig, ProtocolsConfig, SecurityConfig {
   /** The name of the cluster; nodes of different clusters refuse each other. No default. */
   readonly 'cluster.id': string;
   /** The id of the node, unique in the cluster. No default. */
@@ -447,7 +451,9 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
   const parsed = parser.safeParse({ ...merged, ...sharedAddress(merged['listener.any']) });
   if (!parsed.success) mistakes.push(...wrongValues(parsed.error.issues, merged));
   if (mistakes.length === 0 && parsed.success) mistakes.push(...contradictions(parsed.data));
-  if (mistakes.length > 0 || !parsed.success) {
+  const config = mistakes.length === 0 && parsed.success ? withDerived(parsed.data) : undefined;
+  if (config !== undefined) mistakes.push(...securityMistakes(config));
+  if (mistakes.length > 0 || config === undefined) {
     const lines = mistakes.map((mistake) => `\n  - ${mistake}`).join('');
     const nothing = sources.file === undefined && Object.keys(merged).length === 0;
     throw new ConfigError(
@@ -455,7 +461,10 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
         (sources.file === undefined ? SOURCES_HINT : ''),
     );
   }
-  const settings = parsed.data;
+  return config;
+}
+
+function withDerived(settings: Settings): NodeConfig {
   return {
     ...settings,
     'advertised.grpc': advertised(settings),

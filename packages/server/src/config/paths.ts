@@ -40,11 +40,11 @@ export function dataDirectory(path: string, context: PathContext): string {
   return used;
 }
 
-export function secretFile(path: string, context: PathContext): string {
+export function secretFile(name: string, path: string, context: PathContext): string {
   if (path === '') return path;
   const literal = located(path, context);
   if (existsSync(literal)) return literal;
-  return located(expandedPath('cluster.secret.file', path, context.environment), context);
+  return located(expandedPath(name, path, context.environment), context);
 }
 
 const located = (path: string, { file }: PathContext): string =>

@@ -10,6 +10,7 @@ import { flawOfText } from '@relevo/controller/parts/limits';
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
 import { TOPIC_SETTING_NAMES } from '@relevo/controller/topic-config';
 import { CHANGEABLE, isChangeable } from './changeable.ts';
+import { securityMistakes } from './listener-security.ts';
 import { CONFIG_KEYS, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
@@ -80,6 +81,11 @@ export function checkTogether(
   before: BrokerSettingsState,
   after: BrokerSettingsState,
 ): void {
+  // Unlike other rules, these never make a node ignore a stored value: it would then check no rights.
+  const [was, is] = [before, after].map(
+    (state) => securityMistakes(settingsAt(configured, state, ALL_BROKERS).config)[0],
+  );
+  if (is !== undefined && is !== was) throw new ApiError('INVALID_CONFIG', is);
   for (const id of new Set([ALL_BROKERS, ...after.brokerSettings.keys()])) {
     const known = new Set(settingsAt(configured, before, id).ignored.values());
     for (const mistake of settingsAt(configured, after, id).ignored.values()) {

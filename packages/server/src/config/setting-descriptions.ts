@@ -9,6 +9,7 @@ import { sortedByKey } from '@relevo/controller/parts/part';
 import { CHANGEABLE } from './changeable.ts';
 import type { Scope } from './changeable.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
+import { aclModeOf } from './listener-security.ts';
 import { CONFIG_KEYS, resolveConfig } from './node-config.ts';
 import type { NodeConfig, Voter } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
@@ -47,8 +48,16 @@ export function describeSettings(
 ): readonly DescribedBrokerSetting[] {
   const { stored, ignored } = settingsAt(configured, image, id);
   const mode = defaultModeOf(image.balancer);
-  const inFile = textsOf({ ...configured, 'balancer.mode': configured['balancer.mode'] ?? mode });
-  const defaults = textsOf({ ...resolveConfig({ file: REQUIRED }), 'balancer.mode': mode });
+  const inFile = textsOf({
+    ...configured,
+    'balancer.mode': configured['balancer.mode'] ?? mode,
+    'acl.mode': aclModeOf(configured),
+  });
+  const defaults = textsOf({
+    ...resolveConfig({ file: REQUIRED }),
+    'balancer.mode': mode,
+    'acl.mode': 'off',
+  });
   const others = sortedByKey(image.brokerSettings).filter(([owner]) => owner !== ALL_BROKERS);
   return CONFIG_KEYS.toSorted().map((name) => {
     const file = { source: 'file', value: inFile.get(name) ?? '' } as const;

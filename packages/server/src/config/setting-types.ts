@@ -84,4 +84,4 @@ const numeric = <Value>(
   }, schema);
 
 /** The schema of each setting. */
-export type Fields<Config> = { readonly [Key in keyof Config]: z.ZodType<Config[Key]> };
+export type Fields<Config> = { readonly [Key in keyof Config]-?: z.ZodType<Config[Key]> };

@@ -2,7 +2,6 @@
 import { checkedBrokerId, checkedUuid } from '@relevo/base/checked-ids';
 import { ERRORS } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -42,17 +41,17 @@ import {
   type QuorumView,
 } from '../metadata/cluster-description.ts';
 import type { VoterChanges } from '../quorum/voter-changes.ts';
+import { securityRoute } from './admin-security.ts';
+import type { SecurityRouteDeps } from './admin-security.ts';
 import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './admin-moves.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
 
-export interface ControllerAdminDeps extends MoveRoutesDeps {
+export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
   readonly removeBroker: ControllerService['removeBroker'];
   readonly voterChanges: VoterChanges;
   readonly quorum: () => QuorumView;
   readonly features: () => readonly FeatureDescription[];
-  /** See `ControllerService.metadataIndex`. */
-  readonly metadataIndex: (broker: BrokerId) => number;
   /** What this node was started with. */
   readonly config: NodeConfig;
   readonly clusterId: string;
@@ -97,6 +96,7 @@ export class ControllerAdmin {
         await this.#deps.voterChanges.remove(checkedBrokerId(nodeId), directoryId);
         return removeVoterResponse();
       }),
+      securityRoute(this.#deps),
       ...moveRoutes(this.#deps),
       ...this.#deps.balancer.routes(),
     ];

@@ -12,6 +12,7 @@ import type { Method } from '@relevo/base/ports';
 import type {
   AlterBrokerSettings,
   AlterGroupConfig,
+  AlterSecurity,
   AlterTopicConfig,
   CreatePartitionsAnswer,
   CreateTopic,
@@ -41,6 +42,7 @@ import type {
 } from '@relevo/rpc/gen/client/moves';
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
+import { encodeRecords } from '../metadata/record-codec.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
@@ -62,6 +64,9 @@ export interface MorePartitions {
   /** Replicas of each new partition. Empty: the controller chooses. */
   readonly assignment: readonly (readonly BrokerId[])[];
 }
+
+/** It is one entry of the metadata log. */
+const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
 export class ControllerAdminClient {
   readonly #client: ControllerClient;
@@ -110,6 +115,17 @@ export class ControllerAdminClient {
     change: Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset' | 'validateOnly'>,
   ): Promise<number> {
     return (await this.#call(methods.alterBrokerSettings, change)).index;
+  }
+
+  async alterSecurity(change: AlterSecurity['records']): Promise<void> {
+    const records = encodeRecords(change);
+    if (records.length > SECURITY_CHANGE_BYTES_MAX) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `a change has at most ${SECURITY_CHANGE_BYTES_MAX} bytes: use several requests`,
+      );
+    }
+    await this.#call(methods.alterSecurity, { records });
   }
 
   describeCluster(): Promise<ClusterDescription> {

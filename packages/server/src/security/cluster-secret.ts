@@ -65,10 +65,10 @@ export function secretsOf(text: string, file: string): readonly Uint8Array[] {
 }
 
 /** Throws if anybody but the owner may read or write the file. */
-export function checkSecretMode(mode: number, file: string): void {
+export function checkSecretMode(mode: number, file: string, what = "the cluster's secret"): void {
   if ((mode & MODE_OF_OTHERS) === 0) return;
   throw new SecretError(
-    `${file} contains the cluster's secret, but other users can read or change it ` +
+    `${file} contains ${what}, but other users can read or change it ` +
       `(mode ${(mode & 0o777).toString(8).padStart(4, '0')}); run chmod 600 ${file}`,
   );
 }

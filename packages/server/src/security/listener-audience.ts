@@ -4,42 +4,38 @@
  * refused with a reason.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { Logger, Route } from '@relevo/base/ports';
+import type { CallContext, Logger, Route } from '@relevo/base/ports';
+import { clientListeners, insecureListeners } from '../config/listener-security.ts';
 import type { NodeConfig } from '../config/node-config.ts';
+import { namesIn } from '../config/security-config.ts';
 
 /** The routes of a listener, from all routes of the node. */
-export const routesOn = (
+export function routesOn(
   listener: string,
-  clusterListeners: readonly string[],
+  config: NodeConfig,
   routes: readonly Route[],
-): readonly Route[] =>
-  clusterListeners.includes(listener)
-    ? routes
-    : routes.map((each) =>
-        each.method.audience === 'client' ? each : refusing(each, listener, clusterListeners),
-      );
-
-function refusing(
-  { method, kind }: Route,
-  listener: string,
-  clusterListeners: readonly string[],
-): Route {
-  const refusal = (): ApiError =>
-    new ApiError(
-      'CLUSTER_AUTHORIZATION_FAILED',
-      `${method.path} is for the nodes of the cluster; the listener "${listener}" serves clients ` +
-        `only. Nodes must use "${clusterListeners.join('" or "')}" (cluster.listener.names)`,
-    );
-  const refuse = (): never => {
-    throw refusal();
+): readonly Route[] {
+  const clusterListeners = config['cluster.listener.names'];
+  const subjects = namesIn(config['cluster.node.subjects']);
+  const flawOf = ({ origin: { tls } }: CallContext): string | undefined => {
+    if (!clusterListeners.includes(listener)) {
+      return `the listener "${listener}" serves clients only. Nodes must use "${clusterListeners.join('" or "')}" (cluster.listener.names)`;
+    }
+    if (subjects.length === 0 || subjects.includes(tls?.subject ?? '')) return undefined;
+    return `the caller's certificate (${tls?.subject ?? tls?.rejection ?? 'none'}) is not one of cluster.node.subjects`;
   };
-  switch (kind) {
-    case 'unary':
-      return { kind, method, handler: () => Promise.reject(refusal()) };
-    case 'serverStream':
-    case 'bidi':
-      return { kind, method, handler: refuse };
-  }
+  return routes.map((each) => {
+    const admit = (context: CallContext): CallContext => {
+      const flaw = flawOf(context);
+      if (flaw === undefined && subjects.length > 0) context.onProved?.();
+      if (flaw === undefined) return context;
+      throw new ApiError(
+        'CLUSTER_AUTHORIZATION_FAILED',
+        `${each.method.path} is for the nodes of the cluster; ${flaw}`,
+      );
+    };
+    return each.method.audience === 'client' ? each : { ...each, admit };
+  });
 }
 
 const LOOPBACK = /^(127\.\d+\.\d+\.\d+|localhost|\[::1\]):\d+$/;
@@ -49,9 +45,9 @@ export function logAudience(config: NodeConfig, hasSecret: boolean, logger: Logg
   for (const { listener, address } of config['listener.grpc']) {
     if (!config['cluster.listener.names'].includes(listener)) continue;
     const where = { listener, address };
-    if (hasSecret) {
+    if (hasSecret || config['cluster.node.subjects'] !== '') {
       logger.info(
-        'the internal services (replication and controllers) are protected by the cluster secret',
+        `the internal services (replication and controllers) are protected by ${hasSecret ? 'the cluster secret' : 'certificates'}`,
         where,
       );
     } else if (LOOPBACK.test(address)) {
@@ -69,4 +65,21 @@ export function logAudience(config: NodeConfig, hasSecret: boolean, logger: Logg
       );
     }
   }
+}
+
+/** Warns of listeners that serve clients without a login. */
+export function logOpenListeners(config: NodeConfig, logger: Logger): void {
+  for (const listener of insecureListeners(config)) {
+    logger.warn(`${listener} is NOT secure: it is plaintext, without TLS or authentication`, {
+      do: 'configure certificates and logins (docs/security.md), or give the listener another name',
+    });
+  }
+  const open = clientListeners(config).filter(
+    ({ address, isLoginOptional }) => isLoginOptional && !LOOPBACK.test(address),
+  );
+  if (open.length === 0) return;
+  logger.warn('clients from other machines can use this node without a login', {
+    addresses: [...new Set(open.map(({ address }) => address))],
+    do: 'turn on logins (docs/security.md), or let only trusted clients reach these ports',
+  });
 }

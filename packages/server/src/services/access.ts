@@ -3,21 +3,49 @@
  * any state, so a refusal does not tell whether the resource exists. Answers are per resource,
  * because a request can be allowed for one topic and refused for another. They are synchronous, so
  * a produced batch needs no promise.
+ *
+ * `check` and `refusal` are for what the caller has asked for by name: they audit a missing right, also in
+ * the mode `learn`. The other questions leave no trace, so a listing causes no flood.
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
+import type { Counter, Principal } from '@relevo/base/ports';
+import { CLUSTER_NAME } from '@relevo/base/rights';
+import type { Action, ResourceType } from '@relevo/base/rights';
 import { EMPTY_IMAGE, type ClusterImage, type TopicImage } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
+import type { AclMode } from '../config/security-config.ts';
 import type { Caller } from './caller.ts';
 import { OPERATIONS } from './operations.ts';
-import type { Action, Operation, ResourceType, Row } from './operations.ts';
+import type { Operation, Row } from './operations.ts';
+import type { Audit } from './security/audit.ts';
+import type { Quotas } from './security/quotas.ts';
 
 export interface Authorizer {
   /** The name of the cluster is empty. */
   allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
+  /** Whether there is a name for which it allows the action. Default: it does for the empty one. */
+  allowsSome?(caller: Caller, action: Action, type: ResourceType): boolean;
 }
+
+export interface AccessDeps {
+  readonly mode: () => AclMode;
+  readonly audit: Pick<Audit, 'record' | 'change'>;
+  readonly quotas: Pick<Quotas, 'charge' | 'delayMs'>;
+  readonly denials: Counter;
+}
+
+type Demand = readonly [caller: Caller, operation: Operation, type: ResourceType, name: string];
+
+interface Watched {
+  readonly reads: Map<string, Demand>;
+  readonly onLost: (refusal: ApiError) => void;
+}
+
+/** Per session. The loss of a further right shows at its next use. */
+const READS_MAX = 10_000;
 
 /**
  * The caller of work that a broker has authorized already, for any number of clients. It may do
@@ -33,19 +61,40 @@ export const CLUSTER: Caller = {
 
 export class Access {
   readonly #authorizer: Authorizer | undefined;
+  readonly #deps: AccessDeps | undefined;
+  readonly #watched = new Map<Principal, Watched>();
+  readonly #listeners: (() => void)[] = [];
 
-  /** Without an authorizer, everything is allowed. */
-  constructor(authorizer?: Authorizer) {
+  /** Without an authorizer, everything is allowed. Without `deps`, its answers are enforced and nothing is recorded. */
+  constructor(authorizer?: Authorizer, deps?: AccessDeps) {
     this.#authorizer = authorizer;
+    this.#deps = deps;
+  }
+
+  get mode(): AclMode {
+    return this.#deps?.mode() ?? (this.#authorizer === undefined ? 'off' : 'enforce');
   }
 
   /** No rule applies to this caller. */
   isOpen(caller: Caller): boolean {
-    return this.#authorizer === undefined || caller === CLUSTER;
+    return caller === CLUSTER || this.mode === 'off';
   }
 
   hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
-    return this.isOpen(caller) || this.#authorizer?.allows(caller, action, type, name) === true;
+    return this.mode === 'learn' || this.#holds(caller, action, type, name);
+  }
+
+  /** For a right on the cluster that can replace a narrower one. Without it, the narrower one is checked, and learned. */
+  holdsOnCluster(caller: Caller, operation: Operation): boolean {
+    return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
+  }
+
+  /** Whether there is a name for which the operation is allowed. */
+  allowsSome(caller: Caller, operation: Operation, type: ResourceType): boolean {
+    return (
+      this.allows(caller, operation, type) ||
+      this.#authorizer?.allowsSome?.(caller, actionOf(operation, type), type) === true
+    );
   }
 
   /** For listings, which leave out what the caller may not see. */
@@ -60,9 +109,21 @@ export class Access {
     type: ResourceType,
     name = '',
   ): ApiError | undefined {
-    return this.allows(caller, operation, type, name)
-      ? undefined
-      : refusalOf(operation, type, name);
+    if (this.isOpen(caller)) return undefined;
+    const action = actionOf(operation, type);
+    if (!this.#holds(caller, action, type, name)) {
+      const isDenied = this.mode === 'enforce';
+      const right = { action, type, name: type === 'cluster' ? CLUSTER_NAME : name };
+      this.#deps?.audit.record(isDenied ? 'denied' : 'wouldDeny', caller, { operation, right });
+      if (isDenied) {
+        this.#deps?.denials.add(1);
+        return refusalOf(operation, type, name);
+      }
+    }
+    const reads = action === 'read' ? this.#watched.get(caller.principal)?.reads : undefined;
+    if (reads !== undefined && reads.size < READS_MAX)
+      reads.set(type + name, [caller, operation, type, name]);
+    return undefined;
   }
 
   /** For requests that fail as a whole. Throws the refusal. */
@@ -70,12 +131,59 @@ export class Access {
     const refusal = this.refusal(caller, operation, type, name);
     if (refusal !== undefined) throw refusal;
   }
+
+  /** Records an administrative change in the audit log, unless it is a dry run. Returns `outcome`. */
+  audited<Answer>(
+    caller: Caller,
+    change: string,
+    details: object,
+    outcome: Promise<Answer>,
+  ): Promise<Answer> {
+    if (!('validateOnly' in details && details.validateOnly === true))
+      this.#deps?.audit.change(caller, change, details, outcome);
+    return outcome;
+  }
+
+  /** Counts partitions that are to be created or deleted (KIP-599). Throws THROTTLING_QUOTA_EXCEEDED while the quota is used up. */
+  mutate(caller: Caller, partitions: number): void {
+    if (caller.waitsForQuota !== true)
+      this.#deps?.quotas.delayMs(caller, 'controller_mutation_rate', 0);
+    this.#deps?.quotas.charge(caller, 'controller_mutation_rate', Math.max(0, partitions));
+  }
+
+  /** Calls `onLost` when the callers with this very object lose a right that they have read with. Returns a function that stops this. */
+  watch(principal: Principal, onLost: Watched['onLost']): () => void {
+    this.#watched.set(principal, { reads: new Map(), onLost });
+    return () => this.#watched.delete(principal);
+  }
+
+  /** Looks for such a lost right. */
+  review(principal: Principal): void {
+    const watched = this.#watched.get(principal);
+    const lost = [...(watched?.reads.values() ?? [])].find((demand) => !this.allows(...demand));
+    const refusal = lost && this.refusal(...lost);
+    if (refusal !== undefined) watched?.onLost(refusal);
+  }
+
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Must be called when an answer may have changed. */
+  rulesChanged(): void {
+    for (const principal of this.#watched.keys()) this.review(principal);
+    for (const listener of this.#listeners) listener();
+  }
+
+  #holds(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+    return this.isOpen(caller) || this.#authorizer?.allows(caller, action, type, name) === true;
+  }
 }
 
 export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
   const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
   const message = `${operation} needs the right "${actionOf(operation, type)}" on ${resource}: ask an operator for it`;
-  return new ApiError(REFUSALS[type], message);
+  return new ApiError(REFUSALS[type] ?? 'CLUSTER_AUTHORIZATION_FAILED', message);
 }
 
 export type Known = { readonly access: Access; readonly image: () => ClusterImage };
@@ -84,8 +192,7 @@ export type Known = { readonly access: Access; readonly image: () => ClusterImag
 export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): TopicImage =>
   image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);
 
-const REFUSALS: Readonly<Record<ResourceType, ErrorCode>> = {
-  cluster: 'CLUSTER_AUTHORIZATION_FAILED',
+const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
   transactionalId: 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED',
   group: 'GROUP_AUTHORIZATION_FAILED',
   topic: 'TOPIC_AUTHORIZATION_FAILED',

@@ -130,22 +130,29 @@ export class Admin {
   checkCreates(caller: Caller, name: string): void {
     const { access } = this.#deps;
     checkNameLength(name);
-    if (access.allows(caller, 'createTopic', 'cluster')) return;
+    if (access.holdsOnCluster(caller, 'createTopic')) return;
     access.check(caller, 'createTopic', 'topic', name);
   }
 
   async createTopic(caller: Caller, topic: NewTopic): Promise<CreatedTopic> {
-    const { controller, random, defaults } = this.#deps;
+    const { access, controller, random, defaults } = this.#deps;
     this.checkCreates(caller, topic.name);
     checkCount('settings', topic.config.size, SETTINGS_MAX);
     const assignment = checkedAssignment(topic.assignment);
+    const isNew = !topic.validateOnly && !this.#deps.image().topicsByName.has(topic.name);
+    if (isNew)
+      access.mutate(
+        caller,
+        assignment.length || (topic.partitions > 0 ? topic.partitions : defaults.partitions),
+      );
     // Drawn once, so that a retry at another controller creates the same topic.
     const topicId = uuidFromBytes(random.bytes(16));
     const { replicationFactor } = topic;
     const wanted = replicationFactor > 0 ? replicationFactor : defaults.replicationFactor;
-    const answer = await this.#whenRegistered(wanted, () =>
+    const creation = this.#whenRegistered(wanted, () =>
       controller.createTopic({ ...topic, topicId, assignment, internal: false }),
     );
+    const answer = await access.audited(caller, 'createTopic', topic, creation);
     if (!topic.validateOnly) await this.untilImage((image) => image.topicsById.has(topicId));
     return { ...answer, settings: this.#visibleSettings(caller, topic) };
   }
@@ -153,10 +160,17 @@ export class Admin {
   /** Returns the id of the deleted topic. `id`: refused if the topic has another one. */
   async deleteTopic(caller: Caller, name: string, id?: Uuid): Promise<Uuid> {
     checkNameLength(name);
-    if (!this.#deps.access.allows(caller, 'deleteTopic', 'cluster')) {
+    if (!this.#deps.access.holdsOnCluster(caller, 'deleteTopic')) {
       await this.#check(caller, 'deleteTopic', name);
     }
-    const deleted = await this.#deps.controller.deleteTopic(name, id);
+    const { access, controller, image: current } = this.#deps;
+    access.mutate(caller, current().topicsByName.get(name)?.partitions.length ?? 0);
+    const deleted = await access.audited(
+      caller,
+      'deleteTopic',
+      { name },
+      controller.deleteTopic(name, id),
+    );
     await this.untilImage((image) => !image.topicsById.has(deleted));
     return deleted;
   }
@@ -191,9 +205,11 @@ export class Admin {
       return decideCreatePartitions(image, command, this.#deps.defaults).response;
     }
     const known = image.topicsByName.get(name);
-    const answer = await this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
+    this.#deps.access.mutate(caller, partitions - (known?.partitions.length ?? partitions));
+    const creation = this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
       this.#deps.controller.createPartitions(what),
     );
+    const answer = await this.#deps.access.audited(caller, 'createPartitions', what, creation);
     await this.untilImage(({ topicsByName }) => {
       const topic = topicsByName.get(name);
       return topic === undefined || topic.partitions.length >= answer.partitions;
@@ -213,7 +229,12 @@ export class Admin {
     const change = { topic, ...values };
     checkCount('settings', change.set.size + change.unset.length, SETTINGS_MAX);
     if (!validateOnly) {
-      await this.#deps.controller.alterTopicConfig(change);
+      await this.#deps.access.audited(
+        caller,
+        'alterTopicSettings',
+        change,
+        this.#deps.controller.alterTopicConfig(change),
+      );
       return;
     }
     await this.#deps.untilCurrent();
@@ -299,7 +320,12 @@ export class Admin {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkNameLength(topic);
     const wanted = distinct('partitions', partitions);
-    return this.#deps.controller.electPreferredLeaders(topic, wanted);
+    return this.#deps.access.audited(
+      caller,
+      'electLeaders',
+      { topic, partitions },
+      this.#deps.controller.electPreferredLeaders(topic, wanted),
+    );
   }
 
   /** Forgets a broker. Refused while it runs or has replicas. */
@@ -308,7 +334,12 @@ export class Admin {
     if (!Number.isInteger(id) || id < 0) {
       throw new ApiError('INVALID_REQUEST', `${id} is not a broker id`);
     }
-    await this.#deps.controller.unregisterBroker(brokerId(id));
+    await this.#deps.access.audited(
+      caller,
+      'unregisterBroker',
+      { broker: id },
+      this.#deps.controller.unregisterBroker(brokerId(id)),
+    );
     await this.untilImage((image) => !image.brokers.has(brokerId(id)));
   }
 
@@ -317,13 +348,23 @@ export class Admin {
     this.#checkVoterChange(caller, voter);
     // An older controller does not know the call.
     checkAddsVoters(this.#deps.image());
-    await this.#deps.controller.addVoter(voter);
+    await this.#deps.access.audited(
+      caller,
+      'addVoter',
+      voter,
+      this.#deps.controller.addVoter(voter),
+    );
   }
 
   /** Takes the vote from a controller. */
   async removeVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
-    await this.#deps.controller.removeVoter(voter);
+    await this.#deps.access.audited(
+      caller,
+      'removeVoter',
+      voter,
+      this.#deps.controller.removeVoter(voter),
+    );
   }
 
   #checkVoterChange(caller: Caller, { nodeId, directoryId, clusterId }: NamedVoter): void {

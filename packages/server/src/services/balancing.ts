@@ -20,7 +20,8 @@ export class Balancing {
     const changes = request.execute || request.cancel;
     this.#deps.access.check(caller, changes ? 'alterCluster' : 'describeCluster', 'cluster');
     await untilMovesLevel(this.#deps);
-    return this.#deps.controller.rebalance(request);
+    const plan = this.#deps.controller.rebalance(request);
+    return changes ? this.#deps.access.audited(caller, 'rebalance', request, plan) : plan;
   }
 
   async decommission(
@@ -30,7 +31,12 @@ export class Balancing {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
     await untilMovesLevel(this.#deps);
-    return this.#deps.controller.decommissionBroker(request);
+    return this.#deps.access.audited(
+      caller,
+      'decommissionBroker',
+      request,
+      this.#deps.controller.decommissionBroker(request),
+    );
   }
 
   async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {

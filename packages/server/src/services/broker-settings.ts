@@ -5,6 +5,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { checkBrokerSettingsLevel } from '@relevo/controller/broker-setting-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import { checkSecurityLevel } from '@relevo/controller/security-commands';
 import type { NodeSettings } from '../config/node-settings.ts';
 import { checkOwnRules, checkSettingName } from '../config/setting-checks.ts';
 import { describeSettings } from '../config/setting-descriptions.ts';
@@ -78,12 +79,17 @@ export class BrokerSettings {
     const { set, unset } = typeof wanted === 'function' ? wanted(present) : wanted;
     checkCount('settings', set.size + unset.length, SETTINGS_MAX);
     if (caller.protocol !== 'kafka') checkOwnRules(set, image());
-    const changedAt = await controller.alterBrokerSettings({
-      brokerId: owner,
-      set,
-      unset,
-      validateOnly,
-    });
+    if (set.has('acl.mode') || unset.includes('acl.mode')) {
+      access.check(caller, 'alterRights', 'cluster');
+      checkSecurityLevel(image());
+    }
+    const change = { brokerId: owner, set, unset, validateOnly };
+    const changedAt = await access.audited(
+      caller,
+      'alterBrokerSettings',
+      change,
+      controller.alterBrokerSettings(change),
+    );
     await admin.untilImage(({ index }) => index >= changedAt);
   }
 }

@@ -1,4 +1,8 @@
+import { ERRORS } from '@relevo/base/errors';
+import type { ApiError } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
 import type { Principal } from '@relevo/base/ports';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
 
 /**
  * Who asks for an operation. A door makes one per connection or stream, and passes it as the first
@@ -8,10 +12,34 @@ export interface Caller {
   readonly principal: Principal;
   /** The name under which brokers advertise their addresses to this client. */
   readonly listener: string;
-  /** host:port of the client. */
+  /** host:port of the client, which any proxy may have told. */
   readonly address: string;
+  /** Its proved IP address, as `canonicalHost` gives it. Brokers below metadata.version 9 pass none on. */
+  readonly host?: string;
   /** What the client calls itself; empty: nothing. */
   readonly clientId: string;
   /** The door's name for its protocol, such as `grpc` or `kafka`. */
   readonly protocol: string;
+  /** Its client does not know THROTTLING_QUOTA_EXCEEDED, so the door makes it wait instead. */
+  readonly waitsForQuota?: boolean;
+}
+
+export const userOf = (principal: Principal): string =>
+  principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
+
+/** An IPv6 address has many spellings. */
+export const canonicalHost = (host: string): string =>
+  host.includes(':') && URL.canParse(`x://[${host}]`)
+    ? new URL(`x://[${host}]`).hostname.slice(1, -1)
+    : host;
+
+/**
+ * Ends a stream whose caller has lost a right or its login. The second looks like a broken connection: requests
+ * may be under way, and the client may have a newer token.
+ */
+export class Revocation extends RpcError {
+  constructor({ code, message }: ApiError) {
+    const isRight = ERRORS[code].status === 'PERMISSION_DENIED';
+    super(isRight ? 'PERMISSION_DENIED' : 'UNAVAILABLE', message, isRight ? { code } : {});
+  }
 }

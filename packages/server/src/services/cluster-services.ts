@@ -6,6 +6,7 @@ import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { Standing } from '../lifecycle/standing.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { NodeHealth } from '../node-health.ts';
+import type { NodeDeps } from '../node-types.ts';
 import { Admin } from './admin.ts';
 import type { AdminDeps } from './admin.ts';
 import { AutoTopics } from './auto-topics.ts';
@@ -18,7 +19,10 @@ import { Moves } from './moves.ts';
 import { Topics } from './topics.ts';
 
 export interface ClusterServicesDeps
-  extends Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>, LogDirsDeps {
+  extends
+    Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>,
+    LogDirsDeps,
+    Pick<NodeDeps, 'certificates'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly standing: Standing;
@@ -57,6 +61,8 @@ export function createClusterServices(
       voters: deps.known.voters(),
       unready: deps.unready(),
       membership: health.membership,
+      certificates: deps.certificates?.() ?? [],
+      aclMode: deps.access.mode,
       offline: health.offline,
       ...health.repairs,
     }),
@@ -67,6 +73,7 @@ export function createClusterServices(
     deps.settings.current['auto.create.topics.enable'] ? creator : undefined;
   const topics = new Topics({ ...deps, clusterId: config['cluster.id'], controllerId, autoTopics });
   const watches = new MetadataWatches({ ...deps, topics });
+  deps.access.onChange(() => watches.rightsChanged());
   publisher.onController(() => watches.controllerChanged());
   deps.lifecycle?.onFenced((fenced) => {
     if (fenced) watches.redirect();

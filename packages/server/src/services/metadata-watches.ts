@@ -43,6 +43,8 @@ export interface MetadataWatchesDeps {
   readonly topics: Topics;
 }
 
+const RESEND_MS = 100;
+
 const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), deletedTopicIds: [] };
 
 /** Clients do not need partitions that never had a leader: the count of partitions is enough. */
@@ -56,6 +58,7 @@ export class MetadataWatches {
   readonly #deps: MetadataWatchesDeps;
   readonly #watches = new Set<Watch>();
   #heartbeat: TimerHandle | undefined;
+  #resend: TimerHandle | undefined;
   #closed = false;
 
   constructor(deps: MetadataWatchesDeps) {
@@ -109,6 +112,24 @@ export class MetadataWatches {
     }
   }
 
+  /** Tells callers of the topics that they may see now, or no longer. */
+  rightsChanged(): void {
+    if (this.#resend !== undefined) return;
+    const left: Watch[] = [];
+    const next = (): void => {
+      const watch = left.pop();
+      if (watch === undefined) return;
+      if (this.#watches.has(watch) && !watch.isBehind) this.#sendAll(watch);
+      this.#deps.timers.soon(next);
+    };
+    // Each costs as much as the metadata is large: one per turn, and once for a burst of changes.
+    this.#resend = this.#deps.timers.after(RESEND_MS, () => {
+      this.#resend = undefined;
+      left.push(...this.#watches);
+      next();
+    });
+  }
+
   controllerChanged(): void {
     for (const watch of this.#watches) this.#send(watch);
   }
@@ -127,6 +148,7 @@ export class MetadataWatches {
   close(): void {
     this.#closed = true;
     this.#heartbeat?.cancel();
+    this.#resend?.cancel();
     this.#endAll();
   }
 

@@ -51,7 +51,12 @@ export class Moves {
     checkCount('replicas', count, REPLICAS_MAX);
     for (const { topic } of partitions) checkNameLength(topic);
     await untilMovesLevel(this.#deps);
-    return this.#deps.controller.alterMoves(wanted);
+    return this.#deps.access.audited(
+      caller,
+      'alterMoves',
+      wanted,
+      this.#deps.controller.alterMoves(wanted),
+    );
   }
 
   async setReplicationFactor(
@@ -61,7 +66,12 @@ export class Moves {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkNameLength(wanted.topic);
     await untilMovesLevel(this.#deps);
-    return this.#deps.controller.setReplicationFactor(wanted);
+    return this.#deps.access.audited(
+      caller,
+      'setReplicationFactor',
+      wanted,
+      this.#deps.controller.setReplicationFactor(wanted),
+    );
   }
 
   /** With the progress that the active controller knows. `topics` empty: all. */

@@ -1,3 +1,4 @@
+import type { CertificateExpiry } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { insecureListeners } from '../config/listener-security.ts';
@@ -17,6 +18,8 @@ export interface NodeState {
   /** Damaged replicas that are in use, with their state. */
   readonly damaged: NodeState['offline'];
   readonly repairedSegments: number;
+  readonly certificates: readonly CertificateExpiry[];
+  readonly aclMode: string;
 }
 
 export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' | 'voters'> {
@@ -33,6 +36,7 @@ export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' |
   readonly interBrokerListener: string;
   readonly clusterListeners: readonly string[];
   readonly insecureListeners: readonly string[];
+  readonly securityTransition: string;
   readonly offlineReplicas: readonly string[];
   readonly damagedReplicas: readonly string[];
 }
@@ -64,6 +68,9 @@ export const describeNode = (
   clusterListeners: config['cluster.listener.names'],
   insecureListeners: insecureListeners(config),
   membership: state.membership,
+  certificates: state.certificates,
+  aclMode: state.aclMode,
+  securityTransition: config['security.transition'],
   offlineReplicas: listed(state.offline),
   damagedReplicas: listed(state.damaged),
   repairedSegments: state.repairedSegments,

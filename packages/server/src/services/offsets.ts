@@ -14,6 +14,7 @@ import type {
   PartitionIo,
   ReadRefusal,
 } from '../partitions/partition-io.ts';
+import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
 import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
@@ -27,7 +28,8 @@ export interface Deletion extends ClientPartition {
 }
 
 export interface OffsetsDeps {
-  readonly topics: Pick<Topics, 'refusal'>;
+  readonly topics: Pick<Topics, 'refusal' | 'nameOf'>;
+  readonly access: Access;
   readonly partitions: PartitionIo;
 }
 
@@ -70,7 +72,16 @@ export class Offsets {
   ): Promise<readonly DeletionOutcome[]> {
     const deleteIn = (at: Deletion): Promise<DeletionOutcome> =>
       new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
-    return this.#each(caller, 'deleteRecords', deletions, (all) => Promise.all(all.map(deleteIn)));
+    return this.#each(caller, 'deleteRecords', deletions, (all) => {
+      const { access, topics } = this.#deps;
+      const named = all.map(({ topicId, partition, before }) => ({
+        topic: topics.nameOf(topicId),
+        partition,
+        before,
+      }));
+      const outcomes = Promise.all(all.map(deleteIn));
+      return all.length === 0 ? outcomes : access.audited(caller, 'deleteRecords', named, outcomes);
+    });
   }
 
   async #each<Target extends TopicRef, Outcome>(

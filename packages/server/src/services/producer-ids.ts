@@ -49,11 +49,9 @@ export class ProducerIds {
 
   /** For a client. Rejects if it asks for a new epoch of an existing id (-1: no id). */
   async init(caller: Caller, id = -1, epoch = -1): Promise<NewProducer> {
-    const { access, image } = this.#deps;
-    const refusal = access.refusal(caller, 'initProducer', 'cluster');
-    const mayWrite = (name: string): boolean =>
-      access.allows(caller, 'initProducer', 'topic', name);
-    if (refusal !== undefined && ![...image().topicsByName.keys()].some(mayWrite)) throw refusal;
+    const { access } = this.#deps;
+    if (!access.allowsSome(caller, 'initProducer', 'topic'))
+      access.check(caller, 'initProducer', 'cluster');
     if (id !== -1) throw this.#refusal(id);
     if (epoch === -1) return this.take();
     const message = `producer epoch ${epoch} without a producer id: omit both to get a new id`;

@@ -6,6 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { Action, ResourceType } from '@relevo/base/rights';
 import { isTopicName } from '@relevo/base/topic-name';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type {
@@ -22,7 +23,7 @@ import { refusalOf } from './access.ts';
 import type { Access } from './access.ts';
 import type { AutoTopics } from './auto-topics.ts';
 import type { Caller } from './caller.ts';
-import type { Action, Operation, ResourceType } from './operations.ts';
+import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
 
 export type { PartitionAddress, Refusal } from '../partitions/partition-io.ts';
@@ -138,7 +139,7 @@ export class Topics {
       const message = 'no topic has this id: it was deleted, or this broker does not know it yet';
       return { kind: 'refused', code: 'UNKNOWN_TOPIC_ID', message };
     }
-    if (access.allows(caller, operation, 'topic', name)) return undefined;
+    if (access.refusal(caller, operation, 'topic', name) === undefined) return undefined;
     // An id must not reveal the name.
     const shown = name === ref.topic || this.isVisible(caller, name) ? name : ref.topicId;
     const { code, message } = refusalOf(operation, 'topic', shown);
@@ -167,7 +168,8 @@ export class Topics {
   /** As far as this broker knows. Undefined: the caller sees no such partition. */
   leader(caller: Caller, { topicId, partition }: PartitionAddress): Leader | undefined {
     const known = partitionImage(this.#deps.image(), topicId, partition);
-    if (known === undefined || this.refusal(caller, 'describeTopic', { topicId })) return undefined;
+    if (known === undefined || !this.isVisible(caller, this.nameOf(topicId) ?? ''))
+      return undefined;
     const { leader: brokerId, leaderEpoch } = known;
     return { brokerId, leaderEpoch, address: this.broker(caller, brokerId)?.address ?? '' };
   }
@@ -239,7 +241,8 @@ export class Topics {
     isSure: boolean,
   ): ErrorCode | undefined {
     const name = typeof wanted === 'string' ? wanted : topic?.name;
-    if (name !== undefined && !this.isVisible(caller, name)) return 'TOPIC_AUTHORIZATION_FAILED';
+    if (name !== undefined && this.#deps.access.refusal(caller, 'describeTopic', 'topic', name))
+      return 'TOPIC_AUTHORIZATION_FAILED';
     if (topic !== undefined) return undefined;
     if (name !== undefined && !isTopicName(name)) return 'INVALID_TOPIC_EXCEPTION';
     return isSure ? undefined : 'LEADER_NOT_AVAILABLE';

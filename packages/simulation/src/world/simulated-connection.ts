@@ -23,6 +23,7 @@ export type Packet =
       readonly stream: number;
       readonly path: string;
       readonly authority: string;
+      readonly authorization?: string | undefined;
       /** The request, if there is exactly one. */
       readonly body: Uint8Array | undefined;
     }

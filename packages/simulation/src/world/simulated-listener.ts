@@ -92,17 +92,22 @@ class ServerSession implements PacketHandler {
   readonly #end: ConnectionEnd;
   readonly #peerAddress: string;
   readonly #streams: Map<number, SimulatedStream<unknown, unknown>> = new Map();
-  /** Unary calls whose handlers are running. */
+  readonly #origin: CallContext['origin'];
+  /** What has arrived for calls that are not admitted yet. */
+  readonly #early = new Map<number, Packet[]>();
+  /** Those calls, and unary ones whose handlers are running. */
   readonly #calls: Set<number> = new Set();
 
   constructor(listener: SimulatedListener, end: ConnectionEnd, peerAddress: string) {
     this.#listener = listener;
     this.#end = end;
     this.#peerAddress = peerAddress;
+    this.#origin = { host: peerAddress.replace(/:\d+$/, '') };
   }
 
   onPacket(packet: Packet): void {
     if (packet.kind === 'open') return this.#open(packet);
+    if (packet.kind !== 'cancel') this.#early.get(packet.stream)?.push(packet);
     const stream = this.#streams.get(packet.stream);
     if (packet.kind === 'message') stream?.onMessage(packet.body);
     else if (packet.kind === 'credit') stream?.onCredit(packet.bytes);
@@ -154,23 +159,53 @@ class ServerSession implements PacketHandler {
       const error = new RpcError('UNIMPLEMENTED', `${packet.path} is not served here`);
       return this.#reply(packet.stream, error, undefined);
     }
+    const { stream: id, authority, authorization } = packet;
+    const context = {
+      address: this.#peerAddress,
+      origin: this.#origin,
+      authority,
+      authorization,
+      listener: listener.name,
+      principal: ANONYMOUS,
+    };
     try {
-      this.#dispatch(route, packet);
+      const admitted = route.admit?.(context) ?? context;
+      if (admitted instanceof Promise) void this.#dispatchLater(route, packet, admitted);
+      else this.#dispatch(route, packet, admitted);
     } catch (thrown) {
-      const stream = this.#streams.get(packet.stream);
-      const error = this.#failure(thrown);
-      if (stream === undefined) this.#reply(packet.stream, error, undefined);
-      else stream.cancel(error);
+      this.#refuse(id, thrown);
     }
   }
 
-  #dispatch(route: Route, packet: OpenPacket): void {
-    const context: CallContext = {
-      address: this.#peerAddress,
-      authority: packet.authority,
-      listener: this.#listener.name,
-      principal: ANONYMOUS,
-    };
+  async #dispatchLater(
+    route: Route,
+    packet: OpenPacket,
+    admitted: Promise<CallContext>,
+  ): Promise<void> {
+    const early: Packet[] = [];
+    this.#early.set(packet.stream, early);
+    this.#calls.add(packet.stream);
+    const [outcome] = await Promise.allSettled([admitted]);
+    this.#early.delete(packet.stream);
+    if (!this.#calls.delete(packet.stream)) return;
+    try {
+      if (outcome.status === 'rejected') throw outcome.reason;
+      this.#dispatch(route, packet, outcome.value);
+    } catch (thrown) {
+      this.#refuse(packet.stream, thrown);
+    }
+    for (const next of early) this.onPacket(next);
+    this.#closeIfIdle();
+  }
+
+  #refuse(id: number, thrown: unknown): void {
+    const stream = this.#streams.get(id);
+    const error = this.#failure(thrown);
+    if (stream === undefined) this.#reply(id, error, undefined);
+    else stream.cancel(error);
+  }
+
+  #dispatch(route: Route, packet: OpenPacket, context: CallContext): void {
     const request = packet.body === undefined ? undefined : decode(route, packet.body);
     if (route.kind === 'unary') {
       this.#calls.add(packet.stream);

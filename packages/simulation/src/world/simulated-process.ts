@@ -17,6 +17,7 @@ import type {
 } from '@relevo/base/ports';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
+import { simulatedCryptography } from './simulated-cryptography.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedMetrics } from './simulated-metrics.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -163,10 +164,11 @@ export class SimulatedProcess {
   #ports(owner: EventOwner): Ports {
     const { network, prng, crc32c, hmacSha256, logger } = this.#deps;
     const clock = this.#makeClock(owner);
+    const timers = this.#makeTimers(owner);
     const spend = (bytes: number): void => this.#spend(owner, bytes);
     return {
       clock,
-      timers: this.#makeTimers(owner),
+      timers,
       random: prng.split(`${this.name}/${this.#incarnation}`),
       disk: this.disk.port(owner, spend),
       transport: new SimulatedTransport(network, network.host(this.name), owner),
@@ -179,6 +181,7 @@ export class SimulatedProcess {
         return crc32c(bytes);
       },
       hmacSha256,
+      cryptography: simulatedCryptography(timers),
     };
   }
 

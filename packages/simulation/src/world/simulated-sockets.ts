@@ -143,6 +143,7 @@ class SimulatedSocket implements Socket, PacketHandler {
   readonly peer: string;
   readonly local: string;
   readonly isProxied = false;
+  readonly origin: Socket['origin'];
   readonly #network: SimulatedNetwork;
   readonly #owner: EventOwner;
   readonly #end: ConnectionEnd;
@@ -166,6 +167,7 @@ class SimulatedSocket implements Socket, PacketHandler {
     names: { readonly peer: string; readonly local: string },
     released: () => void = () => undefined,
   ) {
+    this.origin = { host: names.peer.replace(/:\d+$/, '') };
     this.#network = network;
     this.#owner = owner;
     this.#end = end;

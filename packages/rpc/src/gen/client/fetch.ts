@@ -336,12 +336,15 @@ function readEpochEnd(decoder: Decoder, end: number): EpochEnd {
 export interface FetchResponse {
   readonly correlationId: number;
   readonly partitions: readonly FetchedPartition[];
+  /** The caller is above its quota: the broker answers no further request for up to this long. */
+  readonly throttleTimeMs: number | undefined;
 }
 
 /** Creates a FetchResponse. Missing fields get proto3's default. */
 export const fetchResponse = (init: Partial<FetchResponse> = {}): FetchResponse => ({
   correlationId: init.correlationId ?? 0,
   partitions: init.partitions ?? [],
+  throttleTimeMs: init.throttleTimeMs,
 });
 
 export const FetchResponseCodec: MessageCodec<FetchResponse> = messageCodec(
@@ -355,6 +358,7 @@ function sizeFetchResponse(message: FetchResponse, encoder: Encoder): number {
   if (message.correlationId !== 0) size += 1 + uint64Size(message.correlationId);
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeFetchedPartition(item, encoder));
+  if (message.throttleTimeMs !== undefined) size += 1 + uint32Size(message.throttleTimeMs);
   return size;
 }
 
@@ -368,11 +372,16 @@ function writeFetchResponse(message: FetchResponse, encoder: Encoder): void {
     encoder.nested();
     writeFetchedPartition(item, encoder);
   }
+  if (message.throttleTimeMs !== undefined) {
+    encoder.byte(24);
+    encoder.uint32(message.throttleTimeMs);
+  }
 }
 
 function readFetchResponse(decoder: Decoder, end: number): FetchResponse {
   let correlationId: number = 0;
   const partitions: FetchedPartition[] = [];
+  let throttleTimeMs: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -382,12 +391,15 @@ function readFetchResponse(decoder: Decoder, end: number): FetchResponse {
       case 18:
         partitions.push(readFetchedPartition(decoder, decoder.end()));
         break;
+      case 24:
+        throttleTimeMs = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { correlationId, partitions };
+  return { correlationId, partitions, throttleTimeMs };
 }
 
 /** All batches of this producer between the two offsets are aborted. */

@@ -789,6 +789,11 @@ export interface NodeDescription {
    * `listener.kafka SSL://host:port`.
    */
   readonly insecureListeners: readonly string[];
+  /** Empty: the node has no TLS. */
+  readonly certificates: readonly CertificateExpiry[];
+  /** The current values of acl.mode and security.transition. */
+  readonly aclMode: string;
+  readonly securityTransition: string;
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -811,6 +816,9 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   damagedReplicas: init.damagedReplicas ?? [],
   repairedSegments: init.repairedSegments ?? 0,
   insecureListeners: init.insecureListeners ?? [],
+  certificates: init.certificates ?? [],
+  aclMode: init.aclMode ?? '',
+  securityTransition: init.securityTransition ?? '',
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -841,6 +849,10 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   for (const item of message.damagedReplicas) size += 2 + encoder.stringSize(item);
   if (message.repairedSegments !== 0) size += 2 + int32Size(message.repairedSegments);
   for (const item of message.insecureListeners) size += 2 + encoder.stringSize(item);
+  for (const item of message.certificates)
+    size += 2 + encoder.close(encoder.open(), sizeCertificateExpiry(item, encoder));
+  if (message.aclMode !== '') size += 2 + encoder.stringSize(message.aclMode);
+  if (message.securityTransition !== '') size += 2 + encoder.stringSize(message.securityTransition);
   return size;
 }
 
@@ -918,6 +930,19 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.varint(146);
     encoder.string(item);
   }
+  for (const item of message.certificates) {
+    encoder.varint(154);
+    encoder.nested();
+    writeCertificateExpiry(item, encoder);
+  }
+  if (message.aclMode !== '') {
+    encoder.varint(162);
+    encoder.string(message.aclMode);
+  }
+  if (message.securityTransition !== '') {
+    encoder.varint(170);
+    encoder.string(message.securityTransition);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -939,6 +964,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   const damagedReplicas: string[] = [];
   let repairedSegments: number = 0;
   const insecureListeners: string[] = [];
+  const certificates: CertificateExpiry[] = [];
+  let aclMode: string = '';
+  let securityTransition: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -996,6 +1024,15 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 146:
         insecureListeners.push(decoder.string());
         break;
+      case 154:
+        certificates.push(readCertificateExpiry(decoder, decoder.end()));
+        break;
+      case 162:
+        aclMode = decoder.string();
+        break;
+      case 170:
+        securityTransition = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1020,7 +1057,67 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     damagedReplicas,
     repairedSegments,
     insecureListeners,
+    certificates,
+    aclMode,
+    securityTransition,
   };
+}
+
+export interface CertificateExpiry {
+  /** "certificate": the node's own, or that of an intermediate CA. "ca": that of its root CA. */
+  readonly kind: string;
+  /** Since 1970. */
+  readonly expiresMs: number;
+}
+
+/** Creates a CertificateExpiry. Missing fields get proto3's default. */
+export const certificateExpiry = (init: Partial<CertificateExpiry> = {}): CertificateExpiry => ({
+  kind: init.kind ?? '',
+  expiresMs: init.expiresMs ?? 0,
+});
+
+export const CertificateExpiryCodec: MessageCodec<CertificateExpiry> = messageCodec(
+  sizeCertificateExpiry,
+  writeCertificateExpiry,
+  readCertificateExpiry,
+);
+
+function sizeCertificateExpiry(message: CertificateExpiry, encoder: Encoder): number {
+  let size = 0;
+  if (message.kind !== '') size += 1 + encoder.stringSize(message.kind);
+  if (message.expiresMs !== 0) size += 1 + int64Size(message.expiresMs);
+  return size;
+}
+
+function writeCertificateExpiry(message: CertificateExpiry, encoder: Encoder): void {
+  if (message.kind !== '') {
+    encoder.byte(10);
+    encoder.string(message.kind);
+  }
+  if (message.expiresMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.expiresMs);
+  }
+}
+
+function readCertificateExpiry(decoder: Decoder, end: number): CertificateExpiry {
+  let kind: string = '';
+  let expiresMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        kind = decoder.string();
+        break;
+      case 16:
+        expiresMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { kind, expiresMs };
 }
 
 export interface MetadataService {

@@ -190,6 +190,8 @@ export interface ProduceResponse {
    * batch may be in the log.
    */
   readonly notWritten: boolean;
+  /** The caller is above its quota: the broker reads no further request for up to this long. */
+  readonly throttleTimeMs: number | undefined;
 }
 
 /** Creates a ProduceResponse. Missing fields get proto3's default. */
@@ -205,6 +207,7 @@ export const produceResponse = (init: Partial<ProduceResponse> = {}): ProduceRes
   currentLeader: init.currentLeader,
   repeatedTimestampMs: init.repeatedTimestampMs,
   notWritten: init.notWritten ?? false,
+  throttleTimeMs: init.throttleTimeMs,
 });
 
 export const ProduceResponseCodec: MessageCodec<ProduceResponse> = messageCodec(
@@ -234,6 +237,7 @@ function sizeProduceResponse(message: ProduceResponse, encoder: Encoder): number
   if (message.repeatedTimestampMs !== undefined)
     size += 1 + sint64Size(message.repeatedTimestampMs);
   if (message.notWritten) size += 1 + 1;
+  if (message.throttleTimeMs !== undefined) size += 1 + uint32Size(message.throttleTimeMs);
   return size;
 }
 
@@ -284,6 +288,10 @@ function writeProduceResponse(message: ProduceResponse, encoder: Encoder): void 
     encoder.byte(88);
     encoder.bool(message.notWritten);
   }
+  if (message.throttleTimeMs !== undefined) {
+    encoder.byte(96);
+    encoder.uint32(message.throttleTimeMs);
+  }
 }
 
 function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
@@ -298,6 +306,7 @@ function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
   let currentLeader: CurrentLeader | undefined = undefined;
   let repeatedTimestampMs: number | undefined = undefined;
   let notWritten: boolean = false;
+  let throttleTimeMs: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -337,6 +346,9 @@ function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
       case 88:
         notWritten = decoder.bool();
         break;
+      case 96:
+        throttleTimeMs = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -354,6 +366,7 @@ function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
     currentLeader,
     repeatedTimestampMs,
     notWritten,
+    throttleTimeMs,
   };
 }
 

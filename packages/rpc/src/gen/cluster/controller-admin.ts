@@ -9,6 +9,8 @@ import {
   type Decoder,
   type Encoder,
   type MessageCodec,
+  NO_BYTES,
+  bytesSize,
   int64Size,
   mapEntrySize,
   messageCodec,
@@ -78,6 +80,51 @@ import {
   SetReplicationFactorRequestCodec,
 } from '../client/moves.ts';
 import type { Method } from '@relevo/base/ports';
+
+export interface SecurityChange {
+  /** A MetadataBatch with records of users, rights and quotas. */
+  readonly records: Uint8Array;
+}
+
+/** Creates a SecurityChange. Missing fields get proto3's default. */
+export const securityChange = (init: Partial<SecurityChange> = {}): SecurityChange => ({
+  records: init.records ?? NO_BYTES,
+});
+
+export const SecurityChangeCodec: MessageCodec<SecurityChange> = messageCodec(
+  sizeSecurityChange,
+  writeSecurityChange,
+  readSecurityChange,
+);
+
+function sizeSecurityChange(message: SecurityChange, _encoder: Encoder): number {
+  let size = 0;
+  if (message.records.length > 0) size += 1 + bytesSize(message.records);
+  return size;
+}
+
+function writeSecurityChange(message: SecurityChange, encoder: Encoder): void {
+  if (message.records.length > 0) {
+    encoder.byte(10);
+    encoder.bytes(message.records);
+  }
+}
+
+function readSecurityChange(decoder: Decoder, end: number): SecurityChange {
+  let records: Uint8Array = NO_BYTES;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        records = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { records };
+}
 
 export interface GetCommittedIndexRequest {}
 
@@ -387,6 +434,10 @@ export interface ControllerAdminService {
     GetCommittedIndexResponse,
     'unary'
   >;
+  /**
+   * Needs metadata.version 9. Answers when the live brokers have the change, or have had 2 s to get it.
+   */
+  readonly alterSecurity: Method<SecurityChange, GetCommittedIndexResponse, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
   readonly electPreferredLeaders: Method<
     ElectPreferredLeadersRequest,
@@ -449,6 +500,13 @@ export const ControllerAdminService: ControllerAdminService = {
     kind: 'unary',
     audience: 'cluster',
     request: AlterBrokerSettingsRequestCodec,
+    response: GetCommittedIndexResponseCodec,
+  },
+  alterSecurity: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AlterSecurity',
+    kind: 'unary',
+    audience: 'cluster',
+    request: SecurityChangeCodec,
     response: GetCommittedIndexResponseCodec,
   },
   describeCluster: {

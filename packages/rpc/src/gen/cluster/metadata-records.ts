@@ -168,6 +168,10 @@ export type MetadataRecordRecord =
   | { readonly case: 'balancerChange'; readonly value: BalancerChange }
   | { readonly case: 'brokerDecommission'; readonly value: BrokerDecommission }
   | { readonly case: 'directoryRetirement'; readonly value: DirectoryRetirement }
+  | { readonly case: 'userCredential'; readonly value: UserCredential }
+  | { readonly case: 'accessRule'; readonly value: AccessRule }
+  | { readonly case: 'roleMember'; readonly value: RoleMember }
+  | { readonly case: 'clientQuota'; readonly value: ClientQuota }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -242,6 +246,18 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
     case 'directoryRetirement':
       size +=
         2 + encoder.close(encoder.open(), sizeDirectoryRetirement(message.record.value, encoder));
+      break;
+    case 'userCredential':
+      size += 2 + encoder.close(encoder.open(), sizeUserCredential(message.record.value, encoder));
+      break;
+    case 'accessRule':
+      size += 2 + encoder.close(encoder.open(), sizeAccessRule(message.record.value, encoder));
+      break;
+    case 'roleMember':
+      size += 2 + encoder.close(encoder.open(), sizeRoleMember(message.record.value, encoder));
+      break;
+    case 'clientQuota':
+      size += 2 + encoder.close(encoder.open(), sizeClientQuota(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -341,6 +357,26 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeDirectoryRetirement(message.record.value, encoder);
       break;
+    case 'userCredential':
+      encoder.varint(178);
+      encoder.nested();
+      writeUserCredential(message.record.value, encoder);
+      break;
+    case 'accessRule':
+      encoder.varint(186);
+      encoder.nested();
+      writeAccessRule(message.record.value, encoder);
+      break;
+    case 'roleMember':
+      encoder.varint(194);
+      encoder.nested();
+      writeRoleMember(message.record.value, encoder);
+      break;
+    case 'clientQuota':
+      encoder.varint(202);
+      encoder.nested();
+      writeClientQuota(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -419,6 +455,18 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
           case: 'directoryRetirement',
           value: readDirectoryRetirement(decoder, decoder.end()),
         };
+        break;
+      case 178:
+        record = { case: 'userCredential', value: readUserCredential(decoder, decoder.end()) };
+        break;
+      case 186:
+        record = { case: 'accessRule', value: readAccessRule(decoder, decoder.end()) };
+        break;
+      case 194:
+        record = { case: 'roleMember', value: readRoleMember(decoder, decoder.end()) };
+        break;
+      case 202:
+        record = { case: 'clientQuota', value: readClientQuota(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -2109,4 +2157,405 @@ function readIdList(decoder: Decoder, end: number): IdList {
   }
   decoder.close(end);
   return { ids };
+}
+
+/**
+ * This and the next three need metadata.version 9. Each puts one entry, or removes it. client/v1/security.proto
+ * explains their fields.
+ */
+export interface UserCredential {
+  readonly removed: boolean;
+  readonly user: string;
+  readonly mechanism: string;
+  readonly iterations: number;
+  /** As in RFC 5802, in base64. */
+  readonly salt: string;
+  readonly storedKey: string;
+  readonly serverKey: string;
+}
+
+/** Creates a UserCredential. Missing fields get proto3's default. */
+export const userCredential = (init: Partial<UserCredential> = {}): UserCredential => ({
+  removed: init.removed ?? false,
+  user: init.user ?? '',
+  mechanism: init.mechanism ?? '',
+  iterations: init.iterations ?? 0,
+  salt: init.salt ?? '',
+  storedKey: init.storedKey ?? '',
+  serverKey: init.serverKey ?? '',
+});
+
+export const UserCredentialCodec: MessageCodec<UserCredential> = messageCodec(
+  sizeUserCredential,
+  writeUserCredential,
+  readUserCredential,
+);
+
+function sizeUserCredential(message: UserCredential, encoder: Encoder): number {
+  let size = 0;
+  if (message.removed) size += 1 + 1;
+  if (message.user !== '') size += 1 + encoder.stringSize(message.user);
+  if (message.mechanism !== '') size += 1 + encoder.stringSize(message.mechanism);
+  if (message.iterations !== 0) size += 1 + int32Size(message.iterations);
+  if (message.salt !== '') size += 1 + encoder.stringSize(message.salt);
+  if (message.storedKey !== '') size += 1 + encoder.stringSize(message.storedKey);
+  if (message.serverKey !== '') size += 1 + encoder.stringSize(message.serverKey);
+  return size;
+}
+
+function writeUserCredential(message: UserCredential, encoder: Encoder): void {
+  if (message.removed) {
+    encoder.byte(8);
+    encoder.bool(message.removed);
+  }
+  if (message.user !== '') {
+    encoder.byte(18);
+    encoder.string(message.user);
+  }
+  if (message.mechanism !== '') {
+    encoder.byte(26);
+    encoder.string(message.mechanism);
+  }
+  if (message.iterations !== 0) {
+    encoder.byte(32);
+    encoder.int32(message.iterations);
+  }
+  if (message.salt !== '') {
+    encoder.byte(42);
+    encoder.string(message.salt);
+  }
+  if (message.storedKey !== '') {
+    encoder.byte(50);
+    encoder.string(message.storedKey);
+  }
+  if (message.serverKey !== '') {
+    encoder.byte(58);
+    encoder.string(message.serverKey);
+  }
+}
+
+function readUserCredential(decoder: Decoder, end: number): UserCredential {
+  let removed: boolean = false;
+  let user: string = '';
+  let mechanism: string = '';
+  let iterations: number = 0;
+  let salt: string = '';
+  let storedKey: string = '';
+  let serverKey: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        removed = decoder.bool();
+        break;
+      case 18:
+        user = decoder.string();
+        break;
+      case 26:
+        mechanism = decoder.string();
+        break;
+      case 32:
+        iterations = decoder.int32();
+        break;
+      case 42:
+        salt = decoder.string();
+        break;
+      case 50:
+        storedKey = decoder.string();
+        break;
+      case 58:
+        serverKey = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { removed, user, mechanism, iterations, salt, storedKey, serverKey };
+}
+
+export interface AccessRule {
+  readonly removed: boolean;
+  readonly principal: string;
+  readonly host: string;
+  readonly action: string;
+  readonly type: string;
+  readonly name: string;
+  readonly prefixed: boolean;
+  readonly deny: boolean;
+}
+
+/** Creates a AccessRule. Missing fields get proto3's default. */
+export const accessRule = (init: Partial<AccessRule> = {}): AccessRule => ({
+  removed: init.removed ?? false,
+  principal: init.principal ?? '',
+  host: init.host ?? '',
+  action: init.action ?? '',
+  type: init.type ?? '',
+  name: init.name ?? '',
+  prefixed: init.prefixed ?? false,
+  deny: init.deny ?? false,
+});
+
+export const AccessRuleCodec: MessageCodec<AccessRule> = messageCodec(
+  sizeAccessRule,
+  writeAccessRule,
+  readAccessRule,
+);
+
+function sizeAccessRule(message: AccessRule, encoder: Encoder): number {
+  let size = 0;
+  if (message.removed) size += 1 + 1;
+  if (message.principal !== '') size += 1 + encoder.stringSize(message.principal);
+  if (message.host !== '') size += 1 + encoder.stringSize(message.host);
+  if (message.action !== '') size += 1 + encoder.stringSize(message.action);
+  if (message.type !== '') size += 1 + encoder.stringSize(message.type);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.prefixed) size += 1 + 1;
+  if (message.deny) size += 1 + 1;
+  return size;
+}
+
+function writeAccessRule(message: AccessRule, encoder: Encoder): void {
+  if (message.removed) {
+    encoder.byte(8);
+    encoder.bool(message.removed);
+  }
+  if (message.principal !== '') {
+    encoder.byte(18);
+    encoder.string(message.principal);
+  }
+  if (message.host !== '') {
+    encoder.byte(26);
+    encoder.string(message.host);
+  }
+  if (message.action !== '') {
+    encoder.byte(34);
+    encoder.string(message.action);
+  }
+  if (message.type !== '') {
+    encoder.byte(42);
+    encoder.string(message.type);
+  }
+  if (message.name !== '') {
+    encoder.byte(50);
+    encoder.string(message.name);
+  }
+  if (message.prefixed) {
+    encoder.byte(56);
+    encoder.bool(message.prefixed);
+  }
+  if (message.deny) {
+    encoder.byte(64);
+    encoder.bool(message.deny);
+  }
+}
+
+function readAccessRule(decoder: Decoder, end: number): AccessRule {
+  let removed: boolean = false;
+  let principal: string = '';
+  let host: string = '';
+  let action: string = '';
+  let type: string = '';
+  let name: string = '';
+  let prefixed: boolean = false;
+  let deny: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        removed = decoder.bool();
+        break;
+      case 18:
+        principal = decoder.string();
+        break;
+      case 26:
+        host = decoder.string();
+        break;
+      case 34:
+        action = decoder.string();
+        break;
+      case 42:
+        type = decoder.string();
+        break;
+      case 50:
+        name = decoder.string();
+        break;
+      case 56:
+        prefixed = decoder.bool();
+        break;
+      case 64:
+        deny = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { removed, principal, host, action, type, name, prefixed, deny };
+}
+
+export interface RoleMember {
+  readonly removed: boolean;
+  readonly role: string;
+  readonly user: string;
+}
+
+/** Creates a RoleMember. Missing fields get proto3's default. */
+export const roleMember = (init: Partial<RoleMember> = {}): RoleMember => ({
+  removed: init.removed ?? false,
+  role: init.role ?? '',
+  user: init.user ?? '',
+});
+
+export const RoleMemberCodec: MessageCodec<RoleMember> = messageCodec(
+  sizeRoleMember,
+  writeRoleMember,
+  readRoleMember,
+);
+
+function sizeRoleMember(message: RoleMember, encoder: Encoder): number {
+  let size = 0;
+  if (message.removed) size += 1 + 1;
+  if (message.role !== '') size += 1 + encoder.stringSize(message.role);
+  if (message.user !== '') size += 1 + encoder.stringSize(message.user);
+  return size;
+}
+
+function writeRoleMember(message: RoleMember, encoder: Encoder): void {
+  if (message.removed) {
+    encoder.byte(8);
+    encoder.bool(message.removed);
+  }
+  if (message.role !== '') {
+    encoder.byte(18);
+    encoder.string(message.role);
+  }
+  if (message.user !== '') {
+    encoder.byte(26);
+    encoder.string(message.user);
+  }
+}
+
+function readRoleMember(decoder: Decoder, end: number): RoleMember {
+  let removed: boolean = false;
+  let role: string = '';
+  let user: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        removed = decoder.bool();
+        break;
+      case 18:
+        role = decoder.string();
+        break;
+      case 26:
+        user = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { removed, role, user };
+}
+
+export interface ClientQuota {
+  readonly removed: boolean;
+  readonly user: string | undefined;
+  readonly clientId: string | undefined;
+  readonly ip: string | undefined;
+  readonly name: string;
+  readonly rate: string;
+}
+
+/** Creates a ClientQuota. Missing fields get proto3's default. */
+export const clientQuota = (init: Partial<ClientQuota> = {}): ClientQuota => ({
+  removed: init.removed ?? false,
+  user: init.user,
+  clientId: init.clientId,
+  ip: init.ip,
+  name: init.name ?? '',
+  rate: init.rate ?? '',
+});
+
+export const ClientQuotaCodec: MessageCodec<ClientQuota> = messageCodec(
+  sizeClientQuota,
+  writeClientQuota,
+  readClientQuota,
+);
+
+function sizeClientQuota(message: ClientQuota, encoder: Encoder): number {
+  let size = 0;
+  if (message.removed) size += 1 + 1;
+  if (message.user !== undefined) size += 1 + encoder.stringSize(message.user);
+  if (message.clientId !== undefined) size += 1 + encoder.stringSize(message.clientId);
+  if (message.ip !== undefined) size += 1 + encoder.stringSize(message.ip);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.rate !== '') size += 1 + encoder.stringSize(message.rate);
+  return size;
+}
+
+function writeClientQuota(message: ClientQuota, encoder: Encoder): void {
+  if (message.removed) {
+    encoder.byte(8);
+    encoder.bool(message.removed);
+  }
+  if (message.user !== undefined) {
+    encoder.byte(18);
+    encoder.string(message.user);
+  }
+  if (message.clientId !== undefined) {
+    encoder.byte(26);
+    encoder.string(message.clientId);
+  }
+  if (message.ip !== undefined) {
+    encoder.byte(34);
+    encoder.string(message.ip);
+  }
+  if (message.name !== '') {
+    encoder.byte(42);
+    encoder.string(message.name);
+  }
+  if (message.rate !== '') {
+    encoder.byte(50);
+    encoder.string(message.rate);
+  }
+}
+
+function readClientQuota(decoder: Decoder, end: number): ClientQuota {
+  let removed: boolean = false;
+  let user: string | undefined = undefined;
+  let clientId: string | undefined = undefined;
+  let ip: string | undefined = undefined;
+  let name: string = '';
+  let rate: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        removed = decoder.bool();
+        break;
+      case 18:
+        user = decoder.string();
+        break;
+      case 26:
+        clientId = decoder.string();
+        break;
+      case 34:
+        ip = decoder.string();
+        break;
+      case 42:
+        name = decoder.string();
+        break;
+      case 50:
+        rate = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { removed, user, clientId, ip, name, rate };
 }

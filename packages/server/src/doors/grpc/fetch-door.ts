@@ -103,7 +103,12 @@ export class FetchDoor {
           underWay.delete(request);
           cancels.delete(request);
           const partitions = parts.map((part) => this.#fetched(caller, part));
-          if (!stream.send(receivable(request, { correlationId, partitions }))) outlet.block();
+          if (
+            !stream.send(
+              receivable(request, { correlationId, partitions, throttleTimeMs: undefined }),
+            )
+          )
+            outlet.block();
           release();
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();

@@ -1,10 +1,18 @@
 import type { CallContext } from '@relevo/base/ports';
+import { canonicalHost } from '../../services/caller.ts';
 import type { Caller } from '../../services/caller.ts';
 
-export const grpcCaller = ({ principal, listener, address }: CallContext): Caller => ({
+export const grpcCaller = ({
   principal,
   listener,
   address,
-  clientId: '',
+  origin,
+  clientId = '',
+}: CallContext): Caller => ({
+  principal,
+  listener,
+  address,
+  host: canonicalHost(origin.host),
+  clientId,
   protocol: 'grpc',
 });

@@ -3,6 +3,7 @@ import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeDeps } from '../../node-types.ts';
 import type { Relay } from '../../services/relay/relay.ts';
+import type { SecurityServices } from '../../services/security/create-security.ts';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
 import { balancerRoutes } from './balancer-door.ts';
@@ -16,6 +17,7 @@ import type { MovesDoorDeps } from './moves-door.ts';
 import { plainRoutes } from './plain-door.ts';
 import { ProduceDoor } from './produce-door.ts';
 import type { ProduceDoorDeps } from './produce-door.ts';
+import { securityRoutes } from './security-door.ts';
 import { UnadvertisedNames } from './unadvertised-names.ts';
 
 /** Metadata and admin services, on every node. */
@@ -25,6 +27,7 @@ export function metadataOverGrpc(
     AdminDoorDeps &
     MovesDoorDeps &
     BalancerDoorDeps &
+    SecurityServices &
     Omit<MetadataDoorDeps, 'names'>,
 ): Component {
   const names = new UnadvertisedNames(deps.logger, config['advertised.grpc']);
@@ -35,6 +38,7 @@ export function metadataOverGrpc(
       ...adminRoutes(deps),
       ...movesRoutes(deps),
       ...balancerRoutes(deps),
+      ...securityRoutes(deps),
     ],
   };
 }

@@ -76,6 +76,7 @@ export class ProduceDoor {
         currentLeader: undefined,
         repeatedTimestampMs: outcome.repeatedTimestampMs,
         notWritten: false,
+        throttleTimeMs: undefined,
       };
     }
     return {
@@ -90,6 +91,7 @@ export class ProduceDoor {
       currentLeader: this.#deps.topics.leader(caller, request),
       repeatedTimestampMs: undefined,
       notWritten: outcome.written === 'no',
+      throttleTimeMs: undefined,
     };
   }
 }

@@ -11,11 +11,12 @@ import type { Offsets } from '../../services/offsets.ts';
 import type { ProducerIds } from '../../services/producer-ids.ts';
 import type { Produces } from '../../services/produces.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { SecurityServices } from '../../services/security/create-security.ts';
 import type { Topics } from '../../services/topics.ts';
 import type { Endpoints } from './endpoints.ts';
 
 /** What the APIs for records, topics, settings and the cluster work with. */
-export interface ApiDeps {
+export interface ApiDeps extends SecurityServices {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;

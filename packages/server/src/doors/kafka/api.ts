@@ -6,6 +6,7 @@ import { ANONYMOUS } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import type { Caller } from '../../services/caller.ts';
+import type { ClientLogin } from './client-login.ts';
 import { wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
@@ -36,6 +37,10 @@ export interface KafkaClient {
   readonly local: string;
   /** A load balancer has told these addresses. */
   readonly isProxied: boolean;
+  /** Undefined: another broker has the connection. */
+  readonly login?: ClientLogin;
+  /** See `Caller.host`. */
+  readonly host?: string;
   /** `kafka.proxy`: the only broker that the client knows. Undefined: it connects to each broker. */
   readonly onlyBroker: Endpoint | undefined;
   /** Closes the connection, for errors that have no response. The broker logs the reason. */
@@ -45,10 +50,14 @@ export interface KafkaClient {
 }
 
 /** Each request names its client id. */
-export const kafkaCaller = ({ listener, peer }: KafkaClient, clientId: string): Caller => ({
-  principal: ANONYMOUS,
+export const kafkaCaller = (
+  { listener, peer, login, host = '' }: KafkaClient,
+  clientId: string,
+): Caller => ({
+  principal: login?.principal ?? ANONYMOUS,
   listener,
   address: peer,
+  host,
   clientId,
   protocol: 'kafka',
 });

@@ -1,12 +1,8 @@
 /** What a client may do, as a set of bits: bit N stands for the operation with number N of Kafka's AclOperation. */
+import type { Action } from '@relevo/base/rights';
 import type { Caller } from '../../services/caller.ts';
-import type { Action } from '../../services/operations.ts';
 import type { Topics } from '../../services/topics.ts';
-
-const NUMBERS: Readonly<Record<Action, number>> = {
-  ...{ read: 3, write: 4, create: 5, delete: 6, alter: 7, describe: 8, clusterAction: 9 },
-  ...{ describeConfigs: 10, alterConfigs: 11, idempotentWrite: 12 },
-};
+import { actionNumber } from './acl-bindings.ts';
 
 const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
 const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {
@@ -19,7 +15,7 @@ const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>
 export const NOT_ASKED = -2_147_483_648;
 
 const bits = (actions: readonly Action[]): number =>
-  actions.reduce((set, action) => set | (1 << NUMBERS[action]), 0);
+  actions.reduce((set, action) => set | (1 << actionNumber(action)), 0);
 
 export const authorizedOperations = (
   topics: Pick<Topics, 'hasRight'>,

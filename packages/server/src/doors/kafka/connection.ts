@@ -7,7 +7,7 @@
  *
  * Nothing is read from the connection while
  *
- *     one of its requests waits, or too many run
+ *     one of its requests waits, or too many run          also for a quota: `ClientThrottle`
  *     or the client does not read its responses           `SlowReaders`
  *     or there is no memory for its next request          `Arrivals`
  *     or producers have too many unanswered bytes here    `hold` … `release`
@@ -31,12 +31,19 @@ import { FrameReader, apiKeyOf, readRequestHeader, responseFrame } from '@relevo
 import type { RequestHeader } from '@relevo/kafka/frames';
 import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
 import { MalformedMessage } from '@relevo/kafka/versioned';
+import { canonicalHost } from '../../services/caller.ts';
+import type { Caller } from '../../services/caller.ts';
 import type { ProducerOutlet } from '../../services/produces.ts';
+import { LOGIN_BYTES_MAX } from '../../services/security/logins.ts';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
 import { unsupportedApiVersions } from './apis/18-api-versions.ts';
 import { UNCOUNTED_BYTES } from './arrivals.ts';
 import type { Arrivals, Arriving } from './arrivals.ts';
+import { ClientLogin, LOGIN_APIS } from './client-login.ts';
+import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
+import { ClientThrottle, waitsForQuota } from './client-throttle.ts';
+import type { ClientThrottleDeps } from './client-throttle.ts';
 import type { DoorMetrics } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
 import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
@@ -48,7 +55,7 @@ const REQUESTS_MAX = 64;
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 const DISCONNECTED = 'a Kafka client was disconnected';
 
-export interface ConnectionDeps {
+export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   /** For requests that do not arrive in one piece. */
@@ -62,7 +69,7 @@ export interface ConnectionDeps {
   readonly onEnded: () => void;
 }
 
-export interface ConnectionOptions {
+export interface ConnectionOptions extends Pick<ClientLoginOptions, 'security' | 'lifetimeMs'> {
   /** The name under which brokers register their addresses for clients of this listener. */
   readonly listener: string;
   readonly onlyBroker: Endpoint | undefined;
@@ -86,7 +93,10 @@ interface Pending {
 
 export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowReader {
   readonly client: KafkaClient;
+  readonly openedMs: number;
   readonly #socket: Socket;
+  readonly #login: ClientLogin;
+  readonly #throttle: ClientThrottle;
   readonly #deps: ConnectionDeps;
   readonly #reader: FrameReader;
   /** First those that have started, then those that wait. */
@@ -116,10 +126,19 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   #usedMs: number;
   #silence: TimerHandle | undefined;
 
-  constructor(socket: Socket, { listener, onlyBroker }: ConnectionOptions, deps: ConnectionDeps) {
+  constructor(
+    socket: Socket,
+    { listener, onlyBroker, ...options }: ConnectionOptions,
+    deps: ConnectionDeps,
+  ) {
     this.#socket = socket;
     this.#deps = deps;
+    const onRevoked = ({ message }: ApiError): void => this.client.close(message);
+    this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
+    this.#throttle = new ClientThrottle(deps, () => this.#advance());
     this.client = {
+      login: this.#login,
+      host: canonicalHost(socket.origin.host),
       listener,
       onlyBroker,
       get peer() {
@@ -140,7 +159,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
         this.#silence = deps.timers.after(ms, then);
       },
     };
-    this.#usedMs = deps.clock.monotonicMs();
+    this.openedMs = this.#usedMs = deps.clock.monotonicMs();
     this.#reader = new FrameReader(
       deps.requestBytesMax,
       (frame, isOwn) => this.#onRequest(frame, isOwn),
@@ -191,6 +210,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
 
   #end(): void {
     this.#hasEnded = true;
+    this.#login.close();
+    this.#throttle.close();
     this.#silence?.cancel();
     for (const { isAnswered, stop, onSent } of this.#queue.splice(0)) {
       if (isAnswered) onSent?.();
@@ -256,6 +277,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   #read(read: () => void): void {
     if (this.#isClosed || this.#hasEnded) return;
     this.#isReading = true;
+    this.#reader.bytesMax = this.#login.isStranger ? LOGIN_BYTES_MAX : this.#deps.requestBytesMax;
     try {
       read();
     } catch (thrown) {
@@ -268,6 +290,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   #onRequest(frame: Uint8Array, isOwn: boolean): void {
     if (this.#isClosed || this.#hasEnded) return;
     this.#deps.arrivals.arrived(this);
+    if (this.#login.expectsRawMessage) return this.#onRawLogin(frame);
     const header = readRequestHeader(frame, this.#flexibleFrom);
     const { apiKey, version } = header;
     const api = this.#deps.apis.get(apiKey);
@@ -299,6 +322,17 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     this.#advance();
   }
 
+  #onRawLogin(message: Uint8Array): void {
+    this.#login.authenticate(message).then(
+      ({ authBytes }) => {
+        const size = Buffer.alloc(4);
+        size.writeInt32BE(authBytes.length);
+        this.#socket.send([size, authBytes]);
+      },
+      (thrown: unknown) => this.#reject(thrown),
+    );
+  }
+
   readonly #flexibleFrom = (key: number): number =>
     this.#deps.apis.get(key)?.request.flexibleFrom ?? Infinity;
 
@@ -322,10 +356,27 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     if (api.isPipelined === true && this.#areProducersHeld) return false;
     const isAmongItsKind = api.isPipelined === true && this.#queue[this.#started - 1]?.api === api;
     if (this.#unanswered > 0 && !isAmongItsKind) return false;
+    const caller = this.#admit(next.header);
+    if (caller === undefined) return false;
     this.#started += 1;
     this.#unanswered += 1;
-    this.#start(next);
+    this.#start(next, caller);
     return true;
+  }
+
+  /** Undefined: the request must wait for a quota, or the connection was closed. */
+  #admit({ apiKey, version, clientId }: RequestHeader): Caller | undefined {
+    const asking = kafkaCaller(this.client, clientId ?? '');
+    if (LOGIN_APIS.has(apiKey)) return asking;
+    try {
+      const caller = this.#login.admit(
+        waitsForQuota(apiKey, version) ? { ...asking, waitsForQuota: true } : asking,
+      );
+      return this.#throttle.allows(caller, apiKey) ? caller : undefined;
+    } catch (thrown) {
+      this.#reject(thrown);
+      return undefined;
+    }
   }
 
   /** After the client has gone, a request that waits for it does not hold up the next ones. */
@@ -337,9 +388,9 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     return true;
   }
 
-  #start(pending: Pending): void {
+  #start(pending: Pending, caller: Caller): void {
     const { api, header, frame } = pending;
-    const { version, clientId, correlationId, bodyAt } = header;
+    const { version, correlationId, bodyAt } = header;
     pending.frame = NO_BYTES;
     if (this.#started === this.#queue.length) this.#deps.arrivals.release(this);
     if (version > api.request.versions[1]) {
@@ -349,7 +400,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
       return;
     }
     const call: KafkaCall = {
-      caller: kafkaCaller(this.client, clientId ?? ''),
+      caller,
       client: this.client,
       version,
       onGone: (stop) => {
@@ -359,7 +410,12 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     };
     try {
       const request = api.request.decodeFrom(frame, bodyAt, version, CLIENT_ITEMS_MAX);
-      api.serve(request, call, (response, onSent) => this.#respond(pending, response, onSent));
+      api.serve(
+        this.#throttle.started(caller, api.key, request, frame.length),
+        call,
+        (response, onSent) =>
+          this.#respond(pending, this.#throttle.answered(caller, api.key, response), onSent),
+      );
     } catch (thrown) {
       this.#reject(thrown);
     }
@@ -429,7 +485,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
   #reject(thrown: unknown): void {
     if (this.#isClosed) return;
     const isRefused = thrown instanceof MalformedMessage || thrown instanceof ApiError;
-    const facts = { peer: this.client.peer, reason: messageOf(thrown) };
+    const when = this.#login.isStranger ? 'before the login: ' : '';
+    const facts = { peer: this.client.peer, reason: when + messageOf(thrown) };
     if (isRefused) this.#deps.logger.warn(DISCONNECTED, facts);
     else this.#deps.logger.error('a Kafka connection failed', facts);
     this.close();

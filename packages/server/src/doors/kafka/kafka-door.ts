@@ -1,6 +1,6 @@
 /** The interface for clients of the Kafka protocol, as a component of a broker. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import type { Memory, Metrics, Sockets } from '@relevo/base/ports';
+import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
 import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
@@ -23,6 +23,7 @@ import { LEAVE_GROUP } from './apis/13-leave-group.ts';
 import { SYNC_GROUP } from './apis/14-sync-group.ts';
 import { describeGroups } from './apis/15-describe-groups.ts';
 import { listGroups } from './apis/16-list-groups.ts';
+import { saslHandshake } from './apis/17-sasl-handshake.ts';
 import { apiVersions } from './apis/18-api-versions.ts';
 import { createTopics } from './apis/19-create-topics.ts';
 import { deleteTopics } from './apis/20-delete-topics.ts';
@@ -34,10 +35,14 @@ import { addOffsetsToTxn } from './apis/25-add-offsets-to-txn.ts';
 import { endTxn } from './apis/26-end-txn.ts';
 import { writeTxnMarkers } from './apis/27-write-txn-markers.ts';
 import { txnOffsetCommit } from './apis/28-txn-offset-commit.ts';
+import { describeAcls } from './apis/29-describe-acls.ts';
+import { createAcls } from './apis/30-create-acls.ts';
+import { deleteAcls } from './apis/31-delete-acls.ts';
 import { describeConfigs } from './apis/32-describe-configs.ts';
 import { alterConfigs } from './apis/33-alter-configs.ts';
 import { alterReplicaLogDirs } from './apis/34-alter-replica-log-dirs.ts';
 import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
+import { saslAuthenticate } from './apis/36-sasl-authenticate.ts';
 import { createPartitions } from './apis/37-create-partitions.ts';
 import { deleteGroups } from './apis/42-delete-groups.ts';
 import { electLeaders } from './apis/43-elect-leaders.ts';
@@ -45,6 +50,10 @@ import { incrementalAlterConfigs } from './apis/44-incremental-alter-configs.ts'
 import { alterPartitionReassignments } from './apis/45-alter-partition-reassignments.ts';
 import { listPartitionReassignments } from './apis/46-list-partition-reassignments.ts';
 import { OFFSET_DELETE } from './apis/47-offset-delete.ts';
+import { describeClientQuotas } from './apis/48-describe-client-quotas.ts';
+import { alterClientQuotas } from './apis/49-alter-client-quotas.ts';
+import { describeUserScramCredentials } from './apis/50-describe-user-scram-credentials.ts';
+import { alterUserScramCredentials } from './apis/51-alter-user-scram-credentials.ts';
 import { describeQuorum } from './apis/55-describe-quorum.ts';
 import { describeCluster } from './apis/60-describe-cluster.ts';
 import { describeProducers } from './apis/61-describe-producers.ts';
@@ -75,6 +84,7 @@ import { StalledProducers } from './stalled-producers.ts';
 export interface KafkaDoorDeps
   extends Omit<ApiDeps, 'config' | 'brokerId' | 'endpoints'>, GroupServices, TransactionServices {
   readonly memory: Memory;
+  readonly cryptography: Cryptography;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
   readonly routing: Routing;
@@ -182,6 +192,15 @@ function apisOf(
       describeShareGroupOffsets(parts),
       alterShareGroupOffsets(parts),
       deleteShareGroupOffsets(parts),
+      saslHandshake(parts),
+      describeAcls(parts),
+      createAcls(parts),
+      deleteAcls(parts),
+      saslAuthenticate(parts),
+      describeClientQuotas(parts),
+      alterClientQuotas(parts),
+      describeUserScramCredentials(parts),
+      alterUserScramCredentials(parts),
     ].map((api) => [api.key, api]),
   );
   return apis;

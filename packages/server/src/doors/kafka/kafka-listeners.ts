@@ -12,12 +12,16 @@ import type {
   Timers,
 } from '@relevo/base/ports';
 import { kafkaListenerName } from '../../config/kafka-config.ts';
+import { securityOf } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
 import type { Produces } from '../../services/produces.ts';
+import { LOGIN_TIMEOUT_MS } from '../../services/security/logins.ts';
 import type { Topics } from '../../services/topics.ts';
 import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
 import { Arrivals } from './arrivals.ts';
+import type { ClientLoginDeps } from './client-login.ts';
+import type { ClientThrottleDeps } from './client-throttle.ts';
 import { Connection } from './connection.ts';
 import { DoorMetrics } from './door-metrics.ts';
 import { ONLY_BROKER_ID } from './proxy/proxied-apis.ts';
@@ -33,7 +37,7 @@ const GRACE_MS = 500;
 const START_WAIT_MAX_MS = 5_000;
 const START_CHECK_EVERY_MS = 20;
 
-export interface KafkaListenersDeps {
+export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly memory: Memory;
@@ -70,7 +74,12 @@ export class KafkaListeners {
     for (const { listener: name, address } of this.#config['listener.kafka']) {
       const onlyBroker = this.#onlyBroker(name);
       const apis = onlyBroker === undefined ? this.#deps.apis : this.#deps.proxied;
-      const options = { listener: kafkaListenerName(name), onlyBroker };
+      const options = {
+        listener: kafkaListenerName(name),
+        onlyBroker,
+        security: securityOf(this.#config, name),
+        lifetimeMs: this.#config['connections.max.reauth.ms'],
+      };
       const listener = await sockets.listen(address, (socket) => {
         const connection: Connection = new Connection(socket, options, {
           ...{ ...this.#deps, metrics: this.#metrics, apis },
@@ -124,7 +133,9 @@ export class KafkaListeners {
     this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       const nowMs = this.#deps.clock.monotonicMs();
       const idleMs = this.#deps.settings.current['connections.max.idle.ms'];
-      for (const { client, usedMs, blockedMs = nowMs } of this.#connections) {
+      for (const { client, openedMs, usedMs, blockedMs = nowMs } of this.#connections) {
+        if (client.login?.isStranger === true && nowMs - openedMs > LOGIN_TIMEOUT_MS)
+          client.close();
         if (nowMs - usedMs > idleMs || nowMs - blockedMs > BLOCKED_MAX_MS) client.close();
       }
       this.#arrivals.review(nowMs);

@@ -11,14 +11,10 @@ export function otherProtocol(first: Uint8Array): string | undefined {
 }
 
 const PRODUCE = 0;
-const SASL_HANDSHAKE = 17;
-const SASL_AUTHENTICATE = 36;
 
 /** Why an API is not served, and what to do. */
 export const unsupportedApi = (apiKey: number): string =>
-  apiKey === SASL_HANDSHAKE || apiKey === SASL_AUTHENTICATE
-    ? 'the client wants to authenticate, which is not supported: set security.protocol=PLAINTEXT for it'
-    : `API ${apiKey} is not supported (ApiVersions lists what is)`;
+  `API ${apiKey} is not supported (ApiVersions lists what is)`;
 
 /** Why a version of an API is not served, and what to do. */
 export const unsupportedVersion = (apiKey: number, version: number): string =>

@@ -69,7 +69,12 @@ export class GroupAdmin {
       const code = error instanceof ApiError ? error.code : undefined;
       // It is no share group, or the cluster has none yet.
       if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
-      return groups.callHere('deleteGroup', { group });
+      return access.audited(
+        caller,
+        'deleteGroup',
+        { group },
+        groups.callHere('deleteGroup', { group }),
+      );
     }
     return queues.delete(caller, group, { keepsSettings: true });
   }
@@ -88,7 +93,12 @@ export class GroupAdmin {
     const partitions = topics.map(({ topic, partitions: given }) => ({
       ...{ topic, partitions: given.length > 0 ? given : this.#planner.allOf(topic) },
     }));
-    return this.#deps.groups.call('deleteOffsets', { group, topics: partitions });
+    return this.#deps.access.audited(
+      caller,
+      'deleteOffsets',
+      { group, topics },
+      this.#deps.groups.call('deleteOffsets', { group, topics: partitions }),
+    );
   }
 
   /**
@@ -117,7 +127,7 @@ export class GroupAdmin {
     this.#check(caller, operation, group, plans);
     checkPlans(plans);
     const exact = exactOffsets(to);
-    const refusals = await this.#commit(
+    const commit = this.#commit(
       group,
       plans.map(({ topic, partition, after: offset }): CommittedOffset => {
         const given = exact.get(partitionName(topic, partition));
@@ -125,6 +135,12 @@ export class GroupAdmin {
         const leaderEpoch = isSame ? given.leaderEpoch : -1;
         return { topic, partition, offset, leaderEpoch, metadata: given?.metadata ?? '' };
       }),
+    );
+    const refusals = await this.#deps.access.audited(
+      caller,
+      'resetOffsets',
+      { group, topics, to },
+      commit,
     );
     return plans.map((plan) => {
       const refusal = refusals.get(partitionName(plan.topic, plan.partition));

@@ -39,6 +39,8 @@ export type Send<Kind extends ClientCall> = (
 
 interface Rule<Kind extends ClientCall> {
   readonly operation: Operation;
+  /** Whether the audit log records it. Default: no. */
+  readonly isAdministrative?: true;
   /** Default: the request is sent as it is. */
   readonly run?: (
     request: GroupCalls[Kind][0],
@@ -53,7 +55,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
   syncGroup: { operation: 'joinGroup' },
   classicHeartbeat: { operation: 'joinGroup' },
   leaveGroup: { operation: 'removeMember' },
-  deleteGroup: { operation: 'deleteGroup' },
+  deleteGroup: { operation: 'deleteGroup', isAdministrative: true },
   commitOffsets: { operation: 'commitOffsets', run: commitAllowed },
   consumerHeartbeat: {
     operation: 'joinGroup',
@@ -77,6 +79,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
   },
   removeMember: {
     operation: 'removeMember',
+    isAdministrative: true,
     run: (request, _, send) => {
       const { memberId, instanceId } = request;
       if ((memberId === undefined) !== (instanceId === undefined)) return send(request);
@@ -95,6 +98,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
   },
   deleteOffsets: {
     operation: 'deleteOffsets',
+    isAdministrative: true,
     run: async ({ group, topics: named }, rights, send, catalog) => {
       checkCount('partitions', entriesIn(named));
       const refusals: OffsetRefusal[] = [];

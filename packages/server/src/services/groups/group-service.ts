@@ -90,7 +90,9 @@ export class GroupService {
     send: Send<Kind>,
   ): Promise<GroupCalls[Kind][1]> {
     const rights = this.#rights(caller, kind, request.group);
-    return RULES[kind].run?.(request, rights, send, this.catalog) ?? send(request);
+    const { run, isAdministrative } = RULES[kind];
+    const outcome = run?.(request, rights, send, this.catalog) ?? send(request);
+    return isAdministrative ? this.#deps.access.audited(caller, kind, request, outcome) : outcome;
   }
 
   #here<Kind extends ClientCall>(

@@ -102,6 +102,12 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     return Promise.resolve();
   }
 
+  revoke(): void {
+    this.#state = 'ended';
+    this.#reviewFeeds();
+    if (this.#holder !== undefined) this.#holders.release(this.#holder);
+  }
+
   stop(): void {
     this.#state = 'ended';
     this.#reviewFeeds();

@@ -147,7 +147,8 @@ export class QueueAdmin {
       const topics = (await this.#offsets(group)).map(({ topic }) => topic);
       checkNotOwnTopic(set, topics);
     }
-    await this.#settings.change({ group, set, unset, validateOnly });
+    const change = { group, set, unset, validateOnly };
+    await this.#access.audited(caller, 'alterGroupSettings', change, this.#settings.change(change));
     return this.#settings.known(group);
   }
 
@@ -208,7 +209,7 @@ export class QueueAdmin {
       const topicId = checkReadable(this.#deps, caller, topic, partition);
       return { topicId, partition, startOffset };
     });
-    await this.#start(group, starts);
+    await this.#access.audited(caller, 'resetOffsets', reset, this.#start(group, starts));
     return plans;
   }
 
@@ -238,7 +239,12 @@ export class QueueAdmin {
       });
       return { ...found, partitions };
     });
-    await this.#start(group, starts);
+    await this.#access.audited(
+      caller,
+      'resetOffsets',
+      { group, starts },
+      this.#start(group, starts),
+    );
     return outcomes;
   }
 
@@ -253,7 +259,13 @@ export class QueueAdmin {
     const topicIds = found.flatMap(({ topicId }) => topicId ?? []);
     await this.#whileEmpty(group, [], async (exists) => {
       if (!exists) throw unknownGroup(group);
-      if (topicIds.length > 0) await this.#deps.shares.delete(group, topicIds);
+      if (topicIds.length > 0)
+        await this.#access.audited(
+          caller,
+          'deleteOffsets',
+          { group, topics },
+          this.#deps.shares.delete(group, topicIds),
+        );
     });
     return found.map((one) =>
       one.topicId === undefined ? { refusal: UNKNOWN_TOPIC, ...one } : one,
@@ -277,7 +289,7 @@ export class QueueAdmin {
       // A client that fetches without joining leaves offsets without a group.
       const isKnown = exists || deletesSettings || (await this.#offsets(group)).length > 0;
       if (!isKnown) throw unknownGroup(group);
-      await this.#deps.shares.delete(group);
+      await this.#access.audited(caller, 'deleteGroup', { group }, this.#deps.shares.delete(group));
       if (deletesSettings) await this.#settings.change({ group, set: new Map(), unset: 'others' });
       return 'delete';
     });

@@ -55,6 +55,8 @@ export interface QueueStream<Request> {
   imageChanged?(): void;
   /** The caller has ended its side. The call ends when this resolves. */
   finish(): Promise<void>;
+  /** The caller has lost its login or its rights: releases its jobs. `stop` follows. */
+  revoke?(): Promise<void> | void;
   /** The call has ended. */
   stop(): void;
 }

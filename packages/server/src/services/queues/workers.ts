@@ -8,6 +8,7 @@ import type {
 } from '@relevo/client-core/work/leader-messages';
 import type { Component } from '../../component.ts';
 import { mapStream } from '../../peers/mapped-stream.ts';
+import { Revocation } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 import { Holders } from './holders.ts';
 import { JoinStream } from './join-stream.ts';
@@ -58,12 +59,12 @@ export class Workers implements Component {
     let admitted: Wanted | undefined;
     const admit = (wanted: Wanted): void => {
       admitWorker(this.#deps, caller, wanted);
-      if (!this.#deps.access.isOpen(caller)) admitted = wanted;
+      admitted = wanted;
     };
     const guarded = (event: () => void): void => {
       if (!this.#open.has(handler)) return;
       try {
-        if (admitted !== undefined) admit(admitted);
+        if (admitted !== undefined && !this.#deps.access.isOpen(caller)) admit(admitted);
         event();
       } catch (error) {
         fail(error);
@@ -81,7 +82,11 @@ export class Workers implements Component {
       onMessage: (request) => guarded(() => handler.onMessage(request)),
       onDrain: () => guarded(() => handler.onDrain?.()),
       onHalfClose: () => guarded(() => void handler.finish().then(() => stream.end(), fail)),
-      onEnd: stop,
+      onEnd: (error) => {
+        if (!(error instanceof Revocation) || !this.#open.delete(handler)) return stop();
+        // It will not come back for its jobs.
+        void Promise.allSettled([handler.revoke?.()]).then(() => handler.stop());
+      },
     };
   }
 

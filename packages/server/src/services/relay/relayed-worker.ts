@@ -143,6 +143,10 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     this.#flush();
   }
 
+  revoke(): Promise<void> {
+    return this.finish();
+  }
+
   stop(): void {
     this.#isEnding = true;
     this.#session?.abort('the call of the worker has ended');

@@ -127,7 +127,12 @@ export class PartitionProducers {
   async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducer> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     await this.#untilReady();
-    return this.#abortHanging(this.#leaderOf(named), named);
+    return this.#deps.access.audited(
+      caller,
+      'abortTransaction',
+      named,
+      this.#abortHanging(this.#leaderOf(named), named),
+    );
   }
 
   // --------------------------------------------------------------------------------- on the leader

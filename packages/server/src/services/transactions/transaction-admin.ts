@@ -96,7 +96,10 @@ export class TransactionAdmin {
     access.check(caller, kind, 'transactionalId', transactionalId);
     checkTransactionalId(transactionalId);
     const { brokerId: coordinator } = await coordinators.locate(transactionalId);
-    const found = await coordinators.call(transactionalId, kind, { transactionalId });
+    const outcome = coordinators.call(transactionalId, kind, { transactionalId });
+    const found = await (kind === 'abortTransaction'
+      ? access.audited(caller, kind, { transactionalId }, outcome)
+      : outcome);
     const topics = found.topics.filter(({ topic }) => access.allows(caller, kind, 'topic', topic));
     return { ...found, topics, coordinator };
   }

@@ -100,7 +100,7 @@ export class Transactions {
       topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
     );
     const named = topics.flatMap(({ topic, partitions }) => {
-      const isAllowed = access.allows(caller, 'transact', 'topic', topic);
+      const isAllowed = access.refusal(caller, 'transact', 'topic', topic) === undefined;
       const known = image().topicsByName.get(topic);
       const codeOf = (partition: number): ErrorCode => {
         if (!isAllowed) return 'TOPIC_AUTHORIZATION_FAILED';

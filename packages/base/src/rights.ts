@@ -1,0 +1,76 @@
+/** Rights, and the rules that grant or deny them: Kafka's ACLs, and roles. */
+
+/** In the order of Kafka's numbers, from 2. Rules for the last two are kept, but no operation needs them. */
+export const RESOURCE_TYPES = [
+  'topic',
+  'group',
+  'cluster',
+  'transactionalId',
+  'delegationToken',
+  'user',
+] as const;
+
+/** In the order of Kafka's numbers, from 2. Rules for the last three are kept, but no operation needs them. */
+export const ACTIONS = [
+  'all',
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+  'describe',
+  'clusterAction',
+  'describeConfigs',
+  'alterConfigs',
+  'idempotentWrite',
+  'createTokens',
+  'describeTokens',
+  'twoPhaseCommit',
+] as const;
+
+export type ResourceType = (typeof RESOURCE_TYPES)[number];
+export type Action = (typeof ACTIONS)[number];
+
+/** The name of the cluster in rules, as Kafka's tools write it. */
+export const CLUSTER_NAME = 'kafka-cluster';
+/** The user name of callers that have not logged in. */
+export const ANONYMOUS_NAME = 'ANONYMOUS';
+
+export interface Right {
+  readonly action: Action;
+  readonly type: ResourceType;
+  readonly name: string;
+}
+
+/** A rule. The name `*` stands for all resources of the type, unless it is a prefix. */
+export interface Acl extends Right {
+  /** `User:NAME`, `Role:NAME`, or `User:*` for everybody. */
+  readonly principal: string;
+  /** The client's IP address, or `*`. */
+  readonly host: string;
+  /** The rule is for all resources whose names begin with `name`. */
+  readonly prefixed: boolean;
+  /** A rule that denies wins over all that allow. */
+  readonly deny: boolean;
+}
+
+const IMPLIED: Partial<Record<Action, Action>> = {
+  read: 'describe',
+  write: 'describe',
+  delete: 'describe',
+  alter: 'describe',
+  alterConfigs: 'describeConfigs',
+};
+
+/** Whether a rule speaks of the action. One that allows also allows describing; one that denies implies nothing. */
+export const coversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: Action): boolean =>
+  rule.action === action ||
+  rule.action === 'all' ||
+  (!rule.deny && IMPLIED[rule.action] === action);
+
+export const coversName = (rule: Pick<Acl, 'name' | 'prefixed'>, name: string): boolean =>
+  rule.prefixed ? name.startsWith(rule.name) : rule.name === name || rule.name === '*';
+
+/** Equal for equal rules. */
+export const aclKey = ({ type, name, prefixed, principal, host, action, deny }: Acl): string =>
+  JSON.stringify([type, name, prefixed, principal, host, action, deny]);

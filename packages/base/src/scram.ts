@@ -1,0 +1,41 @@
+/**
+ * What clients and brokers both compute for SCRAM (RFC 5802, RFC 7677). As in Kafka, a password is
+ * hashed as its UTF-8 bytes, without SASLprep.
+ */
+import type { Cryptography, HashName } from './ports.ts';
+
+/** In the order of Kafka's numbers, from 1. */
+export const SCRAM_MECHANISMS = ['SCRAM-SHA-256', 'SCRAM-SHA-512'] as const;
+export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
+
+/** Kafka's limits. */
+export const ITERATIONS_MIN = 4096;
+export const ITERATIONS_MAX = 16_384;
+export const SALT_BYTES = 24;
+
+export const hashOf = (mechanism: ScramMechanism): HashName =>
+  mechanism === 'SCRAM-SHA-256' ? 'sha256' : 'sha512';
+
+export interface ScramKeys {
+  /** Proves that the client knows the password. Brokers do not keep it. */
+  readonly clientKey: Uint8Array;
+  readonly storedKey: Uint8Array;
+  readonly serverKey: Uint8Array;
+}
+
+export function scramKeys(
+  { hash, hmac }: Cryptography,
+  mechanism: ScramMechanism,
+  saltedPassword: Uint8Array,
+): ScramKeys {
+  const name = hashOf(mechanism);
+  const clientKey = hmac(name, saltedPassword, 'Client Key');
+  return {
+    clientKey,
+    storedKey: hash(name, clientKey),
+    serverKey: hmac(name, saltedPassword, 'Server Key'),
+  };
+}
+
+export const xor = (a: Uint8Array, b: Uint8Array): Uint8Array =>
+  Uint8Array.from(a, (byte, at) => byte ^ (b[at] ?? 0));

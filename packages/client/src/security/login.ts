@@ -1,0 +1,130 @@
+/** Gives each call its header `authorization`: a password, a token, or the ticket of a SCRAM exchange on its channel. */
+import { messageOf } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
+import type { Channel, Ports } from '@relevo/base/ports';
+import { ITERATIONS_MAX, ITERATIONS_MIN, hashOf, scramKeys, xor } from '@relevo/base/scram';
+import type { ScramMechanism } from '@relevo/base/scram';
+import { LoginService } from '@relevo/rpc/gen/client/security';
+import type { AuthenticateResponse } from '@relevo/rpc/gen/client/security';
+import type { SaslOptions } from './connection-options.ts';
+
+/** A new token is asked for when this part of the old one's remaining time has passed. */
+const TOKEN_USE = 0.8;
+/** The provider is asked at most this often, and again if it has not answered in the second time. */
+const PROVIDER_INTERVAL_MS = 250;
+const PROVIDER_WAIT_MS = 10_000;
+
+type LoginPorts = Pick<Ports, 'clock' | 'random' | 'cryptography'>;
+/** Called for each channel, and its result for each call. */
+export type Login = (channel: Channel) => (path: string) => Promise<string | undefined>;
+
+export function loginWith(sasl: SaslOptions, ports: LoginPorts): Login {
+  if (sasl.mechanism === 'oauthbearer') {
+    const header = bearer(sasl.oauthBearerProvider, ports);
+    return () => header;
+  }
+  if (sasl.mechanism === 'plain')
+    return () => () => Promise.resolve(`Basic ${base64(`${sasl.username}:${sasl.password}`)}`);
+  const user = {
+    ...sasl,
+    mechanism: sasl.mechanism === 'scram-sha-512' ? 'SCRAM-SHA-512' : 'SCRAM-SHA-256',
+  } as const;
+  return (channel) => {
+    let ticket: Promise<string> | undefined;
+    return async (path) =>
+      path === LoginService.authenticate.path
+        ? undefined
+        : (ticket ??= scram(channel, user, ports, () => (ticket = undefined)));
+  };
+}
+
+function bearer(
+  provider: () => Promise<{ readonly value: string }>,
+  { clock }: LoginPorts,
+): () => Promise<string> {
+  let header: Promise<string> | undefined;
+  let renewMs = 0;
+  const ask = async (): Promise<string> => {
+    let leftMs = 0;
+    try {
+      const { value } = await provider();
+      if (typeof value !== 'string' || !/^[!-~]+$/.test(value.trim()))
+        throw new Error('it must return { value: TOKEN }');
+      const [, exp = 0] =
+        /"exp" *: *(\d+)/.exec(Buffer.from(value.split('.')[1] ?? '', 'base64url').toString()) ??
+        [];
+      leftMs = Number(exp) * 1000 - clock.wallMs();
+      return `Bearer ${value.trim()}`;
+    } catch (error) {
+      throw new RpcError('UNAVAILABLE', `sasl.oauthBearerProvider failed: ${messageOf(error)}`, {
+        code: 'LOGIN_UNAVAILABLE',
+      });
+    } finally {
+      renewMs = clock.wallMs() + Math.max(PROVIDER_INTERVAL_MS, TOKEN_USE * leftMs);
+    }
+  };
+  return () => {
+    if (header !== undefined && clock.wallMs() < renewMs) return header;
+    renewMs = clock.wallMs() + PROVIDER_WAIT_MS;
+    return (header = ask());
+  };
+}
+
+/** The client's side of RFC 5802. The ticket is good until `onEnd`. */
+function scram(
+  channel: Channel,
+  {
+    mechanism,
+    username,
+    password,
+  }: { readonly mechanism: ScramMechanism; readonly username: string; readonly password: string },
+  { cryptography, random }: LoginPorts,
+  onEnd: () => void,
+): Promise<string> {
+  const hash = hashOf(mechanism);
+  const ours = base64(random.bytes(18));
+  const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${ours}`;
+  let expected: string | undefined;
+  const prove = async (challenge: string): Promise<string> => {
+    const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(challenge) ?? [];
+    const iterations = Number(count);
+    if (!nonce.startsWith(ours) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+      throw new Error('its challenge is invalid');
+    const keys = scramKeys(
+      cryptography,
+      mechanism,
+      await cryptography.pbkdf2(hash, password, Buffer.from(salt, 'base64'), iterations),
+    );
+    const final = `c=${base64('n,,')},r=${nonce}`;
+    const sign = (key: Uint8Array): Uint8Array =>
+      cryptography.hmac(hash, key, `${first},${challenge},${final}`);
+    expected = `v=${base64(sign(keys.serverKey))}`;
+    return `${final},p=${base64(xor(keys.clientKey, sign(keys.storedKey)))}`;
+  };
+  return new Promise((resolve, reject) => {
+    const take = async ({ token, authorization }: AuthenticateResponse): Promise<void> => {
+      const text = Buffer.from(token).toString();
+      if (expected === undefined) stream.send({ mechanism, token: Buffer.from(await prove(text)) });
+      else if (text === expected) resolve(authorization);
+      else throw new Error('it does not know the password');
+    };
+    const distrust = (error: unknown): void =>
+      stream.cancel(
+        new RpcError(
+          'UNAUTHENTICATED',
+          `${channel.address} is not a broker of the cluster: ${messageOf(error)}`,
+          { code: 'SASL_AUTHENTICATION_FAILED' },
+        ),
+      );
+    const stream = channel.open(LoginService.authenticate, {
+      onMessage: (response) => void take(response).catch(distrust),
+      onEnd: (error) => {
+        onEnd();
+        reject(error ?? new RpcError('UNAVAILABLE', `${channel.address} has ended the login`));
+      },
+    });
+    stream.send({ mechanism, token: Buffer.from(`n,,${first}`) });
+  });
+}
+
+const base64 = (value: string | Uint8Array): string => Buffer.from(value).toString('base64');

@@ -1,0 +1,305 @@
+/** `admin.security`: users, rights, roles and quotas. */
+import { aclKey } from '@relevo/base/rights';
+import type { Acl, Right } from '@relevo/base/rights';
+import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
+import {
+  SecurityService,
+  alterSecurityRequest,
+  describeSecurityRequest,
+} from '@relevo/rpc/gen/client/security';
+import type {
+  AlterSecurityRequest,
+  DescribeSecurityRequest,
+  DescribeSecurityResponse,
+} from '@relevo/rpc/gen/client/security';
+import type { AdminCallOptions } from '../admin-options.ts';
+import { RelevoError } from '../errors.ts';
+import type { ControllerCalls } from '../moves-admin.ts';
+import { checkNames, flag, list, text, within } from '../options.ts';
+import { TASK_NAMES, rightsFor } from './tasks.ts';
+import type { NeededRight, Tasks } from './tasks.ts';
+
+export interface Grant extends Tasks, AdminCallOptions {
+  /** One of these two. The user `*` is everybody. */
+  readonly user?: string;
+  readonly role?: string;
+  /** Only from this IP address. Default: from all. */
+  readonly host?: string;
+}
+
+export interface RightsQuestion extends AdminCallOptions {
+  /** Default: the user of this client. */
+  readonly user?: string;
+  /** The roles in that user's token, and its IP address. */
+  readonly roles?: readonly string[];
+  readonly host?: string;
+}
+
+export interface RightsAnswer<Asked> {
+  readonly user: string;
+  /** `acl.mode`. The rights are those that `enforce` would give. */
+  readonly mode: string;
+  /** `rule`: the one that decides, if one does. */
+  readonly rights: readonly (Asked & {
+    readonly allowed: boolean;
+    readonly rule: Acl | undefined;
+  })[];
+}
+
+export interface RoleMember {
+  readonly role: string;
+  readonly user: string;
+}
+
+/** A limit on each broker: for a user, a client id, both, or an IP address. The empty name is the default for each of them. */
+export interface Quota {
+  readonly user?: string | undefined;
+  readonly clientId?: string | undefined;
+  readonly ip?: string | undefined;
+  readonly name:
+    | 'producer_byte_rate'
+    | 'consumer_byte_rate'
+    | 'controller_mutation_rate'
+    | 'connection_creation_rate'
+    | 'request_percentage';
+  /** Per second. Null removes the quota. */
+  readonly rate: number | null;
+}
+
+const CALL = { timeoutMs: true, signal: true } as const;
+const QUESTION = { user: true, roles: true, host: true, ...CALL } as const;
+
+/** A change resolves when it holds on all live brokers. */
+export class SecurityAdmin {
+  readonly #calls: ControllerCalls;
+
+  /** Created by `Admin`. */
+  constructor(calls: ControllerCalls) {
+    this.#calls = calls;
+  }
+
+  /** The users with a password in the cluster, sorted. */
+  async users(
+    options: AdminCallOptions = {},
+  ): Promise<{ readonly user: string; readonly mechanisms: readonly string[] }[]> {
+    const users = new Map<string, string[]>();
+    for (const { user, mechanism } of (await this.#describe('users', options)).passwords)
+      users.set(user, [...(users.get(user) ?? []), mechanism]);
+    return [...users]
+      .map(([user, mechanisms]) => ({ user, mechanisms }))
+      .toSorted((a, b) => (a.user < b.user ? -1 : 1));
+  }
+
+  /** Creates the user, or changes its password and ends its sessions. Only hashes are sent. */
+  async setPassword(
+    options: { readonly user: string; readonly password: string } & AdminCallOptions,
+  ): Promise<void> {
+    checkNames('call of security.setPassword', options, { user: true, password: true, ...CALL });
+    const { password } = options;
+    if (typeof password !== 'string' || password === '')
+      throw new RelevoError('INVALID_ARGUMENT', 'password must be a non-empty string');
+    const { cryptography, random } = this.#calls.ports;
+    const user = text('user', options.user);
+    const hashes = SCRAM_MECHANISMS.map(async (mechanism) => {
+      const [salt, iterations] = [random.bytes(SALT_BYTES), ITERATIONS_MIN];
+      return {
+        user,
+        mechanism,
+        salt,
+        iterations,
+        saltedPassword: await cryptography.pbkdf2(hashOf(mechanism), password, salt, iterations),
+      };
+    });
+    await this.#alter({ setPasswords: await Promise.all(hashes) }, options);
+  }
+
+  /** Removes its password, its places in roles, and the rules that allow it something. */
+  async deleteUser(options: { readonly user: string } & AdminCallOptions): Promise<void> {
+    checkNames('call of security.deleteUser', options, { user: true, ...CALL });
+    await this.#alter({ deleteUsers: [text('user', options.user)] }, options);
+  }
+
+  /** Adds the rules that the tasks need, and returns them. */
+  allow(grant: Grant): Promise<Acl[]> {
+    return this.#add(grant, false);
+  }
+
+  /** Adds rules that forbid the tasks, whatever other rules allow. */
+  deny(grant: Grant): Promise<Acl[]> {
+    return this.#add(grant, true);
+  }
+
+  /** Undoes `allow`, or with `denial` undoes `deny`. Returns the rules that it has removed. */
+  async revoke({
+    denial = false,
+    ...grant
+  }: Grant & { readonly denial?: boolean }): Promise<Acl[]> {
+    const wanted = new Set(rulesOf(grant, flag('denial', denial)).map(aclKey));
+    const removeAcls = (await this.acls(grant)).filter((acl) => wanted.has(aclKey(acl)));
+    await this.#alter({ removeAcls }, grant);
+    return removeAcls;
+  }
+
+  async acls(options: AdminCallOptions = {}): Promise<readonly Acl[]> {
+    // Brokers store only known actions and types.
+    return (await this.#describe('acls', options)).acls as readonly Acl[];
+  }
+
+  /** Up to 10,000 rules, all or none. */
+  async alterAcls(
+    options: { readonly add?: readonly Acl[]; readonly remove?: readonly Acl[] } & AdminCallOptions,
+  ): Promise<void> {
+    checkNames('call of security.alterAcls', options, { add: true, remove: true, ...CALL });
+    const { add = [], remove = [] } = options;
+    await this.#alter(
+      {
+        addAcls: list('add', add).map(checkedAcl),
+        removeAcls: list('remove', remove).map(checkedAcl),
+      },
+      options,
+    );
+  }
+
+  /** Which of the rights for the tasks a user has. A prefix is asked as one name that begins with it. */
+  async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
+    checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
+    return this.#check(options, rightsFor(options));
+  }
+
+  /** The same for single rights. */
+  async check(
+    options: RightsQuestion & { readonly rights: readonly Right[] },
+  ): Promise<RightsAnswer<Right>> {
+    checkNames('call of security.check', options, { rights: true, ...QUESTION });
+    return this.#check(options, list('rights', options.rights));
+  }
+
+  /** A role needs no creation: it is its rules and its members. */
+  async members(options: AdminCallOptions = {}): Promise<readonly RoleMember[]> {
+    return (await this.#describe('roles', options)).members;
+  }
+
+  async alterRole(
+    options: {
+      readonly role: string;
+      readonly add?: readonly string[];
+      readonly remove?: readonly string[];
+    } & AdminCallOptions,
+  ): Promise<void> {
+    checkNames('call of security.alterRole', options, {
+      role: true,
+      add: true,
+      remove: true,
+      ...CALL,
+    });
+    const role = text('role', options.role);
+    const members = (name: 'add' | 'remove'): RoleMember[] =>
+      list(name, options[name] ?? []).map((user) => ({ role, user: text('a user', user) }));
+    await this.#alter({ addMembers: members('add'), removeMembers: members('remove') }, options);
+  }
+
+  async quotas(options: AdminCallOptions = {}): Promise<Quota[]> {
+    return (await this.#describe('quotas', options)).quotas.map(
+      (quota) => ({ ...quota, rate: Number(quota.rate) }) as Quota,
+    );
+  }
+
+  async setQuotas(
+    options: { readonly quotas: readonly Quota[] } & AdminCallOptions,
+  ): Promise<void> {
+    checkNames('call of security.setQuotas', options, { quotas: true, ...CALL });
+    const setQuotas = list('quotas', options.quotas).map((quota) => {
+      checkNames('quota', quota, { user: true, clientId: true, ip: true, name: true, rate: true });
+      const [user, clientId, ip] = (['user', 'clientId', 'ip'] as const).map(
+        (key) => quota[key] && text(key, quota[key]),
+      );
+      const rate =
+        quota.rate === null
+          ? undefined
+          : String(within('rate', quota.rate, 0.001, Number.MAX_SAFE_INTEGER));
+      return { user, clientId, ip, name: text('name', quota.name), rate };
+    });
+    await this.#alter({ setQuotas }, options);
+  }
+
+  async #add(grant: Grant, deny: boolean): Promise<Acl[]> {
+    const addAcls = rulesOf(grant, deny);
+    await this.#alter({ addAcls }, grant);
+    return addAcls;
+  }
+
+  async #check<Asked extends Right & { readonly prefixed?: boolean }>(
+    options: RightsQuestion,
+    asked: readonly Asked[],
+  ): Promise<RightsAnswer<Asked>> {
+    const { user = '', roles = [], host = '' } = options;
+    const rights = asked.map((right) => ({
+      ...right,
+      name: text('name', right.name) + (right.prefixed === true ? '*' : ''),
+    }));
+    const request = { user, roles: list('roles', roles), host, rights };
+    const { verdicts, ...answer } = await this.#calls.read(
+      SecurityService.checkRights,
+      request,
+      'checking rights',
+      options,
+    );
+    return {
+      ...answer,
+      rights: asked.map((right, at) => ({
+        ...right,
+        allowed: verdicts[at]?.allowed === true,
+        rule: verdicts[at]?.rule as Acl | undefined,
+      })),
+    };
+  }
+
+  #describe(
+    part: keyof DescribeSecurityRequest,
+    options: AdminCallOptions,
+  ): Promise<DescribeSecurityResponse> {
+    return this.#calls.read(
+      SecurityService.describeSecurity,
+      describeSecurityRequest({ [part]: true }),
+      `listing ${part}`,
+      options,
+    );
+  }
+
+  async #alter(change: Partial<AlterSecurityRequest>, options: AdminCallOptions): Promise<void> {
+    await this.#calls.call(
+      SecurityService.alterSecurity,
+      alterSecurityRequest(change),
+      'changing users, rights or quotas',
+      options,
+    );
+  }
+}
+
+function rulesOf(grant: Grant, deny: boolean): Acl[] {
+  checkNames('grant', grant, { user: true, role: true, host: true, ...TASK_NAMES, ...CALL });
+  const { user, role, host = '*' } = grant;
+  if ((user === undefined) === (role === undefined))
+    throw new RelevoError('INVALID_ARGUMENT', 'give either user or role');
+  const principal =
+    user === undefined ? `Role:${text('role', role ?? '')}` : `User:${text('user', user)}`;
+  return rightsFor(grant).map(({ action, type, name, prefixed }) =>
+    checkedAcl({ principal, host, action, type, name, prefixed, deny }),
+  );
+}
+
+function checkedAcl(acl: Acl): Acl {
+  checkNames('rule', acl, {
+    principal: true,
+    host: true,
+    action: true,
+    type: true,
+    name: true,
+    prefixed: true,
+    deny: true,
+  });
+  for (const name of ['principal', 'host', 'action', 'type', 'name'] as const)
+    text(name, acl[name]);
+  for (const name of ['prefixed', 'deny'] as const) flag(name, acl[name]);
+  return acl;
+}

@@ -1,0 +1,166 @@
+/** Users, rights and quotas. Each is a set of entries, and a record puts or removes one entry. */
+import { listText } from '@relevo/base/list-text';
+import { ACTIONS, RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
+import type { Acl, Right } from '@relevo/base/rights';
+import { SCRAM_MECHANISMS } from '@relevo/base/scram';
+import type { ScramMechanism } from '@relevo/base/scram';
+import { flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
+
+/** As for the ids of groups. */
+const NAME_MAX = 1024;
+
+/** Kafka's tools may set the last one. It has no effect. */
+export const QUOTA_NAMES = [
+  'producer_byte_rate',
+  'consumer_byte_rate',
+  'controller_mutation_rate',
+  'connection_creation_rate',
+  'request_percentage',
+] as const;
+export type QuotaName = (typeof QUOTA_NAMES)[number];
+
+/** What a broker keeps of a password. Salt and keys are in base64. */
+export interface Credential {
+  readonly user: string;
+  readonly mechanism: ScramMechanism;
+  readonly iterations: number;
+  readonly salt: string;
+  readonly storedKey: string;
+  readonly serverKey: string;
+}
+
+export interface RoleMember {
+  readonly role: string;
+  readonly user: string;
+}
+
+/** Undefined: not part of the entity. Empty: each that has no quota of its own. */
+export interface QuotaEntity {
+  readonly user: string | undefined;
+  readonly clientId: string | undefined;
+  readonly ip: string | undefined;
+}
+
+export interface Quota extends QuotaEntity {
+  readonly name: QuotaName;
+  /** Per second, as a decimal number. */
+  readonly rate: string;
+}
+
+type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean };
+
+export type SecurityRecord =
+  | Put<'userCredential', Credential>
+  | Put<'accessRule', Acl>
+  | Put<'roleMember', RoleMember>
+  | Put<'clientQuota', Quota>;
+
+export interface SecurityState {
+  /** By `credentialKey`. */
+  readonly credentials: ReadonlyMap<string, Put<'userCredential', Credential>>;
+  readonly acls: ReadonlyMap<string, Put<'accessRule', Acl>>;
+  readonly roleMembers: ReadonlyMap<string, Put<'roleMember', RoleMember>>;
+  /** By `quotaKey`. */
+  readonly quotas: ReadonlyMap<string, Put<'clientQuota', Quota>>;
+}
+
+export const credentialKey = ({
+  user,
+  mechanism,
+}: Pick<Credential, 'user' | 'mechanism'>): string => `${user}\n${mechanism}`;
+
+export const quotaKey = ({ user, clientId, ip, name }: Omit<Quota, 'rate'>): string =>
+  JSON.stringify([user, clientId, ip, name]);
+
+const entriesOf = (map: ReadonlyMap<string, SecurityRecord>): SecurityRecord[] =>
+  sortedByKey(map).map(([, record]) => record);
+
+export const SECURITY_FIELDS: FieldDefinitions<SecurityState, SecurityRecord> = {
+  credentials: { empty: new Map(), snapshot: ({ credentials }) => entriesOf(credentials) },
+  acls: { empty: new Map(), snapshot: ({ acls }) => entriesOf(acls) },
+  roleMembers: { empty: new Map(), snapshot: ({ roleMembers }) => entriesOf(roleMembers) },
+  quotas: { empty: new Map(), snapshot: ({ quotas }) => entriesOf(quotas) },
+};
+
+export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityState>> = {
+  userCredential: {
+    parse: (fields) => ({
+      ...fields,
+      kind: 'userCredential',
+      mechanism: oneOf('mechanism', fields.mechanism, SCRAM_MECHANISMS),
+    }),
+    flaw: ({ user, salt }) =>
+      flawOfText('the name of the user', user, 1, NAME_MAX) ?? flawOfText('the salt', salt, 1),
+    replay(record, { state, writable }) {
+      state.credentials = put(writable(state.credentials), credentialKey(record), record);
+    },
+  },
+  accessRule: {
+    parse: (fields) => ({ ...fields, ...parseRight(fields), kind: 'accessRule' }),
+    flaw: ({ principal, host, name }) =>
+      flawOfText('the principal', principal, 1, NAME_MAX) ??
+      flawOfText('the host', host, 0) ??
+      flawOfText('the name of the resource', name, 1, NAME_MAX),
+    replay(record, { state, writable }) {
+      state.acls = put(writable(state.acls), aclKey(record), record);
+    },
+  },
+  roleMember: {
+    parse: (fields) => ({ ...fields, kind: 'roleMember' }),
+    flaw: ({ role, user }) =>
+      flawOfText('the name of the role', role, 1) ??
+      flawOfText('the name of the user', user, 1, NAME_MAX),
+    replay(record, { state, writable }) {
+      state.roleMembers = put(
+        writable(state.roleMembers),
+        `${record.role}\n${record.user}`,
+        record,
+      );
+    },
+  },
+  clientQuota: {
+    parse: (fields) => ({
+      ...fields,
+      kind: 'clientQuota',
+      name: oneOf('quota', fields.name, QUOTA_NAMES),
+    }),
+    flaw: ({ user = '', clientId = '', ip = '', name, rate, removed }) =>
+      flawOfText('the entity of the quota', user + clientId + ip, 0, 2 * NAME_MAX) ??
+      (removed || (Number(rate) > 0 && Number(rate) < Infinity)
+        ? flawOfText(name, rate, 0)
+        : `${name} must be a number above 0`),
+    replay(record, { state, writable }) {
+      state.quotas = put(writable(state.quotas), quotaKey(record), record);
+    },
+  },
+};
+
+export const isSecurityRecord = (record: { readonly kind: string }): record is SecurityRecord =>
+  record.kind in SECURITY_RECORDS;
+
+/** Throws a RangeError that lists the valid words. */
+export const parseRight = ({ action, type, name }: PlainFields<Right>): Right => ({
+  action: oneOf('action', action, ACTIONS),
+  type: oneOf('type of resource', type, RESOURCE_TYPES),
+  name,
+});
+
+function put<Entry extends SecurityRecord>(
+  map: Map<string, Entry>,
+  key: string,
+  record: Entry,
+): Map<string, Entry> {
+  if (record.removed) map.delete(key);
+  else map.set(key, record);
+  return map;
+}
+
+function oneOf<Word extends string>(what: string, given: string, words: readonly Word[]): Word {
+  const word = words.find((one) => one === given);
+  if (word !== undefined) return word;
+  throw new RangeError(
+    `unknown ${what} ${JSON.stringify(given.slice(0, 40))}: use ${listText(words, 'or')}`,
+  );
+}

@@ -1,0 +1,78 @@
+/** A CA for development and tests. Production has its own. */
+import { KeyObject, createPrivateKey, webcrypto } from 'node:crypto';
+import { isIP } from 'node:net';
+
+/** A certificate and its private key, as PEM. */
+export interface Identity {
+  readonly cert: string;
+  readonly key: string;
+}
+
+export interface CertificateOptions {
+  /** For example `O=Example, CN=billing`. */
+  readonly subject: string;
+  /** The names and IP addresses of a server. Default: none. */
+  readonly hosts?: readonly string[];
+  /** Default: ten years for a CA, and otherwise 825, the most that macOS accepts. */
+  readonly days?: number;
+  /** Default: only if it has no issuer. */
+  readonly isAuthority?: boolean;
+}
+
+const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+const DAY_MS = 86_400_000;
+
+/** For servers and clients alike. Without `issuer` it signs itself. */
+export async function createCertificate(
+  options: CertificateOptions,
+  issuer?: Identity,
+): Promise<Identity> {
+  await import('reflect-metadata');
+  const x509 = await import('@peculiar/x509');
+  const {
+    subject,
+    hosts = [],
+    isAuthority = issuer === undefined,
+    days = isAuthority ? 3650 : 825,
+  } = options;
+  const { publicKey, privateKey } = await webcrypto.subtle.generateKey(ALGORITHM, true, [
+    'sign',
+    'verify',
+  ]);
+  const parent = issuer && new x509.X509Certificate(issuer.cert);
+  const { KeyUsageFlags: usage, ExtendedKeyUsage: purpose } = x509;
+  const names = hosts.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }) as const);
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject,
+    issuer: parent?.subject ?? subject,
+    // The clocks of other machines may be behind.
+    notBefore: new Date(Date.now() + (Math.min(days, 0) - 1) * DAY_MS),
+    notAfter: new Date(Date.now() + days * DAY_MS),
+    publicKey,
+    signingKey: issuer ? await signingKeyOf(issuer) : privateKey,
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      new x509.BasicConstraintsExtension(isAuthority, undefined, true),
+      new x509.KeyUsagesExtension(isAuthority ? usage.keyCertSign : usage.digitalSignature, true),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      await x509.AuthorityKeyIdentifierExtension.create(parent?.publicKey ?? publicKey),
+      ...(isAuthority
+        ? []
+        : [new x509.ExtendedKeyUsageExtension([purpose.serverAuth, purpose.clientAuth])]),
+      ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
+    ],
+  });
+  return {
+    cert: `${certificate.toString('pem')}\n`,
+    key: String(KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' })),
+  };
+}
+
+const signingKeyOf = ({ key }: Identity): Promise<webcrypto.CryptoKey> =>
+  webcrypto.subtle.importKey(
+    'pkcs8',
+    createPrivateKey(key).export({ type: 'pkcs8', format: 'der' }),
+    ALGORITHM,
+    false,
+    ['sign'],
+  );

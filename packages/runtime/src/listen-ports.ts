@@ -1,0 +1,48 @@
+/** Which ports of a node need more than their protocol's own server: TLS, several protocols, or a trusted proxy. */
+import { BlockList, isIPv6 } from 'node:net';
+import type { Socket } from 'node:net';
+import { SharedPort } from './shared-port.ts';
+import type { PortTls } from './shared-port.ts';
+
+export interface ListenPortsOptions {
+  /** An address at which gRPC, HTTP and Kafka clients are served. Default: each has its own. */
+  readonly sharedAddress?: string | undefined;
+  /** By address. Default: no port has TLS. */
+  readonly tls?: ReadonlyMap<string, PortTls>;
+  /** IP addresses and CIDR ranges whose PROXY headers are believed. Default: none. */
+  readonly trustedProxies?: readonly string[];
+}
+
+export class ListenPorts {
+  readonly #options: ListenPortsOptions;
+  readonly #proxies = new BlockList();
+  readonly #shared: SharedPort | undefined;
+
+  constructor(options: ListenPortsOptions = {}) {
+    this.#options = options;
+    for (const range of options.trustedProxies ?? []) {
+      const [host = '', bits] = range.split('/');
+      if (bits === undefined) this.#proxies.addAddress(host, familyOf(host));
+      else this.#proxies.addSubnet(host, Number(bits), familyOf(host));
+    }
+    const { sharedAddress } = options;
+    this.#shared = sharedAddress === undefined ? undefined : this.#port(sharedAddress);
+  }
+
+  /** Undefined: the protocol's server listens itself. */
+  at(address: string): SharedPort | undefined {
+    const { sharedAddress, tls, trustedProxies = [] } = this.#options;
+    if (address === sharedAddress) return this.#shared;
+    return tls?.has(address) === true || trustedProxies.length > 0
+      ? this.#port(address)
+      : undefined;
+  }
+
+  #port(address: string): SharedPort {
+    const isTrustedProxy = ({ remoteAddress = '' }: Socket): boolean =>
+      this.#proxies.check(remoteAddress, familyOf(remoteAddress));
+    return new SharedPort(address, { tls: this.#options.tls?.get(address), isTrustedProxy });
+  }
+}
+
+const familyOf = (host: string): 'ipv4' | 'ipv6' => (isIPv6(host) ? 'ipv6' : 'ipv4');

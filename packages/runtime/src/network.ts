@@ -1,0 +1,56 @@
+/** Creates the ports through which a node reaches others and is reached, with their TLS. */
+import type { CertificateExpiry, Sockets, TokenVerifier } from '@relevo/base/ports';
+import { GrpcTransport } from './grpc-transport.ts';
+import type { GrpcTransportOptions } from './grpc-transport.ts';
+import { JwtVerifier } from './jwt-verifier.ts';
+import type { JwtOptions } from './jwt-verifier.ts';
+import { ListenPorts } from './listen-ports.ts';
+import type { ListenPortsOptions } from './listen-ports.ts';
+import { NodeTls } from './node-tls.ts';
+import type { PortTls } from './shared-port.ts';
+import { NodeSockets } from './sockets.ts';
+import type { TlsFiles } from './tls-files.ts';
+
+export interface NetworkOptions extends Omit<ListenPortsOptions, 'tls'> {
+  readonly tls?:
+    | {
+        readonly files: TlsFiles;
+        readonly listeners: readonly (Omit<PortTls, 'node'> & { readonly address: string })[];
+        /** Connections to other nodes use it. */
+        readonly isDialed: boolean;
+      }
+    | undefined;
+  readonly jwt?: JwtOptions | undefined;
+}
+
+export interface Network {
+  readonly transport: GrpcTransport;
+  readonly sockets: Sockets;
+  readonly listenPorts: ListenPorts;
+  readonly tokens: TokenVerifier | undefined;
+  readonly certificates: () => readonly CertificateExpiry[];
+  /** Stops looking for new certificates. */
+  readonly closeTls: () => void;
+}
+
+/** Throws an Error that says what to do if the TLS files cannot be used. */
+export function createNetwork(
+  { tls, jwt, ...options }: NetworkOptions,
+  deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'>,
+): Network {
+  const node = tls && new NodeTls(tls.files, deps.logger);
+  const secured = node && tls.listeners.map((one) => [one.address, { ...one, node }] as const);
+  const listenPorts = new ListenPorts({ ...options, tls: new Map(secured) });
+  return {
+    transport: new GrpcTransport({
+      ...deps,
+      listenPorts,
+      tls: tls?.isDialed === true ? node?.connect : undefined,
+    }),
+    sockets: new NodeSockets(deps.clients, listenPorts),
+    listenPorts,
+    tokens: jwt && new JwtVerifier(jwt, deps.logger),
+    certificates: () => node?.expiry() ?? [],
+    closeTls: () => node?.close(),
+  };
+}

@@ -1,0 +1,32 @@
+/**
+ * Kafka's `ssl.principal.mapping.rules` (KIP-371). The first rule whose pattern matches the whole subject counts.
+ *
+ *     rules   rule { "," rule }
+ *     rule    "DEFAULT" | "RULE:" pattern "/" replacement "/" [ "L" | "U" ]
+ */
+
+/** Undefined: no rule matches. */
+export type NameOfSubject = (subject: string) => string | undefined;
+
+const RULE = /\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)\/((?:\\.|[^\\/])*)\/([LU]?))\s*(?:,|$)/gy;
+
+/** Undefined: the text is malformed. */
+export function principalRules(text: string): NameOfSubject | undefined {
+  const matches = [...text.matchAll(RULE)];
+  if (matches.map(([whole]) => whole).join('') !== text) return undefined;
+  try {
+    const rules = matches.map(([, pattern = '.*', replacement = '$&', casing]) => ({
+      pattern: new RegExp(`^(?:${pattern})$`, 's'),
+      replacement: replacement.replaceAll(/\\(.)/g, '$1'),
+      casing,
+    }));
+    return (subject) => {
+      const rule = rules.find(({ pattern }) => pattern.test(subject));
+      const name = rule && subject.replace(rule.pattern, rule.replacement);
+      if (rule?.casing === 'L') return name?.toLowerCase();
+      return rule?.casing === 'U' ? name?.toUpperCase() : name;
+    };
+  } catch {
+    return undefined;
+  }
+}

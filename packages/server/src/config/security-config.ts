@@ -1,0 +1,159 @@
+/** The settings of TLS, logins and rights. They have Kafka's names if Kafka has them. Secrets are in files of their own. */
+import { SCRAM_MECHANISMS } from '@relevo/base/scram';
+import { z } from 'zod';
+import { principalRules } from './principal-rules.ts';
+import { boolean, integer, list, milliseconds, oneOf, text } from './setting-types.ts';
+import type { Fields } from './setting-types.ts';
+
+export type Mechanism = (typeof SCRAM_MECHANISMS)[number] | 'PLAIN' | 'OAUTHBEARER';
+export type AclMode = 'off' | 'learn' | 'enforce';
+
+const file = z.string({ error: 'must be the path of a file' }).default('');
+
+const MAP_ERROR =
+  'must be NAME:PROTOCOL for each listener, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, for example default:SASL_SSL';
+const mapped = z.string().regex(/^[\w-]+ *: *(SASL_)?(PLAINTEXT|SSL)$/i, MAP_ERROR);
+const MECHANISM_ERROR =
+  'must be some of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER, separated by commas';
+const mechanism = z
+  .string()
+  .toUpperCase()
+  .pipe(z.enum([...SCRAM_MECHANISMS, 'PLAIN', 'OAUTHBEARER'], MECHANISM_ERROR));
+const RANGE_ERROR = 'must be IP addresses or ranges, for example 192.0.2.7,198.51.100.0/24';
+const range = z.union([z.ipv4(), z.ipv6(), z.cidrv4(), z.cidrv6()], { error: RANGE_ERROR });
+
+/** The subjects of certificates have commas. */
+const withSemicolons = z
+  .union([z.string(), z.array(z.string())], { error: 'must be names, separated by semicolons' })
+  .transform((given) => (Array.isArray(given) ? given.join(';') : given));
+
+export const namesIn = (setting: string): string[] =>
+  setting
+    .split(/(?<!\\);/)
+    .map((name) => name.trim())
+    .filter((name) => name !== '');
+
+export const securityFields: Fields<SecurityConfig> = {
+  'listener.security.protocol.map': list(mapped, MAP_ERROR).default([]),
+  'security.transition': oneOf('none', 'accept', 'prefer').default('none'),
+  'security.stale.metadata.max.ms': milliseconds(1000).default(30_000),
+  'ssl.certificate.location': file,
+  'ssl.key.location': file,
+  'ssl.ca.location': file,
+  'ssl.client.auth': oneOf('none', 'requested', 'required').default('none'),
+  'ssl.principal.mapping.rules': text()
+    .refine(
+      (rules) => principalRules(rules) !== undefined,
+      'must be rules such as RULE:^CN=([^,]*).*$/$1/L or DEFAULT, separated by commas',
+    )
+    .default('DEFAULT'),
+  'cluster.node.subjects': withSemicolons.default(''),
+  'sasl.enabled.mechanisms': list(mechanism, MECHANISM_ERROR).optional(),
+  'sasl.admin.password.file': file,
+  'sasl.plaintext.secrets.allowed': boolean.default(false),
+  'sasl.oauthbearer.jwks.endpoint.url': text()
+    .refine(
+      (url) => /^(https?|file):/.test(url) && URL.canParse(url) && new URL(url).username === '',
+      'must be an https, http or file URL without a user',
+    )
+    .default(''),
+  'sasl.oauthbearer.jwks.endpoint.refresh.ms': milliseconds(1000).default(300_000),
+  'sasl.oauthbearer.expected.issuer': text().default(''),
+  'sasl.oauthbearer.expected.audience': list(
+    z.string().min(1),
+    'must be names, separated by commas',
+  ).default([]),
+  'sasl.oauthbearer.sub.claim.name': text().default('sub'),
+  'sasl.oauthbearer.roles.claim.name': text().default(''),
+  'connections.max.reauth.ms': milliseconds(0).default(0),
+  'connection.failed.authentication.delay.ms': integer(0, 10_000).default(100),
+  'acl.mode': oneOf('off', 'learn', 'enforce').optional(),
+  'super.users': withSemicolons
+    .refine(
+      (users) =>
+        namesIn(users).every(
+          (user) => /^(User|Role):./.test(user) && !/, *(User|Role):/.test(user),
+        ),
+      'must be User:NAME or Role:NAME, separated by semicolons',
+    )
+    .default(''),
+  'allow.everyone.if.no.acl.found': boolean.default(false),
+  'proxy.trusted.addresses': list(range, RANGE_ERROR).default([]),
+};
+
+/** The settings that are paths of files. */
+export const SECURITY_FILES = [
+  'ssl.certificate.location',
+  'ssl.key.location',
+  'ssl.ca.location',
+  'sasl.admin.password.file',
+] as const;
+
+export interface SecurityConfig {
+  /**
+   * `NAME:PROTOCOL` for the listeners of gRPC and Kafka, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a
+   * name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry. Default: none.
+   */
+  readonly 'listener.security.protocol.map': readonly string[];
+  /**
+   * For the rolling restarts that secure a running cluster. With `accept` and `prefer`, listeners also serve clients without
+   * TLS or a login. With `accept`, this node still connects to other nodes without TLS. Default: none.
+   */
+  readonly 'security.transition': 'none' | 'accept' | 'prefer';
+  /**
+   * A node that has lost the controllers for this long may have missed a revocation. It then serves only the admin of
+   * `sasl.admin.password.file`. Records are refused earlier, when the broker's session ends. Default: 30,000.
+   */
+  readonly 'security.stale.metadata.max.ms': number;
+  /** A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes. Default: none. */
+  readonly 'ssl.certificate.location': string;
+  /** A PEM file with the node's private key, without a password. Default: the file of the certificate. */
+  readonly 'ssl.key.location': string;
+  /** A PEM file with the CAs that sign the certificates of nodes and clients. Default: the public CAs that Node.js trusts. */
+  readonly 'ssl.ca.location': string;
+  /** Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous. Default: none. */
+  readonly 'ssl.client.auth': 'none' | 'requested' | 'required';
+  /** Kafka's rules that make the name of a user from the subject of its certificate. Default: `DEFAULT`, the whole subject. */
+  readonly 'ssl.principal.mapping.rules': string;
+  /**
+   * The subjects of the nodes' certificates, separated by semicolons. Only callers with one of them may use the internal
+   * services. Default: none.
+   */
+  readonly 'cluster.node.subjects': string;
+  /** How clients of SASL listeners may log in. Default: SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, and OAUTHBEARER if it is configured. */
+  readonly 'sasl.enabled.mechanisms'?: readonly Mechanism[] | undefined;
+  /** A file with the password of the user `admin`, who may do everything. Only the owner may have access to it. Default: none. */
+  readonly 'sasl.admin.password.file': string;
+  /** Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither. Default: false. */
+  readonly 'sasl.plaintext.secrets.allowed': boolean;
+  /** Where the identity provider publishes the keys that sign its tokens. Default: none. */
+  readonly 'sasl.oauthbearer.jwks.endpoint.url': string;
+  /** How often these keys are loaded again. A token with an unknown key loads them at once. Default: 300,000. */
+  readonly 'sasl.oauthbearer.jwks.endpoint.refresh.ms': number;
+  /** The claim `iss` that tokens must have. Required for OAUTHBEARER. Default: none. */
+  readonly 'sasl.oauthbearer.expected.issuer': string;
+  /** The claim `aud` of a token must have one of these. Required for OAUTHBEARER. Default: none. */
+  readonly 'sasl.oauthbearer.expected.audience': readonly string[];
+  /** The claim with the name of the user. Default: sub. */
+  readonly 'sasl.oauthbearer.sub.claim.name': string;
+  /** The claim with the roles of the user, for example `groups` or `realm_access.roles`. Default: none. */
+  readonly 'sasl.oauthbearer.roles.claim.name': string;
+  /** Kafka's clients must log in again after this time. 0: only when their token expires. Default: 0. */
+  readonly 'connections.max.reauth.ms': number;
+  /** A failed login is answered after this time, and so is the next one of that user from that address. Default: 100. */
+  readonly 'connection.failed.authentication.delay.ms': number;
+  /**
+   * `enforce`: clients need rights. `learn`: everything is allowed, and the audit log records what would be denied. Default:
+   * `off` without logins, `learn` during a `security.transition`, otherwise `enforce`.
+   */
+  readonly 'acl.mode'?: AclMode | undefined;
+  /** Who may do everything: `User:NAME` or `Role:NAME`, separated by semicolons. Default: none. */
+  readonly 'super.users': string;
+  /** Whether everybody may use a resource that no rule names. That includes the cluster itself. Default: false. */
+  readonly 'allow.everyone.if.no.acl.found': boolean;
+  /**
+   * The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only their headers of the PROXY
+   * protocol. Default: none.
+   */
+  readonly 'proxy.trusted.addresses': readonly string[];
+}

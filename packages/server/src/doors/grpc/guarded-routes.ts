@@ -1,0 +1,161 @@
+/**
+ * Puts the login and the quotas in front of every service for clients. A call is admitted before its first
+ * message is read. A stream is a session, and ends when its login or a right that it reads with is revoked.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type {
+  CallContext,
+  MessageStream,
+  Origin,
+  Ports,
+  Route,
+  StreamEvents,
+} from '@relevo/base/ports';
+import type { ListenerSecurity } from '../../config/listener-security.ts';
+import { Revocation } from '../../services/caller.ts';
+import type { SecurityServices } from '../../services/security/create-security.ts';
+import { payloadBytes } from '../../services/security/quotas.ts';
+import type { Login } from '../../services/security/sessions.ts';
+import { grpcCaller } from './grpc-caller.ts';
+import { LoginDoor } from './login-door.ts';
+import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
+
+/** A call that would have to wait longer for its quota is refused. */
+const QUOTA_WAIT_MAX_MS = 10_000;
+
+export type GuardDeps = SecurityServices & Pick<Ports, 'timers' | 'cryptography' | 'random'>;
+
+/** The routes of one listener. Those of the cluster have a guard of their own. */
+export function guardedRoutes(
+  routes: readonly Route[],
+  security: ListenerSecurity,
+  deps: GuardDeps,
+): Route[] {
+  const door = new LoginDoor(security, deps);
+  const guard = new Guard(door, deps);
+  return [
+    door.route(),
+    ...routes.map((each) => (each.method.audience === 'client' ? guard.around(each) : each)),
+  ];
+}
+
+class Guard {
+  readonly #door: LoginDoor;
+  readonly #deps: GuardDeps;
+  readonly #logins = new WeakMap<CallContext, Login>();
+  /** Connections that were counted for the quota. */
+  readonly #counted = new WeakSet<Origin>();
+
+  constructor(door: LoginDoor, deps: GuardDeps) {
+    this.#door = door;
+    this.#deps = deps;
+  }
+
+  around(route: Route): Route {
+    const { path } = route.method;
+    const admit: Route['admit'] = (context) => {
+      const login = this.#door.loginOf(context);
+      return login instanceof Promise
+        ? login.then((found) => this.#admit(path, context, found))
+        : this.#admit(path, context, login);
+    };
+    switch (route.kind) {
+      case 'unary':
+        return {
+          ...route,
+          kind: 'unary',
+          admit,
+          handler: (request, context) => {
+            // The request may come long after the headers.
+            this.#deps.sessions.check(this.#loginOf(context));
+            const quota = BYTE_QUOTAS.get(path);
+            if (quota !== undefined)
+              this.#deps.quotas.charge(grpcCaller(context), quota, payloadBytes(request));
+            return route.handler(request, context);
+          },
+        };
+      case 'serverStream':
+        return {
+          ...route,
+          kind: 'serverStream',
+          admit,
+          handler: (request, ...call) =>
+            this.#session(path, ...call, (...guarded) => ({
+              ...route.handler(request, ...guarded),
+              onMessage: () => undefined,
+            })),
+        };
+      case 'bidi':
+        return {
+          ...route,
+          kind: 'bidi',
+          admit,
+          handler: (...call) => this.#session(path, ...call, route.handler),
+        };
+    }
+  }
+
+  #admit(path: string, asked: CallContext, login: Login): CallContext | Promise<CallContext> {
+    const { quotas, timers } = this.#deps;
+    const context = { ...asked, principal: login.principal, authorization: undefined };
+    this.#logins.set(context, login);
+    const caller = grpcCaller(context);
+    const quota = BYTE_QUOTAS.get(path);
+    const waitMs = Math.max(
+      quota === undefined ? 0 : quotas.delayMs(caller, quota, QUOTA_WAIT_MAX_MS),
+      this.#counted.has(context.origin) ? 0 : quotas.connect(caller),
+    );
+    this.#counted.add(context.origin);
+    return waitMs === 0
+      ? context
+      : new Promise((resolve) => void timers.after(waitMs, () => resolve(context)));
+  }
+
+  #loginOf(context: CallContext): Login {
+    return defined(this.#logins.get(context), 'the login of an admitted call');
+  }
+
+  #session(
+    path: string,
+    stream: MessageStream<unknown>,
+    admitted: CallContext,
+    open: (stream: MessageStream<unknown>, context: CallContext) => StreamEvents<unknown>,
+  ): StreamEvents<unknown> {
+    const login = this.#loginOf(admitted);
+    const session = this.#deps.sessions.open(login, (reason) =>
+      stream.cancel(new Revocation(reason)),
+    );
+    const context = { ...admitted, principal: session.principal };
+    const quota = BYTE_QUOTAS.get(path);
+    const throttled =
+      quota &&
+      new ThrottledStream(
+        stream,
+        { caller: grpcCaller(context), quota, onRoom: () => events.onDrain?.() },
+        this.#deps,
+      );
+    let events: StreamEvents<unknown>;
+    try {
+      events = open(throttled ?? stream, context);
+    } catch (error) {
+      session.close();
+      throw error;
+    }
+    return {
+      onMessage: (message) => events.onMessage(throttled ? throttled.received(message) : message),
+      onDrain: () => (throttled ? throttled.drained() : events.onDrain?.()),
+      ...(events.onHalfClose && { onHalfClose: () => events.onHalfClose?.() }),
+      onEnd: (error) => {
+        session.close();
+        throttled?.close();
+        const { rejection } = context.origin.tls ?? {};
+        events.onEnd(
+          rejection === undefined
+            ? error
+            : new Revocation(new ApiError('SASL_AUTHENTICATION_FAILED', rejection)),
+        );
+      },
+    };
+  }
+}

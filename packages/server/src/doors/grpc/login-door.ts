@@ -1,0 +1,114 @@
+/** How the callers of one gRPC listener log in: with a certificate, a header, or the ticket of `Login.Authenticate`. */
+import { ApiError } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type {
+  CallContext,
+  MessageStream,
+  Origin,
+  Route,
+  StreamEvents,
+  Timers,
+} from '@relevo/base/ports';
+import { rpcErrorOf } from '@relevo/base/rpc-error';
+import { LoginService } from '@relevo/rpc/gen/client/security';
+import type { AuthenticateRequest, AuthenticateResponse } from '@relevo/rpc/gen/client/security';
+import type { ListenerSecurity } from '../../config/listener-security.ts';
+import { LOGIN_BYTES_MAX, LOGIN_TIMEOUT_MS } from '../../services/security/logins.ts';
+import type { Applicant } from '../../services/security/logins.ts';
+import { beginSasl } from '../../services/security/sasl.ts';
+import type { SaslDeps, SaslStep } from '../../services/security/sasl.ts';
+import type { Login, Session, Sessions } from '../../services/security/sessions.ts';
+import { grpcCaller } from './grpc-caller.ts';
+
+const TICKET = 'Ticket ';
+/** Above this many running exchanges the oldest is ended, so that strangers cannot use up `max.calls`. */
+const EXCHANGES_MAX = 1000;
+
+export interface LoginDoorDeps extends SaslDeps {
+  readonly timers: Timers;
+  readonly sessions: Sessions;
+}
+
+export class LoginDoor {
+  readonly #security: ListenerSecurity;
+  readonly #deps: LoginDoorDeps;
+  /** A ticket may cross a connection without TLS, so it is good on no other. */
+  readonly #tickets = new Map<string, { readonly origin: Origin; readonly login: Login }>();
+  /** Each ends a running exchange. */
+  readonly #exchanges = new Set<() => void>();
+
+  constructor(security: ListenerSecurity, deps: LoginDoorDeps) {
+    this.#security = security;
+    this.#deps = deps;
+  }
+
+  route(): Route {
+    return {
+      ...route(LoginService.authenticate, (stream, context) => this.#authenticate(stream, context)),
+      requestBytesMax: LOGIN_BYTES_MAX,
+    };
+  }
+
+  /** Throws or rejects with the refusal. */
+  loginOf(context: CallContext): Login | Promise<Login> {
+    const { authorization, origin } = context;
+    if (authorization?.startsWith(TICKET) !== true)
+      return this.#deps.logins.withHeader(this.#applicant(context), authorization);
+    const ticket = this.#tickets.get(authorization);
+    if (ticket?.origin === origin) return ticket.login;
+    throw new ApiError(
+      'LOGIN_UNAVAILABLE',
+      'the login has ended, or was made on another connection: log in again',
+    );
+  }
+
+  #applicant(context: CallContext): Applicant {
+    return { caller: grpcCaller(context), security: this.#security, tls: context.origin.tls };
+  }
+
+  #authenticate(
+    stream: MessageStream<AuthenticateResponse>,
+    context: CallContext,
+  ): StreamEvents<AuthenticateRequest> {
+    const { timers, sessions, random } = this.#deps;
+    const fail = (error: unknown): void => stream.cancel(rpcErrorOf(error));
+    const giveUp = (): void => {
+      leave();
+      fail(new ApiError('LOGIN_UNAVAILABLE', 'the login took too long: try again'));
+    };
+    const timer = timers.after(LOGIN_TIMEOUT_MS, giveUp);
+    const leave = (): boolean => {
+      timer.cancel();
+      return this.#exchanges.delete(giveUp);
+    };
+    if (this.#exchanges.add(giveUp).size > EXCHANGES_MAX) this.#exchanges.values().next().value?.();
+    let expected: SaslStep | 'first' | 'nothing' = 'first';
+    let session: Session | undefined;
+    let authorization = '';
+    const take = async ({ mechanism, token }: AuthenticateRequest): Promise<void> => {
+      if (expected === 'nothing')
+        throw new ApiError('ILLEGAL_SASL_STATE', 'the login expects no message now');
+      const step =
+        expected === 'first'
+          ? beginSasl(this.#deps, this.#applicant(context), mechanism)
+          : expected;
+      expected = 'nothing';
+      const answer = await step(Buffer.from(token).toString());
+      if ('next' in answer) expected = answer.next;
+      else if (leave()) {
+        session = sessions.open(answer.login, fail);
+        authorization = TICKET + Buffer.from(random.bytes(24)).toString('hex');
+        this.#tickets.set(authorization, { origin: context.origin, login: answer.login });
+      }
+      stream.send({ token: Buffer.from(answer.reply), authorization });
+    };
+    return {
+      onMessage: (request) => void take(request).catch(fail),
+      onEnd: () => {
+        leave();
+        session?.close();
+        this.#tickets.delete(authorization);
+      },
+    };
+  }
+}

@@ -1,0 +1,56 @@
+/** The Security service of gRPC clients. */
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import { SecurityService as methods, passwordHash } from '@relevo/rpc/gen/client/security';
+import { checkCount } from '../../services/request-limits.ts';
+import type { SecurityServices } from '../../services/security/create-security.ts';
+import { CHANGES_MAX } from '../../services/security/security-admin.ts';
+import type { Part } from '../../services/security/security-admin.ts';
+import {
+  aclRecord,
+  checkCanMatch,
+  memberRecord,
+  passwordRecord,
+  quotaRecord,
+} from '../../services/security/security-records.ts';
+import { grpcCaller } from './grpc-caller.ts';
+
+export const securityRoutes = ({ securityAdmin, passwords }: SecurityServices): Route[] => [
+  route(methods.describeSecurity, async ({ users, acls, roles, quotas }, context) => {
+    const caller = grpcCaller(context);
+    const credentials = users
+      ? [...(await securityAdmin.describe(caller, 'credentials')).values()]
+      : [];
+    return {
+      passwords: credentials.map(({ user, mechanism, iterations }) =>
+        passwordHash({ user, mechanism, iterations }),
+      ),
+      acls: acls ? [...(await securityAdmin.describe(caller, 'acls')).values()] : [],
+      members: roles ? [...(await securityAdmin.describe(caller, 'roleMembers')).values()] : [],
+      quotas: quotas ? [...(await securityAdmin.describe(caller, 'quotas')).values()] : [],
+    };
+  }),
+  route(methods.alterSecurity, async ({ setQuotas, ...others }, context) => {
+    const count = Object.values(others).reduce((sum, { length }) => sum + length, 0);
+    checkCount('changes', count + setQuotas.length, CHANGES_MAX);
+    const parts: Part[] =
+      setQuotas.length === 0 ? ['acls'] : count === 0 ? ['quotas'] : ['acls', 'quotas'];
+    await securityAdmin.alter(grpcCaller(context), parts, (state) => {
+      others.addAcls.forEach(checkCanMatch);
+      return [
+        ...securityAdmin.deletionOf(others.deleteUsers, state),
+        ...others.removeAcls.map((acl) => aclRecord(acl, true)),
+        ...others.removeMembers.map((member) => memberRecord(member, true)),
+        ...others.setPasswords.map((password) => passwordRecord(passwords, password)),
+        ...others.addAcls.map((acl) => aclRecord(acl, false)),
+        ...others.addMembers.map((member) => memberRecord(member, false)),
+        ...setQuotas.map((quota) => quotaRecord(quota, quota.name, quota.rate)),
+      ];
+    });
+    return {};
+  }),
+  route(methods.checkRights, async (request, context) => ({
+    ...(await securityAdmin.check(grpcCaller(context), request)),
+    mode: securityAdmin.mode,
+  })),
+];

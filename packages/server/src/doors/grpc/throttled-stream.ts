@@ -1,0 +1,124 @@
+/**
+ * Holds a stream to its caller's quota, with the back-pressure that every handler already knows. A producer's
+ * stream is not read for a while, and a consumer's is full. Responses tell the time, where they have the field.
+ */
+import type { MessageStream, RpcError, TimerHandle, Timers } from '@relevo/base/ports';
+import { FetchService } from '@relevo/rpc/gen/client/fetch';
+import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
+import { ProduceService } from '@relevo/rpc/gen/client/produce';
+import { QueuesService } from '@relevo/rpc/gen/client/queues';
+import type { Caller } from '../../services/caller.ts';
+import { limitedFetch, payloadBytes } from '../../services/security/quotas.ts';
+import type { Quotas } from '../../services/security/quotas.ts';
+
+type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
+
+/** The methods that carry records, by path. */
+export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
+  [ProduceService.stream.path, 'producer_byte_rate'],
+  [ProduceService.send.path, 'producer_byte_rate'],
+  [FetchService.stream.path, 'consumer_byte_rate'],
+  [FetchService.consume.path, 'consumer_byte_rate'],
+  [GroupAdminService.consume.path, 'consumer_byte_rate'],
+  [QueuesService.work.path, 'consumer_byte_rate'],
+  [QueuesService.workAtLeader.path, 'consumer_byte_rate'],
+]);
+
+export interface ThrottleOptions {
+  readonly caller: Caller;
+  readonly quota: ByteQuota;
+  /** The handler's `onDrain`. */
+  readonly onRoom: () => void;
+}
+
+export interface ThrottleDeps {
+  readonly timers: Timers;
+  readonly quotas: Quotas;
+}
+
+export class ThrottledStream implements MessageStream<unknown> {
+  readonly #stream: MessageStream<unknown>;
+  readonly #options: ThrottleOptions;
+  readonly #deps: ThrottleDeps;
+  readonly #isProducer: boolean;
+  #wait: TimerHandle | undefined;
+  #isPausedByHandler = false;
+  #isFull = false;
+
+  constructor(stream: MessageStream<unknown>, options: ThrottleOptions, deps: ThrottleDeps) {
+    this.#stream = stream;
+    this.#options = options;
+    this.#deps = deps;
+    this.#isProducer = options.quota === 'producer_byte_rate';
+  }
+
+  /** Returns the message for the handler. */
+  received(message: unknown): unknown {
+    const rate = this.#rate;
+    if (rate === undefined) return message;
+    if (!this.#isProducer) return limitedFetch(message, rate);
+    if (this.#charge(payloadBytes(message)) > 0) this.#stream.pause();
+    return message;
+  }
+
+  send(message: unknown): boolean {
+    const throttleTimeMs =
+      this.#rate === undefined ? 0 : this.#charge(this.#isProducer ? 0 : payloadBytes(message));
+    this.#isFull = !this.#stream.send(
+      throttleTimeMs === 0 ? message : Object.assign({}, message, { throttleTimeMs }),
+    );
+    return this.#hasRoom;
+  }
+
+  drained(): void {
+    this.#isFull = false;
+    if (this.#hasRoom) this.#options.onRoom();
+  }
+
+  pause(): void {
+    this.#isPausedByHandler = true;
+    this.#stream.pause();
+  }
+
+  resume(): void {
+    this.#isPausedByHandler = false;
+    if (!this.#isProducer || this.#wait === undefined) this.#stream.resume();
+  }
+
+  queuedBytes(): number {
+    return this.#stream.queuedBytes();
+  }
+
+  end(): void {
+    this.#stream.end();
+  }
+
+  cancel(error: RpcError): void {
+    this.#stream.cancel(error);
+  }
+
+  close(): void {
+    this.#wait?.cancel();
+  }
+
+  get #rate(): number | undefined {
+    return this.#deps.quotas.rateOf(this.#options.caller, this.#options.quota);
+  }
+
+  get #hasRoom(): boolean {
+    return !this.#isFull && (this.#isProducer || this.#wait === undefined);
+  }
+
+  #charge(bytes: number): number {
+    const { caller, quota, onRoom } = this.#options;
+    const delayMs = this.#deps.quotas.charge(caller, quota, bytes);
+    if (delayMs === 0 || bytes === 0) return delayMs;
+    this.#wait?.cancel();
+    this.#wait = this.#deps.timers.after(delayMs, () => {
+      this.#wait = undefined;
+      if (!this.#isPausedByHandler) this.#stream.resume();
+      if (!this.#isProducer && !this.#isFull) onRoom();
+    });
+    return delayMs;
+  }
+}

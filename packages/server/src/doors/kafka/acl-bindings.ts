@@ -1,0 +1,87 @@
+/** ACLs and their filters in Kafka's numbers. In each field, 1 stands for any value. */
+import { ApiError } from '@relevo/base/errors';
+import { ACTIONS, RESOURCE_TYPES, coversName } from '@relevo/base/rights';
+import type { Acl } from '@relevo/base/rights';
+import type { AclCreation } from '@relevo/kafka/gen/create-acls-request';
+import type { DeleteAclsFilter } from '@relevo/kafka/gen/delete-acls-request';
+import type { SecurityAdmin } from '../../services/security/security-admin.ts';
+
+const ANY = 1;
+/** The number of the first action, and of the first type of resource. */
+const FIRST = 2;
+const PATTERN = { match: 2, literal: 3, prefixed: 4 };
+const PERMISSION = { deny: 2, allow: 3 };
+
+export type Binding = Omit<AclCreation, 'resourcePatternType'> & { readonly patternType: number };
+
+export const actionNumber = (action: Acl['action']): number => FIRST + ACTIONS.indexOf(action);
+
+export const bindingOf = ({
+  type,
+  name,
+  prefixed,
+  principal,
+  host,
+  action,
+  deny,
+}: Acl): Binding => ({
+  resourceType: FIRST + RESOURCE_TYPES.indexOf(type),
+  resourceName: name,
+  patternType: prefixed ? PATTERN.prefixed : PATTERN.literal,
+  principal,
+  host,
+  operation: actionNumber(action),
+  permissionType: deny ? PERMISSION.deny : PERMISSION.allow,
+});
+
+export function aclOf({
+  resourceType,
+  resourceName: name,
+  resourcePatternType,
+  principal,
+  host,
+  operation,
+  permissionType,
+}: AclCreation): Acl {
+  const [type, action] = [RESOURCE_TYPES[resourceType - FIRST], ACTIONS[operation - FIRST]];
+  const [prefixed, deny] = [
+    resourcePatternType === PATTERN.prefixed,
+    permissionType === PERMISSION.deny,
+  ];
+  const isExact =
+    (prefixed || resourcePatternType === PATTERN.literal) &&
+    (deny || permissionType === PERMISSION.allow);
+  if (type !== undefined && action !== undefined && isExact)
+    return { type, name, prefixed, principal, host, action, deny };
+  throw new ApiError(
+    'INVALID_REQUEST',
+    'an ACL needs one type of resource, one operation, LITERAL or PREFIXED, and ALLOW or DENY',
+  );
+}
+
+export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
+  const { resourceNameFilter: name, patternTypeFilter: pattern } = filter;
+  if (
+    (filter.principalFilter ?? acl.principal) !== acl.principal ||
+    (filter.hostFilter ?? acl.host) !== acl.host
+  )
+    return false;
+  if (name !== null && !(pattern === PATTERN.match ? coversName(acl, name) : name === acl.name))
+    return false;
+  const { resourceType, patternType, operation, permissionType } = bindingOf(acl);
+  return (
+    [ANY, resourceType].includes(filter.resourceTypeFilter) &&
+    [ANY, PATTERN.match, patternType].includes(pattern) &&
+    [ANY, operation].includes(filter.operation) &&
+    [ANY, permissionType].includes(filter.permissionType)
+  );
+}
+
+/** Tools such as MirrorMaker learn in this way that ACLs have no effect. */
+export function checkEnabled({ mode }: SecurityAdmin): void {
+  if (mode === 'off')
+    throw new ApiError(
+      'SECURITY_DISABLED',
+      'rights are not checked in this cluster: set acl.mode to learn or enforce',
+    );
+}

@@ -1,0 +1,20 @@
+/** CreateAcls: adds rules. One that exists is no error. */
+import { CreateAclsApi } from '@relevo/kafka/gen/apis';
+import { createAclsResponse } from '@relevo/kafka/gen/create-acls-response';
+import { aclRecord } from '../../../services/security/security-records.ts';
+import { aclOf, checkEnabled } from '../acl-bindings.ts';
+import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApi } from '../api.ts';
+import { securityChanges } from '../security-changes.ts';
+
+export const createAcls = (deps: ApiDeps): KafkaApi =>
+  securityChanges(deps, {
+    ...CreateAclsApi,
+    part: 'acls',
+    entriesOf: ({ creations }) => creations,
+    recordsOf: (creation) => {
+      checkEnabled(deps.securityAdmin);
+      return [aclRecord(aclOf(creation), false)];
+    },
+    responseOf: (results) => createAclsResponse({ results }),
+  });

@@ -1,0 +1,34 @@
+/** DeleteAcls: removes the rules that match filters, and tells which those were. */
+import { DeleteAclsApi } from '@relevo/kafka/gen/apis';
+import { deleteAclsResponse } from '@relevo/kafka/gen/delete-acls-response';
+import { checkCount } from '../../../services/request-limits.ts';
+import { removalOf } from '../../../services/security/security-records.ts';
+import { bindingOf, checkEnabled, matches } from '../acl-bindings.ts';
+import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApi } from '../api.ts';
+import { securityChanges } from '../security-changes.ts';
+
+/** Filters times rules. More would delay heartbeats. */
+const COMPARISONS_MAX = 20_000_000;
+
+export const deleteAcls = (deps: ApiDeps): KafkaApi =>
+  securityChanges(deps, {
+    ...DeleteAclsApi,
+    part: 'acls',
+    entriesOf: ({ filters }) => filters,
+    recordsOf: (filter, { acls }, { filters }) => {
+      checkEnabled(deps.securityAdmin);
+      checkCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
+      return [...acls.values()].filter((acl) => matches(filter, acl)).map(removalOf);
+    },
+    responseOf: (outcomes) =>
+      deleteAclsResponse({
+        filterResults: outcomes.map(({ records, errorCode, errorMessage }) => ({
+          errorCode,
+          errorMessage,
+          matchingAcls: records
+            .filter((record) => record.kind === 'accessRule')
+            .map((acl) => ({ ...bindingOf(acl), errorCode, errorMessage })),
+        })),
+      }),
+  });

@@ -1,0 +1,29 @@
+/** AlterClientQuotas: sets and removes quotas. */
+import { ApiError } from '@relevo/base/errors';
+import { alterClientQuotasResponse } from '@relevo/kafka/gen/alter-client-quotas-response';
+import { AlterClientQuotasApi } from '@relevo/kafka/gen/apis';
+import { quotaRecord } from '../../../services/security/security-records.ts';
+import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApi } from '../api.ts';
+import { entityOf } from '../quota-entities.ts';
+import { securityChanges } from '../security-changes.ts';
+
+export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
+  securityChanges(deps, {
+    ...AlterClientQuotasApi,
+    part: 'quotas',
+    entriesOf: ({ entries }) => entries,
+    recordsOf: ({ entity, ops }, _, { validateOnly }) => {
+      if (new Set(ops.map(({ key }) => key)).size < ops.length)
+        throw new ApiError('INVALID_REQUEST', 'name each quota of an entity once');
+      const whom = entityOf(entity);
+      const records = ops.map(({ key, value, remove }) =>
+        quotaRecord(whom, key, remove ? undefined : String(value)),
+      );
+      return validateOnly ? [] : records;
+    },
+    responseOf: (outcomes) =>
+      alterClientQuotasResponse({
+        entries: outcomes.map((outcome) => ({ ...outcome, entity: outcome.entry.entity })),
+      }),
+  });

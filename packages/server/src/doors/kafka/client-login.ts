@@ -1,0 +1,143 @@
+/**
+ * The login of one connection. ApiVersions is allowed at any time, and any other request out of turn closes the connection.
+ *
+ *     new ──SaslHandshake──> exchanging ──SaslAuthenticate …──> open
+ *     new ──another request, if a certificate or nothing is enough──> open
+ *     open ──SaslHandshake, as the same user and in the same way (KIP-368)──> exchanging
+ *
+ * After version 0 of SaslHandshake, the messages of the exchange come without Kafka's headers.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Clock, Principal } from '@relevo/base/ports';
+import { ApiVersionsApi, SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
+import { userOf } from '../../services/caller.ts';
+import type { Caller } from '../../services/caller.ts';
+import { loginRefusal } from '../../services/security/logins.ts';
+import type { Applicant } from '../../services/security/logins.ts';
+import { beginSasl } from '../../services/security/sasl.ts';
+import type { SaslDeps, SaslStep } from '../../services/security/sasl.ts';
+import type { Login, Session, Sessions } from '../../services/security/sessions.ts';
+
+export const LOGIN_APIS: ReadonlySet<number> = new Set([
+  ApiVersionsApi.key,
+  SaslHandshakeApi.key,
+  SaslAuthenticateApi.key,
+]);
+
+export interface ClientLoginOptions extends Omit<Applicant, 'caller'> {
+  /** `connections.max.reauth.ms`. */
+  readonly lifetimeMs: number;
+  /** Closes the connection. */
+  readonly onRevoked: (reason: ApiError) => void;
+}
+
+export interface ClientLoginDeps extends SaslDeps {
+  readonly clock: Clock;
+  readonly sessions: Sessions;
+}
+
+export class ClientLogin {
+  readonly #options: ClientLoginOptions;
+  readonly #deps: ClientLoginDeps;
+  #session: Session | undefined;
+  #mechanism: string | undefined;
+  /** `step` undefined: a message is being checked, or was refused. */
+  #exchange: { step: SaslStep | undefined; readonly isRaw: boolean } | undefined;
+  #expiresMs = Infinity;
+  #isClosed = false;
+
+  constructor(options: ClientLoginOptions, deps: ClientLoginDeps) {
+    this.#options = options;
+    this.#deps = deps;
+  }
+
+  get principal(): Principal {
+    return this.#session?.principal ?? ANONYMOUS;
+  }
+
+  /** The client has shown no right to be here yet. */
+  get isStranger(): boolean {
+    const { security, tls } = this.#options;
+    const hasCertificate = security.login === 'certificate' && tls?.subject !== undefined;
+    return this.#session === undefined && !security.isLoginOptional && !hasCertificate;
+  }
+
+  get expectsRawMessage(): boolean {
+    return this.#exchange?.isRaw === true;
+  }
+
+  /** For each request that is not part of a login. Returns its caller, or throws. */
+  admit(caller: Caller): Caller {
+    const { logins, sessions, clock } = this.#deps;
+    if (this.#exchange !== undefined)
+      throw new ApiError('ILLEGAL_SASL_STATE', 'a request came before the login was complete');
+    if (this.#expiresMs < Infinity && clock.wallMs() > this.#expiresMs) {
+      throw loginRefusal('the client has not logged in again within connections.max.reauth.ms');
+    }
+    if (this.#session !== undefined) return caller;
+    this.#session = sessions.open(
+      logins.implicit({ ...this.#options, caller }),
+      this.#options.onRevoked,
+    );
+    return { ...caller, principal: this.#session.principal };
+  }
+
+  mechanisms(caller: Caller): readonly string[] {
+    return this.#deps.logins.mechanisms({ ...this.#options, caller });
+  }
+
+  handshake(caller: Caller, mechanism: string, isRaw: boolean): void {
+    const step = beginSasl(this.#deps, { ...this.#options, caller }, mechanism);
+    if (
+      this.#exchange !== undefined ||
+      (this.#session !== undefined && (isRaw || mechanism !== this.#mechanism))
+    ) {
+      throw new ApiError(
+        'ILLEGAL_SASL_STATE',
+        'a connection can only log in again with the mechanism that it began with',
+      );
+    }
+    this.#mechanism = mechanism;
+    this.#exchange = { step, isRaw };
+  }
+
+  /** `sessionLifetimeMs` 0: the client need not log in again. */
+  async authenticate(
+    message: Uint8Array,
+  ): Promise<{ readonly authBytes: Uint8Array; readonly sessionLifetimeMs: number }> {
+    const exchange = this.#exchange;
+    const step = exchange?.step;
+    if (exchange === undefined || step === undefined)
+      throw new ApiError('ILLEGAL_SASL_STATE', 'no login is under way: begin with SaslHandshake');
+    exchange.step = undefined;
+    const answer = await step(Buffer.from(message).toString());
+    const authBytes = Buffer.from(answer.reply);
+    if ('login' in answer) return { authBytes, sessionLifetimeMs: this.#open(answer.login) };
+    exchange.step = answer.next;
+    return { authBytes, sessionLifetimeMs: 0 };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#session?.close();
+  }
+
+  /** Returns the lifetime. */
+  #open(login: Login): number {
+    const { sessions, clock } = this.#deps;
+    if (this.#isClosed) return 0;
+    if (this.#session === undefined) this.#session = sessions.open(login, this.#options.onRevoked);
+    else if (userOf(login.principal) === userOf(this.principal)) this.#session.renew(login);
+    else throw loginRefusal('a connection can only log in again as the same user');
+    this.#exchange = undefined;
+    const nowMs = clock.wallMs();
+    this.#expiresMs = Math.min(
+      nowMs + (this.#options.lifetimeMs || Infinity),
+      login.expiresMs ?? Infinity,
+    );
+    return this.#expiresMs === Infinity
+      ? 0
+      : Math.min(Math.max(1, Math.floor(this.#expiresMs - nowMs)), 2 ** 31 - 1);
+  }
+}

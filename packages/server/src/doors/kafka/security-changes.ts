@@ -1,0 +1,66 @@
+/** APIs that change users, rights or quotas: each entry of a request has its own outcome, and the valid ones are one change. */
+import type { ApiMessages } from '@relevo/kafka/gen/apis';
+import { checkCount } from '../../services/request-limits.ts';
+import { CHANGES_MAX } from '../../services/security/security-admin.ts';
+import type { Part, SecurityAdmin } from '../../services/security/security-admin.ts';
+import type { ApiDeps } from './api-deps.ts';
+import { api } from './api.ts';
+import type { KafkaApi } from './api.ts';
+import { wireErrorOf } from './error-numbers.ts';
+
+type Decide = Parameters<SecurityAdmin['alter']>[2];
+
+interface Outcome<Entry> {
+  readonly entry: Entry;
+  readonly records: ReturnType<Decide>;
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<Request, Response> {
+  readonly part: Part;
+  readonly entriesOf: (request: Request) => readonly Entry[];
+  /** Throws the refusal of this entry. */
+  readonly recordsOf: (
+    entry: Entry,
+    state: Parameters<Decide>[0],
+    request: Request,
+  ) => ReturnType<Decide>;
+  readonly responseOf: (outcomes: readonly Outcome<Entry>[]) => Response;
+}
+
+export const securityChanges = <Request, Response, Entry>(
+  deps: ApiDeps,
+  {
+    part,
+    entriesOf,
+    recordsOf,
+    responseOf,
+    ...messages
+  }: SecurityChanges<Request, Response, Entry>,
+): KafkaApi =>
+  api<Request, Response>(deps, {
+    ...messages,
+    handle: async (request, { caller }) => {
+      const entries = entriesOf(request);
+      const outcomes: Outcome<Entry>[] = [];
+      await deps.securityAdmin.alter(caller, [part], (state) => {
+        checkCount('entries', entries.length, CHANGES_MAX);
+        let count = 0;
+        for (const entry of entries) {
+          try {
+            const records = recordsOf(entry, state, request);
+            outcomes.push({ entry, records, errorCode: 0, errorMessage: null });
+            count += records.length;
+          } catch (error) {
+            outcomes.push({ entry, records: [], ...wireErrorOf(error, deps.logger) });
+          }
+          checkCount('changes', count, CHANGES_MAX);
+        }
+        return outcomes.flatMap(({ records }) => records);
+      });
+      return responseOf(outcomes);
+    },
+    refuse: (error, request) =>
+      responseOf(entriesOf(request).map((entry) => ({ entry, records: [], ...error }))),
+  });

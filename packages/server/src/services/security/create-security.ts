@@ -1,0 +1,160 @@
+/** The logins, rights, quotas and audit log of a node. */
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Component } from '../../component.ts';
+import {
+  aclModeOf,
+  hasLogins,
+  httpListenerName,
+  securityOf,
+} from '../../config/listener-security.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import type { NodeSettings } from '../../config/node-settings.ts';
+import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { Node, NodeDeps } from '../../node-types.ts';
+import { Access } from '../access.ts';
+import type { Authorizer } from '../access.ts';
+import { canonicalHost } from '../caller.ts';
+import { AclAuthorizer } from './acl-authorizer.ts';
+import { AuditWriter } from './audit-writer.ts';
+import type { AuditWriterDeps } from './audit-writer.ts';
+import { Audit } from './audit.ts';
+import { Logins } from './logins.ts';
+import { Passwords } from './passwords.ts';
+import { Quotas } from './quotas.ts';
+import { SecurityAdmin } from './security-admin.ts';
+import { Sessions } from './sessions.ts';
+
+/** What doors use. */
+export interface SecurityServices {
+  readonly logins: Logins;
+  readonly passwords: Passwords;
+  readonly sessions: Sessions;
+  readonly quotas: Quotas;
+  readonly securityAdmin: SecurityAdmin;
+}
+
+export interface SecurityDeps
+  extends NodeDeps, Pick<AuditWriterDeps, 'image' | 'brokerCalls' | 'partitions'> {
+  readonly settings: NodeSettings;
+  readonly standing: Standing;
+  readonly controller: ControllerAdminClient;
+}
+
+export interface Security extends SecurityServices {
+  readonly access: Access;
+  readonly admitMonitor: Node['admitMonitor'];
+  /** Must start before the listeners, and see an image before the services do. */
+  readonly revocations: Component;
+  /** Must stop while other brokers can still be called. */
+  readonly auditLog: Component;
+}
+
+/** `given`: decides in place of the rules and of `acl.mode`. */
+export function createSecurity(
+  config: NodeConfig,
+  deps: SecurityDeps,
+  given?: Authorizer,
+): Security {
+  const { image, settings, metrics } = deps;
+  const current = settings.view((now) => ({ mode: aclModeOf(now), hasLogins: hasLogins(now) }));
+  let isStopped = false;
+  const isOn = (): boolean => !isStopped && (current.hasLogins || current.mode !== 'off');
+  const writer = new AuditWriter(config['offsets.topic.replication.factor'], {
+    ...deps,
+    onDropped: (count) => audit.emit({ kind: 'dropped' }, count),
+  });
+  const audit: Audit = new Audit(config['node.id'], {
+    ...deps,
+    isOn,
+    write: (event) => writer.write(event),
+  });
+  const quotas = new Quotas(deps);
+  const authorizer = new AclAuthorizer(config, image);
+  const denials = metrics.counter(
+    'relevo_access_denied_total',
+    'Operations that were refused for lack of a right.',
+  );
+  const access = new Access(given ?? authorizer, {
+    mode: () => (given ? 'enforce' : current.mode),
+    audit,
+    quotas,
+    denials,
+  });
+  const passwords = new Passwords(deps);
+  const sessions = new Sessions(config['security.stale.metadata.max.ms'], {
+    ...deps,
+    access,
+    passwords,
+  });
+  const parts = { ...deps, access, audit, authorizer, passwords, sessions };
+  const logins = new Logins(config, parts);
+  metrics.measure(
+    'relevo_certificate_expiry_timestamp_seconds',
+    "When the node's TLS certificate, or that of its CA, expires.",
+    () =>
+      (deps.certificates?.() ?? []).map(({ kind, expiresMs }) => ({
+        value: expiresMs / 1000,
+        labels: { kind },
+      })),
+  );
+  let seen = { image: image(), mode: current.mode };
+  const revocations: Component = {
+    name: 'logins and rights',
+    start: () => {
+      if (isOn()) sessions.sweep();
+      return passwords.start();
+    },
+    imageChanged: (_, now) => {
+      const { image: before, mode } = seen;
+      seen = { image: now, mode: current.mode };
+      const isNewMode = mode !== current.mode;
+      if (isOn() && (isNewMode || before.credentials !== now.credentials)) sessions.sweep();
+      if (isNewMode) audit.flush();
+      if (isNewMode || before.acls !== now.acls || before.roleMembers !== now.roleMembers)
+        access.rulesChanged();
+    },
+    stop: () => sessions.stop(),
+  };
+  const auditLog: Component = {
+    name: 'audit log',
+    stop: () => {
+      isStopped = true;
+      audit.flush();
+      return writer.stop();
+    },
+  };
+  return {
+    access,
+    passwords,
+    sessions,
+    quotas,
+    logins,
+    admitMonitor: monitorGate(config, { ...parts, logins }),
+    securityAdmin: new SecurityAdmin(parts),
+    revocations,
+    auditLog,
+  };
+}
+
+/** An HTTP listener without logins is open to all who reach it. */
+const monitorGate =
+  (
+    config: NodeConfig,
+    { logins, access }: Pick<Security, 'logins' | 'access'>,
+  ): Node['admitMonitor'] =>
+  async ({ host, tls }, authorization) => {
+    const listener = httpListenerName(config);
+    const security = securityOf(config, listener);
+    if (security.login === 'none') return;
+    const caller = {
+      principal: ANONYMOUS,
+      listener,
+      address: host,
+      host: canonicalHost(host),
+      clientId: '',
+      protocol: 'http',
+    };
+    const { principal } = await logins.withHeader({ caller, security, tls }, authorization);
+    access.check({ ...caller, principal }, 'describeCluster', 'cluster');
+  };

@@ -1,0 +1,251 @@
+/**
+ * Finds out who a client is, for every protocol. Each attempt is audited. A failed one is answered late, and
+ * delays the next attempt for that user from that address, so that guessing is slow even without waiting.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relevo/base/ports';
+import type { ScramMechanism } from '@relevo/base/scram';
+import type { Credential } from '@relevo/controller/parts/security';
+import { mechanismsOf } from '../../config/listener-security.ts';
+import type { ListenerSecurity } from '../../config/listener-security.ts';
+import { principalRules } from '../../config/principal-rules.ts';
+import type { NameOfSubject } from '../../config/principal-rules.ts';
+import type { Mechanism, SecurityConfig } from '../../config/security-config.ts';
+import type { Caller } from '../caller.ts';
+import type { Audit } from './audit.ts';
+import type { Passwords } from './passwords.ts';
+import type { Login, Sessions } from './sessions.ts';
+
+/** The largest message of a client that has not logged in. */
+export const LOGIN_BYTES_MAX: number = 64 * 1024;
+/** The time that it has for its login. */
+export const LOGIN_TIMEOUT_MS = 30_000;
+/** An attempt waits for this many failures of others. */
+const WAITS_MAX = 50;
+
+/** A client that is not known yet. */
+export interface Applicant {
+  readonly caller: Caller;
+  readonly security: ListenerSecurity;
+  readonly tls: TlsPeer | undefined;
+}
+
+export interface LoginsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+  readonly tokens?: TokenVerifier | undefined;
+  readonly passwords: Passwords;
+  readonly sessions: Sessions;
+  readonly audit: Audit;
+}
+
+const NO_LOGIN: Login = { principal: ANONYMOUS };
+
+export const loginRefusal = (why: string): ApiError =>
+  new ApiError('SASL_AUTHENTICATION_FAILED', why);
+
+export class Logins {
+  readonly #config: SecurityConfig;
+  readonly #deps: LoginsDeps;
+  readonly #nameOf: NameOfSubject | undefined;
+  readonly #failures: Counter;
+  /** By address and user. */
+  readonly #penalties = new Map<string, Promise<void>>();
+
+  constructor(config: SecurityConfig, deps: LoginsDeps) {
+    this.#config = config;
+    this.#deps = deps;
+    this.#nameOf = principalRules(config['ssl.principal.mapping.rules']);
+    this.#failures = deps.metrics.counter(
+      'relevo_logins_failed_total',
+      'Logins that were refused.',
+    );
+  }
+
+  /** Those that this client may use. */
+  mechanisms(applicant: Applicant): readonly Mechanism[] {
+    if (applicant.security.login !== 'sasl') return [];
+    return mechanismsOf(this.#config).filter(
+      (name) => name.startsWith('SCRAM') || this.#takesSecrets(applicant),
+    );
+  }
+
+  /** For a client that sends neither password nor token: it has a certificate, or is anonymous. Throws the refusal. */
+  implicit(applicant: Applicant): Login {
+    const { security, tls: { subject, rejection } = {} } = applicant;
+    if (security.login === 'certificate' && (subject ?? rejection) !== undefined) {
+      const name = rejection === undefined && this.#nameOf?.(subject ?? '');
+      if (name)
+        return this.#accepted(applicant, 'certificate', { principal: { kind: 'user', name } });
+      const why =
+        rejection === undefined
+          ? `ssl.principal.mapping.rules gives no name for the certificate of "${subject}"`
+          : `the client's certificate is not accepted (${rejection}): use a current one from a CA in the broker's ssl.ca.location`;
+      throw this.refused(applicant, 'certificate', loginRefusal(why));
+    }
+    if (security.isLoginOptional) return NO_LOGIN;
+    const needed =
+      security.login === 'sasl'
+        ? 'a login: give the client a user and a password, or a token'
+        : 'a client certificate: give the client one, and its key';
+    throw this.refused(applicant, 'none', loginRefusal(`this listener needs ${needed}`));
+  }
+
+  /** For the header `authorization` of HTTP and gRPC. A listener without SASL ignores it: it may be meant for a proxy. */
+  withHeader(applicant: Applicant, header: string | undefined): Login | Promise<Login> {
+    if (header === undefined || applicant.security.login !== 'sasl')
+      return this.implicit(applicant);
+    const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
+    if (!this.#takesSecrets(applicant)) {
+      throw this.refused(
+        applicant,
+        'header',
+        loginRefusal(
+          'passwords and tokens need TLS: turn it on, use SCRAM, or set sasl.plaintext.secrets.allowed',
+        ),
+      );
+    }
+    if (scheme.toLowerCase() === 'bearer') return this.withToken(applicant, value);
+    const [, user, password = ''] =
+      /^([^:]*):(.*)$/s.exec(Buffer.from(value, 'base64').toString()) ?? [];
+    const hasPasswords = this.mechanisms(applicant).some((name) => name !== 'OAUTHBEARER');
+    if (hasPasswords && scheme.toLowerCase() === 'basic' && user !== undefined)
+      return this.withPassword(applicant, user, password);
+    const forms = `${hasPasswords ? '"Basic base64(USER:PASSWORD)" or ' : ''}"Bearer TOKEN"`;
+    throw this.refused(
+      applicant,
+      'header',
+      loginRefusal(`the header authorization must be ${forms}`),
+    );
+  }
+
+  async withPassword(applicant: Applicant, user: string, password: string): Promise<Login> {
+    const credential = this.credentialOf(user);
+    const { host = '' } = applicant.caller;
+    return this.withProof(applicant, 'PLAIN', credential, () =>
+      this.#deps.passwords.matches(credential, password, host),
+    );
+  }
+
+  /** A decoy for an unknown user. Throws LOGIN_UNAVAILABLE if this node cannot tell. */
+  credentialOf(user: string, mechanism?: ScramMechanism): Credential {
+    const { passwords, sessions } = this.#deps;
+    const { staleness } = sessions;
+    if (staleness !== undefined && !passwords.isAdmin(user)) throw staleness;
+    return passwords.find(user, mechanism) ?? passwords.decoy(user, mechanism ?? 'SCRAM-SHA-256');
+  }
+
+  /** `isRight`: whether the client knows the password of this credential. */
+  async withProof(
+    applicant: Applicant,
+    mechanism: Mechanism,
+    credential: Credential,
+    isRight: () => boolean | Promise<boolean>,
+  ): Promise<Login> {
+    const { passwords, clock } = this.#deps;
+    const { user } = credential;
+    const key = `${applicant.caller.host} ${user}`;
+    for (let waits = 0; this.#penalties.has(key); waits++) {
+      if (waits === WAITS_MAX)
+        throw new ApiError(
+          'LOGIN_UNAVAILABLE',
+          'too many failed logins from this address: try again later',
+        );
+      await this.#penalties.get(key);
+    }
+    const startMs = clock.monotonicMs();
+    const exists = passwords.isCurrent(credential);
+    const verdict = exists && isRight();
+    // An `await` would let the other waiting attempts pass before the penalty is set.
+    if (verdict instanceof Promise ? await verdict : verdict) {
+      return this.#accepted(applicant, mechanism, {
+        principal: { kind: 'user', name: user, isAdmin: passwords.isAdmin(user) },
+        credential,
+      });
+    }
+    const penalty = this.#delay(startMs).then(() => void this.#penalties.delete(key));
+    this.#penalties.set(key, penalty);
+    await penalty;
+    // An unknown name may be a password in the wrong field.
+    throw this.refused(
+      applicant,
+      mechanism,
+      loginRefusal('wrong user name or password'),
+      exists ? user : undefined,
+    );
+  }
+
+  async withToken(applicant: Applicant, token: string): Promise<Login> {
+    const { tokens, clock } = this.#deps;
+    const startMs = clock.monotonicMs();
+    try {
+      if (tokens === undefined)
+        throw loginRefusal('this cluster takes no tokens: log in with a password');
+      return this.#accepted(applicant, 'OAUTHBEARER', this.#loginOf(await tokens.verify(token)));
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.retriable) throw error;
+      await this.#delay(startMs);
+      throw this.refused(applicant, 'OAUTHBEARER', error);
+    }
+  }
+
+  /** Records a failed login, and returns its error. */
+  refused({ caller }: Applicant, mechanism: string, error: ApiError, user?: string): ApiError {
+    this.#failures.add(1);
+    this.#deps.audit.record('loginFailed', caller, {
+      user,
+      operation: mechanism,
+      error: error.message,
+    });
+    return error;
+  }
+
+  #accepted({ caller }: Applicant, mechanism: string, login: Login): Login {
+    this.#deps.sessions.check(login);
+    this.#deps.audit.record(
+      'login',
+      { ...caller, principal: login.principal },
+      { operation: mechanism },
+    );
+    return login;
+  }
+
+  #loginOf(claims: TokenClaims): Login {
+    const {
+      'sasl.oauthbearer.sub.claim.name': ofName,
+      'sasl.oauthbearer.roles.claim.name': ofRoles,
+    } = this.#config;
+    const name = claimAt(claims, ofName);
+    if (typeof name !== 'string' || name === '') {
+      throw loginRefusal(
+        `the token has no claim "${ofName}" with the name of the user: see sasl.oauthbearer.sub.claim.name`,
+      );
+    }
+    const told = ofRoles === '' ? [] : claimAt(claims, ofRoles);
+    const roles = (typeof told === 'string' ? told.split(' ') : [told].flat()).filter(
+      (role) => typeof role === 'string',
+    );
+    return { principal: { kind: 'user', name, roles }, expiresMs: claims.exp * 1000 };
+  }
+
+  #takesSecrets({ tls }: Applicant): boolean {
+    return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
+  }
+
+  /** It counts from the start of the check, whose time would tell whether the user exists. */
+  #delay(startMs: number): Promise<void> {
+    const { clock, timers } = this.#deps;
+    const leftMs =
+      startMs + this.#config['connection.failed.authentication.delay.ms'] - clock.monotonicMs();
+    return new Promise((resolve) => void timers.after(Math.max(0, leftMs), resolve));
+  }
+}
+
+/** A claim of this name, or else a path with dots. */
+const claimAt = (claims: TokenClaims, path: string): unknown =>
+  claims[path] ??
+  path
+    .split('.')
+    .reduce<unknown>(
+      (at, name) => (at instanceof Object ? Reflect.get(at, name) : undefined),
+      claims,
+    );

@@ -1,0 +1,147 @@
+/**
+ * The credentials of users, and the check of a password that a client has sent as it is. That needs PBKDF2,
+ * which shares its threads with the syncs of logs. So one hash runs at a time, and a correct password
+ * is remembered as a digest for as long as its credential is current.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import {
+  ITERATIONS_MIN,
+  SALT_BYTES,
+  SCRAM_MECHANISMS,
+  hashOf,
+  scramKeys,
+} from '@relevo/base/scram';
+import type { ScramMechanism } from '@relevo/base/scram';
+import { credentialKey } from '@relevo/controller/parts/security';
+import type { Credential, SecurityState } from '@relevo/controller/parts/security';
+
+export const ADMIN = 'admin';
+/** Hashes that wait for their turn: from one address, and from all. */
+const WAITING_PER_HOST_MAX = 64;
+const WAITING_MAX = 1024;
+
+export interface PasswordsDeps extends Pick<Ports, 'cryptography' | 'random'> {
+  readonly image: () => SecurityState;
+  readonly clusterSecrets: readonly Uint8Array[];
+  readonly adminPassword?: string | undefined;
+}
+
+export const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+export const fromBase64 = (text: string): Uint8Array => Buffer.from(text, 'base64');
+
+export class Passwords {
+  readonly #deps: PasswordsDeps;
+  readonly #ofAdmin = new Map<ScramMechanism, Credential>();
+  readonly #digests = new WeakMap<Credential, Uint8Array>();
+  /** By the digest of credential and password. */
+  readonly #waiting = new Map<
+    string,
+    { readonly host: string; readonly isRight: Promise<boolean> }
+  >();
+  #last: Promise<unknown> = Promise.resolve();
+  #digestKey: Uint8Array | undefined;
+
+  constructor(deps: PasswordsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Hashes the admin's password. */
+  async start(): Promise<void> {
+    const { adminPassword, cryptography } = this.#deps;
+    if (adminPassword === undefined) return;
+    for (const mechanism of SCRAM_MECHANISMS) {
+      const blank = this.decoy(ADMIN, mechanism);
+      const salted = await cryptography.pbkdf2(
+        hashOf(mechanism),
+        adminPassword,
+        fromBase64(blank.salt),
+        blank.iterations,
+      );
+      this.#ofAdmin.set(mechanism, { ...blank, ...this.keysOf(mechanism, salted) });
+    }
+  }
+
+  /** Whether the password of this user is in the node's file. */
+  isAdmin(user: string): boolean {
+    return user === ADMIN && this.#deps.adminPassword !== undefined;
+  }
+
+  /** Without a mechanism: for any. */
+  find(user: string, mechanism?: ScramMechanism): Credential | undefined {
+    if (mechanism === undefined)
+      return this.find(user, 'SCRAM-SHA-256') ?? this.find(user, 'SCRAM-SHA-512');
+    if (this.isAdmin(user)) return this.#ofAdmin.get(mechanism);
+    return this.#deps.image().credentials.get(credentialKey({ user, mechanism }));
+  }
+
+  isCurrent({ user, mechanism, storedKey }: Credential): boolean {
+    return this.find(user, mechanism)?.storedKey === storedKey;
+  }
+
+  /** Matches no password. Its salt is always the same, so that an unknown user looks like a known one. */
+  decoy(user: string, mechanism: ScramMechanism): Credential {
+    const { cryptography, clusterSecrets } = this.#deps;
+    const salt = cryptography.hmac(
+      'sha512',
+      clusterSecrets[0] ?? this.#key,
+      `salt ${mechanism} ${user}`,
+    );
+    return {
+      user,
+      mechanism,
+      iterations: ITERATIONS_MIN,
+      salt: base64(salt.subarray(0, SALT_BYTES)),
+      storedKey: '',
+      serverKey: '',
+    };
+  }
+
+  keysOf(
+    mechanism: ScramMechanism,
+    saltedPassword: Uint8Array,
+  ): Pick<Credential, 'storedKey' | 'serverKey'> {
+    const { storedKey, serverKey } = scramKeys(this.#deps.cryptography, mechanism, saltedPassword);
+    return { storedKey: base64(storedKey), serverKey: base64(serverKey) };
+  }
+
+  /** Throws LOGIN_UNAVAILABLE if too many hashes wait. */
+  matches(credential: Credential, password: string, host: string): boolean | Promise<boolean> {
+    const { cryptography } = this.#deps;
+    const digest = cryptography.hmac('sha256', this.#key, credential.storedKey + password);
+    const known = this.#digests.get(credential);
+    if (known !== undefined) return cryptography.isEqual(known, digest);
+    const key = base64(digest);
+    const running = this.#waiting.get(key);
+    if (running !== undefined) return running.isRight;
+    const ofHost = [...this.#waiting.values()].filter((one) => one.host === host);
+    if (this.#waiting.size >= WAITING_MAX || ofHost.length >= WAITING_PER_HOST_MAX) {
+      throw new ApiError(
+        'LOGIN_UNAVAILABLE',
+        'too many logins wait for their check: try again, or use SCRAM',
+      );
+    }
+    const isRight = this.#last.then(async () => {
+      const { mechanism, salt, iterations, storedKey } = credential;
+      const salted = await cryptography.pbkdf2(
+        hashOf(mechanism),
+        password,
+        fromBase64(salt),
+        iterations,
+      );
+      const isSame = cryptography.isEqual(
+        scramKeys(cryptography, mechanism, salted).storedKey,
+        fromBase64(storedKey),
+      );
+      if (isSame) this.#digests.set(credential, digest);
+      return isSame;
+    });
+    this.#waiting.set(key, { host, isRight });
+    this.#last = Promise.allSettled([isRight]).then(() => this.#waiting.delete(key));
+    return isRight;
+  }
+
+  get #key(): Uint8Array {
+    return (this.#digestKey ??= this.#deps.random.bytes(32));
+  }
+}

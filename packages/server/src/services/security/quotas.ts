@@ -1,0 +1,117 @@
+/**
+ * What a client may use of this broker per second. Each account knows until when its use is paid for (the
+ * generic cell rate algorithm). Work is counted when it is done, and the client then waits until that time.
+ * The door decides how its protocol makes a client wait.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { Counter, Ports } from '@relevo/base/ports';
+import { quotaKey } from '@relevo/controller/parts/security';
+import type { Quota, QuotaName, SecurityState } from '@relevo/controller/parts/security';
+import { userOf } from '../caller.ts';
+import type { Caller } from '../caller.ts';
+
+/** An idle client saves up this much time. Topics are created in bursts: Kafka allows 11 s. */
+const BURST_MS = 1000;
+const MUTATION_BURST_MS = 11_000;
+const DELAY_MAX_MS = 300_000;
+/** A new connection that would have to wait longer is refused, as in Kafka. */
+const CONNECTION_DELAY_MAX_MS = 1000;
+/** Above this, the account that was used longest ago is forgotten. */
+const ACCOUNTS_MAX = 100_000;
+/** Longer client ids share an account. */
+const CLIENT_ID_MAX = 256;
+
+export interface QuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
+  readonly image: () => SecurityState;
+}
+
+export class Quotas {
+  readonly #deps: QuotasDeps;
+  readonly #paidUntilMs = new Map<string, number>();
+  readonly #throttled: Counter;
+
+  constructor(deps: QuotasDeps) {
+    this.#deps = deps;
+    this.#throttled = deps.metrics.counter(
+      'relevo_quota_throttled_total',
+      'Requests and connections after which a client had to wait for its quota.',
+    );
+  }
+
+  /** Per second; undefined: there is no limit. */
+  rateOf(caller: Caller, name: QuotaName): number | undefined {
+    const quota = this.#find(caller, name);
+    return quota && Number(quota.rate);
+  }
+
+  /** Counts `amount`, and returns how long the caller must wait now. */
+  charge(caller: Caller, name: QuotaName, amount: number): number {
+    const quota = this.#find(caller, name);
+    if (quota === undefined) return 0;
+    const { user, clientId, ip, rate } = quota;
+    // Each user, client id or address has a default quota for itself. A new rate is a new account.
+    const key =
+      rate +
+      quotaKey({
+        name,
+        user: user === '' ? userOf(caller.principal) : user,
+        clientId: clientId === '' ? caller.clientId.slice(0, CLIENT_ID_MAX) : clientId,
+        ip: ip === '' ? caller.host : ip,
+      });
+    const nowMs = this.#deps.clock.monotonicMs();
+    const idleMs = nowMs - (name === 'controller_mutation_rate' ? MUTATION_BURST_MS : BURST_MS);
+    const fromMs = Math.max(this.#paidUntilMs.get(key) ?? idleMs, idleMs);
+    const untilMs = Math.min(fromMs + (1000 * amount) / Number(rate), nowMs + DELAY_MAX_MS);
+    this.#paidUntilMs.delete(key);
+    this.#paidUntilMs.set(key, untilMs);
+    if (this.#paidUntilMs.size > ACCOUNTS_MAX)
+      this.#paidUntilMs.delete(this.#paidUntilMs.keys().next().value ?? key);
+    if (amount > 0 && untilMs > nowMs) this.#throttled.add(1);
+    return Math.max(0, Math.round(untilMs - nowMs));
+  }
+
+  /** How long the caller must still wait. Throws THROTTLING_QUOTA_EXCEEDED if that is above `maxMs`. */
+  delayMs(caller: Caller, name: QuotaName, maxMs: number = Infinity): number {
+    const delayMs = this.charge(caller, name, 0);
+    if (delayMs <= maxMs) return delayMs;
+    const message = `the quota ${name} of ${this.rateOf(caller, name)} per second is used up: try again in ${delayMs} ms`;
+    throw new ApiError('THROTTLING_QUOTA_EXCEEDED', message);
+  }
+
+  /** Counts a new connection, and returns how long it must wait. Throws like `delayMs`. */
+  connect(caller: Caller): number {
+    this.delayMs(caller, 'connection_creation_rate', CONNECTION_DELAY_MAX_MS);
+    return this.charge(caller, 'connection_creation_rate', 1);
+  }
+
+  /** Kafka's order: the user counts before the client id, and a name before a default. */
+  #find(caller: Caller, name: QuotaName): Quota | undefined {
+    const { quotas } = this.#deps.image();
+    if (quotas.size === 0) return undefined;
+    const at = (user?: string, clientId?: string, ip?: string): Quota | undefined =>
+      quotas.get(quotaKey({ name, user, clientId, ip }));
+    for (const user of [userOf(caller.principal), '', undefined]) {
+      const quota = at(user, caller.clientId) ?? at(user, '') ?? at(user);
+      if (quota !== undefined) return quota;
+    }
+    return at(undefined, undefined, caller.host) ?? at(undefined, undefined, '');
+  }
+}
+
+/** The bytes of batches, keys and values in a message of any protocol. */
+export function payloadBytes(message: unknown): number {
+  if (message instanceof Uint8Array) return message.length;
+  if (typeof message !== 'object' || message === null) return 0;
+  let bytes = 0;
+  for (const field of Object.values(message)) bytes += payloadBytes(field);
+  return bytes;
+}
+
+/** A fetch that asks for at most one second of a quota, so that the wait after it is short. */
+export function limitedFetch(request: unknown, bytesPerSecond: number): unknown {
+  if (!(request instanceof Object && 'maxBytes' in request)) return request;
+  const isWithin = Number(request.maxBytes) > 0 && Number(request.maxBytes) <= bytesPerSecond;
+  return isWithin
+    ? request
+    : { ...request, maxBytes: Math.ceil(Math.min(bytesPerSecond, 2 ** 24)) };
+}

@@ -1,0 +1,134 @@
+/** Describes and changes users, rights and quotas. */
+import type { Right } from '@relevo/base/rights';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { PlainFields } from '@relevo/controller/parts/part';
+import { parseRight } from '@relevo/controller/parts/security';
+import type { SecurityRecord, SecurityState } from '@relevo/controller/parts/security';
+import { checkSecurityLevel } from '@relevo/controller/security-commands';
+import type { AclMode } from '../../config/security-config.ts';
+import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { Access } from '../access.ts';
+import { canonicalHost, userOf } from '../caller.ts';
+import type { Caller } from '../caller.ts';
+import { checkCount } from '../request-limits.ts';
+import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
+import type { Passwords } from './passwords.ts';
+import { checkManaged, parsed, removalOf } from './security-records.ts';
+
+export type Part = keyof SecurityState;
+
+/** As in Kafka. */
+export const CHANGES_MAX = 10_000;
+const CHANGES_PER_EVENT = 50;
+
+export interface RightsQuestion {
+  /** Empty: the caller. */
+  readonly user: string;
+  readonly roles: readonly string[];
+  readonly host: string;
+  readonly rights: readonly PlainFields<Right>[];
+}
+
+export interface SecurityAdminDeps {
+  readonly access: Access;
+  readonly authorizer: AclAuthorizer;
+  readonly passwords: Passwords;
+  readonly image: () => ClusterImage;
+  readonly controller: Pick<ControllerAdminClient, 'alterSecurity'>;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+}
+
+export class SecurityAdmin {
+  readonly #deps: SecurityAdminDeps;
+
+  constructor(deps: SecurityAdminDeps) {
+    this.#deps = deps;
+  }
+
+  get mode(): AclMode {
+    return this.#deps.access.mode;
+  }
+
+  /** Doors must not pass on the keys of credentials. */
+  async describe<Asked extends Part>(caller: Caller, part: Asked): Promise<SecurityState[Asked]> {
+    const { access, standing, image } = this.#deps;
+    access.check(caller, part === 'quotas' ? 'describeQuotas' : 'describeRights', 'cluster');
+    await standing.untilCurrent();
+    return image()[part];
+  }
+
+  /** Commits the records that `decide` makes from the current state, all or none. They must be of these parts. */
+  async alter(
+    caller: Caller,
+    parts: readonly Part[],
+    decide: (state: SecurityState) => readonly SecurityRecord[],
+  ): Promise<void> {
+    const { access, standing, image, controller } = this.#deps;
+    for (const part of parts)
+      access.check(caller, part === 'quotas' ? 'alterQuotas' : 'alterRights', 'cluster');
+    await standing.untilCurrent();
+    checkSecurityLevel(image());
+    const records = decide(image());
+    checkCount('changes', records.length, CHANGES_MAX);
+    if (records.length === 0) return;
+    const outcome = controller.alterSecurity(records);
+    for (let at = 0; at < records.length; at += CHANGES_PER_EVENT) {
+      void access.audited(
+        caller,
+        'alterSecurity',
+        records.slice(at, at + CHANGES_PER_EVENT).map(withoutKeys),
+        outcome,
+      );
+    }
+    await outcome;
+  }
+
+  /** A later user of the same name inherits nothing. Denials stay, because a certificate or token may have the name too. */
+  deletionOf(
+    users: readonly string[],
+    { credentials, roleMembers, acls }: SecurityState,
+  ): SecurityRecord[] {
+    for (const user of users) checkManaged(this.#deps.passwords, user);
+    const principals = new Set(users.map((user) => `User:${user}`));
+    return [
+      ...[...credentials.values(), ...roleMembers.values()].filter(({ user }) =>
+        principals.has(`User:${user}`),
+      ),
+      ...[...acls.values()].filter(({ principal, deny }) => !deny && principals.has(principal)),
+    ].map(removalOf);
+  }
+
+  /** Looks only at rules, so it tells nothing about topics or groups. */
+  async check(
+    caller: Caller,
+    { user, roles, host, rights }: RightsQuestion,
+  ): Promise<{ readonly user: string; readonly verdicts: Verdict[] }> {
+    const { access, authorizer, passwords, standing } = this.#deps;
+    const isOwn =
+      ['', userOf(caller.principal)].includes(user) && roles.length === 0 && host === '';
+    if (!isOwn) access.check(caller, 'describeRights', 'cluster');
+    checkCount('rights and roles', rights.length * (1 + roles.length));
+    await standing.untilCurrent();
+    const name = user || userOf(caller.principal);
+    const other = {
+      principal: { kind: 'user', name, roles, isAdmin: passwords.isAdmin(name) },
+      host: canonicalHost(host),
+    } as const;
+    return {
+      user: name,
+      verdicts: rights.map((right) =>
+        authorizer.verdict(
+          isOwn ? caller : other,
+          parsed(() => parseRight(right)),
+        ),
+      ),
+    };
+  }
+}
+
+function withoutKeys(record: SecurityRecord): object {
+  if (record.kind !== 'userCredential') return record;
+  const { kind, user, mechanism, removed } = record;
+  return { kind, user, mechanism, removed };
+}

@@ -1,0 +1,16 @@
+/** The real hashes, which are deterministic. PBKDF2 takes its time from the simulated clock. */
+import { createHash, createHmac, pbkdf2Sync } from 'node:crypto';
+import type { Cryptography, Timers } from '@relevo/base/ports';
+
+const PBKDF2_MS = 2;
+
+export const simulatedCryptography = (timers: Timers): Cryptography => ({
+  hash: (name, bytes) => createHash(name).update(bytes).digest(),
+  hmac: (name, key, text) => createHmac(name, key).update(text).digest(),
+  pbkdf2: (name, password, salt, iterations) =>
+    new Promise((resolve) => {
+      const length = name === 'sha256' ? 32 : 64;
+      timers.after(PBKDF2_MS, () => resolve(pbkdf2Sync(password, salt, iterations, length, name)));
+    }),
+  isEqual: (a, b) => Buffer.compare(a, b) === 0,
+});
