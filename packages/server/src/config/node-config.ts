@@ -410,6 +410,19 @@ const OTHER_VARIABLES = new Set([
   'RELEVO_IMAGE',
   'RELEVO_PROFILE',
   'RELEVO_REWRITE',
+  // The login of the command line, which also runs in a broker's container.
+  ...[
+    'TLS',
+    'CA',
+    'CERT',
+    'KEY',
+    'USER',
+    'PASSWORD',
+    'PASSWORD_FILE',
+    'TOKEN',
+    'TOKEN_FILE',
+    'MECHANISM',
+  ].map(variableOf),
 ]);
 
 export interface ConfigSources {
