@@ -9,8 +9,9 @@ const SIMULATIONS = [
   'packages/*/test/**/*-{chaos,model,property}.test.ts',
 ];
 
-/** Real clusters that are upgraded, damaged or restarted. `npm run test:operations`. */
-const OPERATIONS = 'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits}.test.ts';
+/** Real clusters that are upgraded, damaged, restarted or secured. `npm run test:operations`. */
+const OPERATIONS =
+  'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits,security/logins,security/sessions}.test.ts';
 
 const project = (name: string, include: string[], options: object = {}) => ({
   test: {

@@ -2,7 +2,10 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import type { ConnectionOptions } from 'node:tls';
 import { FrameReader, requestFrame } from '@relevo/kafka/frames';
+import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
 import type { MessageCodec } from '@relevo/kafka/wire';
 
 const API_VERSIONS = 18;
@@ -34,12 +37,23 @@ export class KafkaConnection {
     });
   }
 
-  static async open(address: string): Promise<KafkaConnection> {
+  /** `first` is sent before the TLS handshake. */
+  static async open(
+    address: string,
+    tls?: ConnectionOptions,
+    { first, ...from }: { first?: string; localAddress?: string } = {},
+  ): Promise<KafkaConnection> {
     const colon = address.lastIndexOf(':');
     const host = address.slice(0, colon);
-    const socket = connect({ host, port: Number(address.slice(colon + 1)), noDelay: true });
+    const socket = connect({
+      ...from,
+      host,
+      port: Number(address.slice(colon + 1)),
+      noDelay: true,
+    });
     await once(socket, 'connect');
-    return new KafkaConnection(socket);
+    if (first !== undefined) await new Promise((done) => socket.write(first, done));
+    return new KafkaConnection(tls ? connectTls({ ...tls, socket, host }) : socket);
   }
 
   call<Request, Response>(
@@ -51,12 +65,23 @@ export class KafkaConnection {
     const header = { apiKey, version, correlationId, clientId: 'test' };
     this.socket.write(requestFrame(request, message, header));
     return new Promise((resolve, reject) => {
+      if (this.socket.destroyed) reject(new Error('the broker has closed the connection'));
       this.#failed.push(reject);
       this.#waiting.set(correlationId, (frame) => {
         const hasTags = version >= response.flexibleFrom && apiKey !== API_VERSIONS;
         resolve(response.decode(frame.subarray(hasTags ? 5 : 4), version));
       });
     });
+  }
+
+  /** Logs in with PLAIN. */
+  async logIn(user: string, password: string) {
+    await this.call(SaslHandshakeApi, { mechanism: 'PLAIN' });
+    return this.authenticate(`\0${user}\0${password}`);
+  }
+
+  authenticate(message: string) {
+    return this.call(SaslAuthenticateApi, { authBytes: Buffer.from(message) });
   }
 
   close(): void {

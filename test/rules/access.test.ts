@@ -2,81 +2,26 @@
  * Every RPC and every Kafka API asks Access. Only the broker that the client is connected to refuses,
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
-import { inspect } from 'node:util';
-import { utf8Encode } from '@relevo/base/bytes';
-import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
+import {
+  LISTINGS,
+  OPEN,
+  REFUSAL,
+  createSecrets,
+  textOf,
+  valuesFor,
+} from '../lib/intruding-requests.ts';
 import { grpcSamples, kafkaSamples } from '../lib/sample-requests.ts';
 
 const GRPC = await grpcSamples();
 const KAFKA = await kafkaSamples();
 
-/** What a client needs before it can have rights. As in Kafka, that includes the brokers' addresses. */
-const OPEN = new Set(['ApiVersions', 'DescribeCluster']);
-/** These leave out what the caller may not see. */
-const LISTINGS = /List(Groups|Queues|Transactions)$/;
-const REFUSAL = /_AUTHORIZATION_FAILED|(?:[eE]rror|[cC]ode): (?:29|30|31|53)\b/;
-
-function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
-  const builder = new BatchBuilder(128);
-  builder.append(null, utf8Encode('intruder'), NO_HEADERS, clock.wallMs());
-  const batch = builder.build({}, crc32c);
-  const named = (value, ...names: string[]) => Object.fromEntries(names.map((it) => [it, value]));
-  const common = {
-    ...named('orders', 'name', 'topic', 'topics', 'topicName', 'topicNames', 'resourceName'),
-    ...named('billing', 'group', 'groupId', 'groups', 'groupsNames', 'groupIds'),
-    ...named('payments', 'transactionalId', 'transactionalIds', 'v3AndBelowTransactionalId'),
-    ...named(1_000, 'timeoutMs', 'maxBytes', 'partitionMaxBytes', 'transactionTimeoutMs'),
-    ...named(-1, 'acks', 'leaderEpoch', 'replicationFactor'),
-    start: 'earliest',
-    ...named(1, 'maxRecords', 'limit', 'before', 'credit', 'committedOffset'),
-    ...{ topicId, partitions: 0, memberId: 'member', rebalanceTimeoutMs: 10_000 },
-  };
-  const grpc = {
-    ...common,
-    ...{ batch, tokens: receipt, value: utf8Encode('intruder'), execute: true, earliest: true },
-    ...named({ 'retention.ms': '1000' }, 'AlterTopicConfigRequest.set'),
-    ...named(-1, 'lastEpoch'),
-    ...named(null, 'assignment', 'headers', 'acknowledgements', 'current', 'owned'),
-    ...named(null, 'ProduceRequest.transactionalId', 'DeleteTopicRequest.topicId'),
-    ...named(2, 'CreateTopicRequest.partitions', 'CreatePartitionsRequest.partitions'),
-    ...{ 'CreateTopicRequest.name': 'new', 'AlterQueueRequest.set': {}, holder: 'holder' },
-  };
-  const kafka = {
-    ...common,
-    ...{ records: batch, resourceType: 2, value: '1000', count: 2, numPartitions: 1 },
-    ...named('billing', 'key', 'coordinatorKeys'),
-    ...named('retention.ms', 'AlterableConfig.name', 'CreatableTopicConfig.name'),
-    ...named(0, 'partitionIndexes', 'ConsumerGroupHeartbeatRequest.memberEpoch'),
-    ...named(null, 'assignments', 'cursor', 'forgottenTopicsData', 'replicaState'),
-    ...named(null, 'ProduceRequest.transactionalId', 'DeleteTopicState.name', 'topicNames'),
-    ...named(null, 'acknowledgementBatches', 'ConsumerGroupHeartbeatRequest.topicPartitions'),
-    ...{ 'CreatableTopic.name': 'new', subscribedTopicNames: 'orders', protocolType: 'consumer' },
-    protocolName: 'range',
-    ...{ sessionTimeoutMs: 10_000, clientSoftwareName: 'test', clientSoftwareVersion: '1' },
-  };
-  return { grpc, kafka };
-}
-
-/** Bytes appear as text, so that a record in a response is found. */
-const textOf = (value: unknown): string =>
-  inspect(
-    JSON.parse(
-      JSON.stringify(value, function (key) {
-        const part = this[key];
-        if (part instanceof Error) return { code: part.code, message: part.message };
-        return part instanceof Uint8Array ? Buffer.from(part).toString('latin1') : part;
-      }),
-    ),
-    { depth: null, breakLength: Infinity, maxArrayLength: null, maxStringLength: null },
-  );
-
-/** Runs `check` on a cluster with data. All that no request names is called "secret". */
+/** Runs `check` on a cluster with data. */
 function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<void> {
   const world = new World({ seed: 1, limitMs: 3_600_000 });
   const rules = { refusing: -1, questions: 0 };
@@ -96,26 +41,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
   return world.run(async () => {
     await cluster.start();
     const relevo = await connectClient(world, 'sdk', cluster.addresses);
-    await relevo.admin.createTopic({ topic: 'secret-topic', partitions: 1 });
-    const { topicId } = await relevo.admin.createTopic({ topic: 'orders', partitions: 1 });
-    const record = { topic: 'orders', value: 'secret record' };
-    const [{ token }] = await relevo.producer({ receiptTokens: true }).send([record, record]);
-    for (const [transactionalId, group] of [
-      ['payments', 'billing'],
-      ['secret-id', 'secret-group'],
-    ]) {
-      await relevo.producer({ transactionalId }).transaction((tx) => void tx.send(record));
-      await relevo.admin.resetGroupOffsets({
-        group,
-        topics: [{ topic: 'orders' }],
-        to: 'earliest',
-        execute: true,
-      });
-    }
-    await relevo.admin.queues.alter({
-      group: 'secret-queue',
-      set: { 'share.delivery.count.limit': '3' },
-    });
+    const { topicId, token } = await createSecrets(relevo);
     await relevo.close();
     await world.sleep(5_000);
 
@@ -165,7 +91,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
       const logs = [...topicsById.values()].flatMap(({ id, name, partitions }) =>
         partitions.map(({ leader }, partition) => {
           const log = parts.get(leader).partitions.led({ topicId: id, partition });
-          return `${name} ${log.logStartOffset} ${log.logEndOffset}`;
+          return `${name} ${log?.logStartOffset} ${log?.logEndOffset}`;
         }),
       );
       return [index, ...logs].join();

@@ -18,9 +18,16 @@ function exampleOf(field: protobuf.Field, seed: number): unknown {
 }
 
 /** Fields that take only certain words. */
-const WORDS: Readonly<Record<string, string>> = { reason: 'balance', rebalance: 'requested' };
+const WORDS: Readonly<Record<string, string>> = {
+  reason: 'balance',
+  rebalance: 'requested',
+  mechanism: 'SCRAM-SHA-512',
+  action: 'write',
+  type: 'group',
+  'ClientQuota.name': 'consumer_byte_rate',
+};
 
-function valueOf({ name, type, resolvedType }: protobuf.Field, seed: number): unknown {
+function valueOf({ name, type, resolvedType, parent }: protobuf.Field, seed: number): unknown {
   if (resolvedType instanceof protobuf.Type) {
     return Object.fromEntries(
       resolvedType.fieldsArray.map((field) => [field.name, exampleOf(field, seed * 10 + field.id)]),
@@ -29,7 +36,8 @@ function valueOf({ name, type, resolvedType }: protobuf.Field, seed: number): un
   if (resolvedType instanceof protobuf.Enum) return Object.values(resolvedType.values).at(-1);
   if (type === 'bytes') return Uint8Array.of(seed);
   // Valid as an id, too.
-  if (type === 'string') return WORDS[name] ?? String(seed).padStart(22, 'x');
+  if (type === 'string')
+    return WORDS[name] ?? WORDS[`${parent?.name}.${name}`] ?? String(seed).padStart(22, 'x');
   return type === 'bool' ? true : seed;
 }
 

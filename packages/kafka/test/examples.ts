@@ -144,7 +144,8 @@ export function exampleOf({ schema, version }: MessageVersion, shape: Shape): Va
       case 'int8':
         return 0 - (number % 128);
       case 'float64':
-        return number * 1.25;
+        // Kafka's reader of JSON refuses a whole number here.
+        return number + 0.25;
       case 'uint16':
         return number * 257;
       case 'int16':

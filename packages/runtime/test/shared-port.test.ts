@@ -28,7 +28,7 @@ const echo: Method<string, string, 'unary'> = {
 /** Kafka clients get back what they send, and the address that they have reached. */
 async function served(): Promise<string> {
   const sharedAddress = '127.0.0.1:0';
-  const ports = createPorts({ sharedAddress, logger: { level: 'silent' } });
+  const ports = createPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
   const say = route(echo, (request) => Promise.resolve(`heard ${request}`));
   const grpc = await ports.transport.listen(sharedAddress, [say]);
   const kafka = await ports.sockets.listen(sharedAddress, (socket: Socket) => ({
@@ -36,7 +36,12 @@ async function served(): Promise<string> {
     onEnd: () => undefined,
   }));
   const http = await startHttpServer({
-    ...{ host: '127.0.0.1', port: 0, metrics: ports.metrics, shared: ports.shared },
+    ...{
+      host: '127.0.0.1',
+      port: 0,
+      metrics: ports.metrics,
+      shared: ports.listenPorts.at(sharedAddress),
+    },
     ...{ unhealthy: () => undefined, unready: () => undefined },
   });
   closers.push(
@@ -95,7 +100,7 @@ test('the first bytes tell the protocol as soon as they can', () => {
 
 test('another protocol joins with a matcher for its first bytes', async () => {
   const sharedAddress = '127.0.0.1:0';
-  const { sockets } = createPorts({ sharedAddress, logger: { level: 'silent' } });
+  const { sockets } = createPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
   const saying = (name: string) => (socket: Socket) => ({
     onBytes: () => void socket.send([Buffer.from(name)]),
     onEnd: () => undefined,

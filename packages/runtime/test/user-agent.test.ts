@@ -12,7 +12,7 @@ test('the log of a failed call says who called', async () => {
   const transport = new GrpcTransport({ logger: { ...SILENT_LOGGER, error } });
   const failing = route(echo, () => Promise.reject(new TypeError('a bug')));
   const listener = await transport.listen('127.0.0.1:0', [failing]);
-  const channel = new GrpcDialer('billing relevo/1.2.3').dial(listener.address);
+  const channel = new GrpcDialer({ userAgent: 'billing relevo/1.2.3' }).dial(listener.address);
   await expect(channel.call(echo, 'x', { deadlineMs: 10_000 })).rejects.toThrow('a bug');
   expect(agents).toEqual([expect.stringMatching(/^billing relevo\/1\.2\.3 grpc-node/)]);
   channel.close();

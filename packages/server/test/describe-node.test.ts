@@ -42,6 +42,7 @@ test('contains its settings, its clock and its metadata state', () => {
     unready: '',
     interBrokerListener: 'inside',
     clusterListeners: ['inside'],
+    securityTransition: 'none',
     insecureListeners: [],
     membership: 'secret',
     offlineReplicas: ['orders-3: the log is damaged'],

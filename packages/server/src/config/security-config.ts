@@ -60,7 +60,7 @@ export const securityFields: Fields<SecurityConfig> = {
   'sasl.oauthbearer.jwks.endpoint.refresh.ms': milliseconds(1000).default(300_000),
   'sasl.oauthbearer.expected.issuer': text().default(''),
   'sasl.oauthbearer.expected.audience': list(
-    z.string().min(1),
+    z.string().min(1, 'must not be empty'),
     'must be names, separated by commas',
   ).default([]),
   'sasl.oauthbearer.sub.claim.name': text().default('sub'),
@@ -113,7 +113,7 @@ export interface SecurityConfig {
   readonly 'ssl.ca.location': string;
   /** Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous. Default: none. */
   readonly 'ssl.client.auth': 'none' | 'requested' | 'required';
-  /** Kafka's rules that make the name of a user from the subject of its certificate. Default: `DEFAULT`, the whole subject. */
+  /** Kafka's rules that make the name of a user from the subject of its certificate. DEFAULT is the whole subject. Default: DEFAULT. */
   readonly 'ssl.principal.mapping.rules': string;
   /**
    * The subjects of the nodes' certificates, separated by semicolons. Only callers with one of them may use the internal

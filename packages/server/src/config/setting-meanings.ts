@@ -167,6 +167,49 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Connections of the Kafka protocol without a request for this long are closed.',
   'socket.request.max.bytes':
     'The largest request of a producer with the Kafka protocol. Other requests have up to 16 MiB.',
+  'listener.security.protocol.map':
+    '`NAME:PROTOCOL` for the listeners of gRPC and Kafka, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry.',
+  'security.transition':
+    'For the rolling restarts that secure a running cluster. With `accept` and `prefer`, listeners also serve clients without TLS or a login. With `accept`, this node still connects to other nodes without TLS.',
+  'security.stale.metadata.max.ms':
+    "A node that has lost the controllers for this long may have missed a revocation. It then serves only the admin of `sasl.admin.password.file`. Records are refused earlier, when the broker's session ends.",
+  'ssl.certificate.location':
+    "A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes.",
+  'ssl.key.location': "A PEM file with the node's private key, without a password.",
+  'ssl.ca.location': 'A PEM file with the CAs that sign the certificates of nodes and clients.',
+  'ssl.client.auth':
+    'Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous.',
+  'ssl.principal.mapping.rules':
+    "Kafka's rules that make the name of a user from the subject of its certificate. DEFAULT is the whole subject.",
+  'cluster.node.subjects':
+    "The subjects of the nodes' certificates, separated by semicolons. Only callers with one of them may use the internal services.",
+  'sasl.enabled.mechanisms': 'How clients of SASL listeners may log in.',
+  'sasl.admin.password.file':
+    'A file with the password of the user `admin`, who may do everything. Only the owner may have access to it.',
+  'sasl.plaintext.secrets.allowed':
+    'Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither.',
+  'sasl.oauthbearer.jwks.endpoint.url':
+    'Where the identity provider publishes the keys that sign its tokens.',
+  'sasl.oauthbearer.jwks.endpoint.refresh.ms':
+    'How often these keys are loaded again. A token with an unknown key loads them at once.',
+  'sasl.oauthbearer.expected.issuer':
+    'The claim `iss` that tokens must have. Required for OAUTHBEARER.',
+  'sasl.oauthbearer.expected.audience':
+    'The claim `aud` of a token must have one of these. Required for OAUTHBEARER.',
+  'sasl.oauthbearer.sub.claim.name': 'The claim with the name of the user.',
+  'sasl.oauthbearer.roles.claim.name':
+    'The claim with the roles of the user, for example `groups` or `realm_access.roles`.',
+  'connections.max.reauth.ms':
+    "Kafka's clients must log in again after this time. 0: only when their token expires.",
+  'connection.failed.authentication.delay.ms':
+    'A failed login is answered after this time, and so is the next one of that user from that address.',
+  'acl.mode':
+    '`enforce`: clients need rights. `learn`: everything is allowed, and the audit log records what would be denied.',
+  'super.users': 'Who may do everything: `User:NAME` or `Role:NAME`, separated by semicolons.',
+  'allow.everyone.if.no.acl.found':
+    'Whether everybody may use a resource that no rule names. That includes the cluster itself.',
+  'proxy.trusted.addresses':
+    'The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only their headers of the PROXY protocol.',
   'metrics.topics.max':
     'The maximum number of topics with metrics of their own. If the cluster has more, the first ones by name have them, and the others are counted together as topic "(other)".',
   'log.level': 'The least severe log lines that are written.',

@@ -20,6 +20,7 @@ import { Access } from '@relevo/server/services/access';
 import { Produces } from '@relevo/server/services/produces';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { expect, test } from 'vitest';
+import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 const MIB = 2 ** 20;
 const BATCH_BYTES = MIB / 4;
@@ -28,6 +29,7 @@ class HandSocket implements Socket {
   readonly peer = '198.51.100.7:1';
   readonly local = '192.0.2.1:9092';
   readonly isProxied = false;
+  readonly origin = { host: '10.0.0.7' };
   readonly sent: Uint8Array[] = [];
   isPaused = false;
   isOpen = true;
@@ -91,20 +93,17 @@ class Door {
     const silent = (): void => undefined;
     const warn = (_: string, facts: unknown) => void this.warnings.push(JSON.stringify(facts));
     const logger = { ...SILENT_LOGGER, warn, child: () => logger };
-    const connection = new Connection(
-      socket,
-      { listener: 'kafka:default', onlyBroker: undefined },
-      {
-        clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
-        timers: { soon: silent, after: () => ({ cancel: silent }) },
-        memory: { take: (length) => new Uint8Array(length), give: silent },
-        ...{ logger, arrivals: this.arrivals, slowReaders: this.slowReaders },
-        metrics: { answered: silent },
-        apis: new Map([[12, api]]),
-        requestBytesMax: 100 * MIB,
-        onEnded: silent,
-      },
-    );
+    const connection = new Connection(socket, PLAINTEXT, {
+      clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
+      timers: { soon: silent, after: () => ({ cancel: silent }) },
+      memory: { take: (length) => new Uint8Array(length), give: silent },
+      ...{ logger, arrivals: this.arrivals, slowReaders: this.slowReaders },
+      metrics: { answered: silent },
+      apis: new Map([[12, api]]),
+      requestBytesMax: 100 * MIB,
+      onEnded: silent,
+      ...withoutSecurity(),
+    });
     socket.onEnd = () => connection.onEnd();
     this.#produces.attach(connection);
     return { socket, connection };
@@ -282,7 +281,6 @@ test.each([
   ['TLS', '\x16\x03\x01', 'speaks TLS'],
   ['gRPC', 'PRI * HTTP/2.0', 'the port of listener.grpc'],
   ['HTTP', 'POST / HTTP/1.1', 'the port of listener.http'],
-  ['SASL', '\0\0\0\x0a\0\x11\0\x01\0\0\0\x01\0\0', 'security.protocol=PLAINTEXT'],
 ])('a client that speaks %s is disconnected, and the log says what to do', (_, bytes, advice) => {
   const door = new Door();
   const { socket, connection } = door.connect();

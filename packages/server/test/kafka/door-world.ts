@@ -22,6 +22,7 @@ import { apiVersions } from '@relevo/server/doors/kafka/apis/18-api-versions';
 import { Arrivals } from '@relevo/server/doors/kafka/arrivals';
 import { Connection } from '@relevo/server/doors/kafka/connection';
 import { SlowReaders } from '@relevo/server/doors/kafka/slow-readers';
+import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 export const PRODUCE = 0;
 export const HEARTBEAT = 12;
@@ -117,8 +118,8 @@ export class DoorWorld {
       ].map((api) => [api.key, api]),
     );
     await sockets.listen(ADDRESS, (socket) => {
-      const options = { listener: 'kafka:default', onlyBroker: undefined };
-      const connection = new Connection(socket, options, {
+      const connection = new Connection(socket, PLAINTEXT, {
+        ...withoutSecurity(),
         ...{ clock, timers, memory, logger, apis, requestBytesMax: REQUEST_BYTES_MAX },
         ...{ arrivals: this.#arrivals, slowReaders: this.#slowReaders },
         metrics: { answered: () => undefined },

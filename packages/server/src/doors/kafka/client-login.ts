@@ -118,6 +118,16 @@ export class ClientLogin {
     return { authBytes, sessionLifetimeMs: 0 };
   }
 
+  /** The connection is closed because of bytes that cannot be read. Before the login, that is a failed one. */
+  unreadable(caller: Caller, why: string): void {
+    if (this.isStranger)
+      this.#deps.logins.refused(
+        { ...this.#options, caller },
+        this.#mechanism ?? 'none',
+        loginRefusal(why),
+      );
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#session?.close();

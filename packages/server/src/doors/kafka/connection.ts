@@ -487,6 +487,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowR
     const isRefused = thrown instanceof MalformedMessage || thrown instanceof ApiError;
     const when = this.#login.isStranger ? 'before the login: ' : '';
     const facts = { peer: this.client.peer, reason: when + messageOf(thrown) };
+    if (thrown instanceof MalformedMessage)
+      this.#login.unreadable(kafkaCaller(this.client, ''), facts.reason);
     if (isRefused) this.#deps.logger.warn(DISCONNECTED, facts);
     else this.#deps.logger.error('a Kafka connection failed', facts);
     this.close();

@@ -40,7 +40,7 @@ export function beginSasl(deps: SaslDeps, applicant: Applicant, asked: string): 
   if (applicant.security.login !== 'sasl') {
     throw new ApiError(
       'ILLEGAL_SASL_STATE',
-      'this listener has no logins: connect without SASL, or to another port',
+      'this listener has no logins: connect without SASL (security.protocol=PLAINTEXT or SSL), or to another port',
     );
   }
   const enabled = logins.mechanisms(applicant);

@@ -1,0 +1,121 @@
+/** Starts and stops the components that `node.ts` lists, and answers for their health. */
+import { defined } from '@relevo/base/assert';
+import type { Origin } from '@relevo/base/ports';
+import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import { DecompressionBudget } from '@relevo/record/decompression-budget';
+import type { Component } from './component.ts';
+import type { NodeConfig } from './config/node-config.ts';
+import { NodeSettings } from './config/node-settings.ts';
+import { openDirectory } from './data-directory.ts';
+import { retirementOf } from './lifecycle/retirement.ts';
+import type { QuorumView } from './metadata/cluster-description.ts';
+import type { NodeHealth } from './node-health.ts';
+import type { Node, NodeDeps } from './node-types.ts';
+import { startError } from './start-error.ts';
+import type { StartError } from './start-error.ts';
+
+/** A node whose data directory is open. */
+export interface Assembled {
+  readonly components: readonly Component[];
+  readonly health: NodeHealth;
+  readonly admitMonitor: Node['admitMonitor'];
+  readonly quorum: () => QuorumView | undefined;
+}
+
+type Assemble = (opened: Opened) => Assembled;
+
+export interface Opened extends NodeDeps {
+  readonly settings: NodeSettings;
+  readonly directory: LogDirectory;
+  readonly onFatal: (reason: StartError) => void;
+  readonly unready: Node['unready'];
+}
+
+export class RunningNode implements Node {
+  readonly settings: NodeSettings;
+  readonly #config: NodeConfig;
+  readonly #deps: NodeDeps;
+  readonly #assemble: Assemble;
+  #node: Assembled | undefined;
+  #starting = false;
+  #stopping: Promise<void> | undefined;
+  #fatal: StartError | undefined;
+  readonly #fatalListeners: ((reason: StartError) => void)[] = [];
+
+  constructor(config: NodeConfig, deps: NodeDeps, assemble: Assemble) {
+    this.#config = config;
+    this.#assemble = assemble;
+    const logger = deps.logger.child({ node: config['node.id'] });
+    this.#deps = { ...deps, logger, codecs: new DecompressionBudget(deps.codecs) };
+    this.settings = new NodeSettings(config, { logger });
+  }
+
+  async start(): Promise<void> {
+    this.#starting = true;
+    try {
+      const retirement = retirementOf(this.#config, this.#deps);
+      if (retirement !== undefined) return this.#failed(retirement);
+      const directory = openDirectory(this.#config, this.#deps);
+      try {
+        this.#node = this.#assemble({
+          ...this.#deps,
+          settings: this.settings,
+          directory,
+          onFatal: (reason) => this.#failed(reason),
+          unready: () => this.unready(),
+        });
+      } catch (error) {
+        await directory.close(new Map());
+        throw error;
+      }
+      for (const component of this.#node.components) await component.start?.();
+    } catch (error) {
+      throw startError(error);
+    }
+  }
+
+  stop(): Promise<void> {
+    this.#stopping ??= this.#stop();
+    return this.#stopping;
+  }
+
+  async #stop(): Promise<void> {
+    const isAbrupt = this.#fatal !== undefined;
+    for (const component of this.#node?.components.toReversed() ?? []) {
+      await component.stop?.(isAbrupt);
+    }
+  }
+
+  unready(): string | undefined {
+    if (this.#stopping !== undefined) return 'the node is stopping';
+    if (this.#node === undefined) return this.#starting ? 'the node is starting' : 'not started';
+    return this.#node.health.unready;
+  }
+
+  unhealthy(): string | undefined {
+    return this.#fatal?.message;
+  }
+
+  quorum(): QuorumView | undefined {
+    return this.#node?.quorum();
+  }
+
+  warnings(): readonly string[] {
+    const offline = this.#node?.health.offline ?? [];
+    return offline.map(({ partition, reason }) => `${partition} is offline here: ${reason}`);
+  }
+
+  admitMonitor(origin: Origin, authorization: string | undefined): Promise<void> {
+    return defined(this.#node, 'a started node').admitMonitor(origin, authorization);
+  }
+
+  onFatal(listener: (reason: StartError) => void): void {
+    this.#fatalListeners.push(listener);
+  }
+
+  #failed(reason: StartError): void {
+    if (this.#fatal !== undefined) return;
+    this.#fatal = reason;
+    for (const listener of this.#fatalListeners) listener(reason);
+  }
+}

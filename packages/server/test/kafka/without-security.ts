@@ -1,0 +1,34 @@
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import { PromMetrics } from '@relevo/runtime/metrics';
+import { securityOf } from '@relevo/server/config/listener-security';
+import { resolveConfig } from '@relevo/server/config/node-config';
+import { Access } from '@relevo/server/services/access';
+import { Logins } from '@relevo/server/services/security/logins';
+import { Quotas } from '@relevo/server/services/security/quotas';
+import { Sessions } from '@relevo/server/services/security/sessions';
+
+const config = resolveConfig({
+  file: { 'cluster.id': 'c', 'node.id': 1, 'log.dir': 'd', 'controller.quorum.voters': '1@h:1' },
+});
+
+/** The options of a `Connection` on a listener without logins. */
+export const PLAINTEXT = {
+  listener: 'kafka:default',
+  onlyBroker: undefined,
+  security: securityOf(config, 'default'),
+};
+
+/** The services that it asks. */
+export function withoutSecurity() {
+  const deps = {
+    clock: { monotonicMs: () => 0 },
+    metrics: new PromMetrics(),
+    access: new Access(),
+    image: () => EMPTY_IMAGE,
+  };
+  return {
+    logins: new Logins(config, deps),
+    sessions: new Sessions(0, deps),
+    quotas: new Quotas(deps),
+  };
+}
