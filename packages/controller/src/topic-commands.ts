@@ -1,4 +1,5 @@
 /** Creation, growth, deletion and settings of topics. */
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';
 import {
   NO_BROKER,
@@ -148,7 +149,9 @@ function ownTopic(image: ClusterImage, name: string): TopicImage {
 
 /** With other values, the state that brokers keep in an internal topic would be deleted. */
 function checkKeepsState(topic: string, settings: readonly string[]): void {
-  const fixed = settings.find((name) => name === 'cleanup.policy' || name.startsWith('retention.'));
+  const fixed = settings.find(
+    (name) => name === 'cleanup.policy' || (name.startsWith('retention.') && topic !== AUDIT_TOPIC),
+  );
   if (fixed === undefined) return;
   const message = `"${topic}" is an internal topic: its ${fixed} cannot be changed, because the brokers need all its records`;
   throw new ApiError('INVALID_TOPIC_EXCEPTION', message);

@@ -336,7 +336,7 @@ test('the audit log has all of that, cannot be changed, and nothing shows a secr
   const topic = '__relevo_audit';
   await expect(admin.producer().send({ topic, value: '{}' })).rejects.toThrow('internal topic');
   await expect(
-    admin.admin.alterTopicConfig({ topic, set: { 'retention.ms': '1' } }),
+    admin.admin.alterTopicConfig({ topic, set: { 'cleanup.policy': 'compact' } }),
   ).rejects.toThrow('internal topic');
   await expect(admin.admin.deleteTopic(topic)).rejects.toThrow('internal topic');
   const events = [];

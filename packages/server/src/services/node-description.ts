@@ -12,7 +12,7 @@ export interface NodeState {
   readonly voters: readonly Voter[];
   /** Why the node is not ready; undefined: it is ready. */
   readonly unready: string | undefined;
-  readonly membership: 'secret' | 'auto' | 'none';
+  readonly membership: 'secret' | 'auto' | 'certificate' | 'none';
   /** Replicas whose logs cannot be used, with the reason. */
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
   /** Damaged replicas that are in use, with their state. */
@@ -67,7 +67,10 @@ export const describeNode = (
   interBrokerListener: config['inter.broker.listener.name'],
   clusterListeners: config['cluster.listener.names'],
   insecureListeners: insecureListeners(config),
-  membership: state.membership,
+  membership:
+    state.membership === 'secret' || config['cluster.node.subjects'] === ''
+      ? state.membership
+      : 'certificate',
   certificates: state.certificates,
   aclMode: state.aclMode,
   securityTransition: config['security.transition'],

@@ -5,9 +5,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Action, ResourceType } from '@relevo/base/rights';
 import { isTopicName } from '@relevo/base/topic-name';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type {
   BrokerImage,
@@ -147,7 +149,9 @@ export class Topics {
   }
 
   isVisible(caller: Caller, topic: string): boolean {
-    return this.#deps.access.allows(caller, 'describeTopic', 'topic', topic);
+    return (
+      isPublic(caller, topic) || this.#deps.access.allows(caller, 'describeTopic', 'topic', topic)
+    );
   }
 
   /** Whether the caller has a right. Tools show that. */
@@ -241,7 +245,11 @@ export class Topics {
     isSure: boolean,
   ): ErrorCode | undefined {
     const name = typeof wanted === 'string' ? wanted : topic?.name;
-    if (name !== undefined && this.#deps.access.refusal(caller, 'describeTopic', 'topic', name))
+    if (
+      name !== undefined &&
+      !isPublic(caller, name) &&
+      this.#deps.access.refusal(caller, 'describeTopic', 'topic', name)
+    )
       return 'TOPIC_AUTHORIZATION_FAILED';
     if (topic !== undefined) return undefined;
     if (name !== undefined && !isTopicName(name)) return 'INVALID_TOPIC_EXCEPTION';
@@ -256,6 +264,17 @@ export class Topics {
       : topicsById.get(wanted.id as Uuid);
   }
 }
+
+/** The SDK finds coordinators by the leaders of the first two. It asks for the last to get metadata that is current. */
+const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
+  GROUPS_TOPIC,
+  TRANSACTIONS_TOPIC,
+  '__relevo_absent',
+]);
+
+/** Only their metadata needs no right. */
+const isPublic = ({ protocol }: Caller, topic: string): boolean =>
+  protocol === 'grpc' && PUBLIC_TOPICS.has(topic);
 
 const brokerOn = (broker: BrokerImage, listener: string): Broker => ({
   id: broker.id,
