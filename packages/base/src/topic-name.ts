@@ -11,6 +11,9 @@ export const TOPIC_NAME_MAX = 249;
  */
 export const TOPIC_NAME_PATTERN: string = `[A-Za-z0-9._-]{1,${TOPIC_NAME_MAX}}`;
 
+/** No topic has this reserved name. Before a broker says so, it brings its metadata up to date. */
+export const ABSENT_TOPIC = '__relevo_absent';
+
 const TOPIC_NAME = new RegExp(`^(?!\\.{1,2}$)${TOPIC_NAME_PATTERN}$`);
 
 export const isTopicName = (name: string): boolean => TOPIC_NAME.test(name);

@@ -27,7 +27,8 @@ export function tlsMaterial(files: TlsFiles, contents: readonly Uint8Array[]): T
   const [cert = '', key = '', ca] = contents.map((bytes) =>
     savedText(bytes, { lenient: true })
       .replaceAll(/\s*[\r\n]\s*/g, '\n')
-      .trimStart(),
+      // `cat` joins files that lack a last line feed.
+      .replaceAll(/\uFEFF?-----BEGIN /g, '\n-----BEGIN '),
   );
   const chain = certificatesIn(cert, files.certificate);
   if (chain[0]?.checkPrivateKey(keyIn(key, files.key)) !== true) {

@@ -31,7 +31,13 @@ beforeAll(async () => {
     secret: false,
     listeners: ['SSL', 'SASL_PLAINTEXT', 'kafka', 'kafka-plain'],
     settings: {
-      ...{ ...files.settings, ...ONE_BROKER, ...PATIENT, 'log.level': 'debug' },
+      ...{
+        ...files.settings,
+        ...ONE_BROKER,
+        ...PATIENT,
+        'log.level': 'debug',
+        'offsets.topic.num.partitions': 1,
+      },
       'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
       'cluster.node.subjects': BROKER.subject,
       'ssl.client.auth': 'required',
@@ -181,7 +187,13 @@ test('an expired, unsigned or foreign token is refused with its reason', async (
 });
 
 test('a token brings its roles, the name admin gives it nothing, and the SDK outlives it', async () => {
-  await admin.admin.security.allow({ role: 'writers', produce: 'orders' });
+  await admin.admin.security.allow({
+    role: 'writers',
+    produce: 'orders',
+    consume: 'orders',
+    group: 'jobs',
+  });
+  await admin.admin.queues.alter({ group: 'jobs', set: { 'share.auto.offset.reset': 'earliest' } });
   let tokens = 0;
   const oauthBearerProvider = async () => ({
     value: await tokenWith({
@@ -200,8 +212,13 @@ test('a token brings its roles, the name admin gives it nothing, and the SDK out
   });
   const producer = ben.producer();
   await producer.send({ topic: 'orders', value: 'first' });
+  const { value: job } = await ben
+    .queue({ group: 'jobs', topics: ['orders'] })
+    [Symbol.asyncIterator]()
+    .next();
   await until('the broker to end the streams', () => tokens > 1);
   expect(await producer.send({ topic: 'orders', value: 'second' })).toMatchObject({ offset: 1 });
+  await job.accept();
   await ben.close();
 });
 

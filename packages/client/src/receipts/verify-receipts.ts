@@ -2,6 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import { isTopicName } from '@relevo/base/topic-name';
+import { ABSENT_TOPIC } from '@relevo/base/topic-name';
 import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { ReceiptFinding } from '@relevo/rpc/gen/client/admin';
@@ -16,8 +17,6 @@ import type { Judgement, ReceiptCheck } from './verdict.ts';
 
 /** Receipts handled at a time. A metadata request has room for all their topics. */
 const RECEIPTS_PER_ROUND = 10_000;
-/** No topic has this reserved name. Before a broker says so, it brings its metadata up to date. */
-const ABSENT_TOPIC = '__relevo_absent';
 /** Longer than a broker waits for the controller. */
 const ATTEMPT_MS = 3_000;
 const NO_TOKEN = 'the receipt has no token: create the producer with `receiptTokens: true`';

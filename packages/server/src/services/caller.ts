@@ -35,7 +35,7 @@ export const canonicalHost = (host: string): string =>
 
 /**
  * Ends a stream whose caller has lost a right or its login. The second looks like a broken connection: requests
- * may be under way, and the client may have a newer token.
+ * may be under way, and a refusal would say that they had no effect.
  */
 export class Revocation extends RpcError {
   constructor({ code, message }: ApiError) {

@@ -8,7 +8,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Action, ResourceType } from '@relevo/base/rights';
-import { isTopicName } from '@relevo/base/topic-name';
+import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type {
@@ -269,7 +269,7 @@ export class Topics {
 const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
   GROUPS_TOPIC,
   TRANSACTIONS_TOPIC,
-  '__relevo_absent',
+  ABSENT_TOPIC,
 ]);
 
 /** Only their metadata needs no right. */

@@ -4,6 +4,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
+import { RpcError } from '@relevo/base/ports';
 import type {
   CallContext,
   MessageStream,
@@ -123,9 +124,14 @@ class Guard {
     open: (stream: MessageStream<unknown>, context: CallContext) => StreamEvents<unknown>,
   ): StreamEvents<unknown> {
     const login = this.#loginOf(admitted);
-    const session = this.#deps.sessions.open(login, (reason) =>
-      stream.cancel(new Revocation(reason)),
-    );
+    const session = this.#deps.sessions.open(login, (reason) => {
+      // A worker comes back with its next token, and keeps its jobs.
+      const hasExpired =
+        login.expiresMs !== undefined && reason.code === 'SASL_AUTHENTICATION_FAILED';
+      stream.cancel(
+        hasExpired ? new RpcError('UNAVAILABLE', reason.message) : new Revocation(reason),
+      );
+    });
     const context = { ...admitted, principal: session.principal };
     const quota = BYTE_QUOTAS.get(path);
     const throttled =

@@ -13,7 +13,7 @@ import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { AuthenticateRequest, AuthenticateResponse } from '@relevo/rpc/gen/client/security';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
-import { LOGIN_BYTES_MAX, LOGIN_TIMEOUT_MS } from '../../services/security/logins.ts';
+import { LOGIN_BYTES_MAX, LOGIN_TIMEOUT_MS, loginRefusal } from '../../services/security/logins.ts';
 import type { Applicant } from '../../services/security/logins.ts';
 import { beginSasl } from '../../services/security/sasl.ts';
 import type { SaslDeps, SaslStep } from '../../services/security/sasl.ts';
@@ -88,6 +88,9 @@ export class LoginDoor {
     const take = async ({ mechanism, token }: AuthenticateRequest): Promise<void> => {
       if (expected === 'nothing')
         throw new ApiError('ILLEGAL_SASL_STATE', 'the login expects no message now');
+      // The route's limit does not see what gRPC has compressed.
+      if (token.length > LOGIN_BYTES_MAX)
+        throw loginRefusal(`a message of a login has at most ${LOGIN_BYTES_MAX} bytes`);
       const step =
         expected === 'first'
           ? beginSasl(this.#deps, this.#applicant(context), mechanism)
