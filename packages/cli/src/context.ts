@@ -17,14 +17,17 @@
 import type { Readable } from 'node:stream';
 import { Command, InvalidArgumentError } from 'commander';
 import type { Relevo } from '@relevo/client';
+import type { ConnectionSecurity } from '@relevo/client/security/connection-options';
 import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import { AmbiguityError } from '@relevo/base/quantities';
 import { EncodingError } from '@relevo/base/saved-text';
 import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
-import { applyProfile, chosenProfile } from './profiles.ts';
+import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
 import { Output, type Streams } from './output.ts';
+import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
+import { securityFrom } from './security/credentials.ts';
 
 /** The process environment of a command; tests pass their own. */
 export interface Host extends Streams {
@@ -44,11 +47,14 @@ export interface CommandContext {
   readonly signal: AbortSignal;
   /** gRPC addresses of the first brokers to contact. */
   readonly bootstrap: readonly string[];
+  /** The options of the command line that say where and how to connect, by their long names. */
+  readonly connectionOptions: Readonly<Record<string, string>>;
+  /** TLS and the login. The first call finds them for `addresses` (default: `bootstrap`), and may ask for the password. */
+  readonly security: (addresses?: readonly string[]) => Promise<ConnectionSecurity>;
   /** Connects on the first call, until `signal` is aborted. `action` closes the connection at the end. */
   readonly connect: (signal?: AbortSignal) => Promise<Relevo>;
 }
 
-export const DEFAULT_BOOTSTRAP = 'localhost:9093';
 /** Short, because a person is waiting. A script that starts before the cluster is up can retry. */
 const CONNECT_TIMEOUT_MS = 3000;
 
@@ -62,9 +68,9 @@ interface CommonOptions {
 export const withOutputOptions = (command: Command): Command =>
   command.option('--json', 'print JSON: one object, or one object per line for streams');
 
-/** Adds --json, --bootstrap and --profile. */
+/** Adds --json, --bootstrap, --profile, and the options for TLS and logins. */
 export const withClusterOptions = (command: Command): Command =>
-  withOutputOptions(command)
+  withCredentialOptions(withOutputOptions(command))
     .option(
       '-b, --bootstrap <addresses>',
       `gRPC addresses of some brokers, comma-separated (RELEVO_BOOTSTRAP; ${DEFAULT_BOOTSTRAP})`,
@@ -88,7 +94,7 @@ export function action<Args extends readonly unknown[]>(
     try {
       const options = withProfile(host, command);
       if (options.json === true && !out.json) out = new Output(host, true);
-      session = new Session(() => bootstrapFrom(host.env, options));
+      session = new Session(host, connectionOptions(command));
       const context = contextOf(host, out, session);
       // Commander has already checked the arguments and options.
       host.exitCode = (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT.ok;
@@ -116,6 +122,8 @@ const contextOf = (host: Host, out: Output, session: Session): CommandContext =>
   get bootstrap() {
     return session.bootstrap;
   },
+  connectionOptions: session.given,
+  security: (addresses) => session.security(addresses),
   connect: (signal) => session.connect(signal),
 });
 
@@ -165,16 +173,25 @@ export function bootstrapFrom(
 }
 
 class Session {
-  readonly #addresses: () => readonly string[];
+  readonly given: CommandContext['connectionOptions'];
+  readonly #host: Host;
+  #security: Promise<ConnectionSecurity> | undefined;
   #connection: Promise<Relevo> | undefined;
 
-  /** `addresses` throws if they are invalid, which does not matter to commands without a cluster. */
-  constructor(addresses: () => readonly string[]) {
-    this.#addresses = addresses;
+  constructor(host: Host, given: CommandContext['connectionOptions']) {
+    this.#host = host;
+    this.given = given;
   }
 
+  /** Throws if the addresses are invalid, which does not matter to commands without a cluster. */
   get bootstrap(): readonly string[] {
-    return this.#addresses();
+    return bootstrapFrom(this.#host.env, this.given);
+  }
+
+  security(addresses = this.bootstrap): Promise<ConnectionSecurity> {
+    const mayAsk = this.#host.stdin.isTTY === true;
+    this.#security ??= securityFrom(this.#host, this.given, { addresses, mayAsk });
+    return this.#security;
   }
 
   connect(signal: AbortSignal | undefined): Promise<Relevo> {
@@ -186,6 +203,7 @@ class Session {
     const { Relevo } = await import('@relevo/client');
     return Relevo.connect({
       brokers: this.bootstrap,
+      ...(await this.security()),
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       // Errors are thrown. A retry that succeeded is of no interest on a terminal.
       logLevel: 'error',
@@ -210,6 +228,11 @@ export function printError(out: Output, thrown: unknown): ExitCode {
   return exitCode;
 }
 
+/** What the SDK cannot know: how to go on with this program. */
+const HINTS: Readonly<Record<string, string>> = {
+  SASL_AUTHENTICATION_FAILED: '; see "TLS and login" in --help',
+};
+
 interface Explanation {
   readonly message: string;
   /** Relevo's error code if there is one, else a short name for the kind of failure. */
@@ -227,7 +250,11 @@ export function explain(thrown: unknown): Explanation {
     return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
   }
   if (isClientError(thrown)) {
-    return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
+    return {
+      message: thrown.message + (HINTS[thrown.code] ?? ''),
+      code: thrown.code,
+      exitCode: EXIT.failed,
+    };
   }
   if (thrown instanceof RpcError) {
     const code = thrown.code ?? thrown.status;

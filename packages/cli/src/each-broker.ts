@@ -1,7 +1,8 @@
 /** Calls every broker itself. The SDK asks any one of them, which knows only what all of them know. */
-import { RpcError, SILENT_LOGGER } from '@relevo/base/ports';
+import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
-import { GrpcTransport } from '@relevo/runtime/grpc-transport';
+import type { CommandContext } from './context.ts';
+import { dialerWith } from './security/credentials.ts';
 
 /** A broker that takes longer is missing in the result. */
 const ANSWER_MS = 2000;
@@ -16,11 +17,12 @@ export type BrokerAnswer<Response> = BrokerAddress &
 
 /** One answer per broker, in the order of `brokers`. */
 export async function askEachBroker<Request, Response>(
+  context: CommandContext,
   brokers: readonly BrokerAddress[],
   method: Method<Request, Response, 'unary'>,
   request: Request,
 ): Promise<readonly BrokerAnswer<Response>[]> {
-  const transport = new GrpcTransport({ logger: SILENT_LOGGER });
+  const transport = await dialerWith(await context.security());
   return Promise.all(
     brokers.map(async ({ id, address }) => {
       const channel = transport.dial(address);
@@ -36,5 +38,3 @@ export async function askEachBroker<Request, Response>(
     }),
   );
 }
-
-/** Problems are results of the commands, so nothing is logged. */

@@ -21,6 +21,9 @@ const EVERYWHERE: Hints = {
   ),
   ...each('--verbose -v', 'errors are always complete; for connection problems, use relevo doctor'),
   ...each('-J', 'use --json'),
+  ...each('--password --pass', 'others can see arguments; use --password-file or RELEVO_PASSWORD'),
+  ...each('--token', 'others can see arguments; use --token-file or RELEVO_TOKEN'),
+  ...each('--cert --key', 'for a client certificate, use --tls-cert and --tls-key'),
 };
 
 const HINTS: Readonly<Record<string, Hints>> = {
@@ -94,6 +97,16 @@ const HINTS: Readonly<Record<string, Hints>> = {
     ...each('--reassignment-json-file', 'use relevo cluster move TOPIC PARTITION --replicas IDS'),
     ...each('--verify --list', 'use relevo cluster moves'),
     ...each('--dry-run', 'leave it out: without --execute, rebalance changes nothing'),
+  },
+  user: each('--password --new-password', 'others can see arguments; use --new-password-file'),
+  acl: {
+    ...each('--add --allow-principal', 'use relevo acl allow USER --consume TOPIC --group GROUP'),
+    ...each(
+      '--topic --producer --consumer',
+      'use --produce TOPIC, --consume TOPIC or --manage TOPIC',
+    ),
+    ...each('--operation', 'use --right ACTION:TYPE:NAME'),
+    ...each('--role', 'write role:NAME in place of the user'),
   },
   bench: {
     ...each('--num-records --messages', 'use --records'),

@@ -5,15 +5,17 @@
  *     {"current":"prod","profiles":{"prod":{"bootstrap":"a:9093,b:9093","consume.format":"%k %v\\n"}}}
  *
  * A setting is an option's long name. With a command in front of it, it applies to that command only.
- * The command line always wins.
+ * The command line always wins. The settings for TLS and logins, which include `password`, are only for the profile's
+ * own addresses.
  */
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command, Option } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { nearest } from '@relevo/base/nearest';
 import { savedText } from '@relevo/base/saved-text';
 import { CommandError, EXIT, usageError } from './exit-codes.ts';
+import { isCredentialOption, type CredentialSettings } from './security/credential-options.ts';
 import type { Environment } from './style.ts';
 
 export type Profile = Readonly<Record<string, string>>;
@@ -24,6 +26,7 @@ export interface Profiles {
   readonly profiles: Readonly<Record<string, Profile>>;
 }
 
+export const DEFAULT_BOOTSTRAP = 'localhost:9093';
 const NONE: Profiles = { current: undefined, profiles: {} };
 
 /** Undefined: the environment names no home directory. */
@@ -48,7 +51,8 @@ export function readProfiles(env: Environment): Profiles {
     const parsed: unknown = JSON.parse(text, asSetting);
     if (isProfiles(parsed)) return { ...NONE, ...parsed };
   } catch (thrown) {
-    throw unusable(file, messageOf(thrown), thrown);
+    // The parser quotes the text around a mistake, which may be a password.
+    throw unusable(file, messageOf(thrown).replace(/^.*(?= is not valid JSON$)/s, 'it'));
   }
   throw unusable(file, 'it does not contain profiles');
 }
@@ -120,6 +124,44 @@ export function profileNamed(profiles: Profiles['profiles'], name: string): Prof
   throw usageError(`profile "${name}" does not exist: ${hint}`);
 }
 
+/** Nothing, unless all `addresses` are the profile's own. */
+export function credentialsFor(
+  env: Environment,
+  profile: NamedProfile | undefined,
+  addresses: readonly string[],
+): CredentialSettings {
+  const { bootstrap = DEFAULT_BOOTSTRAP, ...settings } = profile?.settings ?? {};
+  const own = bootstrap.split(',').map((address) => address.trim());
+  if (!addresses.every((address) => own.includes(address))) return {};
+  const file = profilesFile(env) ?? '';
+  // Windows has access lists instead of modes.
+  if (
+    SECRETS.some((name) => name in settings) &&
+    process.platform !== 'win32' &&
+    (statSync(file).mode & 0o077) !== 0
+  ) {
+    throw new CommandError(
+      `${file} has a secret, and others have access to it: protect it with chmod 600`,
+      EXIT.configuration,
+    );
+  }
+  return settings;
+}
+
+const SECRETS = ['password', 'token'];
+
+export const withoutSecrets = (settings: Profile): Profile =>
+  Object.fromEntries(
+    Object.entries(settings).map(([name, value]) => [
+      name,
+      SECRETS.includes(name) ? '(hidden)' : value,
+    ]),
+  );
+
+/** A `group` or `from` that was meant for `consume` must not grant a right, or hide events. */
+const isSpared = (command: Command, setting: string): boolean =>
+  /^(acl|audit|quota|user)\b/.test(pathOf(command)) && setting !== 'json' && !setting.includes('.');
+
 /**
  * Sets the options of `command` that the command line does not give. Commander has already checked the command
  * line for conflicts, so settings that conflict with it are left out here.
@@ -131,6 +173,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
     const option = optionFor(command, setting);
     // The address has its own order of precedence, with RELEVO_BOOTSTRAP.
     if (option === undefined || option.long === '--bootstrap' || given.includes(option)) continue;
+    if (isCredentialOption(option) || isSpared(command, setting)) continue;
     if (given.some((other) => conflict(option, other) || replaces(command, other, option)))
       continue;
     try {

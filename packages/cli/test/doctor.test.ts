@@ -219,7 +219,7 @@ describe('what listens there', () => {
       'a TLS port',
       () => listening(createTlsServer({})),
       'a TLS port answers',
-      'Relevo uses gRPC without TLS',
+      'use --tls, or --ca FILE',
     ],
     [
       'a Kafka broker',

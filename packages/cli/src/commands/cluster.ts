@@ -87,10 +87,10 @@ async function status(
       ? JSON.stringify(clusterJson({ cluster, nodes, activity }))
       : clusterText(printableCopy(cluster), nodes, printableCopy(activity), out.style);
   if (options.watch === true) {
-    await watch(context, options.every, async () => show(await askStatus(admin)));
+    await watch(context, options.every, async () => show(await askStatus(context, admin)));
     return EXIT.ok;
   }
-  const found = await askStatus(admin);
+  const found = await askStatus(context, admin);
   out.line(show(found));
   const problems = options.check === true ? clusterProblems(found.cluster, found.nodes) : [];
   if (problems.length === 0) return EXIT.ok;
@@ -103,11 +103,11 @@ interface Status {
   readonly activity: MoveActivity;
 }
 
-async function askStatus(admin: Admin): Promise<Status> {
+async function askStatus(context: CommandContext, admin: Admin): Promise<Status> {
   const cluster = await admin.describeCluster();
   const ask = { list: () => admin.moves.list(BRIEFLY), plan: () => admin.moves.rebalance(BRIEFLY) };
   const [nodes, activity] = await Promise.all([
-    askBrokers(cluster),
+    askBrokers(context, cluster),
     cluster.controllerId < 0 ? {} : askActivity(ask),
   ]);
   return { cluster, nodes, activity };
@@ -129,9 +129,9 @@ const clusterJson = ({ cluster, nodes, activity }: Status): object => ({
   problems: clusterProblems(cluster, nodes),
 });
 
-async function askBrokers({ brokers }: DescribedCluster): Promise<Nodes> {
+async function askBrokers(context: CommandContext, { brokers }: DescribedCluster): Promise<Nodes> {
   const serving = brokers.filter(({ fenced }) => !fenced).toSorted((a, b) => a.id - b.id);
-  const answers = await askEachBroker(serving, MetadataService.getNode, getNodeRequest());
+  const answers = await askEachBroker(context, serving, MetadataService.getNode, getNodeRequest());
   return new Map(answers.flatMap(({ id, answer }) => (answer === undefined ? [] : [[id, answer]])));
 }
 

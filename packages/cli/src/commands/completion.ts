@@ -6,6 +6,7 @@ import { complete, type Suggestions } from '../completion/complete.ts';
 import { SCRIPTS } from '../completion/scripts.ts';
 import { bootstrapFrom, type Host } from '../context.ts';
 import { readProfiles } from '../profiles.ts';
+import { securityFrom } from '../security/credentials.ts';
 
 /** A person waits for the answer, and it is only a convenience. */
 const WITHIN = { timeoutMs: 1000 };
@@ -62,17 +63,17 @@ const linesOf = (found: Suggestions): string =>
 
 /** None if the cluster does not answer. */
 async function fromCluster(
-  { env }: Host,
+  host: Host,
   given: ReadonlyMap<string, string>,
   names: (admin: Admin) => Promise<readonly string[]>,
 ): Promise<readonly string[]> {
   try {
     const { Relevo } = await import('@relevo/client');
+    const options = Object.fromEntries([...given].map(([name, value]) => [name.slice(2), value]));
+    const addresses = bootstrapFrom(host.env, options);
     const relevo = await Relevo.connect({
-      brokers: bootstrapFrom(env, {
-        bootstrap: given.get('--bootstrap'),
-        profile: given.get('--profile'),
-      }),
+      brokers: addresses,
+      ...(await securityFrom(host, options, { addresses, mayAsk: false })),
       connectTimeoutMs: WITHIN.timeoutMs,
       logLevel: 'error',
     });

@@ -23,7 +23,7 @@ export function doctorCommand(host: Host): Command {
   return withClusterOptions(
     new Command('doctor')
       .description(
-        'Find out why a client on this machine cannot work with a cluster: checks names, connections, ' +
+        'Find out why a client on this machine cannot work with a cluster: checks names, connections, TLS, the login, ' +
           'advertised addresses, versions, clocks, the controller quorum and partitions. Each line is ok, warn ' +
           'or FAIL, with what to change. Exit code 0: no FAIL; 1: at least one. Results come within 12 s; if ' +
           'name servers do not answer, the process may end later.',
@@ -43,7 +43,8 @@ async function doctor(context: CommandContext, options: DoctorOptions): Promise<
   if (given.length > GIVEN_MAX) {
     throw usageError(`${given.length} addresses were given; the maximum is ${GIVEN_MAX}`);
   }
-  const facts = await unlessStopped(examine(given), context.signal);
+  const security = await context.security(given);
+  const facts = await unlessStopped(examine(given, security), context.signal);
   const findings = judge(facts);
   const verdict = verdictOf(findings);
   context.out.result({ checks: findings, verdict }, ({ checks }) =>

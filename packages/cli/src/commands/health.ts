@@ -1,22 +1,38 @@
 /** `relevo health`: asks a broker whether it is ready, for container health checks and scripts. */
+import { get, type IncomingMessage } from 'node:http';
+import { get as getWithTls } from 'node:https';
+import { text as textOf } from 'node:stream/consumers';
+import type { ConnectionOptions } from 'node:tls';
 import { Command } from 'commander';
 import { action, withOutputOptions, type CommandContext, type Host } from '../context.ts';
 import { hostAndPort } from '../doctor/reach.ts';
+import { isLoopback } from '../doctor/troubles.ts';
 import { asError, CommandError, usageError } from '../exit-codes.ts';
+import { withCredentialOptions } from '../security/credential-options.ts';
+import { credentialVariables, tlsFrom } from '../security/credentials.ts';
 
 const DEFAULT_HTTP = '127.0.0.1:9094';
 const TIMEOUT_MS = 2000;
+const TLS_ALERT = 21;
 
 interface HealthOptions {
   readonly http?: string;
   readonly live?: boolean;
+  readonly ca?: string;
+}
+
+interface Answer {
+  readonly status: number | undefined;
+  readonly reason: string;
 }
 
 export function healthCommand(host: Host): Command {
-  return withOutputOptions(
+  const command = withOutputOptions(
     new Command('health')
       .description(
-        'Ask one broker whether it is ready (/readyz). Exit code 0: ready; 1: not ready, with the reason.',
+        'Ask one broker whether it is ready (/readyz). Exit code 0: ready; 1: not ready, with the reason. ' +
+          'It notices if the port needs TLS, and sends no password or token. The certificate of a broker on this ' +
+          'machine is only checked with --ca.',
       )
       .option(
         '--http <host:port>',
@@ -25,13 +41,31 @@ export function healthCommand(host: Host): Command {
       .option('--live', 'only check that it is alive (/healthz)')
       .action(action(host, health)),
   );
+  return withCredentialOptions(command);
 }
 
 async function health(context: CommandContext, options: HealthOptions): Promise<void> {
   const path = options.live === true ? '/healthz' : '/readyz';
   const address = addressOf(context, options);
-  const url = `http://${address}${path}`;
-  const answer = await ask(url, context.signal);
+  const {
+    host: { env },
+    connectionOptions: given,
+    signal,
+  } = context;
+  // In its container, a broker is asked at an address that its certificate does not name.
+  const isHere = options.http === undefined || isLoopback(hostAndPort(address)?.host ?? '');
+  const askWithTls = (): Promise<Answer> =>
+    ask(`https://${address}${path}`, signal, {
+      ...tlsFrom([given, ...credentialVariables(env)], env),
+      rejectUnauthorized: !isHere || options.ca !== undefined,
+    });
+  // The variables do not turn TLS on: they describe the gRPC listener, and this one may differ.
+  const answer = ['tls', 'ca', 'tls-cert'].some((name) => name in given)
+    ? await askWithTls()
+    : await ask(`http://${address}${path}`, signal).catch((error: unknown) => {
+        if (isTlsAlert(asError(error).cause)) return askWithTls();
+        throw error;
+      });
   if (answer.status !== 200) throw new CommandError(`the broker at ${address}: ${answer.reason}`);
   context.out.result({ address, status: 'ok' }, () => 'ok');
 }
@@ -49,28 +83,30 @@ function addressOf(context: CommandContext, options: HealthOptions): string {
   return configured.replace(/^(?:0\.0\.0\.0|\[::\]):/, '127.0.0.1:');
 }
 
-async function ask(
-  url: string,
-  signal: AbortSignal,
-): Promise<{ readonly status: number; readonly reason: string }> {
-  let text: string;
-  let status: number;
+async function ask(url: string, signal: AbortSignal, tls?: ConnectionOptions): Promise<Answer> {
+  const late = AbortSignal.timeout(TIMEOUT_MS);
   try {
-    const limit = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
-    const response = await fetch(url, { signal: limit });
-    status = response.status;
-    text = await response.text();
+    const options = { ...tls, agent: false, signal: AbortSignal.any([signal, late]) };
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      (tls === undefined ? get : getWithTls)(url, options, resolve).on('error', reject);
+    });
+    return { status: response.statusCode, reason: reasonOf(await textOf(response)) };
   } catch (error) {
     signal.throwIfAborted();
-    throw new CommandError(`${url} ${whyNot(asError(error))}`, undefined, { cause: error });
+    throw new CommandError(`${url} ${whyNot(asError(error), late.aborted)}`, undefined, {
+      cause: error,
+    });
   }
-  return { status, reason: reasonOf(text) };
 }
 
-function whyNot(error: Error): string {
-  const cause: unknown = error.cause;
-  const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
-  if (error.name === 'TimeoutError') {
+const isTlsAlert = (error: unknown): boolean =>
+  error instanceof Error &&
+  'rawPacket' in error &&
+  Buffer.isBuffer(error.rawPacket) &&
+  error.rawPacket[0] === TLS_ALERT;
+
+function whyNot({ code = '', message }: NodeJS.ErrnoException, isLate: boolean): string {
+  if (isLate) {
     return (
       `did not answer within ${TIMEOUT_MS} ms: the broker hangs or cannot be reached from here, or ` +
       'another program uses that port'
@@ -83,8 +119,10 @@ function whyNot(error: Error): string {
     );
   }
   if (code === 'ENOTFOUND') return 'has an unknown host name; correct it with --http';
-  const reason = cause instanceof Error && cause.message !== '' ? cause.message : error.message;
-  return `gave no usable answer: ${reason}; is it the HTTP listener of a broker (--http)?`;
+  if (code === 'EPROTO') return 'does not speak TLS; leave out --tls and --ca';
+  if (/CERT|UNABLE_TO/.test(code))
+    return `has a certificate that is not accepted (${message}); check --ca and --http`;
+  return `gave no usable answer: ${message}; is it the HTTP listener of a broker (--http)?`;
 }
 
 /** The reason from the probe's JSON, or the raw text. */

@@ -37,6 +37,7 @@ export async function logDirs(
   const { brokers } = await admin.describeCluster();
   const request = describeLogDirsRequest({ topics });
   const answers = await askEachBroker(
+    context,
     brokers.toSorted((a, b) => a.id - b.id),
     AdminService.describeLogDirs,
     request,

@@ -1,4 +1,5 @@
 /** `relevo profile`: named sets of an address and options. */
+import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { nearest } from '@relevo/base/nearest';
@@ -11,15 +12,19 @@ import {
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { pathOption } from '../path-option.ts';
 import {
   optionFor,
   profileNamed,
   profilesFile,
   readProfiles,
   valueOf,
+  withoutSecrets,
   writeProfiles,
   type Profile,
 } from '../profiles.ts';
+import { FILE_SETTINGS, isCredentialOption } from '../security/credential-options.ts';
+import { passwordFromStdin } from '../security/secret-input.ts';
 
 /** Loads the commands, to check the names and values of settings. */
 export type LoadTree = () => Promise<Command>;
@@ -28,7 +33,8 @@ export function profileCommand(host: Host, loadTree: LoadTree): Command {
   const profile = new Command('profile').description(
     'Keep the address and options of a cluster under a name. A command uses the profile given by --profile, ' +
       'RELEVO_PROFILE, or "profile use". --bootstrap and other options on the command line win. ' +
-      'RELEVO_BOOTSTRAP wins over the address of a profile, unless --profile is given.',
+      'RELEVO_BOOTSTRAP wins over the address of a profile, unless --profile is given. ' +
+      'Its settings for TLS and logins are only used for its own addresses.',
   );
   withOutputOptions(
     profile.command('list').description('list the profiles').action(action(host, list)),
@@ -39,7 +45,8 @@ export function profileCommand(host: Host, loadTree: LoadTree): Command {
       .alias('create')
       .description(
         'create or change a profile: bootstrap=HOST:PORT, any other long option such as json=true, or the ' +
-          'option of one command such as consume.format=json; an empty value removes a setting',
+          'option of one command such as consume.format=json; an empty value removes a setting; ' +
+          'password=- asks for a password, or reads it from stdin',
       )
       .action(
         action(host, (context, name: string, settings: readonly string[]) =>
@@ -88,7 +95,10 @@ function overrides({ env }: Host, current: string | undefined): readonly string[
 }
 
 function list(context: CommandContext): void {
-  const { current, profiles } = readProfiles(context.host.env);
+  const { current, profiles: kept } = readProfiles(context.host.env);
+  const profiles = Object.fromEntries(
+    Object.entries(kept).map(([name, settings]) => [name, withoutSecrets(settings)]),
+  );
   const names = Object.keys(profiles).toSorted();
   context.out.result({ current: current ?? null, profiles }, () =>
     names.length === 0
@@ -126,14 +136,22 @@ async function set(
     const key = change.slice(0, at);
     const value = change.slice(at + 1);
     if (value === '') settings.delete(key);
-    else {
+    else if (key === 'password') {
+      if (value !== '-')
+        throw usageError(
+          'others can see a password in an argument: use password=- to type it, or password-file=FILE',
+        );
+      settings.set(key, await passwordFromStdin(context.host));
+    } else {
       checkSetting(tree, key, value);
-      settings.set(key, value);
+      const isFile = FILE_SETTINGS.some((one) => one === key);
+      settings.set(key, isFile ? resolve(pathOption(value, env)) : value);
+      if (key === 'password-file') settings.delete('password');
     }
   }
   const changed = Object.fromEntries(settings);
   writeProfiles(env, { current, profiles: { ...profiles, [name]: changed } });
-  context.out.result({ name, settings: changed }, () => {
+  context.out.result({ name, settings: withoutSecrets(changed) }, () => {
     const hint =
       current === name
         ? ''
@@ -159,6 +177,10 @@ function checkSetting(tree: Command, key: string, value: string): void {
     const hint = near === undefined ? 'use the long name of an option' : `did you mean "${near}"?`;
     throw usageError(`no command has an option for the setting "${key}"; ${hint}`);
   }
+  if (key.includes('.') && options.some(isCredentialOption))
+    throw usageError(
+      `${key}: TLS and the login are the same for all commands; use a second profile`,
+    );
   const refusals = options.flatMap((option) => {
     try {
       valueOf(option, value);

@@ -1,5 +1,6 @@
 /** Finds the words that can follow on a command line, from commander's own description of the commands. */
 import type { Argument, Command, Option } from 'commander';
+import { MECHANISMS } from '../security/credential-options.ts';
 
 export interface Suggestion {
   readonly value: string;
@@ -69,6 +70,7 @@ function walk(program: Command, words: readonly string[]): Position {
       const option = optionNamed(command, name);
       if (value !== undefined) given.set(name, value);
       else if (option !== undefined && !option.isBoolean()) pending = option;
+      else if (option?.long !== undefined) given.set(option.long, 'true');
     } else {
       const below = command.commands.find((each) =>
         [each.name(), ...each.aliases()].includes(word),
@@ -105,6 +107,7 @@ const USUAL_VALUES: Readonly<Record<string, readonly string[]>> = {
   '--to': ['earliest', 'latest'],
   '--state': ['Stable', 'Empty'],
   '--format': ['json'],
+  '--mechanism': MECHANISMS,
 };
 
 async function valuesOf(
@@ -114,7 +117,7 @@ async function valuesOf(
 ): Promise<Suggestions> {
   if (option.argChoices !== undefined) return named(option.argChoices);
   const { long = '', flags } = option;
-  if (long === '--topic') return named(await topics(given), 'topic');
+  if (long === '--topic' || flags.endsWith('<topics>')) return named(await topics(given), 'topic');
   if (long === '--group') return named(await groups(given), 'group');
   if (long === '--share') return named(await queues(given), 'queue');
   if (long === '--profile') return named(profiles(), 'profile');

@@ -2,8 +2,10 @@
  * Examines the given addresses and every address that the brokers behind them advertise. Each address is
  * examined once, all in parallel.
  */
-import { RpcError, SILENT_LOGGER } from '@relevo/base/ports';
-import type { Channel, Method, Transport } from '@relevo/base/ports';
+import { isIP } from 'node:net';
+import { RpcError } from '@relevo/base/ports';
+import type { Channel, Method } from '@relevo/base/ports';
+import type { ConnectionSecurity } from '@relevo/client/security/connection-options';
 import {
   AdminService,
   describeClusterRequest,
@@ -21,8 +23,9 @@ import type {
   NodeDescription,
   TopicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
-import { GrpcTransport } from '@relevo/runtime/grpc-transport';
+import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
+import { dialerWith } from '../security/credentials.ts';
 import type { AddressFacts, Answerer, Facts, GivenFacts, Sample, Service } from './facts.ts';
 import {
   CALL_MS,
@@ -40,14 +43,17 @@ import {
 import { readOnlyCopies } from './only-copies.ts';
 import { recognise } from './recognise.ts';
 import { isNode } from './troubles.ts';
-import { hostAndPort, joined, resolveHost, tryConnection } from './reach.ts';
+import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from './reach.ts';
 
 /** At most this many under-replicated topics are asked for their settings. */
 const TOPICS_MAX = 200;
 
 /** Problems with addresses become facts, not rejections. Takes RUN_MS at most. */
-export async function examine(given: readonly string[]): Promise<Facts> {
-  const examination = new Examination();
+export async function examine(
+  given: readonly string[],
+  security: ConnectionSecurity,
+): Promise<Facts> {
+  const examination = new Examination(security);
   const told = await Promise.all(given.map((address) => examination.begin(address)));
   const topics = told.find(({ metadata }) => metadata !== undefined)?.metadata?.topics ?? [];
   const addresses = await examination.addresses(topics);
@@ -57,8 +63,12 @@ export async function examine(given: readonly string[]): Promise<Facts> {
 class Examination {
   readonly minInSync = new Map<string, number>();
   readonly #deadline = new Deadline(RUN_MS);
-  readonly #transport: Transport = new GrpcTransport({ logger: SILENT_LOGGER });
+  readonly #security: ConnectionSecurity;
   readonly #looks = new Map<string, Promise<AddressFacts>>();
+
+  constructor(security: ConnectionSecurity) {
+    this.#security = security;
+  }
 
   /** Examines `address` and every broker listed by the broker there. */
   async begin(address: string): Promise<GivenFacts> {
@@ -70,12 +80,13 @@ class Examination {
       clusterRefusal: undefined,
     };
     const { service } = await this.#look(address);
-    if (service?.kind !== 'relevo' && service?.kind !== 'older') return nothing;
+    if (!isNode(service)) return nothing;
     return this.#over(address, async (channel) => {
       const asked = await this.#ask(channel, MetadataService.getMetadata, getMetadataRequest());
       const metadata = asked.answer;
       if (metadata === undefined) return { ...nothing, refusal: asked.error?.message };
       const looks = metadata.brokers.map((broker) => this.#look(broker.address));
+      if (service.kind === 'restricted') return { ...nothing, metadata };
       const cluster = await this.#ask(
         channel,
         AdminService.describeCluster,
@@ -116,13 +127,30 @@ class Examination {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
     return this.#over(facts.address, async (channel) => {
+      const readable = await this.#readable(channel, node, topics);
       const limitMs = this.#deadline.left(READING_MS);
-      if (!(await readOnlyCopies(channel, node.nodeId, topics, limitMs))) return facts;
+      if (!(await readOnlyCopies(channel, node.nodeId, readable, limitMs))) return facts;
       const { answer } = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
       if (answer?.nodeId !== node.nodeId) return facts;
       const { damagedReplicas } = answer;
       return { ...facts, service: { kind: 'relevo', node: { ...node, damagedReplicas } } };
     });
+  }
+
+  /** Trying the others would fill the audit log, and `acl suggest` would grant them. */
+  async #readable(
+    channel: Channel,
+    { aclMode }: NodeDescription,
+    topics: readonly TopicMetadata[],
+  ): Promise<readonly TopicMetadata[]> {
+    if (aclMode === '' || aclMode === 'off') return topics;
+    const rights = topics.map(({ name }) => ({ action: 'read', type: 'topic', name }));
+    const { answer } = await this.#ask(
+      channel,
+      SecurityService.checkRights,
+      checkRightsRequest({ rights }),
+    );
+    return topics.filter((_, at) => answer?.verdicts[at]?.allowed);
   }
 
   #look(address: string): Promise<AddressFacts> {
@@ -156,7 +184,7 @@ class Examination {
     if (service.kind !== 'relevo') return { ...seen, service };
     const answerers = await this.#answerers(
       open.map(({ ip }) => ip),
-      port,
+      parts,
     );
     return { ...seen, service, samples, answerers };
   }
@@ -171,6 +199,8 @@ class Examination {
       return { service, samples: await this.#samples(channel) };
     }
     const { error } = asked;
+    const guarded = error && guardedService(error);
+    if (guarded !== undefined) return { service: guarded, samples: [] };
     if (error?.status === 'UNIMPLEMENTED') {
       const request = getMetadataRequest({ topics: [] });
       const metadata = await this.#ask(channel, MetadataService.getMetadata, request);
@@ -180,7 +210,8 @@ class Examination {
     const ended = error !== undefined && error.status === 'UNIMPLEMENTED';
     const said = ended && !/HTTP status/i.test(error.message) ? error.message : undefined;
     const service = await recognise(endpoint, said, this.#deadline.left(RECOGNISE_MS));
-    return { service, samples: [] };
+    const mayBeNode = service.kind === 'tls' || service.kind === 'http2';
+    return { service: (mayBeNode && failedHandshake(error)) || service, samples: [] };
   }
 
   /** Reuses the connection, so that the round trips do not include connecting. */
@@ -204,15 +235,19 @@ class Examination {
   }
 
   /** Which nodes answer on new connections: behind a load balancer they may differ. */
-  async #answerers(ips: readonly string[], port: number): Promise<Answerer[]> {
+  async #answerers(ips: readonly string[], { host, port }: HostPort): Promise<Answerer[]> {
     const rounds = Math.ceil(FURTHER_CONNECTIONS / ips.length);
     const targets = Array.from({ length: rounds }, () => ips).flat();
     const answers = await Promise.all(
       targets.map((ip) =>
-        this.#over(joined(ip, port), async (channel) => {
-          const asked = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
-          return { ip, node: asked.answer };
-        }),
+        this.#over(
+          joined(ip, port),
+          async (channel) => {
+            const asked = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
+            return { ip, node: asked.answer };
+          },
+          host,
+        ),
       ),
     );
     return answers.flatMap(({ ip, node }) => (node === undefined ? [] : [answerer(ip, node)]));
@@ -258,17 +293,34 @@ class Examination {
     }
   }
 
+  /** `servername`: what the certificate must name, if `address` is one of its IP addresses. */
   async #over<Result>(
     address: string,
     use: (channel: Channel) => Promise<Result>,
+    servername?: string,
   ): Promise<Result> {
-    const channel = this.#transport.dial(address);
+    const { tls, sasl } = this.#security;
+    const named = servername !== undefined && isIP(servername) === 0 && { servername };
+    const dialer = await dialerWith({ sasl, tls: tls && { ...tls, ...named } });
+    const channel = dialer.dial(address);
     try {
       return await use(channel);
     } finally {
       channel.close();
     }
   }
+}
+
+function guardedService({ code, message: said }: RpcError): Service | undefined {
+  if (code === 'CLUSTER_AUTHORIZATION_FAILED') return { kind: 'restricted' };
+  if (code === 'LOGIN_UNAVAILABLE') return { kind: 'unchecked', said };
+  return code?.includes('SASL') === true ? { kind: 'login', said } : undefined;
+}
+
+/** gRPC passes on only the text of the error. */
+function failedHandshake(error: RpcError | undefined): Service | undefined {
+  const [, said, advice = ''] = /(TLS failed \(.*?\)): (.*)/.exec(error?.message ?? '') ?? [];
+  return said === undefined ? undefined : { kind: 'handshake', said, advice };
 }
 
 const UNSEEN = { endpoints: [], service: undefined, samples: [], answerers: [] } as const;

@@ -22,7 +22,7 @@ export type Connection =
   | { readonly kind: 'unreachable'; readonly reason: string }
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** Something that is not a Relevo node, as far as its first bytes tell. */
+/** Something that cannot be used as a Relevo node, as far as its first bytes tell. */
 export type Stranger =
   /** A gRPC server without Relevo's services. */
   | { readonly kind: 'grpc'; readonly said: string }
@@ -30,6 +30,10 @@ export type Stranger =
   /** `ofRelevo`: it answers /readyz as a broker's listener.http does. */
   | { readonly kind: 'http'; readonly said: string; readonly ofRelevo: boolean }
   | { readonly kind: 'tls'; readonly protocol: string }
+  /** TLS was asked for, and failed. */
+  | { readonly kind: 'handshake'; readonly said: string; readonly advice: string }
+  /** A Relevo node that refuses the login, or cannot check it now. */
+  | { readonly kind: 'login' | 'unchecked'; readonly said: string }
   | { readonly kind: 'kafka' }
   /** It speaks first, or uses another protocol. */
   | { readonly kind: 'other'; readonly said: string }
@@ -42,6 +46,8 @@ export type Service =
   | { readonly kind: 'relevo'; readonly node: NodeDescription }
   /** A Relevo broker without the GetNode call. */
   | { readonly kind: 'older' }
+  /** A Relevo broker that does not describe itself to this user. */
+  | { readonly kind: 'restricted' }
   | Stranger;
 
 /** One call for the node's description. */

@@ -21,6 +21,8 @@ export type Check =
   | 'partitions'
   | 'moves'
   | 'listeners'
+  | 'certificates'
+  | 'rights'
   | 'secret';
 
 export interface Finding {

@@ -67,7 +67,8 @@ function judgeEndpoints({ address, endpoints, port }: AddressFacts): Finding {
 function judgeService(given: GivenFacts, facts: AddressFacts, severity: Severity): Finding {
   const { address, service, answerers } = facts;
   if (service === undefined) return well('service', address, 'not checked');
-  if (service.kind === 'older') return judgeOlder(given, severity);
+  if (service.kind === 'older' || service.kind === 'restricted')
+    return judgeUndescribed(given, service.kind, severity);
   if (service.kind !== 'relevo') {
     const [found, change] = [strangerText(service), strangerAdvice(service)];
     return trouble(severity, 'service', address, { found, change });
@@ -95,10 +96,19 @@ function judgeService(given: GivenFacts, facts: AddressFacts, severity: Severity
   return well('service', address, `${nodeText(node)} of cluster ${node.clusterId}${listener}`);
 }
 
-function judgeOlder({ address, metadata, refusal }: GivenFacts, severity: Severity): Finding {
+function judgeUndescribed(
+  { address, metadata, refusal }: GivenFacts,
+  kind: 'older' | 'restricted',
+  severity: Severity,
+): Finding {
   if (metadata === undefined) {
     const found = `a Relevo broker answers, but returns no cluster metadata: ${refusal}`;
     return trouble(severity, 'service', address, { found, change: 'see the log of that broker' });
+  }
+  if (kind === 'restricted') {
+    const skipped =
+      'nodes, certificates and hidden topics are not checked without the rights of "acl allow --monitor"';
+    return well('service', address, `a broker of cluster ${metadata.clusterId}; ${skipped}`);
   }
   const found =
     'a Relevo broker answers, but it is older than this program and does not report its id';
@@ -208,11 +218,9 @@ function reachTrouble(
     return { found, change: unconnectedAdvice(address, broker, other, own) };
   }
   const { service } = address;
-  if (service === undefined || service.kind === 'relevo' || service.kind === 'older') {
-    return undefined;
-  }
-  const silent = service.kind === 'mute' || service.kind === 'closes';
-  const change = silent ? strangerAdvice(service) : set;
+  if (service === undefined || isNode(service)) return undefined;
+  const mayBeRight = ['mute', 'closes', 'handshake', 'login', 'unchecked'].includes(service.kind);
+  const change = mayBeRight ? strangerAdvice(service) : set;
   return { found: `${strangerText(service)}${fenced}`, change };
 }
 

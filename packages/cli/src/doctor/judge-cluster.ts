@@ -209,7 +209,17 @@ export function judgePartitions(facts: Facts): Finding[] {
     })),
   );
   const all = `${plural(metadata.topics.length, 'topic')}, ${plural(partitions.length, 'partition')}`;
-  if (partitions.length === 0) return [well('partitions', 'cluster', 'no topics yet')];
+  const isRestricted = [...facts.addresses.values()].some(
+    ({ service }) => service?.kind === 'restricted',
+  );
+  if (partitions.length === 0)
+    return [
+      well(
+        'partitions',
+        'cluster',
+        isRestricted ? 'no topics that this user may see' : 'no topics yet',
+      ),
+    ];
   const findings = [
     ...judgeAge(facts, metadata, all),
     ...judgeLeaders(facts, metadata, partitions),
@@ -285,8 +295,8 @@ function goneBrokers(facts: Facts, { brokers, clusterId }: ClusterMetadata): rea
   return brokers
     .filter(({ id, fenced, address }) => {
       const look = facts.addresses.get(address);
-      const isOlder = look?.service?.kind === 'older';
-      return !fenced && look !== undefined && !isOlder && !answering.has(id);
+      const isUnnamed = look?.service?.kind === 'older' || look?.service?.kind === 'restricted';
+      return !fenced && look !== undefined && !isUnnamed && !answering.has(id);
     })
     .map(({ id }) => id)
     .toSorted((a, b) => a - b);

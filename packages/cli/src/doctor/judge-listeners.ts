@@ -39,7 +39,7 @@ const insecureListeners = (node: NodeDescription): Finding[] =>
     trouble('warn', 'listeners', `node ${node.nodeId}`, {
       found: `${listener} is NOT secure: it is plaintext, without TLS or authentication`,
       change:
-        'relevo has no TLS or SASL: let only trusted clients reach this port, and give the listener another name',
+        'set listener.security.protocol.map and ssl.certificate.location (docs/security.md), or give the listener another name',
     }),
   );
 
@@ -90,7 +90,10 @@ export function judgeSecret(facts: Facts): Finding[] {
       'when all nodes have the secret, remove cluster.auth.required from their configuration';
     return [trouble('warn', 'secret', 'cluster', { found, change })];
   }
-  return [well('secret', 'cluster', `the nodes authenticate each other with it`)];
+  const proof = nodes.every(({ node }) => node.membership === 'certificate')
+    ? 'certificates'
+    : 'it';
+  return [well('secret', 'cluster', `the nodes authenticate each other with ${proof}`)];
 }
 
 /** Judged by the addresses that it advertises. */

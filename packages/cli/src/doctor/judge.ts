@@ -5,6 +5,7 @@ import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from '.
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
+import { judgeCertificates, judgeRights } from './judge-security.ts';
 import { judgeAdvertised, judgeGiven, judgeNames } from './judge-addresses.ts';
 
 export const judge = (facts: Facts): readonly Finding[] => [
@@ -21,5 +22,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeMoves(facts),
   ...judgeListeners(facts),
   ...judgeSecret(facts),
+  ...judgeCertificates(facts),
+  ...judgeRights(facts),
   ...judgeRoundTrips(facts),
 ];

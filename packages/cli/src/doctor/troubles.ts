@@ -60,8 +60,8 @@ export function connectionAdvice({ host, port, endpoints }: AddressFacts): strin
   return 'check the network between this machine and that address';
 }
 
-export const isNode = (service: Service | undefined): boolean =>
-  service?.kind === 'relevo' || service?.kind === 'older';
+export const isNode = (service: Service | undefined): service is Exclude<Service, Stranger> =>
+  service?.kind === 'relevo' || service?.kind === 'older' || service?.kind === 'restricted';
 
 /** What answers instead of a Relevo node. */
 export function strangerText(stranger: Stranger): string {
@@ -76,6 +76,11 @@ export function strangerText(stranger: Stranger): string {
         : `an HTTP server answers ("${stranger.said}")`;
     case 'tls':
       return `a TLS port answers${stranger.protocol === '' ? '' : ` (${stranger.protocol})`}`;
+    case 'handshake':
+      return stranger.said;
+    case 'login':
+    case 'unchecked':
+      return `a Relevo broker answers, but does not let this client in: ${stranger.said}`;
     case 'kafka':
       return 'a port for Kafka clients answers, of Relevo or of Kafka';
     case 'other':
@@ -87,14 +92,20 @@ export function strangerText(stranger: Stranger): string {
   }
 }
 
-export function strangerAdvice({ kind, ...more }: Stranger): string {
-  switch (kind) {
+export function strangerAdvice(stranger: Stranger): string {
+  switch (stranger.kind) {
     case 'http':
-      return 'ofRelevo' in more && more.ofRelevo
+      return stranger.ofRelevo
         ? 'use the port of listener.grpc (9093 by default), not the one of listener.http'
         : "use the port of the broker's listener.grpc";
     case 'tls':
-      return 'Relevo uses gRPC without TLS: connect to listener.grpc directly, not to a port with TLS';
+      return 'use --tls, or --ca FILE for your own CA; if you do, this is not the port of a listener.grpc';
+    case 'handshake':
+      return stranger.advice;
+    case 'login':
+      return 'check --user and its password, --token-file, or --tls-cert; the login of a profile is only sent to its own addresses';
+    case 'unchecked':
+      return 'try again; if it stays, check that the broker reaches a majority of the controllers, and the identity provider';
     case 'closes':
       return (
         'usually a published port or a proxy without a broker behind it: start the broker, and let its ' +

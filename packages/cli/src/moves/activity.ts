@@ -27,6 +27,7 @@ export async function askActivity(ask: {
     return maySuggest ? { listed, suggestion: await ask.plan() } : { listed };
   } catch (error) {
     if (isTooOld(error)) return {};
+    if (listed !== undefined && codeOf(error) === 'CLUSTER_AUTHORIZATION_FAILED') return { listed };
     return listed === undefined
       ? { failure: `the moves are not known: ${messageOf(error)}` }
       : { listed, failure: `the balancer's suggestion is not known: ${messageOf(error)}` };
@@ -36,7 +37,10 @@ export async function askActivity(ask: {
 /** For errors of the SDK and of direct calls. */
 const isTooOld = (error: unknown): boolean =>
   (error instanceof RpcError && error.status === 'UNIMPLEMENTED') ||
-  (error instanceof Error && 'code' in error && error.code === 'UNSUPPORTED_VERSION');
+  codeOf(error) === 'UNSUPPORTED_VERSION';
+
+const codeOf = (error: unknown): unknown =>
+  error instanceof Error && 'code' in error ? error.code : undefined;
 
 /** Empty for a balanced cluster. */
 export function activityLines({ listed, suggestion, failure }: MoveActivity): string[] {

@@ -1,0 +1,60 @@
+/** Checks certificates, and settings that are only meant for the time in which a cluster is being secured. */
+import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import { isoTime } from '../time.ts';
+import { knownNodes, type Facts } from './facts.ts';
+import { trouble, well, type Finding } from './findings.ts';
+
+/** Less than the 30 days that are left when cert-manager and Let's Encrypt renew. */
+const EXPIRY_WARNING_MS = 14 * 86_400_000;
+
+export function judgeCertificates(facts: Facts): Finding[] {
+  const all = knownNodes(facts).flatMap(({ node }) =>
+    node.certificates.map((one) => ({ ...one, node })),
+  );
+  const findings = all.flatMap(({ kind, expiresMs, node }) => {
+    const leftMs = expiresMs - node.clockMs;
+    if (leftMs > EXPIRY_WARNING_MS) return [];
+    const [what, setting] =
+      kind === 'ca' ? ['CA', 'ssl.ca.location'] : ['certificate', 'ssl.certificate.location'];
+    return trouble(leftMs > 0 ? 'warn' : 'fail', 'certificates', `node ${node.nodeId}`, {
+      found: `its ${what} ${leftMs > 0 ? 'expires' : 'has expired'} at ${isoTime(expiresMs)}`,
+      change: `put a new one into the file of ${setting}; the node reads it without a restart`,
+    });
+  });
+  if (all.length === 0 || findings.length > 0) return findings;
+  const firstMs = Math.min(...all.map(({ expiresMs }) => expiresMs));
+  return [well('certificates', 'cluster', `valid until ${isoTime(firstMs)}`)];
+}
+
+export function judgeRights(facts: Facts): Finding[] {
+  const nodes = knownNodes(facts).map(({ node }) => node);
+  const warn = (
+    holds: (node: NodeDescription) => boolean,
+    found: string,
+    change: string,
+  ): Finding[] => {
+    const ids = nodes.filter(holds).map(({ nodeId }) => nodeId);
+    return ids.length === 0
+      ? []
+      : [trouble('warn', 'rights', `node ${ids.join(', ')}`, { found, change })];
+  };
+  const isEnforced = nodes.some(({ aclMode }) => aclMode === 'enforce');
+  const findings = [
+    ...warn(
+      ({ securityTransition }) => ['accept', 'prefer'].includes(securityTransition),
+      'security.transition is set: clients without TLS or a login are still served',
+      'when all nodes and clients use both, remove the setting and restart the nodes one by one',
+    ),
+    ...warn(
+      ({ aclMode }) => aclMode === 'learn',
+      'acl.mode is learn: every client may do everything',
+      'grant what "relevo acl suggest" prints, then: relevo config set acl.mode=enforce',
+    ),
+    ...warn(
+      ({ aclMode }) => isEnforced && aclMode === 'off',
+      'acl.mode is off, although other nodes enforce rights',
+      'give all nodes the same security settings',
+    ),
+  ];
+  return isEnforced && findings.length === 0 ? [well('rights', 'cluster', 'enforced')] : findings;
+}

@@ -1,0 +1,133 @@
+/**
+ * Finds the TLS options and the login of a command. The sources have the order of those of the address: options,
+ * --profile, variables, the profile in use. What belongs together comes from one source: a certificate and its key, or a
+ * user and its password.
+ */
+import type { ConnectionOptions } from 'node:tls';
+import type { ClientPorts } from '@relevo/client/client-ports';
+import type { ConnectionSecurity, SaslOptions } from '@relevo/client/security/connection-options';
+import type { Host } from '../context.ts';
+import { usageError } from '../exit-codes.ts';
+import { pathOption } from '../path-option.ts';
+import { chosenProfile, credentialsFor } from '../profiles.ts';
+import type { Environment } from '../style.ts';
+import { MECHANISMS, type CredentialSettings } from './credential-options.ts';
+import { askPassword, pemIn, secretIn } from './secret-input.ts';
+
+type Sources = readonly CredentialSettings[];
+export type Dialer = ClientPorts['transport'];
+
+export async function securityFrom(
+  host: Host,
+  given: CredentialSettings,
+  { addresses, mayAsk }: { readonly addresses: readonly string[]; readonly mayAsk: boolean },
+): Promise<ConnectionSecurity> {
+  const { env } = host;
+  // An unset variable in a script must not select somebody else's login.
+  for (const [name, value] of Object.entries(given))
+    if (value === '') throw usageError(`--${name} must not be empty`);
+  const kept = credentialsFor(env, chosenProfile(env, given.profile), addresses);
+  const variables = credentialVariables(env);
+  const sources =
+    given.profile === undefined ? [given, ...variables, kept] : [given, kept, ...variables];
+  const tls = tlsFrom(sources, env);
+  const sasl = await loginFrom(sources, host, mayAsk);
+  if (tls === undefined && sasl?.mechanism?.startsWith('scram') === false)
+    throw usageError(`${sasl.mechanism} would send a secret without TLS: add --tls or --ca`);
+  return { tls, sasl };
+}
+
+/** For calls to one certain broker. Its problems are results of the commands, so nothing is logged. */
+export async function dialerWith(security: ConnectionSecurity): Promise<Dialer> {
+  const { createClientPorts } = await import('@relevo/client/default-ports');
+  return createClientPorts({ clientId: 'relevo', logLevel: 'silent', ...security }).transport;
+}
+
+/** The first source is for whichever user logs in. An empty variable counts as not set. */
+export const credentialVariables = (env: Environment): Sources => [
+  { password: env['RELEVO_PASSWORD'] },
+  {
+    tls: env['RELEVO_TLS'],
+    ca: env['RELEVO_CA'],
+    'tls-cert': env['RELEVO_CERT'],
+    'tls-key': env['RELEVO_KEY'],
+    user: env['RELEVO_USER'],
+    'password-file': env['RELEVO_PASSWORD_FILE'],
+    token: env['RELEVO_TOKEN'],
+    'token-file': env['RELEVO_TOKEN_FILE'],
+  },
+];
+
+const firstWith = (
+  sources: Sources,
+  ...names: readonly (keyof CredentialSettings)[]
+): CredentialSettings | undefined => sources.find((source) => names.some((name) => source[name]));
+
+/** Undefined: no TLS. */
+export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions | undefined {
+  const deciding = firstWith(sources, 'tls', 'ca', 'tls-cert', 'tls-key');
+  const wanted = deciding?.tls?.trim() || String(deciding !== undefined);
+  if (/^(false|0|no|off)$/i.test(wanted)) return undefined;
+  if (!/^(true|1|yes|on)$/i.test(wanted))
+    throw usageError('RELEVO_TLS, or tls in a profile, must be true or false');
+  const { ca } = firstWith(sources, 'ca') ?? {};
+  const { 'tls-cert': cert, 'tls-key': key } = firstWith(sources, 'tls-cert', 'tls-key') ?? {};
+  if (key && !cert) throw usageError('--tls-key (RELEVO_KEY) needs --tls-cert (RELEVO_CERT)');
+  return {
+    ...(ca && { ca: pemIn(pathOption(ca, env), 'CERTIFICATE') }),
+    ...(cert && {
+      cert: pemIn(pathOption(cert, env), 'CERTIFICATE'),
+      key: pemIn(pathOption(key || cert, env), 'PRIVATE KEY'),
+    }),
+  };
+}
+
+async function loginFrom(
+  sources: Sources,
+  host: Host,
+  mayAsk: boolean,
+): Promise<SaslOptions | undefined> {
+  const login = firstWith(sources, 'user', 'token', 'token-file');
+  if (login === undefined) {
+    if (firstWith(sources, 'password', 'password-file', 'mechanism') === undefined)
+      return undefined;
+    throw usageError('a login needs --user (RELEVO_USER), or --token-file');
+  }
+  const { user: username = '', token = '', 'token-file': tokenFile = '' } = login;
+  const hasToken = token + tokenFile !== '';
+  const asked =
+    sources[0]?.mechanism ?? login.mechanism ?? (hasToken ? 'oauthbearer' : MECHANISMS[0]);
+  const mechanism = MECHANISMS.find((one) => one === asked.toLowerCase());
+  if (mechanism === undefined)
+    throw usageError(`--mechanism ${asked}: use one of ${MECHANISMS.join(', ')}`);
+  if (mechanism === 'oauthbearer') {
+    if (!hasToken) throw usageError('--mechanism oauthbearer needs --token-file, or RELEVO_TOKEN');
+    const current = token ? () => token : renewed(pathOption(tokenFile, host.env));
+    return { mechanism, oauthBearerProvider: () => Promise.resolve({ value: current() }) };
+  }
+  if (username === '') throw usageError(`--mechanism ${mechanism} needs --user`);
+  const own = sources.filter(({ user }) => !user || user === username);
+  const { password: known, 'password-file': file } =
+    firstWith(own, 'password', 'password-file') ?? {};
+  const password =
+    known ||
+    (file && secretIn(pathOption(file, host.env), 'password')) ||
+    (mayAsk && (await askPassword(host, `Password of ${username}`)));
+  if (password) return { mechanism, username, password };
+  throw usageError(
+    `the user "${username}" needs a password: use --password-file, or set RELEVO_PASSWORD`,
+  );
+}
+
+/** A command may run longer than its token lasts. */
+function renewed(file: string): () => string {
+  let token = secretIn(file, 'token');
+  return () => {
+    try {
+      token = secretIn(file, 'token');
+    } catch {
+      // The file is being replaced, or was a pipe. The broker says if the last token has expired.
+    }
+    return token;
+  };
+}
