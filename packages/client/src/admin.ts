@@ -108,7 +108,7 @@ export class Admin {
   readonly queues: QueuesAdmin;
   /** Lists, describes and aborts transactions. */
   readonly transactions: TransactionAdmin;
-  /** Users, rights, roles and quotas. */
+  /** Users, rights, roles, quotas and the audit log. */
   readonly security: SecurityAdmin;
   readonly #deps: AdminDeps;
   readonly #calls: AdminCalls;
@@ -131,7 +131,11 @@ export class Admin {
     });
     this.brokers = new BrokersAdmin(callsTo('move replicas'));
     this.moves = new MovesAdmin(callsTo('move replicas'));
-    this.security = new SecurityAdmin(callsTo('keep users and rights'));
+    this.security = new SecurityAdmin(callsTo('keep users and rights'), {
+      ...deps,
+      listOffsets: (at) => this.listOffsets(at),
+      describeTopic: (...args) => this.describeTopic(...args),
+    });
   }
 
   /**

@@ -163,4 +163,6 @@ export type {
   RoleMember,
   SecurityAdmin,
 } from './security/security-admin.ts';
-export type { NeededRight, Tasks } from './security/tasks.ts';
+export type { AuditQuery } from './security/audit-log.ts';
+export type { Suggestions } from './security/suggestions.ts';
+export type { NeededRight, RightPattern, Tasks } from './security/tasks.ts';

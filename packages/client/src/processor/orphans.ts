@@ -7,20 +7,36 @@ import type { Admin } from '../admin.ts';
 
 const WITHIN = { timeoutMs: 2_000 };
 
-/** Leaves room for the longest member id in a transactional id. */
+/** Together with `transactionalIdPrefix`. Leaves room for the longest member id in a transactional id. */
 export const PROCESSOR_GROUP_LENGTH_MAX = 800;
 
+export interface Owner {
+  readonly prefix: string;
+  readonly group: string;
+}
+
 /** The ids of members contain no `@`. */
-export const processorId = (group: string, memberId: string): string =>
-  `processor:${memberId}@${group}`;
+export const processorId = ({ prefix, group }: Owner, memberId: string): string =>
+  `${prefix}processor:${memberId}@${group}`;
+
+/** The start of a processor's id, which is the same in every run. Undefined: it is another id. */
+export const lastingPartOf = (id: string): string | undefined =>
+  /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];
 
 /** Aborts the open transactions of processors that are not members of the group any more. */
-export async function abortOrphans(admin: Admin, group: string): Promise<void> {
+export async function abortOrphans(admin: Admin, owner: Owner): Promise<void> {
+  const { prefix, group } = owner;
   const { transactions } = await admin.transactions.list({ states: ['Ongoing'], ...WITHIN });
   const ids = transactions.map(({ transactionalId }) => transactionalId);
-  const orphans = new Set(ids.filter((id) => /^processor:[^@]+@(.*)$/s.exec(id)?.[1] === group));
+  const orphans = new Set(
+    ids.filter(
+      (id) =>
+        id.startsWith(prefix) &&
+        /^processor:[^@]+@(.*)$/s.exec(id.slice(prefix.length))?.[1] === group,
+    ),
+  );
   if (orphans.size === 0) return;
   const { members } = await admin.describeGroup(group, WITHIN);
-  for (const { memberId } of members) orphans.delete(processorId(group, memberId));
+  for (const { memberId } of members) orphans.delete(processorId(owner, memberId));
   await Promise.all([...orphans].map((id) => admin.transactions.abort(id, WITHIN)));
 }

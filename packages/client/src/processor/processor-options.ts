@@ -11,6 +11,7 @@ import type { NamesOf } from '../options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
 import { checkedTransactionTimeout } from '../transactions/transaction-options.ts';
 import { PROCESSOR_GROUP_LENGTH_MAX } from './orphans.ts';
+import type { Owner } from './orphans.ts';
 
 export interface ProcessorContext<Key, Value> extends HandlerContext {
   /**
@@ -83,10 +84,16 @@ export interface ProcessorOptions<Key, Value, OutKey, OutValue>
    * its outputs for this long. Default: 5,000.
    */
   readonly transactionTimeoutMs?: number;
+  /**
+   * Comes before the transactional id, `processor:MEMBER@GROUP`. With `billing.`, the right to transact with `billing.*` is
+   * enough. Without one it needs `processor:*`, which covers the processors of other services too. Default: none.
+   */
+  readonly transactionalIdPrefix?: string;
 }
 
 export interface ProcessorSettings {
   readonly input: InputOptions;
+  readonly owner: Owner;
   readonly run: {
     readonly concurrency: number;
     readonly by: 'partition' | 'key';
@@ -134,6 +141,7 @@ const NAMES: NamesOf<ProcessorOptions<never, never, never, never>> = {
   commitRecords: true,
   commitBytes: true,
   transactionTimeoutMs: true,
+  transactionalIdPrefix: true,
 };
 
 /** Throws INVALID_ARGUMENT. */
@@ -157,11 +165,16 @@ export function processorSettings<Key, Value, OutKey, OutValue>(
   const { reads } = groupSettings(input);
   if (group.length > PROCESSOR_GROUP_LENGTH_MAX)
     throw invalid('group', `at most ${PROCESSOR_GROUP_LENGTH_MAX} characters`, group);
+  const { transactionalIdPrefix: prefix = '' } = options;
+  const room = PROCESSOR_GROUP_LENGTH_MAX - group.length;
+  if (typeof prefix !== 'string' || prefix.length > room)
+    throw invalid('transactionalIdPrefix', `a string of at most ${room} characters`, prefix);
   if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
   const run = { concurrency, by, retry };
   return {
     input,
     run,
+    owner: { prefix, group },
     attempts: runSettings({ ...run, handler: () => undefined }, reads).attempts,
     deadLetterTopic,
     maxRecordBytes: wholeWithin(

@@ -86,7 +86,7 @@ export class Processor {
         // Outputs of the lost records may be committed, so a person must decide.
         onTruncation: 'error',
         onAssigned: (change) => {
-          abortOrphans(deps.admin, this.group).catch((error: unknown) => {
+          abortOrphans(deps.admin, settings.owner).catch((error: unknown) => {
             deps.ports.logger.debug('could not abort transactions of former members', {
               why: messageOf(error),
             });
@@ -143,7 +143,7 @@ export class Processor {
 
   async #run(): Promise<void> {
     const settings = {
-      transactionalId: processorId(this.group, this.member.id),
+      transactionalId: processorId(this.#settings.owner, this.member.id),
       isRandomId: true,
       timeoutMs: this.#settings.transactionTimeoutMs,
       producer: {

@@ -1,4 +1,5 @@
-/** `admin.security`: users, rights, roles and quotas. */
+/** `admin.security`: users, rights, roles, quotas and the audit log. */
+import type { AuditEvent } from '@relevo/base/audit-event';
 import { aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
@@ -16,8 +17,12 @@ import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError } from '../errors.ts';
 import type { ControllerCalls } from '../moves-admin.ts';
 import { checkNames, flag, list, text, within } from '../options.ts';
+import { readAudit } from './audit-log.ts';
+import type { AuditDeps, AuditQuery } from './audit-log.ts';
+import { suggestFrom } from './suggestions.ts';
+import type { Suggestions } from './suggestions.ts';
 import { TASK_NAMES, rightsFor } from './tasks.ts';
-import type { NeededRight, Tasks } from './tasks.ts';
+import type { NeededRight, RightPattern, Tasks } from './tasks.ts';
 
 export interface Grant extends Tasks, AdminCallOptions {
   /** One of these two. The user `*` is everybody. */
@@ -72,9 +77,11 @@ const QUESTION = { user: true, roles: true, host: true, ...CALL } as const;
 /** A change resolves when it holds on all live brokers. */
 export class SecurityAdmin {
   readonly #calls: ControllerCalls;
+  readonly #records: AuditDeps;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls) {
+  constructor(calls: ControllerCalls, records: AuditDeps) {
+    this.#records = records;
     this.#calls = calls;
   }
 
@@ -198,6 +205,20 @@ export class SecurityAdmin {
     await this.#alter({ addMembers: members('add'), removeMembers: members('remove') }, options);
   }
 
+  /** Removes its members and its rules, and returns them. */
+  async deleteRole(
+    options: { readonly role: string } & AdminCallOptions,
+  ): Promise<{ readonly members: RoleMember[]; readonly rules: Acl[] }> {
+    checkNames('call of security.deleteRole', options, { role: true, ...CALL });
+    const role = text('role', options.role);
+    const members = (await this.members(options)).filter((member) => member.role === role);
+    const rules = (await this.acls(options)).filter(
+      ({ principal }) => principal === `Role:${role}`,
+    );
+    await this.#alter({ removeMembers: members, removeAcls: rules }, options);
+    return { members, rules };
+  }
+
   async quotas(options: AdminCallOptions = {}): Promise<Quota[]> {
     return (await this.#describe('quotas', options)).quotas.map(
       (quota) => ({ ...quota, rate: Number(quota.rate) }) as Quota,
@@ -222,13 +243,31 @@ export class SecurityAdmin {
     await this.#alter({ setQuotas }, options);
   }
 
+  /** The events of the audit log, in the order in which they were stored, without repeats. Needs the right to read `__relevo_audit`. */
+  audit(query: AuditQuery = {}): AsyncGenerator<AuditEvent, void> {
+    return readAudit(this.#records, query);
+  }
+
+  /** The rights that were used while `acl.mode` was `learn`, and are still missing. Changes nothing. */
+  async suggest(
+    options: Omit<AuditQuery, 'follow'> & { readonly user?: string } = {},
+  ): Promise<Suggestions> {
+    checkNames('call of security.suggest', options, { user: true, fromMs: true, ...CALL });
+    const { user, ...query } = options;
+    return suggestFrom(
+      this.audit(query),
+      user === undefined ? user : text('user', user),
+      async (use) => (await this.#check({ ...query, ...use }, use.rights)).rights,
+    );
+  }
+
   async #add(grant: Grant, deny: boolean): Promise<Acl[]> {
     const addAcls = rulesOf(grant, deny);
     await this.#alter({ addAcls }, grant);
     return addAcls;
   }
 
-  async #check<Asked extends Right & { readonly prefixed?: boolean }>(
+  async #check<Asked extends RightPattern>(
     options: RightsQuestion,
     asked: readonly Asked[],
   ): Promise<RightsAnswer<Asked>> {
@@ -283,9 +322,10 @@ function rulesOf(grant: Grant, deny: boolean): Acl[] {
     throw new RelevoError('INVALID_ARGUMENT', 'give either user or role');
   const principal =
     user === undefined ? `Role:${text('role', role ?? '')}` : `User:${text('user', user)}`;
-  return rightsFor(grant).map(({ action, type, name, prefixed }) =>
+  const rules = rightsFor(grant).map(({ action, type, name, prefixed }) =>
     checkedAcl({ principal, host, action, type, name, prefixed, deny }),
   );
+  return [...new Map(rules.map((rule) => [aclKey(rule), rule])).values()];
 }
 
 function checkedAcl(acl: Acl): Acl {

@@ -1,12 +1,15 @@
 /** What a service does, and the rights that this needs. */
-import { CLUSTER_NAME } from '@relevo/base/rights';
-import type { Acl, Action, ResourceType } from '@relevo/base/rights';
+import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
+import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { RelevoError } from '../errors.ts';
-import { flag, list, text } from '../options.ts';
+import { checkNames, flag, list, oneOf, text } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 
 /** One name or several. `*` is all, and `orders.*` all that begin with `orders.`. */
 type Names = string | readonly string[];
+
+/** A `*` at the end of its name is part of the name. Only `*` alone is all. */
+export type RightPattern = Right & { readonly prefixed?: boolean };
 
 export interface Tasks {
   /** Writes to these topics. */
@@ -15,23 +18,30 @@ export interface Tasks {
   readonly consume?: Names;
   /** Is a member of these groups, or a worker of these queues. */
   readonly group?: Names;
-  /** Runs transactions with these transactional ids. */
+  /**
+   * Runs transactions with these transactional ids. A producer without one needs `CLIENT_ID-*`.
+   * A processor needs `processor:*`, after its `transactionalIdPrefix`.
+   */
   readonly transact?: Names;
   /** Creates, configures and deletes these topics. */
   readonly manage?: Names;
-  /** Configures, resets and deletes these groups or queues. */
+  /** Configures, resets and deletes these groups or queues. Changing offsets also needs `consume`. */
   readonly manageGroup?: Names;
   /** Sees the cluster, its metrics, and all topics, groups and transactions, but no records. */
   readonly monitor?: boolean;
   /** Changes the cluster: its settings, brokers and replicas, and also users and rights. */
   readonly operate?: boolean;
+  /** Single rights, where a task would give too much. */
+  readonly rights?: readonly RightPattern[];
 }
 
 export type NeededRight = Pick<Acl, 'action' | 'type' | 'name' | 'prefixed'> & {
   readonly task: keyof Tasks;
 };
 
-const RIGHTS: Readonly<Record<keyof Tasks, readonly (readonly [ResourceType, ...Action[]])[]>> = {
+type Task = Exclude<keyof Tasks, 'rights'>;
+
+const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[]])[]>> = {
   produce: [['topic', 'write']],
   consume: [['topic', 'read']],
   group: [['group', 'read']],
@@ -47,12 +57,14 @@ const RIGHTS: Readonly<Record<keyof Tasks, readonly (readonly [ResourceType, ...
   operate: [['cluster', 'alter', 'alterConfigs']],
 };
 
-const TASKS = Object.keys(RIGHTS) as (keyof Tasks)[];
-export const TASK_NAMES = Object.fromEntries(TASKS.map((task) => [task, true])) as NamesOf<Tasks>;
+const TASKS = Object.keys(RIGHTS) as Task[];
+export const TASK_NAMES = Object.fromEntries(
+  [...TASKS, 'rights'].map((task) => [task, true]),
+) as NamesOf<Tasks>;
 
 /** Throws INVALID_ARGUMENT without a task. */
 export function rightsFor(tasks: Tasks): NeededRight[] {
-  const rights = TASKS.flatMap((task) =>
+  const ofTasks = TASKS.flatMap((task) =>
     patternsOf(task, tasks).flatMap((pattern) =>
       RIGHTS[task].flatMap(([type, ...actions]) =>
         actions.map((action) => ({
@@ -65,11 +77,23 @@ export function rightsFor(tasks: Tasks): NeededRight[] {
       ),
     ),
   );
+  const rights = [...ofTasks, ...list('rights', tasks.rights ?? []).map(single)];
   if (rights.length > 0) return rights;
   throw new RelevoError('INVALID_ARGUMENT', `name at least one task: ${TASKS.join(', ')}`);
 }
 
-function patternsOf(task: keyof Tasks, tasks: Tasks): Pick<Acl, 'name' | 'prefixed'>[] {
+function single(right: RightPattern): NeededRight {
+  checkNames('right', right, { action: true, type: true, name: true, prefixed: true });
+  return {
+    task: 'rights',
+    action: oneOf('action', right.action, ACTIONS),
+    type: oneOf('type', right.type, RESOURCE_TYPES),
+    name: text('name', right.name),
+    prefixed: flag('prefixed', right.prefixed ?? false),
+  };
+}
+
+function patternsOf(task: Task, tasks: Tasks): Pick<Acl, 'name' | 'prefixed'>[] {
   if (task === 'monitor' || task === 'operate')
     return flag(task, tasks[task] ?? false) ? [{ name: '*', prefixed: false }] : [];
   const given = tasks[task] ?? [];

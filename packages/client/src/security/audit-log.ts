@@ -1,0 +1,82 @@
+/** Reads the audit log. */
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import type { AuditEvent } from '@relevo/base/audit-event';
+import type { AdminCallOptions } from '../admin-options.ts';
+import { RelevoError } from '../errors.ts';
+import { checkNames, flag, within } from '../options.ts';
+import { readRange } from '../queue/job-records.ts';
+import type { RecordsDeps } from '../queue/job-records.ts';
+
+export interface AuditQuery extends AdminCallOptions {
+  /** Only events from this time on, in ms since 1970. Default: all. */
+  readonly fromMs?: number;
+  /** Waits for new events, also through outages, until `signal` is aborted. Default: false. */
+  readonly follow?: boolean;
+}
+
+export interface AuditDeps extends RecordsDeps {
+  readonly describeTopic: (topic: string, options: AdminCallOptions) => Promise<unknown>;
+}
+
+const POLL_MS = 250;
+/** A repeat follows its original closely: a node writes one batch at a time. */
+const IDS_KEPT = 100_000;
+
+export async function* readAudit(
+  deps: AuditDeps,
+  query: AuditQuery,
+): AsyncGenerator<AuditEvent, void> {
+  checkNames('call of security.audit', query, {
+    fromMs: true,
+    follow: true,
+    timeoutMs: true,
+    signal: true,
+  });
+  const { fromMs = 0, follow = false, ...call } = query;
+  within('fromMs', fromMs, 0, Number.MAX_SAFE_INTEGER);
+  flag('follow', follow);
+  const offsetAt = async (at: number | 'latest'): Promise<number> =>
+    (await deps.listOffsets({ ...call, topic: AUDIT_TOPIC, at }))[0]?.offset ?? -1;
+  const isNew = withoutRepeats();
+  let offset: number | undefined;
+  for (;;) {
+    try {
+      // Unlike a look-up of offsets, this tells a missing right from a missing topic.
+      if (offset === undefined) await deps.describeTopic(AUDIT_TOPIC, call);
+      const until = await offsetAt('latest');
+      offset ??= await offsetAt(Math.floor(fromMs));
+      if (offset < 0) offset = until;
+      const range = { topic: AUDIT_TOPIC, partition: 0, offset, until };
+      for await (const records of readRange(deps, range, {
+        ...call,
+        isolation: 'read_uncommitted',
+      })) {
+        for (const record of records) {
+          offset = record.offset + 1;
+          // Only brokers can write to this topic.
+          const event = JSON.parse(String(record.value)) as AuditEvent;
+          if (event.timeMs >= fromMs && isNew(event.id)) yield event;
+        }
+      }
+    } catch (error) {
+      if (follow && call.signal?.aborted === true) return;
+      if (!(error instanceof RelevoError)) throw error;
+      // The first event creates the topic.
+      if (error.code === 'UNKNOWN_TOPIC_OR_PARTITION') offset = undefined;
+      else if (!follow || error.code !== 'TIMED_OUT') throw error;
+    }
+    if (!follow || call.signal?.aborted === true) return;
+    await new Promise<void>((resolve) => void deps.ports.timers.after(POLL_MS, resolve));
+  }
+}
+
+/** The result says whether an id comes for the first time. */
+function withoutRepeats(): (id: string) => boolean {
+  let [older, recent] = [new Set<string>(), new Set<string>()];
+  return (id) => {
+    if (older.has(id) || recent.has(id)) return false;
+    if (recent.size === IDS_KEPT) [older, recent] = [recent, new Set()];
+    recent.add(id);
+    return true;
+  };
+}

@@ -1,0 +1,129 @@
+/** The smallest rules for what clients have used while `acl.mode` was `learn`. */
+import type { AuditEvent } from '@relevo/base/audit-event';
+import { printable } from '@relevo/base/printable';
+import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
+import type { Acl, Right } from '@relevo/base/rights';
+import { lastingPartOf } from '../processor/orphans.ts';
+import type { RightPattern } from './tasks.ts';
+
+export interface Suggestions {
+  /** Each is an argument for `allow`. Only the transactional ids that the SDK generates become prefixes: they change at each start. */
+  readonly grants: readonly { readonly user: string; readonly rights: readonly RightPattern[] }[];
+  /** Rights that were used, but are not suggested. */
+  readonly skipped: readonly (Right & {
+    readonly user: string;
+    /**
+     * `anonymous`: the client has not logged in. `denied`: a rule forbids it. `name`: that of the user or resource is `*`,
+     * empty, too long or has control characters.
+     */
+    readonly reason: 'anonymous' | 'denied' | 'name';
+  })[];
+  /** How many events the audit log has only counted. If not 0, rights may be missing. */
+  readonly unknownEvents: number;
+}
+
+type Use = {
+  readonly user: string;
+  readonly host: string;
+  readonly rights: readonly RightPattern[];
+};
+type Check = (
+  use: Use,
+) => Promise<
+  readonly (RightPattern & { readonly allowed: boolean; readonly rule: Acl | undefined })[]
+>;
+
+/** 16 bytes in base64url. */
+const UUID = /^[\w-]{21}[AQgw]$/;
+const RIGHTS_PER_CALL = 1000;
+/** The audit log cuts names to this length. */
+const NAME_LENGTH_CUT = 1024;
+
+export async function suggestFrom(
+  events: AsyncIterable<AuditEvent>,
+  onlyUser: string | undefined,
+  check: Check,
+): Promise<Suggestions> {
+  /** By user and host: a rule may be for one host only. */
+  const used = new Map<string, Map<string, Map<string, RightPattern>>>();
+  const skipped = new Map<string, Suggestions['skipped'][number]>();
+  const skip = (
+    user: string,
+    { action, type, name }: Right,
+    reason: 'anonymous' | 'denied' | 'name',
+  ): void =>
+    void skipped.set(JSON.stringify([user, type, name, action]), {
+      user,
+      action,
+      type,
+      name,
+      reason,
+    });
+  let unknownEvents = 0;
+  for await (const { kind, user = onlyUser, host = '', clientId = '', right, count } of events) {
+    if ((kind !== 'wouldDeny' && kind !== 'dropped') || user !== (onlyUser ?? user)) continue;
+    if (user === undefined || right === undefined) unknownEvents += count;
+    else if (!isExact(user) || !isExact(right.name)) skip(user, right, 'name');
+    else {
+      const pattern = patternOf(right, clientId);
+      within(within(used, user), host).set(resourceOf(pattern) + pattern.action, pattern);
+    }
+  }
+  const grants: Suggestions['grants'][number][] = [];
+  for (const [user, hosts] of sorted(used)) {
+    const missing = new Map<string, Map<string, RightPattern>>();
+    for (const [host, patterns] of hosts) {
+      for (const rest = [...patterns.values()]; rest.length > 0;) {
+        for (const { allowed, rule, ...right } of await check({
+          user,
+          host,
+          rights: rest.splice(0, RIGHTS_PER_CALL),
+        })) {
+          if (allowed) continue;
+          if (rule !== undefined) skip(user, right, 'denied');
+          else if (user === ANONYMOUS_NAME) skip(user, right, 'anonymous');
+          else within(missing, resourceOf(right)).set(right.action, right);
+        }
+      }
+    }
+    const rights = sorted(missing).flatMap(([, actions]) =>
+      withoutImplied(sorted(actions).map(([, right]) => right)),
+    );
+    if (rights.length > 0) grants.push({ user, rights });
+  }
+  return { grants, skipped: sorted(skipped).map(([, one]) => one), unknownEvents };
+}
+
+const isExact = (name: string): boolean =>
+  name !== '' && name !== '*' && name.length < NAME_LENGTH_CUT && printable(name) === name;
+
+function patternOf(right: Right, clientId: string): RightPattern {
+  if (right.type !== 'transactionalId') return { ...right, prefixed: false };
+  const ofProducer = `${clientId}-`;
+  const isRandom =
+    right.name.startsWith(ofProducer) && UUID.test(right.name.slice(ofProducer.length));
+  const prefix = isRandom ? ofProducer : lastingPartOf(right.name);
+  return { ...right, name: prefix ?? right.name, prefixed: prefix !== undefined };
+}
+
+const resourceOf = ({ type, name, prefixed }: RightPattern): string =>
+  JSON.stringify([type, name, prefixed]);
+
+/** The rights are on one resource. */
+const withoutImplied = (rights: readonly RightPattern[]): RightPattern[] =>
+  rights.filter(
+    (right) =>
+      !rights.some(
+        ({ action }) =>
+          action !== right.action && coversAction({ action, deny: false }, right.action),
+      ),
+  );
+
+const sorted = <Value>(map: ReadonlyMap<string, Value>): [string, Value][] =>
+  [...map].sort(([a], [b]) => (a < b ? -1 : 1));
+
+function within<Value>(maps: Map<string, Map<string, Value>>, key: string): Map<string, Value> {
+  const map = maps.get(key) ?? new Map<string, Value>();
+  maps.set(key, map);
+  return map;
+}
