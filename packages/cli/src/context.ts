@@ -228,8 +228,11 @@ export function printError(out: Output, thrown: unknown): ExitCode {
   return exitCode;
 }
 
+const ASK_WHY = '; "relevo acl why" lists all that a task lacks';
 /** What the SDK cannot know: how to go on with this program. */
 const HINTS: Readonly<Record<string, string>> = {
+  TOPIC_AUTHORIZATION_FAILED: ASK_WHY,
+  GROUP_AUTHORIZATION_FAILED: ASK_WHY,
   SASL_AUTHENTICATION_FAILED: '; see "TLS and login" in --help',
 };
 

@@ -3,7 +3,8 @@ import { parseDuration } from '@relevo/base/quantities';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { StartPosition } from '@relevo/client';
 import { usageError } from './exit-codes.ts';
-import { parseTime } from './time.ts';
+import type { Output } from './output.ts';
+import { noteMoment, parseTime } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */
 export function parsePosition(text: string, nowMs: number, option = '--from'): StartPosition {
@@ -19,6 +20,21 @@ export function parsePosition(text: string, nowMs: number, option = '--from'): S
     `${option} ${text}: use earliest, latest, an offset (42), a time (2026-11-21T08:00:00Z or ` +
       '@1795248000000) or an age (15m)',
   );
+}
+
+/** Parses a time or an age to ms since 1970, and says how it was understood. */
+export function momentOption(
+  out: Output,
+  option: string,
+  text: string | undefined,
+): number | undefined {
+  if (text === undefined) return undefined;
+  const ageMs = parseDuration(text);
+  const timestamp = ageMs === undefined ? parseTime(text) : Date.now() - ageMs;
+  if (timestamp === undefined)
+    throw usageError(`${option} ${text}: use a time (2026-11-21T08:00:00Z) or an age (15m)`);
+  noteMoment(out, `${option} ${text}`, { timestamp });
+  return Math.max(0, timestamp);
 }
 
 /** Parses --deliver-at. The result gives the time for a record that is written at `nowMs`. */

@@ -65,6 +65,26 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show and change the settings of running brokers',
     load: async () => (await import('./commands/config.ts')).configCommand,
   },
+  user: {
+    summary: 'create and delete users, change their passwords',
+    load: async () => (await import('./commands/user.ts')).userCommand,
+  },
+  acl: {
+    summary: 'grant and revoke rights, explain denials, suggest rules',
+    load: async () => (await import('./commands/acl.ts')).aclCommand,
+  },
+  role: {
+    summary: 'give users the rights of a role',
+    load: async () => (await import('./commands/role.ts')).roleCommand,
+  },
+  quota: {
+    summary: 'limit the traffic of users and clients',
+    load: async () => (await import('./commands/quota.ts')).quotaCommand,
+  },
+  audit: {
+    summary: 'print logins, denials and administrative changes',
+    load: async () => (await import('./commands/audit.ts')).auditCommand,
+  },
   doctor: {
     summary: 'find out why a client cannot work with a cluster',
     load: async () => (await import('./commands/doctor.ts')).doctorCommand,

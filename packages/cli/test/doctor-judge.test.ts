@@ -36,6 +36,38 @@ const DEFAULT_LISTENER = { interBrokerListener: 'default', clusterListeners: ['d
 
 const cases: readonly (readonly [string, Change, Expected])[] = [
   [
+    'an expired CA',
+    { node: only(2, { certificates: [{ kind: 'ca', expiresMs: 1 }] }) },
+    {
+      check: 'certificates',
+      status: 'fail',
+      subject: 'node 2',
+      found: /CA has expired/,
+      change: /ssl.ca.location/,
+    },
+  ],
+  [
+    'a certificate that expires tomorrow',
+    { node: only(2, { certificates: [{ kind: 'certificate', expiresMs: 86_400_000 }] }) },
+    {
+      check: 'certificates',
+      status: 'warn',
+      subject: 'node 2',
+      found: /expires at 1970-01-02/,
+      change: /ssl.certificate.location/,
+    },
+  ],
+  [
+    'a transition that was left on',
+    { node: only(3, { securityTransition: 'prefer' }) },
+    { check: 'rights', status: 'warn', subject: 'node 3', found: /still served/, change: /remove/ },
+  ],
+  [
+    'one node that enforces no rights',
+    { node: (id) => ({ aclMode: id === 3 ? 'off' : 'enforce' }) },
+    { check: 'rights', status: 'warn', subject: 'node 3', found: /is off/, change: /same/ },
+  ],
+  [
     'a broker that cannot be reached',
     { look: (id) => (id === 2 ? unreached(id, { kind: 'silent', waitedMs: 1500 }) : {}) },
     {

@@ -36,6 +36,7 @@ export async function relevo(
     stdin?: string | Uint8Array | Readable;
     env?: Record<string, string>;
     tty?: boolean;
+    signal?: AbortSignal;
     /** Gets the results instead of the outcome. */
     stdout?: Writable;
   } = {},
@@ -51,7 +52,7 @@ export async function relevo(
     stderr,
     env: options.env ?? {},
     program: '/nonexistent',
-    signal: new AbortController().signal,
+    signal: options.signal ?? new AbortController().signal,
     exitCode: 0,
   };
   await runProgram(argv, host);

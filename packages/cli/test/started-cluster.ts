@@ -32,11 +32,12 @@ export class StartedCluster {
     brokers: number,
     prepare?: (data: string, port: number) => void,
     brokersMax: number = brokers,
+    options: readonly string[] = [],
   ): Promise<StartedCluster> {
     const directory = mkdtempSync(join(tmpdir(), 'relevo-cli-'));
     const cluster = new StartedCluster(directory, await freePorts(brokersMax), brokers);
     prepare?.(cluster.data, cluster.port);
-    await cluster.start();
+    await cluster.start(brokers, options);
     return cluster;
   }
 
@@ -66,7 +67,7 @@ export class StartedCluster {
   }
 
   /** Resolves when the welcome message is complete. */
-  async start(brokers: number = this.brokers): Promise<void> {
+  async start(brokers: number = this.brokers, options: readonly string[] = []): Promise<void> {
     this.#output = '';
     const child = spawn(
       process.execPath,
@@ -74,6 +75,7 @@ export class StartedCluster {
         PROGRAM,
         'start',
         ...['--brokers', String(brokers), '--port', String(this.port), '--data', this.data],
+        ...options,
       ],
       { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...PATIENT } },
     );

@@ -150,6 +150,8 @@ async function produce(
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
   if (!isStdin(options.file)) await checkFile(options.file, options, parse);
+  // The question for a password comes before the one for records.
+  await context.security();
   const input = await openInput(context, options.file);
   let halted = false;
   // Stops reading when the user stops the command or a record fails, even if stdin is idle.

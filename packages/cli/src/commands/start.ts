@@ -52,6 +52,7 @@ interface StartOptions {
   readonly data: string;
   readonly port?: number;
   readonly fresh?: boolean;
+  readonly secure?: boolean;
   readonly pretty?: boolean;
 }
 
@@ -74,6 +75,10 @@ export function startCommand(host: Host): Command {
         `next one, and each further broker's ports are 10 higher (default: ${PORT_DEFAULT})`,
       integerBetween(2, 65_535 - BROKERS_MAX * 10),
     )
+    .option(
+      '--secure',
+      'for a new cluster: TLS, logins and rights; creates a CA and the user admin in DATA/secure',
+    )
     .option('--fresh', 'delete all data first')
     .option('--pretty', 'show the log of the brokers in readable form')
     .action(action(host, start));
@@ -86,6 +91,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     brokers: options.brokers,
     port: options.port,
     fresh: options.fresh === true,
+    secure: options.secure === true,
   });
   refuseDataElsewhere(cluster, context.host.env);
   const { runBy, added } = cluster;
@@ -98,8 +104,10 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   }
   const launch = (broker: LocalBroker): BrokerProcess =>
     new BrokerProcess(broker, context.host, options.pretty === true);
-  const processes = starting.map(launch);
+  const processes: BrokerProcess[] = [];
   try {
+    await cluster.secure?.prepare(starting.flatMap(kafkaAddress));
+    processes.push(...starting.map(launch));
     await allReady(processes, context.signal);
     const brokers = processes.filter(({ hasLeft }) => !hasLeft).map(({ broker }) => broker);
     await allOurs({ ...cluster, brokers }, processes);
@@ -110,6 +118,11 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     releaseLayout(cluster);
   }
 }
+
+const kafkaAddress = ({ protocols }: LocalBroker): string[] =>
+  [...protocols].flatMap(([{ listenerKey }, address]) =>
+    listenerKey === 'listener.kafka' ? address : [],
+  );
 
 async function allReady(processes: readonly BrokerProcess[], stop: AbortSignal): Promise<void> {
   const late = AbortSignal.timeout(READY_TIMEOUT_MS);
@@ -130,7 +143,7 @@ async function allReady(processes: readonly BrokerProcess[], stop: AbortSignal):
 /** Checks that our own brokers answer: another process may have taken a port in the meantime. */
 async function allOurs(cluster: LocalCluster, processes: readonly BrokerProcess[]): Promise<void> {
   const ids = await Promise.all(
-    cluster.brokers.map(({ grpc }) => clusterIdAt(grpc, ANSWER_TIMEOUT_MS)),
+    cluster.brokers.map(({ grpc }) => clusterIdAt(cluster, grpc, ANSWER_TIMEOUT_MS)),
   );
   for (const one of processes) one.checkRunning();
   const stranger = cluster.brokers.find((_, index) => ids[index] !== cluster.clusterId);
@@ -150,6 +163,7 @@ async function welcome(
   const { Relevo } = await import('@relevo/client');
   const relevo = await Relevo.connect({
     brokers: cluster.brokers.map(({ grpc }) => grpc),
+    ...cluster.secure?.adminLogin(),
     logLevel: 'error',
   });
   try {
@@ -193,11 +207,13 @@ function welcomeText(
     '',
     ...(cluster.added.length === 0 ? [] : [joinedText(cluster), '']),
     'Next, in another terminal:',
+    ...(cluster.secure ? [`  ${cluster.secure.exportLine()}`] : []),
     ...(own ? [] : [`  npx relevo topic create ${topic} --partitions 6${elsewhere}`]),
     `  echo hello | npx relevo produce ${topic}${elsewhere}`,
     `  npx relevo consume ${topic} --from earliest --follow${elsewhere}`,
     `  npx relevo cluster status --watch${elsewhere}`,
     '',
+    ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
     ...CLIENT_PROTOCOLS.map((protocol) => protocolLine(cluster, protocol)),
     'Ctrl-C stops the cluster. The data is kept for the next start.',
   ].join('\n');

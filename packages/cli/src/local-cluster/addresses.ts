@@ -59,7 +59,7 @@ async function whyTaken(
   if (error === undefined) return undefined;
   const taken = (why: string): Taken => ({ broker, protocol, address, why });
   if (error.code !== 'EADDRINUSE') return taken(error.message);
-  const clusterId = protocol === 'gRPC' ? await clusterIdAt(address) : undefined;
+  const clusterId = protocol === 'gRPC' ? await clusterIdAt(cluster, address) : undefined;
   if (clusterId === undefined) return taken('in use');
   return taken(
     clusterId === cluster.clusterId
@@ -80,6 +80,7 @@ function listenError(address: string): Promise<NodeJS.ErrnoException | undefined
 
 /** The id of the cluster whose broker answers there; undefined if none does. */
 export async function clusterIdAt(
+  { secure }: LocalCluster,
   address: string,
   timeoutMs: number = ASK_TIMEOUT_MS,
 ): Promise<string | undefined> {
@@ -87,6 +88,7 @@ export async function clusterIdAt(
   try {
     const relevo = await Relevo.connect({
       brokers: [address],
+      ...secure?.adminLogin(),
       connectTimeoutMs: timeoutMs,
       logLevel: 'silent',
     });
@@ -104,6 +106,6 @@ export async function answering(
   cluster: LocalCluster,
   brokers: readonly LocalBroker[],
 ): Promise<readonly LocalBroker[]> {
-  const ids = await Promise.all(brokers.map(({ grpc }) => clusterIdAt(grpc)));
+  const ids = await Promise.all(brokers.map(({ grpc }) => clusterIdAt(cluster, grpc)));
   return brokers.filter((_, index) => ids[index] === cluster.clusterId);
 }

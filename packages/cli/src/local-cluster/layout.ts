@@ -5,6 +5,7 @@
  *     broker-N.yaml     configuration of broker N; written once, then left to the user; paths are relative
  *                       to the file, so that the directory can be moved and copied
  *     cluster-secret    authenticates the brokers to each other; readable only by the owner
+ *     secure/           certificates and the admin's password, with --secure
  *     broker-N.log      log output of broker N
  *     broker-N/         data of broker N
  *     broker-N.removed  broker N was decommissioned, and is not started again
@@ -32,6 +33,7 @@ import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config'
 import { retirementFile } from '@relevo/server/lifecycle/retirement';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { makeSecretFile } from './secret-file.ts';
+import { SECURE_SETTINGS, SecureFiles } from './secure-files.ts';
 
 export const BROKERS_DEFAULT = 3;
 export const BROKERS_MAX = 32;
@@ -59,6 +61,8 @@ export interface LocalCluster {
   readonly directory: string;
   readonly clusterId: string;
   readonly port: number;
+  /** Undefined: it was created without --secure. */
+  readonly secure: SecureFiles | undefined;
   /** Without those that were decommissioned. */
   readonly brokers: readonly LocalBroker[];
 }
@@ -70,6 +74,8 @@ export interface LayoutOptions {
   readonly port?: number | undefined;
   /** Delete the contents of the directory first. */
   readonly fresh: boolean;
+  /** For a new cluster: TLS, logins and rights. */
+  readonly secure?: boolean;
 }
 
 interface Description {
@@ -79,6 +85,7 @@ interface Description {
   readonly port: number;
   /** How many brokers it was created with; missing if it has never grown. */
   readonly founders?: number;
+  readonly secure?: boolean;
 }
 
 /** A cluster as it exists, or as writeLayout will create it. */
@@ -112,7 +119,8 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
     );
   }
   const brokers = [...present.map(brokerOf), ...added];
-  return { directory, brokers, clusterId, port, isNew, added, founders, runBy };
+  const secure = description.secure === true ? new SecureFiles(directory) : undefined;
+  return { directory, brokers, clusterId, port, secure, isNew, added, founders, runBy };
 }
 
 const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
@@ -256,10 +264,11 @@ const realPath = (path: string): string =>
 /** Creates the missing files of the cluster; a new cluster starts with an empty directory. */
 export function writeLayout(cluster: PlannedCluster): void {
   const { directory, brokers, clusterId, port, isNew, added, founders, runBy } = cluster;
+  const lasting = { clusterId, port, ...(cluster.secure && { secure: true }) };
   if (isNew) {
     empty(directory);
     mkdirSync(directory, { recursive: true });
-    writeDescription(directory, { clusterId, brokers: founders, port });
+    writeDescription(directory, { ...lasting, brokers: founders });
     makeSecretFile(join(directory, SECRET_FILE));
   }
   for (const broker of runBy === undefined ? brokers : added) {
@@ -269,8 +278,7 @@ export function writeLayout(cluster: PlannedCluster): void {
   }
   // After their files: a running `relevo start` starts the brokers as soon as it sees this.
   const last = added.at(-1);
-  if (last !== undefined)
-    writeDescription(directory, { clusterId, brokers: last.id, port, founders });
+  if (last !== undefined) writeDescription(directory, { ...lasting, brokers: last.id, founders });
   if (runBy === undefined) writeFileSync(pidFile(directory), `${process.pid}\n`);
 }
 
@@ -293,12 +301,19 @@ const newDescription = (options: LayoutOptions): Description => ({
   clusterId: uuidFromBytes(randomBytes(16)),
   brokers: options.brokers ?? BROKERS_DEFAULT,
   port: options.port ?? PORT_DEFAULT,
+  secure: options.secure === true,
 });
 
 function foundDescription(directory: string, options: LayoutOptions): Description | undefined {
   const path = descriptionFile(directory);
   if (!existsSync(path)) return undefined;
   const found = readDescription(path);
+  if (options.secure === true && found.secure !== true) {
+    throw usageError(
+      `the cluster in ${directory} was created without --secure; choose another directory with --data, or ` +
+        'delete this cluster with --fresh',
+    );
+  }
   if (options.port === undefined || options.port === found.port) return found;
   throw usageError(
     `the cluster in ${directory} was created with --port ${found.port}, not ${options.port}; omit the ` +
@@ -329,6 +344,7 @@ const isDescription = (value: unknown): value is Description =>
   Number.isInteger(value.brokers) &&
   'port' in value &&
   Number.isInteger(value.port) &&
+  (!('secure' in value) || typeof value.secure === 'boolean') &&
   (!('founders' in value) || Number.isInteger(value.founders));
 
 /** Only directories created by `relevo start`, or empty ones, may be written or wiped. */
@@ -396,6 +412,7 @@ function configText(cluster: PlannedCluster, broker: LocalBroker): string {
     'log.dir': `broker-${broker.id}`,
     // A cluster that was created without a secret stays without one.
     ...(existsSync(join(cluster.directory, SECRET_FILE)) && { 'cluster.secret.file': SECRET_FILE }),
+    ...(cluster.secure && SECURE_SETTINGS),
     'default.replication.factor': Math.min(size, 3),
     'min.insync.replicas': size >= 3 ? 2 : 1,
     // Kafka clients that try something alone need not wait for others.

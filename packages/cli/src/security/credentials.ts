@@ -6,19 +6,17 @@
 import type { ConnectionOptions } from 'node:tls';
 import type { ClientPorts } from '@relevo/client/client-ports';
 import type { ConnectionSecurity, SaslOptions } from '@relevo/client/security/connection-options';
-import type { Host } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { chosenProfile, credentialsFor } from '../profiles.ts';
 import type { Environment } from '../style.ts';
 import { MECHANISMS, type CredentialSettings } from './credential-options.ts';
-import { askPassword, pemIn, secretIn } from './secret-input.ts';
+import { askPassword, pemIn, secretIn, type Terminal } from './secret-input.ts';
 
 type Sources = readonly CredentialSettings[];
-export type Dialer = ClientPorts['transport'];
 
 export async function securityFrom(
-  host: Host,
+  host: Terminal,
   given: CredentialSettings,
   { addresses, mayAsk }: { readonly addresses: readonly string[]; readonly mayAsk: boolean },
 ): Promise<ConnectionSecurity> {
@@ -38,7 +36,7 @@ export async function securityFrom(
 }
 
 /** For calls to one certain broker. Its problems are results of the commands, so nothing is logged. */
-export async function dialerWith(security: ConnectionSecurity): Promise<Dialer> {
+export async function dialerWith(security: ConnectionSecurity): Promise<ClientPorts['transport']> {
   const { createClientPorts } = await import('@relevo/client/default-ports');
   return createClientPorts({ clientId: 'relevo', logLevel: 'silent', ...security }).transport;
 }
@@ -84,7 +82,7 @@ export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions |
 
 async function loginFrom(
   sources: Sources,
-  host: Host,
+  host: Terminal,
   mayAsk: boolean,
 ): Promise<SaslOptions | undefined> {
   const login = firstWith(sources, 'user', 'token', 'token-file');

@@ -1,12 +1,20 @@
 /** Reads passwords, tokens and PEM files. No error quotes their content. */
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import type { Readable, Writable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import { savedText } from '@relevo/base/saved-text';
-import type { Host } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
+import type { Environment } from '../style.ts';
+
+/** The part of a command's `Host` that a login needs. */
+export interface Terminal {
+  readonly stdin: Readable & { readonly isTTY?: boolean };
+  readonly stderr: Writable;
+  readonly env: Environment;
+}
 
 /** Space around it does not count, as in a broker's `sasl.admin.password.file`. */
 export const secretIn = (file: string, what: 'password' | 'token'): string =>
@@ -29,7 +37,7 @@ export function pemIn(file: string, label: 'CERTIFICATE' | 'PRIVATE KEY'): strin
 }
 
 /** A password that will be stored: typed twice on a terminal, or else all of stdin. */
-export async function passwordFromStdin(host: Host): Promise<string> {
+export async function passwordFromStdin(host: Terminal): Promise<string> {
   if (host.stdin.isTTY !== true)
     return oneLine(savedText(await buffer(host.stdin)), 'stdin', 'password');
   return askPassword(host, 'Password', 'Again');
@@ -37,7 +45,7 @@ export async function passwordFromStdin(host: Host): Promise<string> {
 
 /** Without an echo. All questions must get the same answer. */
 export async function askPassword(
-  { stdin, stderr }: Host,
+  { stdin, stderr }: Terminal,
   ...questions: readonly string[]
 ): Promise<string> {
   const terminal = createInterface({ input: stdin, terminal: true, historySize: 0 });

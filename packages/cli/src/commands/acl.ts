@@ -1,0 +1,246 @@
+/** `relevo acl`: who may do what. */
+import { Command } from 'commander';
+import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
+import type { Acl, Suggestions } from '@relevo/client';
+import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { table } from '../output.ts';
+import { momentOption } from '../position.ts';
+import {
+  aclCommandLine,
+  principalOf,
+  repeated,
+  resourceText,
+  tasksOf,
+  whoIs,
+  withRuleOptions,
+  type RuleOptions,
+} from '../security/rule-options.ts';
+import { plural } from '../units.ts';
+
+const WHO = "a user, role:NAME, or '*' for everybody";
+/** Keeps a suggested command within the limits of a shell. */
+const RIGHTS_PER_COMMAND = 50;
+
+export function aclCommand(host: Host): Command {
+  const acl = new Command('acl').description(
+    'Say who may do what, for example: relevo acl allow billing --consume orders --group billing',
+  );
+  const change = (name: string): Command =>
+    withRuleOptions(acl.command(name).argument('<who>', WHO));
+  change('allow')
+    .description('allow tasks')
+    .action(action(host, adding('allow')));
+  change('deny')
+    .description('forbid tasks, whatever other rules allow')
+    .action(action(host, adding('deny')));
+  change('revoke')
+    .description('undo "allow"')
+    .option('--denial', 'undo "deny" instead')
+    .action(action(host, revoke));
+  acl
+    .command('list')
+    .description('list the rules; for a user, also those of its roles and of everybody')
+    .argument('[who]', WHO)
+    .action(action(host, list));
+  withRuleOptions(acl.command('why'))
+    .description(
+      'show which rights a user lacks for tasks, and the commands that grant them; exit code 1 if it lacks one',
+    )
+    .argument('[user]', 'default: you')
+    .option('--token-role <name>', "a role in the user's token; may be repeated", repeated)
+    .action(action(host, why));
+  acl
+    .command('suggest')
+    .description(
+      'print the commands that grant what was used while acl.mode was learn, and is still missing',
+    )
+    .argument('[user]', 'default: all')
+    .option('--from <time>', 'only what was recorded from this time or age (7d) on')
+    .action(action(host, suggest));
+  acl.commands.forEach(withClusterOptions);
+  return acl;
+}
+
+const rulesTable = ({ out }: CommandContext, rules: readonly Acl[]): string =>
+  table(
+    ['who', 'rule', 'action', 'resource', 'host'],
+    rules.map((rule) => [
+      rule.principal,
+      rule.deny ? 'deny' : 'allow',
+      rule.action,
+      resourceText(rule),
+      rule.host,
+    ]),
+    out.style,
+  );
+
+function noteMode({ out }: CommandContext, mode: string): void {
+  if (mode !== 'enforce' && !out.json)
+    out.note(`acl.mode is ${mode}: everything is allowed until it is enforce`);
+}
+
+const adding =
+  (verb: 'allow' | 'deny') =>
+  async (context: CommandContext, who: string, options: RuleOptions): Promise<void> => {
+    const grant = { ...whoIs(who), ...tasksOf(options) };
+    const { security } = (await context.connect()).admin;
+    const { mode } = await security.check({ rights: [] });
+    const rules = await security[verb](grant);
+    context.out.result({ rules }, () => rulesTable(context, rules));
+    noteMode(context, mode);
+  };
+
+async function revoke(
+  context: CommandContext,
+  who: string,
+  options: RuleOptions & { readonly denial?: boolean },
+): Promise<void> {
+  const grant = { ...whoIs(who), ...tasksOf(options), denial: options.denial === true };
+  const { security } = (await context.connect()).admin;
+  const removed = await security.revoke(grant);
+  if (removed.length === 0) {
+    throw new CommandError(
+      'no rule has exactly these names and this host, so nothing was revoked; "relevo acl why" shows the rule that decides',
+    );
+  }
+  context.out.result({ removed }, () => `removed:\n${rulesTable(context, removed)}`);
+}
+
+async function list(context: CommandContext, name: string | undefined): Promise<void> {
+  const who = name === undefined ? undefined : whoIs(name);
+  const { security } = (await context.connect()).admin;
+  const principals = who && new Set([principalOf(who)]);
+  if (who !== undefined && 'user' in who) {
+    principals?.add('User:*');
+    for (const { user, role } of await security.members())
+      if (user === who.user) principals?.add(principalOf({ role }));
+  }
+  const rules = (await security.acls())
+    .filter(({ principal }) => principals?.has(principal) ?? true)
+    .toSorted(
+      (a, b) => a.principal.localeCompare(b.principal) || aclKey(a).localeCompare(aclKey(b)),
+    );
+  context.out.result({ rules }, () =>
+    rules.length === 0
+      ? 'no rules; add some with: relevo acl allow USER --produce TOPIC'
+      : rulesTable(context, rules),
+  );
+}
+
+function onlyUser(name: string | undefined): { readonly user?: string } {
+  const who = name === undefined ? undefined : whoIs(name);
+  if (who !== undefined && 'role' in who)
+    throw usageError(`${name} is a role; name one of its members`);
+  return who ?? {};
+}
+
+async function why(
+  context: CommandContext,
+  name: string | undefined,
+  options: RuleOptions & { readonly tokenRole?: readonly string[] },
+): Promise<ExitCode> {
+  const question = { ...onlyUser(name), ...tasksOf(options), roles: options.tokenRole ?? [] };
+  const { security } = (await context.connect()).admin;
+  const { user, mode, rights } = await security.why(question);
+  const missing = rights.filter(({ allowed }) => !allowed);
+  const allowed = missing.length === 0;
+  // A denial hides whether another rule allows, so its right is granted too.
+  const commands = [
+    ...new Set(
+      missing.flatMap(({ rule }) =>
+        rule ? aclCommandLine(context, 'revoke --denial', rule, [rule]) : [],
+      ),
+    ),
+    ...(allowed
+      ? []
+      : [
+          aclCommandLine(
+            context,
+            'allow',
+            { principal: principalOf({ user }), host: options.host },
+            missing,
+          ),
+        ]),
+  ];
+  context.out.result({ user, mode, allowed, rights, commands }, (shown) =>
+    [
+      table(
+        ['action', 'resource', 'verdict', 'rule'],
+        rights.map(({ rule, ...right }) => [
+          right.action,
+          resourceText(right),
+          right.allowed ? 'allowed' : rule ? 'denied' : 'missing',
+          rule &&
+            `${rule.deny ? 'deny' : 'allow'} ${rule.principal} ${rule.action} ${resourceText(rule)}`,
+        ]),
+        context.out.style,
+      ),
+      '',
+      allowed
+        ? `${shown.user} has all these rights`
+        : `${shown.user} lacks ${plural(missing.length, 'right')}; an operator can change that:`,
+      ...commands.map((command) => `  ${command}`),
+    ].join('\n'),
+  );
+  noteMode(context, mode);
+  return allowed ? EXIT.ok : EXIT.failed;
+}
+
+const SKIPPED: Readonly<Record<Suggestions['skipped'][number]['reason'], string>> = {
+  anonymous: `give that client a login; "relevo audit ${ANONYMOUS_NAME}" shows its address`,
+  denied: 'a rule forbids it; see "relevo acl why"',
+  name: 'no command can name exactly this',
+};
+
+/** How generated transactional ids begin without these options of the SDK. */
+const SHARED_PREFIXES = [
+  ['processor:', 'transactionalIdPrefix'],
+  ['relevo-', 'clientId'],
+] as const;
+
+/** Only commands go to stdout, so that it can be run. */
+async function suggest(
+  context: CommandContext,
+  name: string | undefined,
+  options: { readonly from?: string },
+): Promise<void> {
+  const { out } = context;
+  const query = { ...onlyUser(name), fromMs: momentOption(out, '--from', options.from) ?? 0 };
+  const { security } = (await context.connect()).admin;
+  const { grants, skipped, unknownEvents } = await security.suggest(query);
+  const commands: string[] = [];
+  for (const { user, rights } of grants) {
+    for (let at = 0; at < rights.length; at += RIGHTS_PER_COMMAND)
+      commands.push(
+        aclCommandLine(
+          context,
+          'allow',
+          { principal: principalOf({ user }) },
+          rights.slice(at, at + RIGHTS_PER_COMMAND),
+        ),
+      );
+  }
+  out.result({ grants, skipped, unknownEvents, commands }, () => commands.join('\n'));
+  if (out.json) return;
+  for (const one of skipped)
+    out.note(
+      `not suggested: ${one.user} used ${one.action} on ${resourceText(one)}: ${SKIPPED[one.reason]}`,
+    );
+  for (const [prefix, option] of SHARED_PREFIXES) {
+    if (
+      grants.some(({ rights }) =>
+        rights.some((right) => right.prefixed === true && right.name === prefix),
+      )
+    )
+      out.note(
+        `${prefix}* also covers the transactions of other services; for a narrower rule, set ${option}`,
+      );
+  }
+  if (unknownEvents > 0)
+    out.note(
+      `rights may be missing: the audit log has no details of ${plural(unknownEvents, 'event')}`,
+    );
+  if (commands.length === 0)
+    out.note('nothing to grant; what clients use is recorded while acl.mode is learn');
+}

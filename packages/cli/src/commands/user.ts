@@ -1,0 +1,113 @@
+/** `relevo user`: the users whose passwords the cluster keeps. */
+import { randomBytes } from 'node:crypto';
+import { Command } from 'commander';
+import { ApiError } from '@relevo/base/errors';
+import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { table } from '../output.ts';
+import { pathOption } from '../path-option.ts';
+import { passwordFromStdin, secretIn } from '../security/secret-input.ts';
+
+const PASSWORD_BYTES = 20;
+
+export function userCommand(host: Host): Command {
+  const user = new Command('user').description(
+    'Manage the users that log in with a password. Those with a certificate or a token need no entry, and ' +
+      'the password of "admin" is in sasl.admin.password.file.',
+  );
+  const withPassword = (name: string): Command =>
+    user
+      .command(`${name} <user>`)
+      .option(
+        '--new-password-file <file>',
+        'the password; -: type it, or read stdin (default: generate one, and print it)',
+      );
+  withPassword('create')
+    .description('create a user')
+    .action(action(host, settingPassword(true)));
+  withPassword('password')
+    .description("change a user's password, and end its sessions")
+    .action(action(host, settingPassword(false)));
+  user
+    .command('delete <user>')
+    .description("delete a user's password, roles and rights, and end its sessions")
+    .action(action(host, remove));
+  user.command('list').description('list the users with their roles').action(action(host, list));
+  user.commands.forEach(withClusterOptions);
+  return user;
+}
+
+const unknownUser = (user: string): ApiError =>
+  new ApiError(
+    'RESOURCE_NOT_FOUND',
+    `the cluster keeps no user "${user}": ${user === 'admin' ? 'see sasl.admin.password.file of the nodes' : 'see "relevo user list"'}`,
+  );
+
+const settingPassword =
+  (isNew: boolean) =>
+  async (
+    { host, out, connect }: CommandContext,
+    user: string,
+    { newPasswordFile: file }: { readonly newPasswordFile?: string },
+  ): Promise<void> => {
+    const { security } = (await connect()).admin;
+    const exists = (await security.users()).some((one) => one.user === user);
+    if (!isNew && !exists) throw unknownUser(user);
+    if (isNew && exists)
+      throw new ApiError(
+        'DUPLICATE_RESOURCE',
+        `the user "${user}" exists already: "relevo user password" changes its password`,
+      );
+    const password = await newPassword(host, file);
+    await security.setPassword({ user, password });
+    const isGenerated = file === undefined;
+    if (!out.json)
+      out.note(
+        `${isNew ? 'created' : 'changed'} user ${user}${isGenerated ? '; its password is shown only this once' : ''}`,
+      );
+    out.result({ user, password: isGenerated ? password : null }, (shown) => shown.password ?? '');
+  };
+
+async function newPassword(host: Host, file: string | undefined): Promise<string> {
+  if (file === undefined) return randomBytes(PASSWORD_BYTES).toString('hex');
+  return file === '-' ? passwordFromStdin(host) : secretIn(pathOption(file, host.env), 'password');
+}
+
+async function remove({ out, connect }: CommandContext, user: string): Promise<void> {
+  const { security } = (await connect()).admin;
+  const [users, members, rules] = await Promise.all([
+    security.users(),
+    security.members(),
+    security.acls(),
+  ]);
+  const isKnown =
+    [...users, ...members].some((one) => one.user === user) ||
+    rules.some(({ principal, deny }) => !deny && principal === `User:${user}`);
+  if (!isKnown) throw unknownUser(user);
+  await security.deleteUser({ user });
+  out.result({ user, deleted: true }, (shown) => `deleted user ${shown.user}`);
+}
+
+async function list({ out, connect }: CommandContext): Promise<void> {
+  const { security } = (await connect()).admin;
+  const members = await security.members();
+  const users = (await security.users()).map((one) => ({
+    ...one,
+    roles: members
+      .filter(({ user }) => user === one.user)
+      .map(({ role }) => role)
+      .sort(),
+  }));
+  out.result({ users }, () =>
+    users.length === 0
+      ? 'no users yet; create one with: relevo user create NAME'
+      : table(
+          ['user', 'roles', 'mechanisms'],
+          users.map(({ user, roles, mechanisms }) => [
+            user,
+            roles.join(', ') || null,
+            mechanisms.join(', '),
+          ]),
+          out.style,
+        ),
+  );
+}

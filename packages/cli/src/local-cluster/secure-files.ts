@@ -1,0 +1,135 @@
+/**
+ * The folder `secure/` of `relevo start --secure`. Only the owner can read its keys and passwords.
+ *
+ *     ca.pem, ca.key                 the CA
+ *     broker.pem, broker.key         for all brokers; a start renews them before they expire
+ *     admin-password
+ *     kcat.conf, client.properties   written at each start, because they have absolute paths
+ */
+import { X509Certificate } from 'node:crypto';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { SecurityOptions } from '@relevo/client';
+import { createCertificate, type Identity } from '@relevo/runtime/certificate-authority';
+import { pemIn, secretIn } from '../security/secret-input.ts';
+import { shellWord } from '../shell-words.ts';
+import { makeSecretFile } from './secret-file.ts';
+
+const RENEWAL_MS = 30 * 86_400_000;
+const PASSWORD = 'admin-password';
+
+export const SECURE_SETTINGS: Readonly<Record<string, string>> = {
+  'listener.security.protocol.map': 'default:SASL_SSL',
+  'ssl.certificate.location': 'secure/broker.pem',
+  'ssl.key.location': 'secure/broker.key',
+  'ssl.ca.location': 'secure/ca.pem',
+  'sasl.admin.password.file': `secure/${PASSWORD}`,
+};
+
+export class SecureFiles {
+  readonly #folder: string;
+
+  constructor(dataDirectory: string) {
+    this.#folder = join(dataDirectory, 'secure');
+  }
+
+  /** Creates what is missing. */
+  async prepare(kafkaAddresses: readonly string[]): Promise<void> {
+    mkdirSync(this.#folder, { recursive: true });
+    makeSecretFile(this.#path(PASSWORD));
+    const hasAuthority = this.#lasts('ca.pem');
+    if (!hasAuthority) this.#keep('ca', await createCertificate({ subject: 'CN=Relevo local CA' }));
+    if (!hasAuthority || !this.#lasts('broker.pem')) {
+      const authority = {
+        cert: this.#certificate('ca.pem'),
+        key: pemIn(this.#path('ca.key'), 'PRIVATE KEY'),
+      };
+      const hosts = ['localhost', '127.0.0.1', '::1'];
+      this.#keep('broker', await createCertificate({ subject: 'CN=broker', hosts }, authority));
+    }
+    const [ca, password] = [this.#path('ca.pem'), this.#password()];
+    const common = [
+      `bootstrap.servers=${kafkaAddresses.join(',')}`,
+      'security.protocol=SASL_SSL',
+      'sasl.mechanism=SCRAM-SHA-256',
+    ];
+    this.#writeSecret('kcat.conf', [
+      ...common,
+      'sasl.username=admin',
+      `sasl.password=${password}`,
+      `ssl.ca.location=${ca}`,
+    ]);
+    this.#writeSecret(
+      'client.properties',
+      [
+        ...common,
+        `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password=${JSON.stringify(password)};`,
+        'ssl.truststore.type=PEM',
+        `ssl.truststore.location=${ca}`,
+      ].map(forJava),
+    );
+  }
+
+  adminLogin(): SecurityOptions {
+    return {
+      tls: { ca: this.#certificate('ca.pem') },
+      sasl: { username: 'admin', password: this.#password() },
+    };
+  }
+
+  /** The command that lets the CLI in a terminal log in. */
+  exportLine(): string {
+    return `export RELEVO_CA=${shellWord(this.#path('ca.pem'))} RELEVO_USER=admin RELEVO_PASSWORD_FILE=${shellWord(this.#path(PASSWORD))}`;
+  }
+
+  /** How other clients log in. */
+  instructions(bootstrap: string): string[] {
+    const read = (name: string): string =>
+      `readFileSync(${JSON.stringify(this.#path(name))}, "utf8")`;
+    return [
+      'Clients need TLS and a login. The SDK:',
+      '  await Relevo.connect({',
+      `    bootstrap: "${bootstrap}",`,
+      `    tls: { ca: ${read('ca.pem')} },`,
+      `    sasl: { username: "admin", password: ${read(PASSWORD)}.trim() },`,
+      '  });',
+      `kcat:          -F ${shellWord(this.#path('kcat.conf'))}`,
+      `Kafka's tools: --command-config ${shellWord(this.#path('client.properties'))}`,
+      '',
+    ];
+  }
+
+  #path(name: string): string {
+    return join(this.#folder, name);
+  }
+
+  #password(): string {
+    return secretIn(this.#path(PASSWORD), 'password');
+  }
+
+  #certificate(name: string): string {
+    return pemIn(this.#path(name), 'CERTIFICATE');
+  }
+
+  #lasts(name: string): boolean {
+    return (
+      existsSync(this.#path(name)) &&
+      Date.parse(new X509Certificate(this.#certificate(name)).validTo) > Date.now() + RENEWAL_MS
+    );
+  }
+
+  #keep(name: string, { cert, key }: Identity): void {
+    this.#writeSecret(`${name}.key`, [key.trim()]);
+    writeFileSync(this.#path(`${name}.pem`), cert);
+  }
+
+  #writeSecret(name: string, lines: readonly string[]): void {
+    writeFileSync(this.#path(name), `${lines.join('\n')}\n`, { mode: 0o600 });
+  }
+}
+
+/** Java reads properties as Latin-1, with escapes. */
+const forJava = (line: string): string =>
+  line
+    .replaceAll('\\', '\\\\')
+    .replaceAll(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);

@@ -1,0 +1,157 @@
+/** Rules as the arguments of `relevo acl`, in both directions. */
+import { isIP } from 'node:net';
+import { InvalidArgumentError, type Command } from 'commander';
+import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
+import type { RightPattern, Tasks } from '@relevo/client';
+import type { CommandContext } from '../context.ts';
+import { usageError } from '../exit-codes.ts';
+import { shellOption, shellWord } from '../shell-words.ts';
+
+export interface RuleOptions extends Omit<Tasks, 'rights'> {
+  readonly right?: readonly RightPattern[];
+  readonly rightPrefix?: readonly RightPattern[];
+  readonly host?: string;
+}
+
+export const repeated = (name: string, before: readonly string[] = []): string[] => [
+  ...before,
+  name,
+];
+
+/** Only the name of a topic cannot have a comma. */
+const topics = (names: string, before: readonly string[] = []): string[] => [
+  ...before,
+  ...names.split(',').map((name) => name.trim()),
+];
+
+export const withRuleOptions = (command: Command): Command =>
+  command
+    .option('--produce <topics>', 'write to these topics', topics)
+    .option('--consume <topics>', 'read these topics: alone, in a group or as jobs', topics)
+    .option('--group <name>', 'be a member of this group, or a worker of this queue', repeated)
+    .option(
+      '--transact <id>',
+      "use this transactional id; a processor needs 'processor:*', after its transactionalIdPrefix",
+      repeated,
+    )
+    .option('--manage <topics>', 'create, configure and delete these topics', topics)
+    .option('--manage-group <name>', 'configure, reset and delete this group or queue', repeated)
+    .option('--monitor', 'see the cluster, its metrics, all topics and groups, but no records')
+    .option('--operate', 'change the cluster, and also users and rights')
+    .option(
+      '--right <action:type:name>',
+      'one right on exactly this name: describe:topic:orders, describe:cluster',
+      rights(false),
+    )
+    .option(
+      '--right-prefix <action:type:prefix>',
+      'one right on all names that begin like this',
+      rights(true),
+    )
+    .option('--host <ip>', 'from this IP address', (host) => {
+      if (host === '*' || isIP(host) !== 0) return host;
+      throw new InvalidArgumentError('Use one IP address.');
+    })
+    .addHelpText(
+      'after',
+      "\nTasks may be repeated. In their names, '*' is all, and 'shop.*' all that begin with \"shop.\".",
+    );
+
+const rights =
+  (prefixed: boolean) =>
+  (text: string, before: readonly RightPattern[] = []): RightPattern[] => {
+    const [actionName = '', typeName = '', ...rest] = text.split(':');
+    const [action, type] = [choice(actionName, ACTIONS), choice(typeName, RESOURCE_TYPES)];
+    const name = rest.join(':') || (type === 'cluster' ? CLUSTER_NAME : '');
+    if (name === '') throw new InvalidArgumentError(`Use ${action}:${type}:NAME.`);
+    return [...before, { action, type, name, prefixed }];
+  };
+
+/** Also as Kafka's tools write it: `DescribeConfigs`, `DESCRIBE_CONFIGS`, `transactional-id`. */
+export function choice<Name extends string>(given: string, names: readonly Name[]): Name {
+  const found = names.find(
+    (name) => name.toLowerCase() === given.toLowerCase().replaceAll(/[-_ ]/g, ''),
+  );
+  if (found !== undefined) return found;
+  throw new InvalidArgumentError(
+    `In place of ${JSON.stringify(given)}, use one of ${names.join(', ')}.`,
+  );
+}
+
+export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'> {
+  const {
+    produce = [],
+    consume = [],
+    group = [],
+    transact = [],
+    manage = [],
+    manageGroup = [],
+  } = options;
+  const { monitor = false, operate = false, right = [], rightPrefix = [], host } = options;
+  const lists = {
+    produce,
+    consume,
+    group,
+    transact,
+    manage,
+    manageGroup,
+    rights: [...right, ...rightPrefix],
+  };
+  if (!monitor && !operate && Object.values(lists).every(({ length }) => length === 0))
+    throw usageError('name a task, for example --produce TOPIC, or --consume TOPIC --group GROUP');
+  return { ...lists, monitor, operate, ...(host !== undefined && { host }) };
+}
+
+export type Who = { readonly user: string } | { readonly role: string };
+
+/** `NAME`, `user:NAME` or `role:NAME`. */
+export function whoIs(text: string): Who {
+  const name = text.replace(/^(user|role):/i, '');
+  if (name === '') throw usageError('the name of a user or role must not be empty');
+  return /^role:/i.test(text) ? { role: name } : { user: name };
+}
+
+export const principalOf = (who: Who): string =>
+  'role' in who ? `Role:${who.role}` : `User:${who.user}`;
+
+/** The tasks that are exactly one right. */
+const TASKS: Readonly<Record<string, string>> = {
+  'write:topic': 'produce',
+  'read:topic': 'consume',
+  'read:group': 'group',
+  'write:transactionalId': 'transact',
+};
+
+/** A command for exactly these rights, in the cluster of the running command. */
+export function aclCommandLine(
+  { connectionOptions: { tls, ...connection } }: CommandContext,
+  verb: string,
+  { principal, host = '*' }: { readonly principal: string; readonly host?: string | undefined },
+  patterns: readonly RightPattern[],
+): string {
+  return [
+    `relevo acl ${verb}`,
+    shellWord(principal.replace(/^User:(?!-|user:|role:)/i, '')),
+    ...new Set(patterns.map(optionOf)),
+    ...(host === '*' ? [] : [shellOption('host', host)]),
+    ...(tls === undefined ? [] : ['--tls']),
+    ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
+  ].join(' ');
+}
+
+function optionOf({ action, type, name, prefixed = false }: RightPattern): string {
+  const right = `${action}:${type}`;
+  const task = TASKS[right];
+  if (task !== undefined && !/[*,\s]/.test(name))
+    return shellOption(task, prefixed ? `${name}*` : name);
+  return shellOption(
+    prefixed ? 'right-prefix' : 'right',
+    type === 'cluster' ? right : `${right}:${name}`,
+  );
+}
+
+export function resourceText({ type, name, prefixed = false }: RightPattern): string {
+  if (type === 'cluster') return type;
+  if (prefixed) return `${type} ${name}*`;
+  return `${type} ${name}${name !== '*' && name.endsWith('*') ? ' (not a prefix)' : ''}`;
+}
