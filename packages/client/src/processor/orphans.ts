@@ -4,24 +4,10 @@
  * This only saves time: any transaction may be aborted, and fencing does not depend on it.
  */
 import type { Admin } from '../admin.ts';
+import { processorId } from './processor-id.ts';
+import type { Owner } from './processor-id.ts';
 
 const WITHIN = { timeoutMs: 2_000 };
-
-/** Together with `transactionalIdPrefix`. Leaves room for the longest member id in a transactional id. */
-export const PROCESSOR_GROUP_LENGTH_MAX = 800;
-
-export interface Owner {
-  readonly prefix: string;
-  readonly group: string;
-}
-
-/** The ids of members contain no `@`. */
-export const processorId = ({ prefix, group }: Owner, memberId: string): string =>
-  `${prefix}processor:${memberId}@${group}`;
-
-/** The start of a processor's id, which is the same in every run. Undefined: it is another id. */
-export const lastingPartOf = (id: string): string | undefined =>
-  /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];
 
 /** Aborts the open transactions of processors that are not members of the group any more. */
 export async function abortOrphans(admin: Admin, owner: Owner): Promise<void> {

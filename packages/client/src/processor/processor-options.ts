@@ -10,8 +10,8 @@ import { checkFunction, checkNames, invalid, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
 import { checkedTransactionTimeout } from '../transactions/transaction-options.ts';
-import { PROCESSOR_GROUP_LENGTH_MAX } from './orphans.ts';
-import type { Owner } from './orphans.ts';
+import { PROCESSOR_GROUP_LENGTH_MAX } from './processor-id.ts';
+import type { Owner } from './processor-id.ts';
 
 export interface ProcessorContext<Key, Value> extends HandlerContext {
   /**

@@ -27,8 +27,9 @@ import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, isTransient } from '../transactions/transactor.ts';
 import { Turns } from '../turns.ts';
 import { deferred, isDoneWithin, sleep } from '../waiting.ts';
-import { abortOrphans, processorId } from './orphans.ts';
+import { abortOrphans } from './orphans.ts';
 import { Outbox } from './outbox.ts';
+import { processorId } from './processor-id.ts';
 import type { ProcessorSettings } from './processor-options.ts';
 import type { Outputs, RawRecord, Transform } from './transform.ts';
 

@@ -3,7 +3,7 @@ import type { AuditEvent } from '@relevo/base/audit-event';
 import { printable } from '@relevo/base/printable';
 import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
-import { lastingPartOf } from '../processor/orphans.ts';
+import { lastingPartOf } from '../processor/processor-id.ts';
 import type { RightPattern } from './tasks.ts';
 
 export interface Suggestions {
