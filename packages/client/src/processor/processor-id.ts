@@ -15,4 +15,3 @@ export const processorId = ({ prefix, group }: Owner, memberId: string): string 
 /** The start of a processor's id, which is the same in every run. Undefined: it is another id. */
 export const lastingPartOf = (id: string): string | undefined =>
   /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];
-
