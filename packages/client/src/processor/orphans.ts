@@ -4,23 +4,25 @@
  * This only saves time: any transaction may be aborted, and fencing does not depend on it.
  */
 import type { Admin } from '../admin.ts';
+import { processorId } from './processor-id.ts';
+import type { Owner } from './processor-id.ts';
 
 const WITHIN = { timeoutMs: 2_000 };
 
-/** Leaves room for the longest member id in a transactional id. */
-export const PROCESSOR_GROUP_LENGTH_MAX = 800;
-
-/** The ids of members contain no `@`. */
-export const processorId = (group: string, memberId: string): string =>
-  `processor:${memberId}@${group}`;
-
 /** Aborts the open transactions of processors that are not members of the group any more. */
-export async function abortOrphans(admin: Admin, group: string): Promise<void> {
+export async function abortOrphans(admin: Admin, owner: Owner): Promise<void> {
+  const { prefix, group } = owner;
   const { transactions } = await admin.transactions.list({ states: ['Ongoing'], ...WITHIN });
   const ids = transactions.map(({ transactionalId }) => transactionalId);
-  const orphans = new Set(ids.filter((id) => /^processor:[^@]+@(.*)$/s.exec(id)?.[1] === group));
+  const orphans = new Set(
+    ids.filter(
+      (id) =>
+        id.startsWith(prefix) &&
+        /^processor:[^@]+@(.*)$/s.exec(id.slice(prefix.length))?.[1] === group,
+    ),
+  );
   if (orphans.size === 0) return;
   const { members } = await admin.describeGroup(group, WITHIN);
-  for (const { memberId } of members) orphans.delete(processorId(group, memberId));
+  for (const { memberId } of members) orphans.delete(processorId(owner, memberId));
   await Promise.all([...orphans].map((id) => admin.transactions.abort(id, WITHIN)));
 }

@@ -27,8 +27,9 @@ import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, isTransient } from '../transactions/transactor.ts';
 import { Turns } from '../turns.ts';
 import { deferred, isDoneWithin, sleep } from '../waiting.ts';
-import { abortOrphans, processorId } from './orphans.ts';
+import { abortOrphans } from './orphans.ts';
 import { Outbox } from './outbox.ts';
+import { processorId } from './processor-id.ts';
 import type { ProcessorSettings } from './processor-options.ts';
 import type { Outputs, RawRecord, Transform } from './transform.ts';
 
@@ -86,7 +87,7 @@ export class Processor {
         // Outputs of the lost records may be committed, so a person must decide.
         onTruncation: 'error',
         onAssigned: (change) => {
-          abortOrphans(deps.admin, this.group).catch((error: unknown) => {
+          abortOrphans(deps.admin, settings.owner).catch((error: unknown) => {
             deps.ports.logger.debug('could not abort transactions of former members', {
               why: messageOf(error),
             });
@@ -143,7 +144,7 @@ export class Processor {
 
   async #run(): Promise<void> {
     const settings = {
-      transactionalId: processorId(this.group, this.member.id),
+      transactionalId: processorId(this.#settings.owner, this.member.id),
       isRandomId: true,
       timeoutMs: this.#settings.transactionTimeoutMs,
       producer: {
