@@ -90,7 +90,9 @@ test('no request fails while a cluster is secured, and its certificates and CA a
   await oldLoad.stop();
   expect(await oldLoad.verify(admin)).toMatchObject(FLAWLESS);
   await plain.close();
-  await admin.admin.security.allow({ user: 'shop', produce: 'after', consume: 'after' }); // SUGGEST
+  const { grants, skipped } = await admin.admin.security.suggest();
+  expect(skipped).toContainEqual(expect.objectContaining({ name: 'before', reason: 'anonymous' }));
+  for (const grant of grants) await admin.admin.security.allow(grant);
   await admin.admin.alterBrokerSettings({ set: { 'acl.mode': 'enforce' } });
   await restartWith(STEPS[2], admin);
   await expect(shop.producer().send({ topic: 'before', value: 'x' })).rejects.toMatchObject({

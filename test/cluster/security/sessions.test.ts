@@ -188,6 +188,26 @@ test('quotas slow a client down, and nothing fails', async () => {
   expect(performance.now() - producedMs).toBeGreaterThan(950);
 });
 
+test('a worker that is far above its quota can still accept its job', async () => {
+  const { root, user, sdk } = await newUser('worker');
+  await root.admin.security.setQuotas({
+    quotas: [{ user, name: 'consumer_byte_rate', rate: 1000 }],
+  });
+  await root.admin.queues.alter({ group: user, set: { 'share.auto.offset.reset': 'earliest' } });
+  await sdk.producer().send({ topic: user, value: Buffer.alloc(200_000) });
+  const job = await next(sdk.queue({ group: user, topics: [user] }));
+  await expect(job.accept()).resolves.toBeUndefined();
+}, 25_000);
+
+test('why names a denial of describe, which stops a consumer too', async () => {
+  const { root, user, sdk } = await newUser('blind');
+  await root.admin.security.deny({ user, monitor: true });
+  expect((await sdk.admin.security.why({ consume: user })).rights).toMatchObject([
+    { action: 'read', allowed: true },
+    { action: 'describe', allowed: false },
+  ]);
+});
+
 test('topics and connections above a quota are refused', async () => {
   const { root, user, sdk } = await newUser('busy');
   await root.admin.security.allow({ user, manage: 'busy*' });
@@ -198,6 +218,7 @@ test('topics and connections above a quota are refused', async () => {
       rate: 0.01,
     })),
   });
+  await expect(sdk.admin.createTopic({ topic: 'busy 0' })).rejects.toThrow('invalid');
   await sdk.admin.createTopic({ topic: 'busy-1' });
   await expect(sdk.admin.createTopic({ topic: 'busy-2', timeoutMs: 1000 })).rejects.toThrow(
     'controller_mutation_rate',

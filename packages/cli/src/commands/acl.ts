@@ -3,7 +3,7 @@ import { Command } from 'commander';
 import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
 import type { Acl, Suggestions } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { table } from '../output.ts';
 import { momentOption } from '../position.ts';
 import {
@@ -12,6 +12,7 @@ import {
   repeated,
   resourceText,
   tasksOf,
+  userNamed,
   whoIs,
   withRuleOptions,
   type RuleOptions,
@@ -105,6 +106,13 @@ async function revoke(
     );
   }
   context.out.result({ removed }, () => `removed:\n${rulesTable(context, removed)}`);
+  if (grant.denial || !('user' in grant) || context.out.json) return;
+  // A caller that has revoked its own right to ask has nothing left to be told of.
+  const [asked] = await Promise.allSettled([
+    security.why({ user: grant.user, ...tasksOf(options) }),
+  ]);
+  if (asked.status === 'fulfilled' && asked.value.rights.some(({ allowed }) => allowed))
+    context.out.note('another rule still allows some of this; "relevo acl why" shows which');
 }
 
 async function list(context: CommandContext, name: string | undefined): Promise<void> {
@@ -128,12 +136,8 @@ async function list(context: CommandContext, name: string | undefined): Promise<
   );
 }
 
-function onlyUser(name: string | undefined): { readonly user?: string } {
-  const who = name === undefined ? undefined : whoIs(name);
-  if (who !== undefined && 'role' in who)
-    throw usageError(`${name} is a role; name one of its members`);
-  return who ?? {};
-}
+const onlyUser = (name: string | undefined): { readonly user?: string } =>
+  name === undefined ? {} : { user: userNamed(name) };
 
 async function why(
   context: CommandContext,

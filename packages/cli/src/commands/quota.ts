@@ -5,6 +5,7 @@ import type { Quota } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { userNamed } from '../security/rule-options.ts';
 import { bytesText } from '../units.ts';
 
 const LIMITS = [
@@ -74,7 +75,7 @@ function entityOf(name: string | undefined, options: Omit<Entity, 'user'>): Enti
       "say whom the limit is for: a user, --client-id or --ip; the name '*' is the default",
     );
   const [user, clientId, ip] = names.map((one) => (one === '*' ? '' : one));
-  return { user, clientId, ip };
+  return { user: user && userNamed(user), clientId, ip };
 }
 
 async function set(

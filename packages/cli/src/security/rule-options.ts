@@ -35,7 +35,7 @@ export const withRuleOptions = (command: Command): Command =>
       repeated,
     )
     .option('--manage <topics>', 'create, configure and delete these topics', topics)
-    .option('--manage-group <name>', 'configure, reset and delete this group or queue', repeated)
+    .option('--manage-group <name>', 'configure and delete this group or queue', repeated)
     .option('--monitor', 'see the cluster, its metrics, all topics and groups, but no records')
     .option('--operate', 'change the cluster, and also users and rights')
     .option(
@@ -109,6 +109,13 @@ export function whoIs(text: string): Who {
   const name = text.replace(/^(user|role):/i, '');
   if (name === '') throw usageError('the name of a user or role must not be empty');
   return /^role:/i.test(text) ? { role: name } : { user: name };
+}
+
+/** The same where a role makes no sense. */
+export function userNamed(text: string): string {
+  const who = whoIs(text);
+  if ('role' in who) throw usageError(`${text} is a role; name one of its members`);
+  return who.user;
 }
 
 export const principalOf = (who: Who): string =>

@@ -61,6 +61,13 @@ export async function* readAudit(
     } catch (error) {
       if (follow && call.signal?.aborted === true) return;
       if (!(error instanceof RelevoError)) throw error;
+      if (error.code === 'TOPIC_AUTHORIZATION_FAILED') {
+        throw new RelevoError(
+          error.code,
+          `the audit log needs a rule of its own: relevo acl allow USER --consume ${AUDIT_TOPIC}`,
+          { cause: error },
+        );
+      }
       // The first event creates the topic.
       if (error.code === 'UNKNOWN_TOPIC_OR_PARTITION') offset = undefined;
       else if (!follow || error.code !== 'TIMED_OUT') throw error;

@@ -1,4 +1,5 @@
 /** Gives each call its header `authorization`: a password, a token, or the ticket of a SCRAM exchange on its channel. */
+import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Ports } from '@relevo/base/ports';

@@ -170,7 +170,19 @@ export class SecurityAdmin {
   /** Which of the rights for the tasks a user has. A prefix is asked as one name that begins with it. */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
     checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
-    return this.#check(options, rightsFor(options));
+    const needed = rightsFor(options);
+    // Clients also describe what they use. That comes with the right, unless a rule denies it.
+    const implied = needed.filter(
+      ({ task, action }) => task !== 'rights' && (action === 'read' || action === 'write'),
+    );
+    const answer = await this.#check<NeededRight>(options, [
+      ...needed,
+      ...implied.map((right) => ({ ...right, action: 'describe' as const })),
+    ]);
+    return {
+      ...answer,
+      rights: answer.rights.filter(({ rule }, at) => at < needed.length || rule?.deny === true),
+    };
   }
 
   /** The same for single rights. */
@@ -200,6 +212,11 @@ export class SecurityAdmin {
       ...CALL,
     });
     const role = text('role', options.role);
+    if (list('add', options.add ?? []).includes('*'))
+      throw new RelevoError(
+        'INVALID_ARGUMENT',
+        'a role cannot have everybody as a member: give its rights to the user * instead',
+      );
     const members = (name: 'add' | 'remove'): RoleMember[] =>
       list(name, options[name] ?? []).map((user) => ({ role, user: text('a user', user) }));
     await this.#alter({ addMembers: members('add'), removeMembers: members('remove') }, options);

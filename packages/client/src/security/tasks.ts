@@ -2,7 +2,7 @@
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { RelevoError } from '../errors.ts';
-import { checkNames, flag, list, oneOf, text } from '../options.ts';
+import { checkNames, flag, invalid, list, oneOf, text } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 
 /** One name or several. `*` is all, and `orders.*` all that begin with `orders.`. */
@@ -25,7 +25,7 @@ export interface Tasks {
   readonly transact?: Names;
   /** Creates, configures and deletes these topics. */
   readonly manage?: Names;
-  /** Configures, resets and deletes these groups or queues. Changing offsets also needs `consume`. */
+  /** Configures and deletes these groups or queues. Resetting their offsets needs `group` and `consume` instead. Changing offsets also needs `consume`. */
   readonly manageGroup?: Names;
   /** Sees the cluster, its metrics, and all topics, groups and transactions, but no records. */
   readonly monitor?: boolean;
@@ -47,7 +47,7 @@ const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[
   group: [['group', 'read']],
   transact: [['transactionalId', 'write']],
   manage: [['topic', 'create', 'delete', 'alter', 'alterConfigs']],
-  manageGroup: [['group', 'read', 'delete', 'alterConfigs']],
+  manageGroup: [['group', 'delete', 'alterConfigs']],
   monitor: [
     ['cluster', 'describe', 'describeConfigs'],
     ['topic', 'describe', 'describeConfigs'],
@@ -99,6 +99,10 @@ function patternsOf(task: Task, tasks: Tasks): Pick<Acl, 'name' | 'prefixed'>[] 
   const given = tasks[task] ?? [];
   return (typeof given === 'string' ? [given] : list(task, given)).map((one) => {
     const prefixed = text(task, one) !== '*' && one.endsWith('*');
-    return { name: prefixed ? one.slice(0, -1) : one, prefixed };
+    const name = prefixed ? one.slice(0, -1) : one;
+    if (RIGHTS[task][0]?.[0] === 'topic' && one !== '*' && !/^[\w.-]+$/.test(name)) {
+      throw invalid(task, 'the name of a topic, or its beginning followed by *', one);
+    }
+    return { name, prefixed };
   });
 }

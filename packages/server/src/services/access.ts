@@ -144,11 +144,14 @@ export class Access {
     return outcome;
   }
 
-  /** Counts partitions that are to be created or deleted (KIP-599). Throws THROTTLING_QUOTA_EXCEEDED while the quota is used up. */
-  mutate(caller: Caller, partitions: number): void {
-    if (caller.waitsForQuota !== true)
-      this.#deps?.quotas.delayMs(caller, 'controller_mutation_rate', 0);
-    this.#deps?.quotas.charge(caller, 'controller_mutation_rate', Math.max(0, partitions));
+  /**
+   * For a change that creates or deletes partitions (KIP-599). Throws THROTTLING_QUOTA_EXCEEDED while the quota is used up.
+   * The returned function counts them, once the change is made.
+   */
+  beginMutation(caller: Caller): (partitions: number) => void {
+    const quotas = this.#deps?.quotas;
+    if (caller.waitsForQuota !== true) quotas?.delayMs(caller, 'controller_mutation_rate', 0);
+    return (partitions) => void quotas?.charge(caller, 'controller_mutation_rate', partitions);
   }
 
   /** Calls `onLost` when the callers with this very object lose a right that they have read with. Returns a function that stops this. */

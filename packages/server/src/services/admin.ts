@@ -139,12 +139,7 @@ export class Admin {
     this.checkCreates(caller, topic.name);
     checkCount('settings', topic.config.size, SETTINGS_MAX);
     const assignment = checkedAssignment(topic.assignment);
-    const isNew = !topic.validateOnly && !this.#deps.image().topicsByName.has(topic.name);
-    if (isNew)
-      access.mutate(
-        caller,
-        assignment.length || (topic.partitions > 0 ? topic.partitions : defaults.partitions),
-      );
+    const count = access.beginMutation(caller);
     // Drawn once, so that a retry at another controller creates the same topic.
     const topicId = uuidFromBytes(random.bytes(16));
     const { replicationFactor } = topic;
@@ -153,6 +148,7 @@ export class Admin {
       controller.createTopic({ ...topic, topicId, assignment, internal: false }),
     );
     const answer = await access.audited(caller, 'createTopic', topic, creation);
+    count(topic.validateOnly ? 0 : answer.partitions);
     if (!topic.validateOnly) await this.untilImage((image) => image.topicsById.has(topicId));
     return { ...answer, settings: this.#visibleSettings(caller, topic) };
   }
@@ -164,13 +160,15 @@ export class Admin {
       await this.#check(caller, 'deleteTopic', name);
     }
     const { access, controller, image: current } = this.#deps;
-    access.mutate(caller, current().topicsByName.get(name)?.partitions.length ?? 0);
+    const count = access.beginMutation(caller);
+    const partitions = current().topicsByName.get(name)?.partitions.length ?? 0;
     const deleted = await access.audited(
       caller,
       'deleteTopic',
       { name },
       controller.deleteTopic(name, id),
     );
+    count(partitions);
     await this.untilImage((image) => !image.topicsById.has(deleted));
     return deleted;
   }
@@ -205,11 +203,12 @@ export class Admin {
       return decideCreatePartitions(image, command, this.#deps.defaults).response;
     }
     const known = image.topicsByName.get(name);
-    this.#deps.access.mutate(caller, partitions - (known?.partitions.length ?? partitions));
+    const count = this.#deps.access.beginMutation(caller);
     const creation = this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
       this.#deps.controller.createPartitions(what),
     );
     const answer = await this.#deps.access.audited(caller, 'createPartitions', what, creation);
+    count(answer.partitions - (known?.partitions.length ?? 0));
     await this.untilImage(({ topicsByName }) => {
       const topic = topicsByName.get(name);
       return topic === undefined || topic.partitions.length >= answer.partitions;

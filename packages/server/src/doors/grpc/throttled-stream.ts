@@ -44,6 +44,7 @@ export class ThrottledStream implements MessageStream<unknown> {
   #wait: TimerHandle | undefined;
   #isPausedByHandler = false;
   #isFull = false;
+  #isPaused = false;
 
   constructor(stream: MessageStream<unknown>, options: ThrottleOptions, deps: ThrottleDeps) {
     this.#stream = stream;
@@ -57,7 +58,7 @@ export class ThrottledStream implements MessageStream<unknown> {
     const rate = this.#rate;
     if (rate === undefined) return message;
     if (!this.#isProducer) return limitedFetch(message, rate);
-    if (this.#charge(payloadBytes(message)) > 0) this.#stream.pause();
+    this.#charge(payloadBytes(message));
     return message;
   }
 
@@ -67,22 +68,24 @@ export class ThrottledStream implements MessageStream<unknown> {
     this.#isFull = !this.#stream.send(
       throttleTimeMs === 0 ? message : Object.assign({}, message, { throttleTimeMs }),
     );
+    this.#review();
     return this.#hasRoom;
   }
 
   drained(): void {
     this.#isFull = false;
+    this.#review();
     if (this.#hasRoom) this.#options.onRoom();
   }
 
   pause(): void {
     this.#isPausedByHandler = true;
-    this.#stream.pause();
+    this.#review();
   }
 
   resume(): void {
     this.#isPausedByHandler = false;
-    if (!this.#isProducer || this.#wait === undefined) this.#stream.resume();
+    this.#review();
   }
 
   queuedBytes(): number {
@@ -109,6 +112,18 @@ export class ThrottledStream implements MessageStream<unknown> {
     return !this.#isFull && (this.#isProducer || this.#wait === undefined);
   }
 
+  /** A worker that only waits for its quota is still heard: it acknowledges jobs and renews their locks. */
+  #review(): void {
+    const isPaused =
+      this.#wait === undefined
+        ? this.#isPausedByHandler
+        : this.#isProducer || (this.#isPausedByHandler && this.#isFull);
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    if (isPaused) this.#stream.pause();
+    else this.#stream.resume();
+  }
+
   #charge(bytes: number): number {
     const { caller, quota, onRoom } = this.#options;
     const delayMs = this.#deps.quotas.charge(caller, quota, bytes);
@@ -116,9 +131,10 @@ export class ThrottledStream implements MessageStream<unknown> {
     this.#wait?.cancel();
     this.#wait = this.#deps.timers.after(delayMs, () => {
       this.#wait = undefined;
-      if (!this.#isPausedByHandler) this.#stream.resume();
+      this.#review();
       if (!this.#isProducer && !this.#isFull) onRoom();
     });
+    this.#review();
     return delayMs;
   }
 }
