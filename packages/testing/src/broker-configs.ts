@@ -1,8 +1,9 @@
 import { join } from 'node:path';
 import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
+import { secureSettings } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
-import type { BrokerSettings } from './options.ts';
+import type { BrokerSettings, CheckedOptions } from './options.ts';
 
 const VOTERS_MAX = 3;
 
@@ -22,8 +23,8 @@ const FIXED: Readonly<Record<string, string>> = {
   'cluster.listener.names': 'these brokers have one listener',
   'controller.quorum.voters': 'the first three brokers are also controllers',
   'controller.quorum.bootstrap.servers': 'added brokers find the others by themselves',
-  'cluster.secret.file': 'these brokers have no secret',
-  'cluster.auth.required': 'these brokers have no secret',
+  'cluster.secret.file': 'these brokers have no secret, except with the option secure',
+  'cluster.auth.required': 'these brokers have no secret, except with the option secure',
   'log.level': 'use the option logLevel',
   'log.pretty': 'use the option logger',
 };
@@ -51,7 +52,7 @@ export function brokerConfigs(
     kafkaPorts,
     founders: count,
   }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
-  settings: BrokerSettings,
+  { settings, secure }: CheckedOptions,
 ): readonly NodeConfig[] {
   const addresses = ports.map(addressOf);
   const kafkaAddresses = kafkaPorts.map(addressOf);
@@ -59,6 +60,13 @@ export function brokerConfigs(
     if (Object.hasOwn(settings, name)) {
       throw new TypeError(`settings: ${name} cannot be set for startCluster: ${instead}`);
     }
+  }
+  const security = secure ? secureSettings(path) : {};
+  const taken = Object.keys(security).find((name) => Object.hasOwn(settings, name));
+  if (taken !== undefined) {
+    throw new TypeError(
+      `settings: ${taken} cannot be set with secure: the cluster sets it itself, see cluster.credentials`,
+    );
   }
   const voters = addresses.slice(0, count < VOTERS_MAX ? 1 : VOTERS_MAX);
   return addresses.map((address, index) =>
@@ -71,6 +79,7 @@ export function brokerConfigs(
         'group.initial.rebalance.delay.ms': 0,
         ...PATIENT,
         ...settings,
+        ...security,
         'cluster.id': clusterId,
         'node.id': index + 1,
         'process.roles': 'broker,controller',

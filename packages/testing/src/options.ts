@@ -11,6 +11,11 @@ export type BrokerSettings = Readonly<Record<string, string | number | boolean>>
 export interface ClusterOptions {
   /** 1 to 9. With fewer than three, broker 1 is the only controller. Default: 3. */
   readonly brokers?: number;
+  /**
+   * Whether clients need TLS, a login and rights. `cluster.credentials` has those of the admin.
+   * Default: false.
+   */
+  readonly secure?: boolean;
   /** For all brokers. Default: those in the README of this package. */
   readonly settings?: BrokerSettings;
   /**
@@ -33,6 +38,7 @@ export interface ClusterOptions {
 
 export interface CheckedOptions {
   readonly brokers: number;
+  readonly secure: boolean;
   readonly settings: BrokerSettings;
   readonly directory: string | undefined;
   readonly flush: boolean;
@@ -47,6 +53,7 @@ const LOGGER_METHODS = ['debug', 'info', 'warn', 'error', 'child'] as const;
 
 const NAMES: Readonly<Record<keyof ClusterOptions, true>> = {
   brokers: true,
+  secure: true,
   settings: true,
   directory: true,
   flush: true,
@@ -63,6 +70,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   }
   const {
     brokers = 3,
+    secure = false,
     settings = {},
     directory,
     flush = false,
@@ -73,6 +81,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   if (!isWhole(brokers, 1, BROKERS_MAX)) {
     throw wrong('brokers', `a whole number from 1 to ${BROKERS_MAX}`, brokers);
   }
+  if (typeof secure !== 'boolean') throw wrong('secure', 'true or false', secure);
   if (!isPlainObject(settings)) {
     throw wrong('settings', "an object such as { 'num.partitions': 6 }", settings);
   }
@@ -89,7 +98,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   if (!isWhole(startTimeoutMs, 1, DAY_MS)) {
     throw wrong('startTimeoutMs', `a whole number from 1 to ${DAY_MS}`, startTimeoutMs);
   }
-  return { brokers, settings, directory, flush, logLevel, logger, startTimeoutMs };
+  return { brokers, secure, settings, directory, flush, logLevel, logger, startTimeoutMs };
 }
 
 export const isWhole = (value: unknown, min: number, max: number): boolean =>

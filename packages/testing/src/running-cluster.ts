@@ -1,5 +1,7 @@
 import type { Broker } from './broker.ts';
 import { addressOf } from './broker-configs.ts';
+import { NO_SECURITY, createSecurity } from './cluster-security.ts';
+import type { ClusterSecurity } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { freePorts } from './free-ports.ts';
 import { BROKERS_MAX, isWhole, wrong } from './options.ts';
@@ -26,6 +28,7 @@ export class RunningCluster implements TestCluster {
   readonly #brokers: Broker[] = [];
   readonly #make: BrokerMaker;
   #data: DataDirectory;
+  #security: ClusterSecurity = NO_SECURITY;
   #stopping: Promise<void> | undefined;
 
   constructor(data: DataDirectory, make: BrokerMaker) {
@@ -39,6 +42,19 @@ export class RunningCluster implements TestCluster {
 
   get kafkaBootstrap(): readonly string[] {
     return this.#data.kafkaPorts.map(addressOf);
+  }
+
+  get credentials(): TestCluster['credentials'] {
+    return this.#security.credentials;
+  }
+
+  get caFile(): string | undefined {
+    return this.#security.caFile;
+  }
+
+  /** Creates certificates and secrets. Called before the first `start`. */
+  async secure(): Promise<void> {
+    this.#security = await createSecurity(this.#data.path);
   }
 
   /** Starts the brokers that have ports but do not exist yet. Resolves when they serve clients. */

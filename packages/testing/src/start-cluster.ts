@@ -28,12 +28,13 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
     // Before anything is written, so that a wrong setting leaves no trace.
     brokerConfigs(
       { clusterId: 'unknown', path: '.', ports, kafkaPorts, founders: checked.brokers },
-      checked.settings,
+      checked,
     );
     const { directory } = checked;
     const data = openDataDirectory({ path: directory, ports, kafkaPorts, mustMove: attempt > 1 });
     const cluster = new RunningCluster(data, brokerMaker(checked));
     try {
+      if (checked.secure) await cluster.secure();
       await cluster.start();
       return cluster;
     } catch (error) {
@@ -49,7 +50,7 @@ function brokerMaker(options: CheckedOptions): BrokerMaker {
     options.logger ??
     (logLevel === 'silent' ? SILENT_LOGGER : createLogger({ level: logLevel, pretty: true }));
   return (data, from, onRemoved) =>
-    brokerConfigs(data, options.settings)
+    brokerConfigs(data, options)
       .slice(from)
       .map((config) => new Broker({ config, flush, logger, startTimeoutMs, onRemoved }));
 }

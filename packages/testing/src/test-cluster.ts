@@ -13,6 +13,22 @@ export interface TestCluster {
   readonly kafkaBootstrap: readonly string[];
 
   /**
+   * The CA and the admin's login, as options of both the SDK and KafkaJS:
+   * `Relevo.connect({ bootstrap, ...cluster.credentials })`. Empty without the option `secure`.
+   */
+  readonly credentials: {
+    readonly ssl?: { readonly ca: string };
+    readonly sasl?: {
+      readonly mechanism: 'scram-sha-256';
+      readonly username: string;
+      readonly password: string;
+    };
+  };
+
+  /** The CA as a PEM file, for `ssl.ca.location` of librdkafka. Undefined without the option `secure`. */
+  readonly caFile: string | undefined;
+
+  /**
    * Starts one more broker, and resolves with its id when it serves clients. The balancer then moves its share of
    * replicas to it. To remove a broker, use `admin.brokers.decommission`: it ends by itself, and its id is not used again.
    */
