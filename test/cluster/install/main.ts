@@ -83,6 +83,10 @@ async function main(): Promise<void> {
   report('the client works in jest');
   testWithClusters(project);
   report('@relevo/testing works in jest, vitest and node:test');
+  cpSync(join(PROGRAMS, 'secure-in-jest.cjs'), join(project, 'secure.test.cjs'));
+  run(project, 'npx jest secure');
+  checkLicences(project);
+  report('certificates and tokens work, and their libraries are not in the client');
   checkTypes(project, [project, ROOT]);
   for (const name of ['@relevo/client/dist/index.cjs', 'relevo/dist/relevo.cjs']) {
     checkSourceMap(join(project, 'node_modules', name));
@@ -262,6 +266,17 @@ function checkTypes(project: string, folders: readonly string[]): void {
   const versions = compilers.map((tsc) => run(project, [process.execPath, tsc, '-v']).trim());
   const modules = TYPE_SETTINGS.map((each) => each.moduleResolution ?? each.module);
   report(`types: ${versions.join(' and ')}, with ${modules.join(', ')}`);
+}
+
+/** A package has the licences of exactly the libraries in its bundle. */
+function checkLicences(project: string): void {
+  for (const name of ['relevo', '@relevo/testing', '@relevo/client']) {
+    const text = readFileSync(join(project, 'node_modules', name, 'THIRD-PARTY-LICENSES'), 'utf8');
+    for (const library of ['jose', '@peculiar/x509', 'reflect-metadata']) {
+      const has = text.includes(`\n${library} `);
+      must(has === (name !== '@relevo/client'), `${name} ${has ? 'has' : 'lacks'} ${library}`);
+    }
+  }
 }
 
 function checkSourceMap(file: string): void {
