@@ -844,3 +844,67 @@ tests:
       - expr: count(ALERTS{alertname="RelevoDiskNearlyFull", alertstate="firing"}) or vector(0)
         eval_time: 60m
         exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: RelevoCertificateExpiring, until the renewal
+    interval: 1m
+    input_series:
+      - series: 'relevo_certificate_expiry_timestamp_seconds{job="relevo", instance="a", kind="certificate"}'
+        values: '1210200x20 7776000x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoCertificateExpiring", alertstate="firing"}) or vector(0)
+        eval_time: 9m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoCertificateExpiring", alertstate="firing"}) or vector(0)
+        eval_time: 18m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoCertificateExpiring", alertstate="firing"}) or vector(0)
+        eval_time: 23m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoCertificateNearlyExpired, also after the expiry
+    interval: 1m
+    input_series:
+      - series: 'relevo_certificate_expiry_timestamp_seconds{job="relevo", instance="a", kind="ca"}'
+        values: '172800x10 0x9 7776000x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoCertificateNearlyExpired", alertstate="firing"}) or vector(0)
+        eval_time: 9m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoCertificateNearlyExpired", alertstate="firing"}) or vector(0)
+        eval_time: 18m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoCertificateNearlyExpired", alertstate="firing"}) or vector(0)
+        eval_time: 23m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoAuditWaiting, but not during a failover
+    interval: 1m
+    input_series:
+      - series: 'relevo_audit_waiting{job="relevo", instance="a"}'
+        values: '0 3 3 0 5+5x9 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoAuditWaiting", alertstate="firing"}) or vector(0)
+        eval_time: 2m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoAuditWaiting", alertstate="firing"}) or vector(0)
+        eval_time: 11m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoAuditWaiting", alertstate="firing"}) or vector(0)
+        eval_time: 16m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoAuditDropped, for ten minutes
+    interval: 1m
+    input_series:
+      - series: 'relevo_audit_dropped_total{job="relevo", instance="a"}'
+        values: '0x4 70x20'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoAuditDropped", alertstate="firing"}) or vector(0)
+        eval_time: 3m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoAuditDropped", alertstate="firing"}) or vector(0)
+        eval_time: 7m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoAuditDropped", alertstate="firing"}) or vector(0)
+        eval_time: 20m
+        exp_samples: [{ labels: '{}', value: 0 }]

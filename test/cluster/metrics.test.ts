@@ -7,6 +7,7 @@ import { TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 import { BusyGroups, SOON } from './observability/busy-groups.ts';
+import { withCertificate } from './observability/certificate.ts';
 import {
   dashboards,
   documentedMetrics,
@@ -24,7 +25,7 @@ let cluster: TestCluster;
 let exposition: string;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ settings: SOON });
+  cluster = await TestCluster.start({ settings: { ...SOON, ...(await withCertificate()) } });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: 'orders' });
   const groups = new BusyGroups(relevo, 'orders');

@@ -22,6 +22,7 @@ import { KafkaClients } from './kafka-clients.ts';
 import { findProgram, Prometheus, promtool } from './prometheus.ts';
 import { BusyGroups, SOON, STALLED } from './busy-groups.ts';
 import { keepQueueBusy } from './busy-queue.ts';
+import { withCertificate } from './certificate.ts';
 import { dashboards, filledIn, FOLDER, metricsIn, queriesOf, read } from './sources.ts';
 import { stallTransaction } from './stalled-transaction.ts';
 
@@ -75,7 +76,9 @@ async function main(): Promise<number> {
 /** Starts everything, and always stops it. Returns the problems found. */
 async function watched(program: string): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), 'relevo-observability-'));
-  const cluster = await TestCluster.create({ settings: { ...PATIENT, ...SOON } });
+  const cluster = await TestCluster.create({
+    settings: { ...PATIENT, ...SOON, ...(await withCertificate()) },
+  });
   let prometheus: Prometheus | undefined;
   let relevo: Relevo | undefined;
   try {

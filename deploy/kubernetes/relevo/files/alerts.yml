@@ -343,3 +343,45 @@ groups:
             been open for {{ $value | humanizeDuration }}. Consumers with read_committed cannot read
             {{ $labels.topic }}-{{ $labels.partition }} from offset {{ $labels.offset }} on. `relevo
             transaction describe` shows its state, and `relevo transaction abort` ends it.
+
+  - name: relevo-security
+    rules:
+      - alert: RelevoCertificateExpiring
+        expr: relevo_certificate_expiry_timestamp_seconds - time() < 1209600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The {{ $labels.kind }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: >-
+            Less than 14 days are left. Replace the PEM files of {{ $labels.instance }}: it loads
+            them without a restart. If they were renewed already, its log says why it does not use them.
+
+      - alert: RelevoCertificateNearlyExpired
+        expr: relevo_certificate_expiry_timestamp_seconds - time() < 86400
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The {{ $labels.kind }} of {{ $labels.instance }} expires within a day, or has expired'
+          description: >-
+            After the expiry, neither clients nor other nodes can connect to {{ $labels.instance }}.
+            Replace its PEM files now: it loads them without a restart.
+
+      - alert: RelevoAuditWaiting
+        expr: relevo_audit_waiting > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | humanize }} audit events wait on {{ $labels.instance }}'
+          description: >-
+            The audit topic takes no writes, so the events are only in memory, and a crash loses
+            them. `relevo cluster status` shows which brokers are down: start them.
+
+      - alert: RelevoAuditDropped
+        expr: increase(relevo_audit_dropped_total[10m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has dropped {{ $value | humanize }} audit events'
+          description: >-
+            Too many events were waiting for the audit topic, so the audit log has a gap. Clients are
+            still served. Keep the log of {{ $labels.instance }}, which has the administrative
+            changes, and follow the runbook of RelevoAuditWaiting.
