@@ -48,6 +48,13 @@ PYTHON
   checked=$((checked + 1))
 }
 
+has() {
+  local name=$1 text
+  for text in "${@:2}"; do
+    grep -qF "$text" "$out/$name.yaml" || { echo "$name should have $text" && exit 1; }
+  done
+}
+
 has_none() {
   if grep -qE "$2" "$out/$1.yaml"; then
     echo "$1 should have no $2"
@@ -72,7 +79,24 @@ check secret --set clusterSecret.existing=orders-secret
 has_none secret 'randAlphaNum|helm.sh/resource-policy'
 has_none five 'kind: Job'
 check fewer --set replicas=4 --set scaleDownFrom=6
-grep -q 'kind: Job' "$out/fewer.yaml"
+has fewer 'kind: Job'
+# As after --reuse-values from a chart without these values.
+check reused --set tls=null --set auth=null --set scaleDownFrom=4
+has_none reused 'relevo-tls|SSL'
+tls=(--set tls.secret=orders-tls)
+logins=("${tls[@]}" --set auth.adminSecret=orders-admin)
+oidc=(--set auth.oidc.jwksUrl=https://id.example.org/keys --set auth.oidc.issuer=https://id.example.org)
+check encrypted "${tls[@]}" --set auth=null
+has encrypted inside:SSL,outside:SSL RELEVO_CA
+has_none encrypted 'subPath|password'
+check secure "${logins[@]}" "${oidc[@]}" --set auth.oidc.audience=relevo --set auth.oidc.rolesClaim=groups
+has secure inside:SASL_SSL,outside:SASL_SSL RELEVO_PASSWORD_FILE 'audience: "relevo"' 'roles.claim.name: "groups"'
+check secure-job "${logins[@]}" --set scaleDownFrom=4 --show-only templates/scale-down.yaml
+has secure-job RELEVO_CA RELEVO_PASSWORD_FILE orders-tls orders-admin
+has_none secure-job tls.key
+refused 'needs tls.secret' --set auth.adminSecret=orders-admin
+refused 'issuer and audience' "${logins[@]}" "${oidc[@]}"
+refused 'must not have ssl.ca.location' "${tls[@]}" --set 'settings.ssl\.ca\.location=x'
 refused 'at least 3' --set replicas=1
 refused 'external.host' --set external.enabled=true
 refused 'soft, hard or none' --set antiAffinity=very

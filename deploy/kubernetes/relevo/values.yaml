@@ -21,6 +21,25 @@ clusterSecret:
   # rendered elsewhere (Argo CD), create the Secret yourself.
   existing: ''
 
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. gRPC and Kafka's protocol
+  # then need TLS. Brokers use a renewed certificate without a restart. It must have the names
+  # RELEASE.NAMESPACE and *.RELEASE-brokers.NAMESPACE.svc.CLUSTER_DOMAIN, and external.host if set.
+  secret: ''
+
+auth:
+  # A Secret whose key `password` has the password of the user `admin`. Clients then need a login
+  # and rights. Requires tls.secret.
+  adminSecret: ''
+  # Logins with the tokens of an identity provider. Requires the first three, and adminSecret.
+  oidc:
+    jwksUrl: ''
+    issuer: ''
+    audience: ''
+    userClaim: sub
+    # The claim with the user's roles, for example groups. Default: none.
+    rolesClaim: ''
+
 # The Kubernetes cluster's DNS domain for services, without the leading dot.
 clusterDomain: cluster.local
 

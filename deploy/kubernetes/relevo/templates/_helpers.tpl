@@ -52,7 +52,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if not (has .Values.antiAffinity (list "soft" "hard" "none")) -}}
 {{- fail "antiAffinity must be soft, hard or none" -}}
 {{- end -}}
+{{- include "relevo.checkSecurity" . -}}
 {{- $own := list "cluster.id" "node.id" "process.roles" "log.dir" "controller.quorum.voters" "listener.http" "listener.grpc" "advertised.grpc" "listener.kafka" "advertised.kafka" "listener.any" "inter.broker.listener.name" "cluster.listener.names" "cluster.secret.file" -}}
+{{- $own = concat $own (include "relevo.securitySettings" . | fromYaml | keys) -}}
 {{- range $key := keys .Values.settings | sortAlpha -}}
 {{- if has $key $own -}}
 {{- fail (printf "settings must not have %s: the chart sets it itself" $key) -}}

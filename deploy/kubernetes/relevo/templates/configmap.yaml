@@ -19,6 +19,9 @@ data:
     inter.broker.listener.name: inside
     cluster.listener.names: inside
     cluster.secret.file: /tmp/cluster-secret
+    {{- if (.Values.tls).secret }}
+    {{- include "relevo.securitySettings" . | nindent 4 }}
+    {{- end }}
     {{- range $key, $value := .Values.settings }}
     {{ $key }}: {{ $value | toString | quote }}
     {{- end }}
@@ -27,6 +30,9 @@ data:
     set -eu
     # The mounted file is readable by the group, which brokers reject. /tmp is in memory.
     (umask 077 && cat /etc/relevo-secret/cluster >/tmp/cluster-secret)
+    {{- if (.Values.auth).adminSecret }}
+    (umask 077 && cat /etc/relevo-admin/password >/tmp/admin-password)
+    {{- end }}
     # A new pod on the volume of a decommissioned broker: the cluster grows again. The marker goes last.
     if [ -e /var/lib/relevo/decommissioned ] && [ ! -e /tmp/started ]; then
       find /var/lib/relevo -mindepth 1 -maxdepth 1 ! -name decommissioned ! -name lost+found -exec rm -r {} +

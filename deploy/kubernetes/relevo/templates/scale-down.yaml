@@ -31,8 +31,12 @@ spec:
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
+        fsGroup: 1000
         seccompProfile:
           type: RuntimeDefault
+      {{- if (.Values.tls).secret }}
+      volumes: {{- include "relevo.securityVolumes" (dict "Values" .Values "keys" (list "ca.crt")) | nindent 8 }}
+      {{- end }}
       containers:
         - name: decommission
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -40,6 +44,10 @@ spec:
           env:
             - name: RELEVO_BOOTSTRAP
               value: {{ $name }}.{{ .Release.Namespace }}:9093
+          {{- if (.Values.tls).secret }}
+            {{- include "relevo.securityEnv" . | nindent 12 }}
+          volumeMounts: {{- include "relevo.securityMounts" . | nindent 12 }}
+          {{- end }}
           command:
             - sh
             - -ec

@@ -82,6 +82,17 @@ spec:
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [sh, /etc/relevo/start.sh]
+          {{- if (.Values.tls).secret }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            # The certificate does not have the name localhost.
+            - name: RELEVO_BOOTSTRAP
+              value: $(POD_NAME).{{ include "relevo.domain" . }}:9093
+            {{- include "relevo.securityEnv" . | nindent 12 }}
+          {{- end }}
           ports:
             - name: grpc
               containerPort: 9093
@@ -141,7 +152,13 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            {{- if (.Values.tls).secret }}
+            {{- include "relevo.securityMounts" . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- if (.Values.tls).secret }}
+        {{- include "relevo.securityVolumes" (dict "Values" .Values "keys" (list "tls.crt" "tls.key" "ca.crt")) | nindent 8 }}
+        {{- end }}
         - name: secret
           secret:
             secretName: {{ include "relevo.secret" . }}
