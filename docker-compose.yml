@@ -14,7 +14,7 @@
 # the secret. It is created at the first start and kept in the volume `secret`.
 
 x-broker: &broker
-  image: relevo:local
+  image: ${RELEVO_IMAGE:-relevo:local}
   build:
     context: .
     dockerfile: deploy/Dockerfile
@@ -44,6 +44,21 @@ x-settings: &settings
   RELEVO_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
   RELEVO_CLUSTER_SECRET_FILE: /var/lib/relevo-secret/cluster
   RELEVO_LOG_LEVEL: ${RELEVO_LOG_LEVEL:-info}
+
+x-secure-broker: &secure-broker
+  <<: *broker
+  profiles: [secure]
+  depends_on:
+    secure-files: { condition: service_completed_successfully }
+
+x-secure-settings: &secure-settings
+  <<: *settings
+  RELEVO_CLUSTER_ID: ${RELEVO_CLUSTER_ID:-relevo-compose}-secure
+  RELEVO_CONTROLLER_QUORUM_VOTERS: 1@secure-1:9093,2@secure-2:9093,3@secure-3:9093
+  RELEVO_LISTENER_SECURITY_PROTOCOL_MAP: inside:SASL_SSL,outside:SASL_SSL
+  RELEVO_SSL_CERTIFICATE_LOCATION: /var/lib/relevo-secret/broker.pem
+  RELEVO_SSL_CA_LOCATION: /var/lib/relevo-secret/ca.pem
+  RELEVO_SASL_ADMIN_PASSWORD_FILE: /var/lib/relevo-secret/admin-password
 
 x-example: &example
   image: relevo-examples:local
@@ -135,6 +150,68 @@ services:
     ports: ['127.0.0.1:19094:19093', '127.0.0.1:29094:29092']
     volumes: ['broker-4:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
+  # docker compose run --rm secure [COMMAND]: starts a separate cluster with TLS, logins and rights,
+  # and runs a command of relevo as its admin. See deploy/README.md.
+  secure:
+    <<: *secure-broker
+    depends_on:
+      secure-1: { condition: service_healthy }
+      secure-2: { condition: service_healthy }
+      secure-3: { condition: service_healthy }
+    restart: 'no'
+    healthcheck: { disable: true }
+    command: ['cluster', 'status']
+    environment:
+      RELEVO_BOOTSTRAP: secure-1:9093,secure-2:9093,secure-3:9093
+      RELEVO_CA: /var/lib/relevo-secret/ca.pem
+      RELEVO_USER: admin
+      RELEVO_PASSWORD_FILE: /var/lib/relevo-secret/admin-password
+    volumes: ['secure-files:/var/lib/relevo-secret:ro']
+
+  secure-files:
+    <<: *secure-broker
+    depends_on: []
+    restart: 'no'
+    healthcheck: { disable: true }
+    working_dir: /var/lib/relevo-secret
+    entrypoint: ['sh', '-ec']
+    command:
+      - |
+        relevo secret create cluster >/dev/null
+        relevo secret create admin-password >/dev/null
+        node /opt/relevo/compose-certificates.cjs . secure-1 secure-2 secure-3 localhost 127.0.0.1
+    volumes: ['secure-files:/var/lib/relevo-secret']
+
+  secure-1:
+    <<: *secure-broker
+    environment:
+      <<: *secure-settings
+      RELEVO_NODE_ID: 1
+      RELEVO_ADVERTISED_GRPC: inside://secure-1:9093,outside://localhost:19191
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29191
+    ports: ['127.0.0.1:19191:19093', '127.0.0.1:29191:29092']
+    volumes: ['secure-1:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
+
+  secure-2:
+    <<: *secure-broker
+    environment:
+      <<: *secure-settings
+      RELEVO_NODE_ID: 2
+      RELEVO_ADVERTISED_GRPC: inside://secure-2:9093,outside://localhost:19192
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29192
+    ports: ['127.0.0.1:19192:19093', '127.0.0.1:29192:29092']
+    volumes: ['secure-2:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
+
+  secure-3:
+    <<: *secure-broker
+    environment:
+      <<: *secure-settings
+      RELEVO_NODE_ID: 3
+      RELEVO_ADVERTISED_GRPC: inside://secure-3:9093,outside://localhost:19193
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29193
+    ports: ['127.0.0.1:19193:19093', '127.0.0.1:29193:29092']
+    volumes: ['secure-3:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
+
   # docker compose --profile demo up: two example microservices, see packages/examples.
   producer:
     <<: *example
@@ -224,6 +301,10 @@ volumes:
   broker-2:
   broker-3:
   broker-4:
+  secure-files:
+  secure-1:
+  secure-2:
+  secure-3:
   prometheus:
   grafana:
 

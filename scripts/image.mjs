@@ -10,6 +10,8 @@ import { chmodSync, cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { build } from 'esbuild';
+import { BUNDLE_OPTIONS } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { copyPackages } from './copy-packages.mjs';
 
@@ -34,6 +36,12 @@ for (const name of ['relevo.cjs', cache]) {
 // The image has no sources, so the bundle cannot be out of date.
 writeFileSync(join(launcher, 'dist', 'relevo.inputs.json'), '[]');
 cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
+
+await build({
+  ...BUNDLE_OPTIONS,
+  entryPoints: [join(ROOT, 'scripts', 'compose-certificates.mjs')],
+  outfile: join(target, 'compose-certificates.cjs'),
+});
 
 copyPackages([...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED], target);
 

@@ -1,0 +1,36 @@
+/** The profile `secure` of docker-compose.yml, with the commands of deploy/README.md. */
+import { execFile, spawnSync } from 'node:child_process';
+import { promisify } from 'node:util';
+import { Relevo } from '@relevo/client';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { ROOT } from '../../lib/paths.ts';
+import { assertEngine } from './lib/engine.ts';
+
+const PROJECT = `relevo-secure-${process.pid}`;
+const hasPlugin = spawnSync('docker', ['compose', 'version']).status === 0;
+
+async function compose(line: string): Promise<string> {
+  const [program = '', ...args] = `docker${hasPlugin ? ' ' : '-'}compose ${line}`.split(' ');
+  const env = { ...process.env, COMPOSE_PROJECT_NAME: PROJECT, RELEVO_NETWORK: PROJECT };
+  const running = promisify(execFile)(program, args, { cwd: ROOT, env });
+  running.child.stdin?.end();
+  return (await running).stdout;
+}
+
+beforeAll(assertEngine);
+afterAll(() => compose('--profile secure down --volumes --timeout 0'), 60_000);
+
+test('one command starts a cluster that needs TLS and a login, and later ones keep its secrets', async () => {
+  expect(await compose('run --rm secure')).toContain('secure-3:9093');
+  const ca = await compose('exec -T secure-1 cat /var/lib/relevo-secret/ca.pem');
+  const password = await compose('exec -T secure-1 cat /var/lib/relevo-secret/admin-password');
+  await compose('run --rm secure topic create orders');
+
+  const anonymous = { bootstrap: 'localhost:19191', tls: { ca }, logLevel: 'silent' } as const;
+  await expect(Relevo.connect(anonymous)).rejects.toThrow(/log ?in/);
+  const sasl = { username: 'admin', password: password.trim() };
+  const relevo = await Relevo.connect({ ...anonymous, sasl });
+  onTestFinished(() => relevo.close());
+  const receipt = await relevo.producer().send({ topic: 'orders', value: 'paid' });
+  expect(receipt).toMatchObject({ offset: 0 });
+}, 180_000);
