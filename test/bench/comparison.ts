@@ -29,6 +29,8 @@ interface Judged {
 export interface Row extends Judged {
   /** What each system does in a round, by its name. One is "Relevo". */
   readonly runs: Readonly<Record<string, Run>>;
+  /** The runs leave nothing for the disk to do, so there is no pause between them. */
+  readonly isReadOnly?: boolean;
 }
 
 interface Line {
@@ -93,7 +95,7 @@ export class Comparison {
         const seen: Record<string, Figures> = {};
         const runs = Object.entries(row.runs);
         for (const [system, run] of round % 2 === 0 ? runs.toReversed() : runs) {
-          await settle();
+          if (row.isReadOnly !== true) await settle();
           seen[system] = await run(isWarmUp ? WARM_UP_SHARE : 1);
           const title = isWarmUp ? 'warm-up' : `round ${round} of ${options.rounds}`;
           print(title, row, { [system]: seen[system] });

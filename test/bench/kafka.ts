@@ -100,8 +100,11 @@ export class KafkaCluster {
 }
 
 /** Fetches Kafka. If that is not possible, prints why, and returns undefined. */
-export async function installKafka(script: string): Promise<KafkaCluster | undefined> {
-  const kafka = new KafkaCluster(script);
+export async function installKafka(
+  script: string,
+  settings: readonly string[] = [],
+): Promise<KafkaCluster | undefined> {
+  const kafka = new KafkaCluster(script, settings);
   try {
     await kafka.install();
     return kafka;

@@ -20,6 +20,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['delays', () => import('./delays.ts')],
   ['failover', () => import('./failover.ts')],
   ['moves', () => import('./moves.ts')],
+  ['security', () => import('./security.ts')],
   ['testing', () => import('./testing.ts')],
 ]);
 
