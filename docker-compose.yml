@@ -150,8 +150,8 @@ services:
     ports: ['127.0.0.1:19094:19093', '127.0.0.1:29094:29092']
     volumes: ['broker-4:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
-  # docker compose run --rm secure [COMMAND]: starts a separate cluster with TLS, logins and rights,
-  # and runs a command of relevo as its admin. See deploy/README.md.
+  # docker compose --profile secure run --rm secure [COMMAND]: starts a separate cluster with TLS,
+  # logins and rights, and runs a command of relevo as its admin. See deploy/README.md.
   secure:
     <<: *secure-broker
     depends_on:

@@ -21,10 +21,10 @@ beforeAll(assertEngine);
 afterAll(() => compose('--profile secure down --volumes --timeout 0'), 60_000);
 
 test('one command starts a cluster that needs TLS and a login, and later ones keep its secrets', async () => {
-  expect(await compose('run --rm secure')).toContain('secure-3:9093');
+  expect(await compose('--profile secure run --rm secure')).toContain('secure-3:9093');
   const ca = await compose('exec -T secure-1 cat /var/lib/relevo-secret/ca.pem');
   const password = await compose('exec -T secure-1 cat /var/lib/relevo-secret/admin-password');
-  await compose('run --rm secure topic create orders');
+  await compose('--profile secure run --rm secure topic create orders');
 
   const anonymous = { bootstrap: 'localhost:19191', tls: { ca }, logLevel: 'silent' } as const;
   await expect(Relevo.connect(anonymous)).rejects.toThrow(/log ?in/);
