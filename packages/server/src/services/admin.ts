@@ -155,10 +155,19 @@ export class Admin {
 
   /** Returns the id of the deleted topic. `id`: refused if the topic has another one. */
   async deleteTopic(caller: Caller, name: string, id?: Uuid): Promise<Uuid> {
+    const { access } = this.#deps;
     checkNameLength(name);
-    if (!this.#deps.access.holdsOnCluster(caller, 'deleteTopic')) {
-      await this.#check(caller, 'deleteTopic', name);
+    if (!access.holdsOnCluster(caller, 'deleteTopic')) {
+      // As in Kafka, a caller who may see the topic is first told that it is missing.
+      if (access.allows(caller, 'describeTopic', 'topic', name))
+        await this.#checkExists(caller, name);
+      access.check(caller, 'deleteTopic', 'topic', name);
+      access.check(caller, 'describeTopic', 'topic', name);
     }
+    return this.#delete(caller, name, id);
+  }
+
+  async #delete(caller: Caller, name: string, id?: Uuid): Promise<Uuid> {
     const { access, controller, image: current } = this.#deps;
     const count = access.beginMutation(caller);
     const partitions = current().topicsByName.get(name)?.partitions.length ?? 0;
@@ -182,11 +191,14 @@ export class Admin {
       const hint = 'it was deleted, or the id belongs to another cluster';
       throw new ApiError('UNKNOWN_TOPIC_ID', `no topic has the id ${id}: ${hint}`);
     }
-    const maySee =
-      access.allows(caller, 'deleteTopic', 'cluster') ||
-      access.allows(caller, 'describeTopic', 'topic', name);
-    if (!maySee) throw refusalOf('describeTopic', 'topic', id);
-    await this.deleteTopic(caller, name, id);
+    if (
+      !access.holdsOnCluster(caller, 'deleteTopic') &&
+      access.refusal(caller, 'deleteTopic', 'topic', name)
+    ) {
+      const maySee = access.allows(caller, 'describeTopic', 'topic', name);
+      throw refusalOf('deleteTopic', 'topic', maySee ? name : id);
+    }
+    await this.#delete(caller, name, id);
     return name;
   }
 
@@ -381,9 +393,14 @@ export class Admin {
 
   /** Asks `Access` about a topic that must exist. */
   async #check(caller: Caller, operation: Operation, name: string): Promise<void> {
-    const { access, image, untilCurrent } = this.#deps;
     checkNameLength(name);
-    access.check(caller, operation, 'topic', name);
+    this.#deps.access.check(caller, operation, 'topic', name);
+    await this.#checkExists(caller, name);
+  }
+
+  /** The controller's own refusal would suggest names that may be hidden from the caller. */
+  async #checkExists(caller: Caller, name: string): Promise<void> {
+    const { access, image, untilCurrent } = this.#deps;
     if (access.isOpen(caller) || image().topicsByName.has(name)) return;
     await untilCurrent();
     existingTopic(this.#deps, caller, name);

@@ -59,6 +59,21 @@ export function aclOf({
   );
 }
 
+export function checkFilter(filter: DeleteAclsFilter): void {
+  const isKnown = (number: number, last: number): boolean => number >= ANY && number <= last;
+  if (
+    isKnown(filter.resourceTypeFilter, ANY + RESOURCE_TYPES.length) &&
+    isKnown(filter.patternTypeFilter, PATTERN.prefixed) &&
+    isKnown(filter.operation, ANY + ACTIONS.length) &&
+    isKnown(filter.permissionType, PERMISSION.allow)
+  )
+    return;
+  throw new ApiError(
+    'INVALID_REQUEST',
+    'the filter has an unknown type of resource, pattern, operation or permission: use ANY to match all',
+  );
+}
+
 export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
   const { resourceNameFilter: name, patternTypeFilter: pattern } = filter;
   if (

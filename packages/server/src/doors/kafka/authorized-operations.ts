@@ -17,9 +17,13 @@ export const NOT_ASKED = -2_147_483_648;
 const bits = (actions: readonly Action[]): number =>
   actions.reduce((set, action) => set | (1 << actionNumber(action)), 0);
 
+/** Those on the cluster are only told to a caller who may describe it. */
 export const authorizedOperations = (
   topics: Pick<Topics, 'hasRight'>,
   caller: Caller,
   type: keyof typeof ACTIONS,
   name = '',
-): number => bits(ACTIONS[type].filter((action) => topics.hasRight(caller, action, type, name)));
+): number =>
+  type === 'cluster' && !topics.hasRight(caller, 'describe', type, name)
+    ? 0
+    : bits(ACTIONS[type].filter((action) => topics.hasRight(caller, action, type, name)));

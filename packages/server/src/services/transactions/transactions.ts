@@ -105,7 +105,8 @@ export class Transactions {
       const codeOf = (partition: number): ErrorCode => {
         if (!isAllowed) return 'TOPIC_AUTHORIZATION_FAILED';
         if (known?.partitions[partition] === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION';
-        return known.internal ? 'INVALID_TOPIC_EXCEPTION' : 'NONE';
+        if (!known.internal) return 'NONE';
+        return access.isOpen(caller) ? 'INVALID_TOPIC_EXCEPTION' : 'TOPIC_AUTHORIZATION_FAILED';
       };
       return partitions.map((partition) => ({
         at: { topicId: known?.id ?? '', partition },

@@ -31,21 +31,27 @@ export const metadata = (deps: ApiDeps): KafkaApi =>
       const brokers = deps.endpoints.all(client);
       const viewOf = partitionViews(deps.endpoints, client);
       const topics = found.topics.map((topic) => {
+        const isRefused =
+          'error' in topic &&
+          (topic.id !== undefined || topic.error === 'TOPIC_AUTHORIZATION_FAILED');
+        const topicAuthorizedOperations =
+          request.includeTopicAuthorizedOperations && !isRefused
+            ? authorizedOperations(deps.topics, caller, 'topic', topic.name)
+            : NOT_ASKED;
         if ('error' in topic) {
           const name = nameIn(version, topic.id === undefined ? topic.name : null);
           return metadataResponseTopic({
             errorCode: errorNumber(topic.error),
             name,
             topicId: topic.id ?? ZERO_UUID,
+            topicAuthorizedOperations,
           });
         }
         return metadataResponseTopic({
           name: topic.name,
           topicId: topic.id,
           isInternal: topic.internal,
-          topicAuthorizedOperations: request.includeTopicAuthorizedOperations
-            ? authorizedOperations(deps.topics, caller, 'topic', topic.name)
-            : NOT_ASKED,
+          topicAuthorizedOperations,
           partitions: topic.partitions.map(viewOf),
         });
       });

@@ -34,7 +34,11 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
-          const missing = refused(group, wireErrorOf(thrown, deps.logger), version);
+          // Only a consumer group is refused because of its topics.
+          const isHidden =
+            thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
+          const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);
+          const missing = refused(group, error, version);
           return missing.errorCode === 0 ? { ...missing, authorizedOperations } : missing;
         }
       });
@@ -44,12 +48,12 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
       describeGroupsResponse({ groups: groups.map((group) => refused(group, error, version)) }),
   });
 
+const notClassic = (group: string): ApiError =>
+  new ApiError('GROUP_ID_NOT_FOUND', `group "${group}" is a consumer group, not a classic one`);
+
 function described(description: GroupDescription): Partial<DescribedGroup> {
   const { group: groupId, type, state: groupState, protocolType, assignor } = description;
-  if (type === 'consumer') {
-    const message = `group "${groupId}" is a consumer group, not a classic one`;
-    throw new ApiError('GROUP_ID_NOT_FOUND', message);
-  }
+  if (type === 'consumer') throw notClassic(groupId);
   const isStable = groupState === 'Stable';
   return {
     ...{ groupId, groupState, protocolType },

@@ -51,7 +51,7 @@ async function create(
     .map((entry) =>
       creatableTopicConfigs({ ...entry, value: topic.config.get(entry.name) ?? entry.value }),
     );
-  const counts = { numPartitions, replicationFactor };
+  const counts = settings && { numPartitions, replicationFactor };
   // A topic that was only checked has no id.
   const id = validateOnly ? {} : { topicId };
   const topicConfigErrorCode = settings ? 0 : errorNumber('TOPIC_AUTHORIZATION_FAILED');

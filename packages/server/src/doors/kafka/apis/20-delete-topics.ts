@@ -13,6 +13,7 @@ import type { Caller } from '../../../services/caller.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { entriesApi } from '../entries.ts';
+import { wireErrorOf } from '../error-numbers.ts';
 
 export const deleteTopics = (deps: ApiDeps): KafkaApi =>
   entriesApi(deps, {
@@ -29,7 +30,7 @@ export const deleteTopics = (deps: ApiDeps): KafkaApi =>
   });
 
 async function remove(
-  { admin }: ApiDeps,
+  { admin, topics, logger }: ApiDeps,
   caller: Caller,
   { name, topicId }: DeleteTopicState,
 ): Promise<DeletableTopicResult> {
@@ -41,6 +42,14 @@ async function remove(
   }
   if (topicId === ZERO_UUID)
     throw new ApiError('INVALID_REQUEST', 'send the name or the id of the topic');
-  const known = await admin.deleteTopicWithId(caller, uuid(topicId));
-  return deletableTopicResult({ name: known, topicId });
+  try {
+    return deletableTopicResult({
+      name: await admin.deleteTopicWithId(caller, uuid(topicId)),
+      topicId,
+    });
+  } catch (thrown) {
+    const known = topics.nameOf(topicId);
+    if (known === undefined || !topics.isVisible(caller, known)) throw thrown;
+    return deletableTopicResult({ ...wireErrorOf(thrown, logger), name: known, topicId });
+  }
 }

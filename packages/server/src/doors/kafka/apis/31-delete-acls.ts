@@ -3,7 +3,7 @@ import { DeleteAclsApi } from '@relevo/kafka/gen/apis';
 import { deleteAclsResponse } from '@relevo/kafka/gen/delete-acls-response';
 import { checkCount } from '../../../services/request-limits.ts';
 import { removalOf } from '../../../services/security/security-records.ts';
-import { bindingOf, checkEnabled, matches } from '../acl-bindings.ts';
+import { bindingOf, checkEnabled, checkFilter, matches } from '../acl-bindings.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';
@@ -18,6 +18,7 @@ export const deleteAcls = (deps: ApiDeps): KafkaApi =>
     entriesOf: ({ filters }) => filters,
     recordsOf: (filter, { acls }, { filters }) => {
       checkEnabled(deps.securityAdmin);
+      checkFilter(filter);
       checkCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
       return [...acls.values()].filter((acl) => matches(filter, acl)).map(removalOf);
     },

@@ -61,6 +61,8 @@ async function entriesOf(
         ...(await queues.describeSettings(caller, resourceName)).map(groupEntry),
       ];
     case RESOURCE.clientMetrics:
+      // There are none, but the question needs the same right as one about brokers.
+      await brokerSettings.describe(caller, undefined);
       return [];
     default:
       throw new ApiError('INVALID_REQUEST', `${resourceKey(resource)} has no settings`);

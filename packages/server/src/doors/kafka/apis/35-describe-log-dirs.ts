@@ -12,6 +12,7 @@ import type { LogDir } from '../../../services/log-dirs.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
+import { errorNumber } from '../error-numbers.ts';
 
 export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
   api(deps, {
@@ -25,9 +26,15 @@ export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
       };
       return describeLogDirsResponse({ results: [describeLogDirsResult(directory)] });
     },
-    // Before version 3, only a directory has an error.
+    // Before version 3, only a directory has an error. Clients take no directory for a missing right.
     refuse: ({ errorCode }) =>
-      describeLogDirsResponse({ errorCode, results: [describeLogDirsResult({ errorCode })] }),
+      describeLogDirsResponse({
+        errorCode,
+        results:
+          errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED')
+            ? []
+            : [describeLogDirsResult({ errorCode })],
+      }),
   });
 
 function topicsOf(

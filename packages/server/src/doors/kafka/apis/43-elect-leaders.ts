@@ -38,7 +38,10 @@ export const electLeaders = (deps: ApiDeps): KafkaApi =>
         refuse: refused,
         timeoutMs,
       });
-      return electLeadersResponse({ replicaElectionResults });
+      const denial = replicaElectionResults
+        .flatMap((topic) => topic.partitionResult)
+        .find(({ errorCode }) => errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED'));
+      return electLeadersResponse({ errorCode: denial?.errorCode ?? 0, replicaElectionResults });
     },
     refuse: (error, { topicPartitions }) =>
       topicPartitions === null

@@ -38,7 +38,18 @@ export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
       const fields = { allowReplicationFactorChange, errorMessage: null, responses };
       return alterPartitionReassignmentsResponse(fields);
     },
-    refuse: (error) => alterPartitionReassignmentsResponse(error),
+    refuse: (error, { topics }) =>
+      alterPartitionReassignmentsResponse({
+        ...error,
+        responses: topics.map(({ name, partitions }) => ({
+          name,
+          partitions: partitions.map(({ partitionIndex }) => ({
+            partitionIndex,
+            errorCode: error.errorCode,
+            errorMessage: null,
+          })),
+        })),
+      }),
   });
 
 type Outcome = Pick<MoveOutcome, 'error' | 'message'>;

@@ -26,7 +26,16 @@ export const listPartitionReassignments = (deps: ApiDeps): KafkaApi =>
       });
       return listPartitionReassignmentsResponse({ topics });
     },
-    refuse: (error) => listPartitionReassignmentsResponse(error),
+    refuse: (error, { topics }) =>
+      listPartitionReassignmentsResponse({
+        ...error,
+        topics: (topics ?? []).map(({ name, partitionIndexes }) => ({
+          name,
+          partitions: partitionIndexes.map((partition) =>
+            ongoing({ partition, replicas: [], adding: [], removing: [] }),
+          ),
+        })),
+      }),
   });
 
 const ongoing = (moving: Reassignment): OngoingPartitionReassignment => ({

@@ -8,6 +8,8 @@ import type { KafkaApi } from '../api.ts';
 import { entityOf } from '../quota-entities.ts';
 import { securityChanges } from '../security-changes.ts';
 
+const WHOLE = /^(producer_byte|consumer_byte|connection_creation)_rate$/;
+
 export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
   securityChanges(deps, {
     ...AlterClientQuotasApi,
@@ -16,6 +18,10 @@ export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
     recordsOf: ({ entity, ops }, _, { validateOnly }) => {
       if (new Set(ops.map(({ key }) => key)).size < ops.length)
         throw new ApiError('INVALID_REQUEST', 'name each quota of an entity once');
+      for (const { key, value, remove } of ops) {
+        if (!remove && WHOLE.test(key) && !(Number.isInteger(value) && value <= 2 ** 63))
+          throw new ApiError('INVALID_REQUEST', `${key} must be a whole number up to 2^63`);
+      }
       const whom = entityOf(entity);
       const records = ops.map(({ key, value, remove }) =>
         quotaRecord(whom, key, remove ? undefined : String(value)),

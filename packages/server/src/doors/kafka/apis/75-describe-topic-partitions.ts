@@ -45,7 +45,7 @@ export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
           return describeTopicPartitionsResponseTopic({
             errorCode,
             name,
-            topicAuthorizedOperations,
+            ...(topic.error !== 'TOPIC_AUTHORIZATION_FAILED' && { topicAuthorizedOperations }),
           });
         }
         const { id: topicId, internal: isInternal, partitions } = topic;
