@@ -148,7 +148,9 @@ export const DIFFERENCES: readonly Difference[] = [
   ]),
   ...rows('WriteTxnMarkers', [
     /^WriteTxnMarkers /,
-    refusedWith(/INVALID_TXN_STATE|CLUSTER_AUTHORIZATION_FAILED/),
+    (kafka, relevo) =>
+      !kafka.includes('AUTHORIZATION') &&
+      /INVALID_TXN_STATE|CLUSTER_AUTHORIZATION_FAILED/.test(relevo),
   ]),
   ...rows(
     'Share groups',
@@ -179,4 +181,32 @@ export const DIFFERENCES: readonly Difference[] = [
     [/^batches times .*: -1(, gzip)?$/, equalWithout(/ offset=-?\d/)],
     [/^batches sequences: repeated$/, equalWithout(/logAppendTimeMs=\S+/g)],
   ),
+];
+
+/** Those that only `SECURED_CASES` show. */
+export const SECURED_DIFFERENCES: readonly Difference[] = [
+  ...rows('Requests that make Kafka fail', [
+    /^\w+Acls .*=[012]$/,
+    (kafka, relevo) => kafkaFails(kafka, relevo) && effectOf(kafka) === effectOf(relevo),
+  ]),
+  ...rows('Unusual names in rules', [
+    /^(CreateAcls|AlterClientQuotas|AlterUserScramCredentials) .*(=odd|salt=empty)$/,
+    refusedWith(/INVALID_REQUEST|UNACCEPTABLE_CREDENTIAL/),
+  ]),
+  ...rows('Connections per user', [
+    /^AlterClientQuotas .*=connection_creation_rate/,
+    onlyKafkaRefuses,
+  ]),
+  ...rows('Metadata that creates a topic', [
+    /^Metadata v13 creating/,
+    (kafka, relevo) => errorsIn(kafka) === 'UNKNOWN_TOPIC_OR_PARTITION' && !refuses(relevo),
+  ]),
+  ...rows('The right ClusterAction', [
+    /^OffsetForLeaderEpoch .* as (clusterAction|no-topic|no-describe|seed\d+)$/,
+    refusedWith(/TOPIC_AUTHORIZATION_FAILED/),
+  ]),
+  ...rows('Ids of refused topics', [
+    /^AlterShareGroupOffsets .* as /,
+    (kafka, relevo) => refuses(kafka) && kafka.replace('$id', '0') === relevo,
+  ]),
 ];

@@ -5,12 +5,13 @@ import { describeTopicSettings } from '@relevo/controller/topic-config';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { CASES } from './cases/all.ts';
+import { ALL_CASES, CASES, SECURED_CASES } from './cases/all.ts';
 import { VALUES } from './cases/settings.ts';
-import { DIFFERENCES } from './differences.ts';
+import { compare, compareSecured } from './comparison.ts';
+import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import { shapeOf, valuesOf } from './messages.ts';
 import { readRecorded } from './recorded.ts';
-import { FAILED, answersOf } from './run.ts';
+import { answersOf } from './run.ts';
 import { Scene } from './scene.ts';
 
 const PAGE = join(import.meta.dirname, '../../../docs/coming-from-kafka.md');
@@ -25,14 +26,14 @@ beforeAll(async () => {
 afterAll(() => cluster.stop());
 
 test('each case has a recorded answer of Kafka', () => {
-  expect([...recorded.keys()].toSorted()).toEqual(CASES.map(({ name }) => name).toSorted());
+  expect([...recorded.keys()].toSorted()).toEqual(ALL_CASES.map(({ name }) => name).toSorted());
 });
 
 test('each API that the broker announces has cases', async () => {
   const scene = new Scene({ address, name: 'apis', topics: new Map() }, 'apis');
   const announced = valuesOf(await scene.must('ApiVersions', {}, { version: 0 }), 'apiKey');
   await scene.end();
-  const covered = CASES.map(({ api }) => shapeOf(api, 'Request').schema.apiKey);
+  const covered = ALL_CASES.map(({ api }) => shapeOf(api, 'Request').schema.apiKey);
   expect(new Set(covered)).toEqual(new Set(announced));
 });
 
@@ -44,30 +45,18 @@ test('each topic setting has cases', () => {
 test('the documented differences are those that the test allows', () => {
   const section = /^## Answers that differ$(.*?)^## /ms.exec(readFileSync(PAGE, 'utf8'))?.[1] ?? '';
   const rows = [...section.matchAll(/^\| (.*?) +\|/gm)].slice(2).map(([, first]) => first);
-  expect(new Set(rows)).toEqual(new Set(DIFFERENCES.map(({ row }) => row)));
+  expect(new Set(rows)).toEqual(
+    new Set([...DIFFERENCES, ...SECURED_DIFFERENCES].map(({ row }) => row)),
+  );
 });
 
 test('Relevo answers as Kafka does, or the difference is documented', async () => {
-  const different = [...(await answersOf(address, CASES))]
-    .map(([name, relevo]) => ({ name, kafka: recorded.get(name) ?? '', relevo }))
-    .filter(({ kafka, relevo }) => kafka !== relevo)
-    .map((answers) => ({
-      ...answers,
-      rules: DIFFERENCES.filter(
-        ({ cases, kafka, relevo }) =>
-          cases.test(answers.name) &&
-          !answers.relevo.startsWith(FAILED) &&
-          (kafka?.test(answers.kafka) ?? true) &&
-          (relevo?.test(answers.relevo) ?? true),
-      ),
-    }));
-  const unexplained = different.filter(({ rules }) => rules.length === 0);
-  const documented = different.length - unexplained.length;
-  console.log(
-    `${CASES.length} cases: ${CASES.length - different.length} equal, ${documented} documented, ` +
-      `${unexplained.length} unexplained`,
-  );
-  expect(unexplained).toEqual([]);
-  const used = new Set(different.flatMap(({ rules }) => rules));
+  const used = compare(await answersOf(address, CASES), DIFFERENCES);
   expect(DIFFERENCES.filter((rule) => !used.has(rule))).toEqual([]);
 }, 300_000);
+
+test('so it does with logins and ACLs, for a sample of the cases', async () => {
+  await compareSecured(
+    SECURED_CASES.filter(({ name }) => / (valid|as (nobody|no-topic|describe|seed0))$/.test(name)),
+  );
+});

@@ -1,8 +1,10 @@
 /** Sends cases to a cluster of one broker. */
 import { randomBytes } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
+import { ADMIN } from '../../lib/secure-files.ts';
 import { Scene } from './scene.ts';
 import type { Lane } from './scene.ts';
+import { createUser } from './users.ts';
 import type { Case } from './variations.ts';
 
 const LANES = 8;
@@ -11,32 +13,51 @@ const LANES = 8;
 export async function answersOf(
   address: string,
   cases: readonly Case[],
+  { isSecured = false } = {},
 ): Promise<Map<string, string>> {
   const run = randomBytes(3).toString('hex');
   const answers = new Map(cases.map(({ name }) => [name, '']));
-  const lanes = Array.from({ length: LANES }, (_, n): Lane => ({
+  const laneOf = (name: string): Lane => ({
     address,
-    name: `${run}-lane${n}`,
+    name: `${run}-${name}`,
+    user: isSecured ? ADMIN.username : undefined,
     topics: new Map(),
-  }));
+  });
   let count = 10_000;
-  const work = async (lane: Lane, queue: Iterable<Case>): Promise<void> => {
-    for (const each of queue) {
-      const scene = new Scene(lane, `${run}-${count++}`);
-      try {
-        await scene.sharedTopic('records');
-        answers.set(each.name, await each.run(scene));
-        await scene.end();
-      } catch (error) {
-        answers.set(each.name, `${FAILED}${messageOf(error)}`);
-      }
+  const play = async (each: Case, scene: Scene): Promise<void> => {
+    try {
+      await scene.sharedTopic('records');
+      answers.set(each.name, await each.run(scene));
+      await scene.end();
+    } catch (error) {
+      answers.set(each.name, `${FAILED}${messageOf(error)}`);
     }
   };
-  await startCoordinators(new Scene({ address, name: run, topics: new Map() }, run));
-  const together = cases.filter(({ runsAlone }) => runsAlone !== true).values();
-  await Promise.all(lanes.map((lane) => work(lane, together)));
+  const work = async (lane: Lane, queue: Iterable<Case>): Promise<void> => {
+    for (const each of queue) await play(each, new Scene(lane, `${run}-${count++}`));
+  };
+  const workAs = async (user: string): Promise<void> => {
+    const lane = { ...laneOf(user), guest: `${run}-${user}` };
+    const newScene = (): Scene => new Scene(lane, `${lane.name}-${count++}`);
+    const scenes = new Map(
+      cases.filter((each) => each.user === user).map((each) => [each, newScene()]),
+    );
+    await createUser(newScene(), user, lane.guest, [...scenes.values()]);
+    for (const [each, scene] of scenes) await play(each, scene);
+  };
+  await startCoordinators(new Scene(laneOf('start'), run));
+  const users = new Set(cases.flatMap(({ user }) => user ?? [])).values();
+  const together = cases
+    .filter(({ runsAlone, user }) => runsAlone !== true && user === undefined)
+    .values();
+  await Promise.all(
+    Array.from({ length: LANES }, async (_, n) => {
+      for (const user of users) await workAs(user);
+      await work(laneOf(`lane${n}`), together);
+    }),
+  );
   await work(
-    { address, name: `${run}-alone`, topics: new Map() },
+    laneOf('alone'),
     cases.filter(({ runsAlone }) => runsAlone === true),
   );
   return answers;

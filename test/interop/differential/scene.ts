@@ -4,6 +4,7 @@ import { ERRORS } from '@relevo/base/errors';
 import type { MessageCodec } from '@relevo/kafka/wire';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { batch } from './batch.ts';
+import { logIn } from './login.ts';
 import { completed, errorsOf, shapeOf, valuesOf } from './messages.ts';
 import type { Message } from './messages.ts';
 
@@ -20,6 +21,10 @@ const TRANSIENT = new Set<unknown>([
 export interface Lane {
   readonly address: string;
   readonly name: string;
+  /** Who logs in. Default: nobody. */
+  readonly user?: string | undefined;
+  /** Who sends the requests whose answers are compared. Default: `user`. */
+  readonly guest?: string;
   /** Ids by name. */
   readonly topics: Map<string, string>;
 }
@@ -41,11 +46,15 @@ export class Scene {
   version = 0;
   /** The `records` of all requests. */
   readonly sent: Uint8Array[] = [];
+  /** Who sends the next request. */
+  user: string | undefined;
   readonly #lane: Lane;
-  #connection: KafkaConnection | undefined;
+  /** By user. */
+  readonly #connections = new Map<string | undefined, KafkaConnection>();
 
   constructor(lane: Lane, name: string) {
     this.#lane = lane;
+    this.user = lane.user;
     this.name = name;
     this.group = `${name}-group`;
     this.transactionalId = `${name}-transaction`;
@@ -57,17 +66,19 @@ export class Scene {
     const { codec: response } = shapeOf(api, 'Response', version);
     const whole = completed(request.fields, message);
     this.sent.push(...valuesOf(whole, 'records').filter((each) => each instanceof Uint8Array));
-    this.#connection ??= await connected(this.#lane.address);
-    const { socket } = this.#connection;
+    const connection =
+      this.#connections.get(this.user) ?? (await connected(this.#lane.address, this.user));
+    this.#connections.set(this.user, connection);
+    const { socket } = connection;
     const messages = {
       key: request.schema.apiKey ?? -1,
       request: widened(request.codec),
       response,
     };
-    const answer = this.#connection.call(messages, whole, request.version).catch(() => undefined);
+    const answer = connection.call(messages, whole, request.version).catch(() => undefined);
     if (whole['acks'] === 0) return (await this.send('ApiVersions', {}, 0)) && { responses: [] };
     const answered = (await answer) as Message | undefined;
-    if (answered === undefined) this.#connection = undefined;
+    if (answered === undefined) this.#connections.delete(this.user);
     if (socket.errored === SILENCE) throw new Error(`no answer to ${api}`);
     return answered;
   }
@@ -77,6 +88,12 @@ export class Scene {
     const isFinal = (response?: Message): boolean =>
       !errorsOf(response ?? {}).some((code) => TRANSIENT.has(code));
     return repeated(api, () => this.send(api, message, version), isFinal);
+  }
+
+  askAsGuest(api: string, message: Message, version: number): Promise<Message | undefined> {
+    const { user } = this;
+    this.user = this.#lane.guest ?? user;
+    return this.ask(api, message, version).finally(() => (this.user = user));
   }
 
   /** Sends it again until the response has no error, and is as wanted. */
@@ -148,7 +165,7 @@ export class Scene {
     if (this.topic.startsWith(this.name)) {
       await this.send('DeleteTopics', { topics: [{ name: this.topic }], timeoutMs: PATIENCE_MS });
     }
-    this.#connection?.close();
+    for (const connection of this.#connections.values()) connection.close();
   }
 }
 
@@ -156,9 +173,10 @@ let marks = 0;
 
 const SILENCE = new Error('the broker is silent');
 
-async function connected(address: string): Promise<KafkaConnection> {
+async function connected(address: string, user: string | undefined): Promise<KafkaConnection> {
   const connection = await KafkaConnection.open(address);
   connection.socket.setTimeout(PATIENCE_MS, () => connection.socket.destroy(SILENCE));
+  if (user !== undefined) await logIn(connection, user);
   return connection;
 }
 

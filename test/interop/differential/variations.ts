@@ -12,6 +12,8 @@ export interface Case {
   readonly name: string;
   /** It uses a name that other cases use too, such as the empty one. */
   readonly runsAlone?: boolean;
+  /** Who sends the request: a key of `USERS`. The admin prepares it, and looks at its effect. */
+  readonly user?: string;
   /** Returns what the broker has answered. */
   readonly run: (scene: Scene) => Promise<string>;
 }
@@ -129,7 +131,7 @@ const FOREIGN = /[pP]roducerId(Filters)?=\[?(0|\+1)\]?$/;
 const TRIED_IN_FIRST = /=\[?(empty|other|null|twice|-1|\+1|\])\]?$/;
 
 export function casesOf(base: Base): Case[] {
-  const { api, title, versions = versionsOf(api), prepare, request, effect } = base;
+  const { api, versions = versionsOf(api), request } = base;
   const variationsIn = (version: number | undefined): Variation[] => {
     const { fields } = shapeOf(api, 'Request', version);
     return variationsOf(base, fields, completed(fields, request(BLANK)));
@@ -139,29 +141,34 @@ export function casesOf(base: Base): Case[] {
     ([what]) => TRIED_IN_FIRST.test(what) || !ofLast.some(([other]) => other === what),
   );
   return versions.flatMap((version) => {
-    const { fields } = shapeOf(api, 'Request', version);
     const varied = version === versions.at(-1) ? ofLast : version === versions[0] ? ofFirst : [];
     const all: Variation[] = [['valid', (old) => old], ...varied];
     return all
       .filter(([what]) => !FOREIGN.test(what) && base.except?.test(what) !== true)
-      .map(([what, change]) => ({
-        api,
-        name: `${api} v${version} ${title === undefined ? '' : `${title}: `}${what}`,
-        runsAlone: SHARED_NAME.test(what),
-        async run(scene: Scene): Promise<string> {
-          scene.version = version;
-          if (SHARED_NAME.test(what)) await scene.ask('DeleteGroups', { groupsNames: [''] });
-          await prepare?.(scene);
-          const message = change(completed(fields, request(scene)), scene) as Message;
-          const text = answerText(
-            scene,
-            { ...base, version },
-            await scene.ask(api, message, version),
-          );
-          return effect === undefined ? text : `${text} → ${await effect(scene)}`;
-        },
-      }));
+      .map((variation) => caseOf(base, version, variation));
   });
+}
+
+export function caseOf(base: Base, version: number, [what, change]: Variation): Case {
+  const { api, title, prepare, request, effect } = base;
+  const { fields } = shapeOf(api, 'Request', version);
+  return {
+    api,
+    name: `${api} v${version} ${title === undefined ? '' : `${title}: `}${what}`,
+    runsAlone: SHARED_NAME.test(what),
+    async run(scene) {
+      scene.version = version;
+      if (SHARED_NAME.test(what)) await scene.ask('DeleteGroups', { groupsNames: [''] });
+      await prepare?.(scene);
+      const message = change(completed(fields, request(scene)), scene) as Message;
+      const text = answerText(
+        scene,
+        { ...base, version },
+        await scene.askAsGuest(api, message, version),
+      );
+      return effect === undefined ? text : `${text} → ${await effect(scene)}`;
+    },
+  };
 }
 
 /** Asks in the newest version, and returns the answer as text. */

@@ -1,0 +1,57 @@
+/** Holds Relevo's answers against those that were recorded from Kafka. */
+import { expect } from 'vitest';
+import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { secureFiles } from '../../lib/secure-files.ts';
+import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
+import type { Difference } from './differences.ts';
+import { readRecorded } from './recorded.ts';
+import { FAILED, answersOf } from './run.ts';
+import type { Case } from './variations.ts';
+
+/** Fails for a difference that no rule allows. Returns the rules that were needed. */
+export function compare(
+  answers: ReadonlyMap<string, string>,
+  allowed: readonly Difference[],
+): Set<Difference> {
+  const recorded = readRecorded();
+  const different = [...answers]
+    .map(([name, relevo]) => ({ name, kafka: recorded.get(name) ?? '', relevo }))
+    .filter(({ kafka, relevo }) => kafka !== relevo)
+    .map(({ name, kafka, relevo }) => ({
+      text: `${name}\n  Kafka:  ${kafka}\n  Relevo: ${relevo}`,
+      rules: allowed.filter(
+        ({ cases, when }) => cases.test(name) && !relevo.startsWith(FAILED) && when(kafka, relevo),
+      ),
+    }));
+  const unexplained = different.filter(({ rules }) => rules.length === 0);
+  console.log(
+    `${answers.size} cases: ${answers.size - different.length} equal, ` +
+      `${different.length - unexplained.length} documented, ${unexplained.length} unexplained`,
+  );
+  if (unexplained.length > 0) expect.fail(unexplained.map(({ text }) => text).join('\n'));
+  return new Set(different.flatMap(({ rules }) => rules));
+}
+
+/** The same, with a broker of its own that is set up like `secured-kafka.properties`. */
+export async function compareSecured(cases: readonly Case[]): Promise<Set<Difference>> {
+  const files = await secureFiles();
+  const cluster = await TestCluster.start({
+    brokers: 1,
+    settings: {
+      ...PATIENT,
+      'listener.security.protocol.map': 'default:SASL_PLAINTEXT',
+      'sasl.admin.password.file': files.settings['sasl.admin.password.file'],
+      'sasl.enabled.mechanisms': 'PLAIN,SCRAM-SHA-256',
+      'sasl.plaintext.secrets.allowed': true,
+      'group.initial.rebalance.delay.ms': 0,
+      'default.replication.factor': 1,
+      'min.insync.replicas': 1,
+    },
+  });
+  try {
+    const answers = await answersOf(cluster.kafka, cases, { isSecured: true });
+    return compare(answers, [...DIFFERENCES, ...SECURED_DIFFERENCES]);
+  } finally {
+    await cluster.destroy();
+  }
+}
