@@ -1,5 +1,5 @@
 /** The clients, and what they cannot do. */
-import { fromDebian, fromGo, fromMaven, fromNpm, fromPypi } from './install.ts';
+import { fromDebian, fromGo, fromGoProxy, fromMaven, fromNpm, fromPypi } from './install.ts';
 import type { Installation } from './install.ts';
 
 /** What some clients lack. */
@@ -129,6 +129,19 @@ export const AIOKAFKA: Client = {
   name: 'aiokafka',
   installation: fromPypi('aiokafka_client.py', 'aiokafka==0.15.0', 'cramjam==2.15.1'),
   lacks: ['admin', 'cooperative', 'consumer', 'transaction admin'],
+};
+
+/** These two speak gRPC, and make one call per process. */
+export const GRPCURL: Client = {
+  name: 'grpcurl',
+  installation: fromGoProxy('github.com/fullstorydev/grpcurl/cmd/grpcurl', 'v1.9.4'),
+  lacks: [],
+};
+
+export const GRPCIO: Client = {
+  name: 'grpcio',
+  installation: fromPypi('grpc_call.py', 'grpcio-tools==1.76.0'),
+  lacks: [],
 };
 
 /** Those that differ enough to be measured. */

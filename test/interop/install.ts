@@ -157,3 +157,21 @@ export const fromGo = (program: string, modfile = 'go.mod'): Installation => ({
   },
   command: (folder) => [join(folder, program)],
 });
+
+/** A published program. */
+export const fromGoProxy = (path: string, version: string): Installation => ({
+  needs: 'go',
+  version,
+  install: (folder) =>
+    run(
+      folder,
+      'env',
+      'CGO_ENABLED=0',
+      `GOBIN=${folder}`,
+      'go',
+      'install',
+      ...QUICK_GO,
+      `${path}@${version}`,
+    ),
+  command: (folder) => [join(folder, basename(path))],
+});

@@ -5,27 +5,19 @@
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PEERS } from '../lib/paths.ts';
-import { KafkaCluster } from '../bench/kafka.ts';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
-import { LineProcess } from '../lib/line-process.ts';
+import type { LineProcess } from '../lib/line-process.ts';
 import { until } from '../lib/wait.ts';
-
-const SCRIPT = join(process.env['RELEVO_PEERS'] ?? PEERS, 'kafka');
-/** They are started once, and each tool runs for a moment: a quick start counts more than speed. */
-const JAVA_OPTIONS = ['-Xmx256m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'];
+import { runTool, startTools } from './kafka-tools.ts';
 
 let cluster: TestCluster;
 let java: LineProcess | undefined;
 let whyNot = '';
 
 beforeAll(async () => {
-  const kafka = new KafkaCluster(SCRIPT);
   try {
-    const program = join(import.meta.dirname, 'programs', 'KafkaTools.java');
-    const classPath = await kafka.compile(program);
-    java = new LineProcess('java', [...JAVA_OPTIONS, '-cp', classPath, 'KafkaTools']);
+    java = await startTools();
   } catch (error) {
     whyNot = String(error);
     return;
@@ -270,7 +262,7 @@ const TOOLS: readonly Tool[] = [
   {
     tool: 'AclCommand',
     args: `${server} --list`,
-    prints: ['The node does not support DESCRIBE_ACLS'],
+    prints: ['SecurityDisabledException'],
     code: 1,
   },
   { tool: 'DumpLogSegments', args: '--files DATA --deep-iteration', prints: ['isvalid: true'] },
@@ -421,18 +413,15 @@ test('kafka-metadata-quorum removes a running controller, and adds it again', as
   expect(await quorum('describe --status')).toMatch(/CurrentVoters:.*"id": 3/);
 });
 
-async function run(
+function run(
   process_: LineProcess,
   { tool, args, input = '' }: Tool,
 ): Promise<{ readonly code: number; readonly printed: string }> {
-  const name = tool.startsWith('kafka.') ? tool : `org.apache.kafka.tools.${tool}`;
   const given = args.split(' ').map((word) => {
     if (word === 'DATA') return dataOf('by.default-0');
     return word === 'DELETED' ? deletedFile() : word.replace('BOOTSTRAP', cluster.kafka);
   });
-  const words = [name, input, ...given].map((word) => Buffer.from(word).toString('base64'));
-  const [code, printed = ''] = (await process_.ask(words.join(' '))).split(' ');
-  return { code: Number(code), printed: Buffer.from(printed, 'base64').toString() };
+  return runTool(process_, tool, given, input);
 }
 
 /** The segments of a partition on broker 1. */

@@ -86,6 +86,8 @@ interface Actions {
   readonly topics: [object, readonly string[]];
   /** Only Java: as a consumer lists them. */
   readonly topicsOfConsumer: [object, readonly string[]];
+  /** Only Java: the sum over its producers. */
+  readonly producerMetric: [{ id: string }, number];
   readonly addPartitions: [OfTopic & { partitions: number }, null];
   readonly setConfig: [OfTopic & { config: Config }, null];
   readonly getConfig: [OfTopic, Config];
@@ -155,7 +157,10 @@ export class Program {
       timer = setTimeout(() => reject(this.#failure(line, why)), this.#answerMsMax);
     });
     try {
-      const answered = await Promise.race([this.#process.ask(line), late]);
+      const asked = this.#process.ask(line).catch((error: unknown) => {
+        throw this.#failure(line, String(error));
+      });
+      const answered = await Promise.race([asked, late]);
       const { answer, error } = JSON.parse(answered) as {
         answer: Actions[Action][1];
         error?: string;

@@ -4,7 +4,8 @@ import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
-import { fromPypi, installed } from './install.ts';
+import { GRPCIO } from './clients.ts';
+import { installed } from './install.ts';
 
 const PATIENCE = { timeout: 60_000 };
 
@@ -12,7 +13,7 @@ test('consumer.py and worker.py print every record, and the worker accepts its j
   skip,
   onTestFinished,
 }) => {
-  const python = installed('grpcio', fromPypi('', 'grpcio-tools==1.76.0'));
+  const python = installed(GRPCIO.name, GRPCIO.installation);
   if ('missing' in python) return skip(python.missing);
   const cluster = await startCluster();
   onTestFinished(() => cluster.stop());

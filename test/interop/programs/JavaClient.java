@@ -53,8 +53,9 @@ class JavaClient {
   private final Admin admin;
   private KafkaConsumer<byte[], byte[]> member;
 
-  private JavaClient(String servers) {
-    this.servers = Map.of("bootstrap.servers", servers);
+  private JavaClient(String servers, Map<?, ?> login) {
+    this.servers = new HashMap<>(Map.of("bootstrap.servers", servers));
+    login.forEach((name, value) -> this.servers.put((String) name, value));
     admin = Admin.create(this.servers);
   }
 
@@ -63,7 +64,8 @@ class JavaClient {
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
         .enable(JsonWriteFeature.ESCAPE_NON_ASCII)
         .build();
-    var client = new JavaClient(arguments[0]);
+    var login = json.readValue(System.getenv().getOrDefault("LOGIN", "{}"), Map.class);
+    var client = new JavaClient(arguments[0], login);
     var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     for (var line = input.readLine(); line != null; line = input.readLine()) {
       var answer = new HashMap<String, Object>();
@@ -116,6 +118,12 @@ class JavaClient {
           yield consumer.listTopics().keySet();
         }
       }
+      case "producerMetric" ->
+          producers.values().stream()
+              .flatMap(each -> each.metrics().values().stream())
+              .filter(each -> each.metricName().name().equals(request.id))
+              .mapToDouble(each -> (Double) each.metricValue())
+              .reduce(Double::sum).orElseThrow();
       case "addPartitions" ->
           admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(request.partitions)))
               .all().get();

@@ -1,4 +1,6 @@
 """confluent-kafka, which is librdkafka. Argument: the brokers."""
+import json
+import os
 import sys
 import time
 
@@ -8,7 +10,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from confluent_kafka.admin import NewPartitions, NewTopic, ResourceType
 from lines import Gaps, bytes_of, serve, text_of
 
-SERVERS = {"bootstrap.servers": sys.argv[1]}
+SERVERS = {"bootstrap.servers": sys.argv[1], **json.loads(os.environ.get("LOGIN", "{}"))}
 SECONDS = 60
 # What was not committed because the partition went to another member is read by that one again.
 MOVED = {

@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module';
 import lz4 from 'lz4-napi';
 import zstd from '@mongodb-js/zstd';
-import { Gaps, Inbox, bytesOf, serve, textOf } from './lines.mjs';
+import { Gaps, Inbox, LOGIN, bytesOf, serve, textOf } from './lines.mjs';
 
 const [folder, servers] = process.argv.slice(2);
 const require = createRequire(`${folder}/`);
@@ -27,7 +27,12 @@ CompressionCodecs[TYPES.zstd] = () => ({
 });
 process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1';
 
+const { mechanism, username, password, token, ca, cert, key: privateKey } = LOGIN;
+const oauthBearerProvider = () => Promise.resolve({ value: token });
 const kafka = new Kafka({
+  // By default, a handshake of TLS may only take a second.
+  ...(ca && { ssl: { ca, cert, key: privateKey }, connectionTimeout: 10_000 }),
+  ...(ca && !cert && { sasl: { mechanism, username, password, oauthBearerProvider } }),
   clientId: 'interop',
   brokers: servers.split(','),
   logCreator: () => (entry) => console.error(JSON.stringify(entry)),

@@ -5,12 +5,16 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as pathOf } from 'node:path';
 import { createInterface } from 'node:readline';
-import { Inbox, bytesOf, serve } from './lines.mjs';
+import { Inbox, LOGIN, bytesOf, serve } from './lines.mjs';
 
 const [program, servers] = process.argv.slice(2);
+const optionsOf = (settings) =>
+  Object.entries(settings).flatMap(([name, value]) => ['-X', `${name}=${value}`]);
 
 function start(...args) {
-  const child = spawn(program, ['-b', servers, ...args], { stdio: ['pipe', 'pipe', 'pipe'] });
+  const child = spawn(program, ['-b', servers, ...optionsOf(LOGIN), ...args], {
+    stdio: ['pipe', 'pipe', 'pipe'],
+  });
   child.stdin.on('error', () => undefined);
   return child;
 }
@@ -83,8 +87,7 @@ function join({ group, topic }) {
     'auto.offset.reset': 'earliest',
     'partition.assignment.strategy': 'range',
   };
-  const options = Object.entries(settings).flatMap(([name, value]) => ['-X', `${name}=${value}`]);
-  const child = start('-G', group, ...options, '-J', '-u', topic);
+  const child = start('-G', group, ...optionsOf(settings), '-J', '-u', topic);
   member = { child, inbox: new Inbox(), partitions: [] };
   createInterface({ input: child.stdout.setEncoding('latin1') }).on('line', (line) => {
     void member.inbox.put([recordOf(line)]);

@@ -4,6 +4,9 @@ import { inspect } from 'node:util';
 
 const TAKEN_MS = 5;
 
+/** See `logins.ts`. */
+export const LOGIN = JSON.parse(process.env.LOGIN ?? '{}');
+
 /** In JSON, each character of a string is one byte. */
 export const bytesOf = (text) => (text === null ? null : Buffer.from(text, 'latin1'));
 export const textOf = (bytes) => (bytes === null ? null : (bytes?.toString('latin1') ?? null));

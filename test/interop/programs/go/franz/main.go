@@ -25,7 +25,7 @@ func main() {
 }
 
 func connect(options ...kgo.Opt) *kgo.Client {
-	made, err := kgo.NewClient(append(options, kgo.SeedBrokers(Servers...))...)
+	made, err := kgo.NewClient(append(withLogin(options), kgo.SeedBrokers(Servers...))...)
 	if err != nil {
 		panic(err)
 	}

@@ -32,6 +32,7 @@ func newConfig() *sarama.Config {
 	config.Producer.Partitioner = sarama.NewManualPartitioner
 	// By default it gives up after 300 ms.
 	config.Producer.Retry.Max = 300
+	addLogin(config)
 	return config
 }
 

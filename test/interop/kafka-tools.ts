@@ -1,0 +1,28 @@
+/** Kafka's command-line tools, all in one JVM. The script `kafka` in RELEVO_PEERS (default: ../shared/peers) installs them. */
+import { join } from 'node:path';
+import { KafkaCluster } from '../bench/kafka.ts';
+import { LineProcess } from '../lib/line-process.ts';
+import { PEERS } from '../lib/paths.ts';
+
+const SCRIPT = join(process.env['RELEVO_PEERS'] ?? PEERS, 'kafka');
+/** They are started once, and each tool runs for a moment: a quick start counts more than speed. */
+const JAVA_OPTIONS = ['-Xmx256m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'];
+
+/** Rejects if they cannot be installed. */
+export async function startTools(): Promise<LineProcess> {
+  const program = join(import.meta.dirname, 'programs', 'KafkaTools.java');
+  const classPath = await new KafkaCluster(SCRIPT).compile(program);
+  return new LineProcess('java', [...JAVA_OPTIONS, '-cp', classPath, 'KafkaTools']);
+}
+
+export async function runTool(
+  java: LineProcess,
+  tool: string,
+  args: readonly string[],
+  input = '',
+): Promise<{ readonly code: number; readonly printed: string }> {
+  const name = tool.startsWith('kafka.') ? tool : `org.apache.kafka.tools.${tool}`;
+  const words = [name, input, ...args].map((word) => Buffer.from(word).toString('base64'));
+  const [code, printed = ''] = (await java.ask(words.join(' '))).split(' ');
+  return { code: Number(code), printed: Buffer.from(printed, 'base64').toString() };
+}
