@@ -46,6 +46,7 @@ export type Mutation =
   | 'first-elections-forgotten'
   | 'follower-reports-unsynced'
   | 'followers-delete-alone'
+  | 'former-member-reads-on'
   | 'gap-untold'
   | 'hand-back-at-once'
   | 'heartbeats-unconfirmed'
@@ -54,11 +55,13 @@ export type Mutation =
   | 'internal-topic-too-small'
   | 'keys-cut-short'
   | 'late-end-ends-next'
+  | 'late-grant-applied'
   | 'late-marker-ends-next'
   | 'late-timers-stay-late'
   | 'leads-before-first-commit'
   | 'learner-refuses-vote'
   | 'lease-has-no-end'
+  | 'lease-proves-rights'
   | 'listed-is-moved'
   | 'loaded-transactions-forgotten'
   | 'log-end-behind-marker'
@@ -76,6 +79,7 @@ export type Mutation =
   | 'no-pre-vote'
   | 'nonces-come-again'
   | 'old-image-deletes'
+  | 'old-password-lingers'
   | 'older-disk-registers'
   | 'older-quorum-passes'
   | 'older-voter-is-heard'
@@ -106,6 +110,7 @@ export type Mutation =
   | 'replaced-coordinator-answers'
   | 'reserve-used-up'
   | 'reset-goes-back'
+  | 'revocation-answered-early'
   | 'scrub-finds-nothing'
   | 'segments-go-before-known'
   | 'segments-go-before-successor'
@@ -126,6 +131,7 @@ export type Mutation =
   | 'short-log-leads'
   | 'snapshot-index-behind'
   | 'starting-broker-denies-topics'
+  | 'starting-broker-takes-logins'
   | 'stored-batches-unchecked'
   | 'stored-epochs-trusted'
   | 'successor-does-not-fence'
@@ -213,6 +219,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'follower-reports-unsynced': 'a follower reports records that are not yet synced to its disk',
   'followers-delete-alone':
     'a follower deletes old records by itself, though a group has not read them and the leader keeps them',
+  'former-member-reads-on':
+    'open streams and waiting fetches go on when their user is taken out of a role',
   'gap-untold': 'a consumer skips deleted offsets without telling the application',
   'hand-back-at-once': 'a preferred replica leads as soon as it joins the in-sync set',
   'heartbeats-unconfirmed':
@@ -222,6 +230,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'internal-topic-too-small': 'an internal topic is created without waiting for enough brokers',
   'keys-cut-short': 'compaction compares only the beginning of the keys',
   'late-end-ends-next': 'a late request to end a transaction ends the next one',
+  'late-grant-applied':
+    'a delayed copy of a change of rights is applied again, after later changes',
   'late-marker-ends-next':
     'a marker of an earlier epoch clears the open transaction of its producer',
   'late-timers-stay-late':
@@ -231,6 +241,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'learner-refuses-vote': 'a new voter does not vote until it has heard of its promotion',
   'lease-has-no-end':
     'a member of a group reads on though the coordinator has been silent for too long',
+  'lease-proves-rights':
+    'a broker trusts its users and rules while it has a lease, though it gets no metadata',
   'listed-is-moved': 'a move ends before its new replicas are in sync',
   'loaded-transactions-forgotten':
     'a new coordinator neither times out nor completes the transactions that it has loaded',
@@ -256,6 +268,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'nonces-come-again': 'a listener does not use a new nonce for each stream',
   'old-image-deletes':
     'a starting broker deletes a log because old metadata does not place it there yet',
+  'old-password-lingers': 'the sessions of a changed password end only at the next sweep',
   'older-disk-registers': 'a broker registers with an old copy of its data directory',
   'older-quorum-passes':
     'a voter accepts an old copy of its quorum directory though the rest of the disk is newer',
@@ -306,6 +319,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'reserve-used-up': 'appends may fill the disk to its last byte',
   'reset-goes-back':
     'a consumer whose offset was deleted goes back to the earlier log start of a new leader',
+  'revocation-answered-early': 'a change of rights succeeds before the live brokers have it',
   'scrub-finds-nothing': 'the scrubber ignores damage',
   'segments-go-before-known':
     'retention removes segments before the new log start offset is durable',
@@ -334,6 +348,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'snapshot-index-behind': 'a metadata snapshot is stored with the index before its last entry',
   'starting-broker-denies-topics':
     'a starting broker answers from old metadata that a topic does not exist',
+  'starting-broker-takes-logins':
+    'a starting broker checks logins against the metadata of its last run',
   'stored-batches-unchecked': 'a leader sends batches from its log without checking them',
   'stored-epochs-trusted':
     'the leader epoch in a stored batch, which no CRC covers, is not checked against the epoch cache',

@@ -392,6 +392,8 @@ export interface AlterBrokerSettings {
 
 export interface AlterSecurity {
   readonly kind: 'alterSecurity';
+  /** The same in all attempts. */
+  readonly id: string;
   readonly records: readonly SecurityRecord[];
 }
 

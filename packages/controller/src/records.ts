@@ -5,6 +5,8 @@
  *
  * This file lists the parts of the metadata. Each part defines its own records (`parts/part.ts`).
  */
+import { APPLIED_CHANGE_FIELDS, APPLIED_CHANGE_RECORDS } from './parts/applied-changes.ts';
+import type { AppliedChange, AppliedChangesState } from './parts/applied-changes.ts';
 import { BALANCER_FIELDS, BALANCER_RECORDS } from './parts/balancer.ts';
 import type { BalancerRecord, BalancerState } from './parts/balancer.ts';
 import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-settings.ts';
@@ -32,7 +34,8 @@ export type MetadataState = ClusterState &
   BrokerSettingsState &
   TopicsState &
   GroupsState &
-  SecurityState;
+  SecurityState &
+  AppliedChangesState;
 
 export type MetadataRecord =
   | ClusterRecord
@@ -43,7 +46,8 @@ export type MetadataRecord =
   | TopicRecord
   | PartitionRecord
   | GroupSettingRecord
-  | SecurityRecord;
+  | SecurityRecord
+  | AppliedChange;
 
 /** In the order of the snapshot: a part comes after the parts that its records refer to. */
 export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
@@ -55,6 +59,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...TOPIC_FIELDS,
   ...GROUP_FIELDS,
   ...SECURITY_FIELDS,
+  ...APPLIED_CHANGE_FIELDS,
 };
 
 const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
@@ -67,6 +72,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...PARTITION_RECORDS,
   ...GROUP_RECORDS,
   ...SECURITY_RECORDS,
+  ...APPLIED_CHANGE_RECORDS,
 };
 
 export type RecordKind = MetadataRecord['kind'];

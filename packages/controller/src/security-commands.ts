@@ -1,8 +1,10 @@
 /** Changes users, rights and quotas. The broker that was called has made the records. */
 import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import type { AlterSecurity, Decision, Nothing } from './commands.ts';
 import { METADATA_VERSION, SECURITY_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
+import { flawOfRecord } from './records.ts';
 import { replay } from './replay.ts';
 
 /** Passwords, rules, members of roles and quotas together. Every node keeps them in memory. */
@@ -20,9 +22,14 @@ export function checkSecurityLevel({ features }: ClusterImage): void {
 
 export function decideAlterSecurity(
   image: ClusterImage,
-  { records }: AlterSecurity,
+  { id, records }: AlterSecurity,
 ): Decision<Nothing> {
   checkSecurityLevel(image);
+  const mark = { kind: 'appliedChange', id } as const;
+  const flaw = flawOfRecord(mark);
+  if (flaw !== undefined) throw new ApiError('INVALID_REQUEST', flaw);
+  if (image.appliedChanges.includes(id) && !isMutated('late-grant-applied'))
+    return { records: [], atomic: true, response: {} };
   const { credentials, acls, roleMembers, quotas } = replay(image, records, image).image;
   if (credentials.size + acls.size + roleMembers.size + quotas.size > ENTRIES_MAX) {
     throw new ApiError(
@@ -31,5 +38,5 @@ export function decideAlterSecurity(
     );
   }
   // Half of a change could allow what a rule in its other half denies.
-  return { records, atomic: true, response: {} };
+  return { records: [...records, mark], atomic: true, response: {} };
 }

@@ -323,9 +323,10 @@ export class SecurityAdmin {
   }
 
   async #alter(change: Partial<AlterSecurityRequest>, options: AdminCallOptions): Promise<void> {
+    const changeId = Buffer.from(this.#calls.ports.random.bytes(16)).toString('hex');
     await this.#calls.call(
       SecurityService.alterSecurity,
-      alterSecurityRequest(change),
+      alterSecurityRequest({ ...change, changeId }),
       'changing users, rights or quotas',
       options,
     );

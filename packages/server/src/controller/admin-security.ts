@@ -1,6 +1,7 @@
-/** Commits changes of users, rights and quotas. When the answer comes, a grant can be used and a revocation holds. */
+/** Commits changes of users, rights and quotas. A call succeeds when all brokers that are not fenced have its change (A2). */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type { Route, Timers } from '@relevo/base/ports';
 import { isSecurityRecord } from '@relevo/controller/parts/security';
@@ -8,11 +9,11 @@ import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin
 import { decodeRecords, flawOfData } from '../metadata/record-codec.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
 
-/** Brokers tell their index with each heartbeat. One that is silent for this long is normally fenced. */
-const SPREAD_MAX_MS = 2000;
+/** Brokers tell their index with each heartbeat. The caller gives up an attempt after 5 s. */
+const SPREAD_MAX_MS = 4000;
 const POLL_MS = 20;
 
-export interface SecurityRouteDeps extends Pick<MoveRoutesDeps, 'execute' | 'image'> {
+export interface SecurityRouteDeps extends Pick<MoveRoutesDeps, 'execute' | 'confirmed' | 'image'> {
   readonly timers: Timers;
   /** See `ControllerService.metadataIndex`. */
   readonly metadataIndex: (broker: BrokerId) => number;
@@ -20,6 +21,7 @@ export interface SecurityRouteDeps extends Pick<MoveRoutesDeps, 'execute' | 'ima
 
 export const securityRoute = ({
   execute,
+  confirmed,
   image,
   timers,
   metadataIndex,
@@ -29,12 +31,23 @@ export const securityRoute = ({
       flawOfData(request.records) === undefined ? decodeRecords(request.records) : undefined;
     if (!records?.every(isSecurityRecord))
       throw new ApiError('INVALID_REQUEST', 'these are no records of users, rights or quotas');
-    await execute({ kind: 'alterSecurity', records });
+    await execute({ kind: 'alterSecurity', id: request.id, records });
     const { index } = image();
-    const isBehind = (): boolean =>
-      [...image().brokers.values()].some(({ id, fenced }) => !fenced && metadataIndex(id) < index);
-    for (let waitedMs = 0; waitedMs < SPREAD_MAX_MS && isBehind(); waitedMs += POLL_MS) {
-      await new Promise<void>((resolve) => void timers.after(POLL_MS, resolve));
+    for (let waitedMs = 0; ; waitedMs += POLL_MS) {
+      const behind = [...image().brokers.values()].find(
+        ({ id, fenced }) => !fenced && metadataIndex(id) < index,
+      );
+      if (behind === undefined || isMutated('revocation-answered-early')) return { index };
+      if (waitedMs >= SPREAD_MAX_MS) {
+        throw new ApiError(
+          'REQUEST_TIMED_OUT',
+          `the change is stored, but broker ${behind.id} has not applied it yet: check that broker, or stop it`,
+        );
+      }
+      // A deposed controller hears no heartbeats. Its refusal sends the caller to the new one.
+      await Promise.all([
+        confirmed(),
+        new Promise<void>((resolve) => void timers.after(POLL_MS, resolve)),
+      ]);
     }
-    return { index };
   });

@@ -117,7 +117,7 @@ export class ControllerAdminClient {
     return (await this.#call(methods.alterBrokerSettings, change)).index;
   }
 
-  async alterSecurity(change: AlterSecurity['records']): Promise<void> {
+  async alterSecurity(id: string, change: AlterSecurity['records']): Promise<void> {
     const records = encodeRecords(change);
     if (records.length > SECURITY_CHANGE_BYTES_MAX) {
       throw new ApiError(
@@ -125,7 +125,7 @@ export class ControllerAdminClient {
         `a change has at most ${SECURITY_CHANGE_BYTES_MAX} bytes: use several requests`,
       );
     }
-    await this.#call(methods.alterSecurity, { records });
+    await this.#call(methods.alterSecurity, { id, records });
   }
 
   describeCluster(): Promise<ClusterDescription> {

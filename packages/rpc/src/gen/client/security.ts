@@ -668,6 +668,11 @@ export interface AlterSecurityRequest {
   readonly addMembers: readonly RoleMembership[];
   readonly removeMembers: readonly RoleMembership[];
   readonly setQuotas: readonly QuotaRule[];
+  /**
+   * Optional: a random text of up to 64 characters, the same in all attempts. A change with the id of one of the
+   * last 1,000 succeeds without being applied, so a delayed attempt cannot undo a later change.
+   */
+  readonly changeId: string;
 }
 
 /** Creates a AlterSecurityRequest. Missing fields get proto3's default. */
@@ -681,6 +686,7 @@ export const alterSecurityRequest = (
   addMembers: init.addMembers ?? [],
   removeMembers: init.removeMembers ?? [],
   setQuotas: init.setQuotas ?? [],
+  changeId: init.changeId ?? '',
 });
 
 export const AlterSecurityRequestCodec: MessageCodec<AlterSecurityRequest> = messageCodec(
@@ -704,6 +710,7 @@ function sizeAlterSecurityRequest(message: AlterSecurityRequest, encoder: Encode
     size += 1 + encoder.close(encoder.open(), sizeRoleMembership(item, encoder));
   for (const item of message.setQuotas)
     size += 1 + encoder.close(encoder.open(), sizeQuotaRule(item, encoder));
+  if (message.changeId !== '') size += 1 + encoder.stringSize(message.changeId);
   return size;
 }
 
@@ -742,6 +749,10 @@ function writeAlterSecurityRequest(message: AlterSecurityRequest, encoder: Encod
     encoder.nested();
     writeQuotaRule(item, encoder);
   }
+  if (message.changeId !== '') {
+    encoder.byte(66);
+    encoder.string(message.changeId);
+  }
 }
 
 function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityRequest {
@@ -752,6 +763,7 @@ function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityR
   const addMembers: RoleMembership[] = [];
   const removeMembers: RoleMembership[] = [];
   const setQuotas: QuotaRule[] = [];
+  let changeId: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -776,12 +788,24 @@ function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityR
       case 58:
         setQuotas.push(readQuotaRule(decoder, decoder.end()));
         break;
+      case 66:
+        changeId = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { setPasswords, deleteUsers, addAcls, removeAcls, addMembers, removeMembers, setQuotas };
+  return {
+    setPasswords,
+    deleteUsers,
+    addAcls,
+    removeAcls,
+    addMembers,
+    removeMembers,
+    setQuotas,
+    changeId,
+  };
 }
 
 export interface AlterSecurityResponse {}

@@ -84,11 +84,14 @@ import type { Method } from '@relevo/base/ports';
 export interface SecurityChange {
   /** A MetadataBatch with records of users, rights and quotas. */
   readonly records: Uint8Array;
+  /** The same in all attempts. */
+  readonly id: string;
 }
 
 /** Creates a SecurityChange. Missing fields get proto3's default. */
 export const securityChange = (init: Partial<SecurityChange> = {}): SecurityChange => ({
   records: init.records ?? NO_BYTES,
+  id: init.id ?? '',
 });
 
 export const SecurityChangeCodec: MessageCodec<SecurityChange> = messageCodec(
@@ -97,9 +100,10 @@ export const SecurityChangeCodec: MessageCodec<SecurityChange> = messageCodec(
   readSecurityChange,
 );
 
-function sizeSecurityChange(message: SecurityChange, _encoder: Encoder): number {
+function sizeSecurityChange(message: SecurityChange, encoder: Encoder): number {
   let size = 0;
   if (message.records.length > 0) size += 1 + bytesSize(message.records);
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
   return size;
 }
 
@@ -108,22 +112,30 @@ function writeSecurityChange(message: SecurityChange, encoder: Encoder): void {
     encoder.byte(10);
     encoder.bytes(message.records);
   }
+  if (message.id !== '') {
+    encoder.byte(18);
+    encoder.string(message.id);
+  }
 }
 
 function readSecurityChange(decoder: Decoder, end: number): SecurityChange {
   let records: Uint8Array = NO_BYTES;
+  let id: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         records = decoder.bytes();
         break;
+      case 18:
+        id = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { records };
+  return { records, id };
 }
 
 export interface GetCommittedIndexRequest {}
@@ -434,9 +446,7 @@ export interface ControllerAdminService {
     GetCommittedIndexResponse,
     'unary'
   >;
-  /**
-   * Needs metadata.version 9. Answers when the live brokers have the change, or have had 2 s to get it.
-   */
+  /** Needs metadata.version 9. Succeeds when all brokers that are not fenced have the change. */
   readonly alterSecurity: Method<SecurityChange, GetCommittedIndexResponse, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
   readonly electPreferredLeaders: Method<

@@ -172,6 +172,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'accessRule'; readonly value: AccessRule }
   | { readonly case: 'roleMember'; readonly value: RoleMember }
   | { readonly case: 'clientQuota'; readonly value: ClientQuota }
+  | { readonly case: 'appliedChange'; readonly value: AppliedChange }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -258,6 +259,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'clientQuota':
       size += 2 + encoder.close(encoder.open(), sizeClientQuota(message.record.value, encoder));
+      break;
+    case 'appliedChange':
+      size += 2 + encoder.close(encoder.open(), sizeAppliedChange(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -377,6 +381,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeClientQuota(message.record.value, encoder);
       break;
+    case 'appliedChange':
+      encoder.varint(210);
+      encoder.nested();
+      writeAppliedChange(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -467,6 +476,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 202:
         record = { case: 'clientQuota', value: readClientQuota(decoder, decoder.end()) };
+        break;
+      case 210:
+        record = { case: 'appliedChange', value: readAppliedChange(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -2558,4 +2570,51 @@ function readClientQuota(decoder: Decoder, end: number): ClientQuota {
   }
   decoder.close(end);
   return { removed, user, clientId, ip, name, rate };
+}
+
+/**
+ * Needs metadata.version 9. A later change of users, rights or quotas with this id is a copy, and is not applied.
+ */
+export interface AppliedChange {
+  readonly id: string;
+}
+
+/** Creates a AppliedChange. Missing fields get proto3's default. */
+export const appliedChange = (init: Partial<AppliedChange> = {}): AppliedChange => ({
+  id: init.id ?? '',
+});
+
+export const AppliedChangeCodec: MessageCodec<AppliedChange> = messageCodec(
+  sizeAppliedChange,
+  writeAppliedChange,
+  readAppliedChange,
+);
+
+function sizeAppliedChange(message: AppliedChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  return size;
+}
+
+function writeAppliedChange(message: AppliedChange, encoder: Encoder): void {
+  if (message.id !== '') {
+    encoder.byte(10);
+    encoder.string(message.id);
+  }
+}
+
+function readAppliedChange(decoder: Decoder, end: number): AppliedChange {
+  let id: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        id = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id };
 }

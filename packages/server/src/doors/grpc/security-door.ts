@@ -30,23 +30,28 @@ export const securityRoutes = ({ securityAdmin, passwords }: SecurityServices): 
       quotas: quotas ? [...(await securityAdmin.describe(caller, 'quotas')).values()] : [],
     };
   }),
-  route(methods.alterSecurity, async ({ setQuotas, ...others }, context) => {
+  route(methods.alterSecurity, async ({ changeId, setQuotas, ...others }, context) => {
     const count = Object.values(others).reduce((sum, { length }) => sum + length, 0);
     checkCount('changes', count + setQuotas.length, CHANGES_MAX);
     const parts: Part[] =
       setQuotas.length === 0 ? ['acls'] : count === 0 ? ['quotas'] : ['acls', 'quotas'];
-    await securityAdmin.alter(grpcCaller(context), parts, (state) => {
-      others.addAcls.forEach(checkCanMatch);
-      return [
-        ...securityAdmin.deletionOf(others.deleteUsers, state),
-        ...others.removeAcls.map((acl) => aclRecord(acl, true)),
-        ...others.removeMembers.map((member) => memberRecord(member, true)),
-        ...others.setPasswords.map((password) => passwordRecord(passwords, password)),
-        ...others.addAcls.map((acl) => aclRecord(acl, false)),
-        ...others.addMembers.map((member) => memberRecord(member, false)),
-        ...setQuotas.map((quota) => quotaRecord(quota, quota.name, quota.rate)),
-      ];
-    });
+    await securityAdmin.alter(
+      grpcCaller(context),
+      parts,
+      (state) => {
+        others.addAcls.forEach(checkCanMatch);
+        return [
+          ...securityAdmin.deletionOf(others.deleteUsers, state),
+          ...others.removeAcls.map((acl) => aclRecord(acl, true)),
+          ...others.removeMembers.map((member) => memberRecord(member, true)),
+          ...others.setPasswords.map((password) => passwordRecord(passwords, password)),
+          ...others.addAcls.map((acl) => aclRecord(acl, false)),
+          ...others.addMembers.map((member) => memberRecord(member, false)),
+          ...setQuotas.map((quota) => quotaRecord(quota, quota.name, quota.rate)),
+        ];
+      },
+      changeId,
+    );
     return {};
   }),
   route(methods.checkRights, async (request, context) => ({

@@ -1,4 +1,5 @@
 /** The logins, rights, quotas and audit log of a node. */
+import { isMutated } from '@relevo/base/mutations';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Component } from '../../component.ts';
 import {
@@ -84,6 +85,7 @@ export function createSecurity(
   const passwords = new Passwords(deps);
   const sessions = new Sessions(config['security.stale.metadata.max.ms'], {
     ...deps,
+    isBroker: deps.partitions !== undefined,
     access,
     passwords,
   });
@@ -109,10 +111,13 @@ export function createSecurity(
       const { image: before, mode } = seen;
       seen = { image: now, mode: current.mode };
       const isNewMode = mode !== current.mode;
-      if (isOn() && (isNewMode || before.credentials !== now.credentials)) sessions.sweep();
+      const hasNewPasswords =
+        before.credentials !== now.credentials && !isMutated('old-password-lingers');
+      const hasNewRoles =
+        before.roleMembers !== now.roleMembers && !isMutated('former-member-reads-on');
+      if (isOn() && (isNewMode || hasNewPasswords)) sessions.sweep();
       if (isNewMode) audit.flush();
-      if (isNewMode || before.acls !== now.acls || before.roleMembers !== now.roleMembers)
-        access.rulesChanged();
+      if (isNewMode || before.acls !== now.acls || hasNewRoles) access.rulesChanged();
     },
     stop: () => sessions.stop(),
   };

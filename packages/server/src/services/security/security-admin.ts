@@ -1,4 +1,5 @@
 /** Describes and changes users, rights and quotas. */
+import type { Random } from '@relevo/base/ports';
 import type { Right } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
@@ -13,6 +14,7 @@ import { canonicalHost, userOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 import { checkCount } from '../request-limits.ts';
 import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
+import { base64 } from './passwords.ts';
 import type { Passwords } from './passwords.ts';
 import { checkManaged, parsed, removalOf } from './security-records.ts';
 
@@ -31,6 +33,7 @@ export interface RightsQuestion {
 }
 
 export interface SecurityAdminDeps {
+  readonly random: Random;
   readonly access: Access;
   readonly authorizer: AclAuthorizer;
   readonly passwords: Passwords;
@@ -58,21 +61,27 @@ export class SecurityAdmin {
     return image()[part];
   }
 
-  /** Commits the records that `decide` makes from the current state, all or none. They must be of these parts. */
+  /**
+   * Commits the records that `decide` makes from the current state, all or none. They must be of these parts.
+   * `changeId`: the same in all attempts of a client; empty: it has none.
+   */
   async alter(
     caller: Caller,
     parts: readonly Part[],
     decide: (state: SecurityState) => readonly SecurityRecord[],
+    changeId = '',
   ): Promise<void> {
-    const { access, standing, image, controller } = this.#deps;
+    const { access, standing, image, controller, random } = this.#deps;
     for (const part of parts)
       access.check(caller, part === 'quotas' ? 'alterQuotas' : 'alterRights', 'cluster');
     await standing.untilCurrent();
     checkSecurityLevel(image());
     const records = decide(image());
     checkCount('changes', records.length, CHANGES_MAX);
-    if (records.length === 0) return;
-    const outcome = controller.alterSecurity(records);
+    // An earlier attempt may have left nothing to do, but not have reached all brokers yet.
+    if (records.length === 0 && changeId === '') return;
+    const id = changeId || base64(random.bytes(16));
+    const outcome = controller.alterSecurity(id, records);
     for (let at = 0; at < records.length; at += CHANGES_PER_EVENT) {
       void access.audited(
         caller,

@@ -4,9 +4,12 @@
  *     its password is deleted or changed     with the change of the metadata
  *     a right that it has read with is lost  the same, so waiting fetches and locks of jobs end too
  *     its token expires                      at the next sweep
- *     this node may have missed a change     after `security.stale.metadata.max.ms` without the controllers
+ *     this node may have missed a change     after `security.stale.metadata.max.ms` without proof that it is current
+ *
+ * A lease is no such proof, because heartbeats and metadata come on different streams (A1).
  */
 import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
 import type { Standing } from '../../lifecycle/standing.ts';
@@ -14,6 +17,8 @@ import type { Access } from '../access.ts';
 import type { Passwords } from './passwords.ts';
 
 const SWEEP_MS = 250;
+/** A node asks for a new proof when this part of the limit has passed. */
+const RENEWAL_PART = 0.1;
 
 /** A principal, and what its proof depends on. */
 export interface Login {
@@ -32,9 +37,10 @@ export interface Session {
 }
 
 export interface SessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
+  readonly isBroker: boolean;
   readonly access: Access;
   readonly passwords: Passwords;
-  readonly standing: Pick<Standing, 'isInformed' | 'cutOff'>;
+  readonly standing: Pick<Standing, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
 }
 
 export class Sessions {
@@ -42,13 +48,13 @@ export class Sessions {
   readonly #deps: SessionsDeps;
   readonly #open = new Set<{ login: Login; readonly end: (reason: ApiError) => void }>();
   #timer: TimerHandle | undefined;
-  /** When this node was last seen to be in contact with the controllers. */
-  #currentMs: number;
+  /** This node has all changes from before this time. Undefined: no sweep has run, so rules are not in use yet. */
+  #currentMs: number | undefined;
+  #isAsking = false;
 
   constructor(staleMs: number, deps: SessionsDeps) {
     this.#staleMs = staleMs;
     this.#deps = deps;
-    this.#currentMs = deps.clock.monotonicMs();
   }
 
   /** Throws if the login no longer holds. `end` is called at most once, and not after `close`. */
@@ -85,9 +91,9 @@ export class Sessions {
   /** Why users and rules may be out of date here; undefined: they can be used. */
   get staleness(): ApiError | undefined {
     const { standing, clock } = this.#deps;
-    const isRecent =
-      standing.cutOff === undefined || clock.monotonicMs() - this.#currentMs < this.#staleMs;
-    if (standing.isInformed && isRecent) return undefined;
+    const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < this.#staleMs;
+    if (isRecent && (standing.isInformed || isMutated('starting-broker-takes-logins')))
+      return undefined;
     const message =
       'this node has no contact with the controllers, so it cannot check logins and rights: use another one';
     return new ApiError('LOGIN_UNAVAILABLE', message);
@@ -95,8 +101,12 @@ export class Sessions {
 
   /** Ends the sessions whose login no longer holds: now, and regularly until `stop`. */
   sweep(): void {
-    const { standing, clock, timers } = this.#deps;
-    if (standing.cutOff === undefined) this.#currentMs = clock.monotonicMs();
+    const { clock, timers } = this.#deps;
+    const nowMs = clock.monotonicMs();
+    // A broker is informed only when it has applied its own registration. Other nodes need a proof first.
+    this.#currentMs ??= this.#deps.isBroker ? nowMs : -Infinity;
+    if (!this.#isAsking && nowMs - this.#currentMs >= RENEWAL_PART * this.#staleMs)
+      void this.#renew(nowMs);
     for (const { login, end } of this.#open) {
       const refusal = this.#refusal(login);
       if (refusal !== undefined) end(refusal);
@@ -107,6 +117,18 @@ export class Sessions {
 
   stop(): void {
     this.#timer?.cancel();
+  }
+
+  async #renew(askedMs: number): Promise<void> {
+    const { standing } = this.#deps;
+    this.#isAsking = true;
+    const [{ status }] = await Promise.allSettled([
+      isMutated('lease-proves-rights') && standing.isCurrent
+        ? Promise.resolve()
+        : standing.untilCurrent(),
+    ]);
+    this.#isAsking = false;
+    if (status === 'fulfilled') this.#currentMs = askedMs;
   }
 
   #refusal({ principal, credential, expiresMs }: Login): ApiError | undefined {

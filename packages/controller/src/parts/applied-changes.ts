@@ -1,0 +1,39 @@
+/**
+ * The ids of the latest changes of users, rights and quotas. Clients and brokers repeat calls, and an attempt that
+ * was delayed could otherwise bring back a right that has been revoked since (A3).
+ */
+import { flawOfText } from './limits.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+const KEPT = 1000;
+const ID_MAX = 64;
+
+export interface AppliedChange {
+  readonly kind: 'appliedChange';
+  readonly id: string;
+}
+
+export interface AppliedChangesState {
+  /** Oldest first. */
+  readonly appliedChanges: readonly string[];
+}
+
+export const APPLIED_CHANGE_FIELDS: FieldDefinitions<AppliedChangesState, AppliedChange> = {
+  appliedChanges: {
+    empty: [],
+    snapshot: ({ appliedChanges }) => appliedChanges.map((id) => ({ kind: 'appliedChange', id })),
+  },
+};
+
+export const APPLIED_CHANGE_RECORDS: RecordDefinitions<
+  AppliedChange,
+  Draft<AppliedChangesState>
+> = {
+  appliedChange: {
+    parse: ({ id }) => ({ kind: 'appliedChange', id }),
+    flaw: ({ id }) => flawOfText('the id of the change', id, 1, ID_MAX),
+    replay({ id }, { state }) {
+      state.appliedChanges = [...state.appliedChanges, id].slice(-KEPT);
+    },
+  },
+};
