@@ -19,6 +19,8 @@ export class Monitor {
   readonly lines: LogLineChecker = new LogLineChecker();
   readonly quorum: QuorumChecker;
   readonly partitions: PartitionChecker;
+  /** Called with each image of each node. */
+  readonly imageListeners: Set<(id: number, image: ClusterImage) => void> = new Set();
   readonly #world: World;
   readonly #cluster: SimulatedCluster;
   readonly #damage: Damage;
@@ -67,6 +69,7 @@ export class Monitor {
   imageChanged(id: number, image: ClusterImage): void {
     const before = this.images.newest;
     this.#report(this.images.applied(id, image));
+    for (const listener of this.imageListeners) listener(id, image);
     this.partitions.noteFactors(image);
     if (this.images.newest === before) return;
     this.#report(checkMoves(before, image, (what) => this.#world.count(what)));

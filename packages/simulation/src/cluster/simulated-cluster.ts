@@ -41,6 +41,8 @@ export interface ClusterOptions {
 
 /** For brokers that share one secret. */
 export const CLUSTER_SECRET = 'the secret of the simulated cluster';
+/** For brokers with `sasl.admin.password.file`. */
+export const ADMIN_PASSWORD = 'the password of the simulated admin';
 
 interface Broker {
   readonly id: number;
@@ -135,7 +137,8 @@ export class SimulatedCluster {
     broker.node = undefined;
     broker.process.boot((ports: Ports) => {
       const clusterSecrets = this.#options.secrets?.(id).map(utf8Encode) ?? [];
-      const nodePorts = { ...ports, codecs: simulatedCodecs, clusterSecrets };
+      const adminPassword = config['sasl.admin.password.file'] === '' ? undefined : ADMIN_PASSWORD;
+      const nodePorts = { ...ports, codecs: simulatedCodecs, clusterSecrets, adminPassword };
       const node = createNode(config, nodePorts, {
         components: (parts) => {
           broker.parts = parts;

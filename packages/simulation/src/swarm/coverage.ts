@@ -6,7 +6,6 @@ import {
   MOVE_STEPS,
   TRIGGERS,
   VOTER_CHANGES,
-  WORKLOADS,
   categoryOf,
   describeLayout,
 } from './swarm-plan.ts';
@@ -25,7 +24,7 @@ export const EXPECTED_COVERAGE: readonly string[] = [
   'lost with acks=leader',
   'lost with acks=all',
   ...TRIGGERS.map((trigger) => `trigger: ${trigger}`),
-  ...WORKLOADS.map((workload) => `workload: ${workload}`),
+  ...Object.keys(PROFILES.mixed.workloads).map((workload) => `workload: ${workload}`),
   ...LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),
   ...[1, 2, 3, 4, 5].map((replicas) => `replication factor: ${replicas}`),
 ];

@@ -50,7 +50,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const profile = PROFILES[name];
   // A workload with a stream of its own leaves the rest of each plan as it is.
   const drawn = WORKLOADS.filter((each) =>
-    (each === 'receipts' || each === 'lossy' ? prng.split(each) : prng).chance(
+    (['receipts', 'lossy', 'security'].includes(each) ? prng.split(each) : prng).chance(
       profile.workloads[each] ?? 0,
     ),
   );
@@ -88,7 +88,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       });
   }
   steps.sort((one, other) => one.atMs - other.atMs);
-  const drawnLayout = prng.pick(prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS);
+  const drawnLayout = prng.pick(
+    profile.layouts ?? (prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS),
+  );
   const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
   const damage = damagesTwo ? { damagedMax: 2 } : {};
   const isWild = prng.chance(0.3);

@@ -1,6 +1,13 @@
 /** A profile says what the plans of its seeds are drawn from. */
-import { DAMAGE, DISK_FAULTS, NETWORK_FAULTS, OPERATIONS, PROCESS_FAULTS } from './swarm-plan.ts';
-import type { StepKind, WorkloadName } from './swarm-plan.ts';
+import {
+  DAMAGE,
+  DISK_FAULTS,
+  LAYOUTS,
+  NETWORK_FAULTS,
+  OPERATIONS,
+  PROCESS_FAULTS,
+} from './swarm-plan.ts';
+import type { Layout, StepKind, WorkloadName } from './swarm-plan.ts';
 
 export type ProfileName =
   | 'mixed'
@@ -19,6 +26,7 @@ export type ProfileName =
   | 'queues'
   | 'receipts'
   | 'lossy'
+  | 'security'
   | 'hostile'
   | 'idle';
 
@@ -38,6 +46,8 @@ export interface Profile {
   readonly damagesTwo?: boolean;
   /** See `SwarmPlan`. Default: false. */
   readonly isInspected?: boolean;
+  /** Default: all, and mostly the smallest. */
+  readonly layouts?: readonly Layout[];
   /** Default: a few seconds. */
   readonly durationMs?: number;
 }
@@ -148,6 +158,19 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'acks=1 and unclean elections on one topic, and acks=all on the others',
     kinds: [...OUTAGES, ...DISK_FAULTS, 'electLeaders', 'rollingRestart'],
     workloads: { lossy: 1, sdk: 0.5, probes: 0.5 },
+  },
+  security: {
+    description: 'users, passwords, rights and roles change, while nodes fail',
+    kinds: [
+      ...OUTAGES,
+      ...DISK_FAULTS,
+      'wipedDisk',
+      'olderDisk',
+      'rollingRestart',
+      ...Array<StepKind>(4).fill('stalledMetadata'),
+    ],
+    workloads: { security: 1, sdk: 0.2 },
+    layouts: LAYOUTS.slice(0, 3),
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

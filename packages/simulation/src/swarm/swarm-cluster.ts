@@ -5,6 +5,7 @@ import { StartError } from '@relevo/server/start-error';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
+import { secureSettings } from '../workloads/security/secure-listeners.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
 import type { World } from '../world/world.ts';
 import { isDecommission, isVoterChange } from './swarm-plan.ts';
@@ -125,6 +126,7 @@ export class SwarmCluster extends CheckedCluster {
     const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {
       ...this.#settings,
+      ...(this.#plan.workloads.includes('security') && secureSettings(id)),
       ...(isOnlyVoter && { 'process.roles': 'controller' }),
       ...(isHeir && { 'process.roles': 'broker,controller' }),
     };

@@ -92,10 +92,11 @@ export const WORKLOADS = [
   'queues',
   'receipts',
   'lossy',
+  'security',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
-export type NetworkFault = (typeof NETWORK_FAULTS)[number];
+export type NetworkFault = (typeof NETWORK_FAULTS)[number] | 'stalledMetadata';
 export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart';
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];

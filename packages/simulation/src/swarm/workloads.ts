@@ -8,6 +8,7 @@ import { repeat } from '../workloads/rig.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { startLossy } from './lossy.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
+import { startSecurity } from './security.ts';
 import type { Swarm } from './steps/step-context.ts';
 import type { WorkloadName } from './swarm-plan.ts';
 
@@ -34,6 +35,8 @@ export const STARTERS: Readonly<
   outsider: (swarm) => startOutsider(swarm, { isOpen: false, pauseMs: 150 }),
 
   lossy: startLossy,
+
+  security: startSecurity,
 
   compaction: async (swarm) => {
     const { world, plan, cluster, client } = swarm;

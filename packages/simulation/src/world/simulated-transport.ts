@@ -14,6 +14,8 @@ import type {
   StreamEvents,
   Transport,
 } from '@relevo/base/ports';
+import { rpcErrorOf } from '@relevo/base/rpc-error';
+import type { Login } from '@relevo/client/security/login';
 import { observer } from './observer.ts';
 import type { EventOwner } from './scheduler.ts';
 import type { ConnectionEnd, NetworkHost, Packet, PacketHandler } from './simulated-connection.ts';
@@ -35,10 +37,10 @@ export class SimulatedTransport implements Transport {
     this.#owner = owner;
   }
 
-  dial(address: string): Channel {
+  dial(address: string, login?: Login): Channel {
     assertAlive(this.#owner);
     parseAddress(address);
-    return new SimulatedChannel(this.#network, this.#host, this.#owner, address);
+    return new SimulatedChannel(this.#network, this.#host, this.#owner, address, login);
   }
 
   listen(address: string, routes: readonly Route[], called = ''): Promise<Listener> {
@@ -84,7 +86,7 @@ const NOTHING: Codec<never> = {
 
 interface PendingStream {
   readonly id: number;
-  readonly open: Packet;
+  readonly open: Extract<Packet, { kind: 'open' }>;
   readonly stream: SimulatedStream<unknown, unknown>;
 }
 
@@ -93,6 +95,7 @@ class SimulatedChannel implements Channel, PacketHandler {
   readonly #network: SimulatedNetwork;
   readonly #host: NetworkHost;
   readonly #owner: EventOwner;
+  readonly #authorize: ReturnType<Login> | undefined;
   #end: ConnectionEnd | undefined;
   #dialling = false;
   #closed = false;
@@ -104,11 +107,18 @@ class SimulatedChannel implements Channel, PacketHandler {
   /** Receives the body of a unary response, which comes with the status. */
   readonly #answers: Map<number, (body: Uint8Array | undefined) => void> = new Map();
 
-  constructor(network: SimulatedNetwork, host: NetworkHost, owner: EventOwner, address: string) {
+  constructor(
+    network: SimulatedNetwork,
+    host: NetworkHost,
+    owner: EventOwner,
+    address: string,
+    login?: Login,
+  ) {
     this.#network = network;
     this.#host = host;
     this.#owner = owner;
     this.address = address;
+    this.#authorize = login?.(this);
   }
 
   call<Request, Response>(
@@ -227,10 +237,6 @@ class SimulatedChannel implements Channel, PacketHandler {
       },
     });
     stream.events = events;
-    if (this.#closed) {
-      stream.finish(new RpcError('CANCELLED', `the channel to ${this.address} is closed`));
-      return stream;
-    }
     const open: Packet = {
       kind: 'open',
       stream: id,
@@ -240,11 +246,27 @@ class SimulatedChannel implements Channel, PacketHandler {
     };
     // The entry does not keep the message types. The stream's own codecs do.
     const entry = { id, open, stream: stream as SimulatedStream<unknown, unknown> };
-    if (this.#end === undefined) {
+    if (this.#authorize === undefined) this.#send(entry);
+    else {
+      // Not at once, because a login opens a stream of its own.
+      Promise.resolve(path)
+        .then(this.#authorize)
+        .then(
+          (authorization) => this.#send({ ...entry, open: { ...open, authorization } }),
+          (error: unknown) => stream.cancel(rpcErrorOf(error)),
+        );
+    }
+    return stream;
+  }
+
+  #send(entry: PendingStream): void {
+    if (entry.stream.finished) return;
+    if (this.#closed)
+      entry.stream.finish(new RpcError('CANCELLED', `the channel to ${this.address} is closed`));
+    else if (this.#end === undefined) {
       this.#waiting.push(entry);
       this.#dial();
     } else this.#begin(entry, this.#end);
-    return stream;
   }
 
   #begin(entry: PendingStream, end: ConnectionEnd): void {

@@ -1,4 +1,5 @@
 /** Cuts, delays and broken connections. */
+import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
@@ -7,6 +8,8 @@ import type { Action, StepContext } from './step-context.ts';
 
 /** TCP sends a lost packet again within this time. */
 const RETRANSMISSION_MS = 200;
+/** A stall of the metadata lasts this much longer than its step. */
+const STALL_MS = 1_500;
 
 export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
   isolate: (context) => separate(context, [hostOf(context.id)], othersOf(context)),
@@ -41,6 +44,18 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
     tailMs: RETRANSMISSION_MS,
     breakChance: prng.pick([0, 0.02]),
   })),
+  // Brokers that are not controllers get no metadata, but their heartbeats are answered.
+  stalledMetadata: exclusive('links', 'cluster', async ({ world, cluster, plan, wait }) => {
+    const followers = cluster.members.filter((id) => !cluster.voters.includes(id));
+    if (followers.length === 0) return 'skipped';
+    const hiccups = { path: ControllerService.followMetadata.path, chance: 1, maxMs: 20_000 };
+    world.network.setProfile({ ...plan.network, hiccups });
+    // Only new connections get hiccups.
+    for (const id of followers)
+      for (const voter of cluster.voters) world.network.breakConnections(hostOf(id), hostOf(voter));
+    await world.sleep(STALL_MS).then(wait);
+    return world.network.setProfile(plan.network);
+  }),
   brokenConnections: (context) => {
     for (const host of othersOf(context))
       context.world.network.breakConnections(hostOf(context.id), host);

@@ -8,6 +8,7 @@ import type { Ports } from '@relevo/base/ports';
 import { MetadataApi } from '@relevo/kafka/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
+import type { Account } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
 import type { KafkaApi } from './kafka-link.ts';
@@ -31,6 +32,8 @@ export interface KafkaClientOptions {
   readonly prng: Prng;
   readonly bootstrap: readonly string[];
   readonly clientId: string;
+  /** Logs in with PLAIN. Default: no login. */
+  readonly account?: Account | undefined;
   /** One of these is drawn. Default: 1, 5 or 30 s. */
   readonly requestTimeoutsMs?: readonly number[] | undefined;
   /** Versions are drawn within these. Default: all that both sides know. */
@@ -190,9 +193,9 @@ export class KafkaClient {
   }
 
   #open(address: string): Promise<KafkaLink> {
-    const { ports, clientId } = this.#options;
+    const { ports, clientId, account } = this.#options;
     return KafkaLink.open({
-      ...{ ports, address, clientId, requestTimeoutMs: this.#requestTimeoutMs },
+      ...{ ports, address, clientId, account, requestTimeoutMs: this.#requestTimeoutMs },
       choose: (apiKey, oldest, newest) => {
         const [from, to] = this.#options.versions?.get(apiKey) ?? [oldest, newest];
         const [min, max] = [Math.max(from, oldest), Math.min(to, newest)];

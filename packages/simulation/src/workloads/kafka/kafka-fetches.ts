@@ -1,6 +1,6 @@
 /** Fetches records of one topic over the Kafka protocol, with fetch sessions (KIP-227) or without. */
 import { Buffer } from 'node:buffer';
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka/gen/apis';
 import {
   fetchPartition,
@@ -140,8 +140,10 @@ export class KafkaFetches {
         const nothing = { partition: data.partitionIndex, records: [], next: from };
         fetched.push({ ...nothing, isOutOfRange: true });
       } else isStale = true;
-      const { retriable, meaning } = ERRORS[errorCodeOf(data.errorCode)];
-      if (data.errorCode > OUT_OF_RANGE && !retriable) throw new Error(`Fetch: ${meaning}`);
+      const code = errorCodeOf(data.errorCode);
+      const { retriable, meaning } = ERRORS[code];
+      if (data.errorCode > OUT_OF_RANGE && !retriable)
+        throw new ApiError(code, `Fetch: ${meaning}`);
     }
     if (isStale) await this.#client.refresh([topic]);
     return fetched;

@@ -1,10 +1,11 @@
 /** One connection of a client of the Kafka protocol. Responses come in the order of the requests. */
 import type { Ports, Socket, SocketEvents, TimerHandle } from '@relevo/base/ports';
-import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
+import { ApiVersionsApi, SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
 import { FrameReader, requestFrame } from '@relevo/kafka/frames';
 import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
 import { Decoder } from '@relevo/kafka/wire';
 import type { MessageCodec } from '@relevo/kafka/wire';
+import type { Account } from '../../checkers/revocations.ts';
 import { observer } from '../../world/observer.ts';
 
 /** An API, as a client uses it. */
@@ -30,6 +31,8 @@ export interface KafkaLinkOptions {
   readonly ports: Pick<Ports, 'sockets' | 'timers'>;
   readonly address: string;
   readonly clientId: string;
+  /** Logs in with PLAIN. Default: no login. */
+  readonly account?: Account | undefined;
   /** After this time without a response the connection is closed, as by Kafka's clients. */
   readonly requestTimeoutMs: number;
   /** Which of the versions that both sides know to use. */
@@ -74,6 +77,7 @@ export class KafkaLink {
     for (const { apiKey, minVersion, maxVersion } of apiKeys) {
       link.#versions.set(apiKey, [minVersion, maxVersion]);
     }
+    if (options.account !== undefined) await link.#logIn(options.account);
     return link;
   }
 
@@ -103,6 +107,16 @@ export class KafkaLink {
   close(): void {
     this.#socket?.destroy();
     this.#end('closed');
+  }
+
+  async #logIn({ username, password }: Account): Promise<void> {
+    const { address, requestTimeoutMs } = this.#options;
+    await this.#call(SaslHandshakeApi, { mechanism: 'PLAIN' }, 1, requestTimeoutMs);
+    const authBytes = Buffer.from(`\0${username}\0${password}`);
+    const { errorCode, errorMessage } = await this.call(SaslAuthenticateApi, { authBytes });
+    if (errorCode === 0) return;
+    this.close();
+    throw new KafkaDisconnected(`${address}: ${errorMessage}`);
   }
 
   #opened(socket: Socket): SocketEvents {

@@ -1,0 +1,141 @@
+/** Changes users, rights and roles, one change at a time, and tells the model. */
+import { defined } from '@relevo/base/assert';
+import type { Channel } from '@relevo/base/ports';
+import { RelevoError } from '@relevo/client/errors';
+import type { SecurityAdmin } from '@relevo/client/security/security-admin';
+import { SecurityService } from '@relevo/rpc/gen/client/security';
+import { ROLE, TASKS } from '../../checkers/revocations.ts';
+import type { Fact, Revocations, Task } from '../../checkers/revocations.ts';
+import { report } from '../../cluster/run.ts';
+import { ADMIN_PASSWORD, WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import type { Prng } from '../../world/prng.ts';
+import type { Rig } from '../rig.ts';
+import { GUARDED, logIn } from './secure-listeners.ts';
+
+/** Longer than all faults, so that each outcome is known. */
+const CALL = { timeoutMs: 2 * WITHIN_MS };
+
+export class Operator {
+  /** By user: the last password that was set. */
+  readonly passwords: Map<string, string> = new Map();
+  readonly #rig: Rig;
+  readonly #model: Revocations;
+  /** Each sends an earlier request again, as if an attempt had been delayed until now. */
+  readonly #copies: (() => Promise<unknown>)[] = [];
+  #admin: SecurityAdmin | undefined;
+
+  constructor(rig: Rig, model: Revocations) {
+    this.#rig = rig;
+    this.#model = model;
+  }
+
+  async connect(): Promise<void> {
+    const ports = await this.#rig.world.boot('operator');
+    const sasl = { username: 'admin', password: ADMIN_PASSWORD };
+    this.#admin = (await logIn(ports, sasl, (channel) => this.#keepCopies(channel))).admin.security;
+  }
+
+  /** Lets the user do everything: by rules of its own, or by those of the role. */
+  async grantAll(user: string, prng: Prng): Promise<void> {
+    const has = (fact: Fact): boolean => this.#model.facts.has(fact);
+    if (!has(`${user} password ${this.passwords.get(user)}`)) await this.#setPassword(user);
+    const name = prng.pick([user, ROLE]);
+    if (name === ROLE && !has(`${user} member`)) await this.#setMember(user, true);
+    if (TASKS.some((task) => has(`${user} deny ${task}`)))
+      await this.#setRules(user, 'deny', TASKS, false);
+    if (TASKS.some((task) => !has(`${name} allow ${task}`)))
+      await this.#setRules(name, 'allow', TASKS, true);
+  }
+
+  /** Takes something away from the user. A late copy of an earlier change may follow. */
+  async revoke(user: string, prng: Prng): Promise<void> {
+    const tasks = [prng.pick(TASKS)];
+    await prng.pick<() => Promise<void>>([
+      () => this.#setPassword(user),
+      () => this.#delete(user),
+      () => this.#setMember(user, false),
+      () => this.#setRules(user, 'deny', tasks, true),
+      () => this.#setRules(user, 'allow', tasks, false),
+      () => this.#setRules(ROLE, 'allow', tasks, false),
+    ])();
+    if (prng.chance(0.5)) void Promise.allSettled([prng.pick(this.#copies)()]);
+  }
+
+  async #setPassword(user: string): Promise<void> {
+    const password = `secret-${this.#model.latest}`;
+    const facts = this.#without(new RegExp(`^${user} password`));
+    await this.#change([...facts, `${user} password ${password}`], (admin) =>
+      admin.setPassword({ user, password, ...CALL }),
+    );
+    this.passwords.set(user, password);
+  }
+
+  #delete(user: string): Promise<void> {
+    return this.#change(this.#without(new RegExp(`^${user} (?!deny)`)), (admin) =>
+      admin.deleteUser({ user, ...CALL }),
+    );
+  }
+
+  #setMember(user: string, isSet: boolean): Promise<void> {
+    return this.#change(this.#with([`${user} member`], isSet), (admin) =>
+      admin.alterRole({ role: ROLE, [isSet ? 'add' : 'remove']: [user], ...CALL }),
+    );
+  }
+
+  #setRules(
+    name: string,
+    rule: 'allow' | 'deny',
+    tasks: readonly Task[],
+    isSet: boolean,
+  ): Promise<void> {
+    const facts = tasks.map((task): Fact => `${name} ${rule} ${task}`);
+    const grant = {
+      [name === ROLE ? 'role' : 'user']: name,
+      ...Object.fromEntries(tasks.map((task) => [task, GUARDED])),
+      ...CALL,
+    };
+    return this.#change(this.#with(facts, isSet), (admin) =>
+      isSet ? admin[rule](grant) : admin.revoke({ ...grant, denial: rule === 'deny' }),
+    );
+  }
+
+  #with(facts: readonly Fact[], isSet: boolean): Fact[] {
+    return [...this.#model.facts, ...facts].filter((fact) => isSet || !facts.includes(fact));
+  }
+
+  #without(pattern: RegExp): Fact[] {
+    return [...this.#model.facts].filter((fact) => !pattern.test(fact));
+  }
+
+  async #change(
+    facts: readonly Fact[],
+    send: (admin: SecurityAdmin) => Promise<unknown>,
+  ): Promise<void> {
+    const { world, cluster } = this.#rig;
+    this.#model.begin(facts, cluster.image);
+    world.note(
+      'admin',
+      'operator',
+      `version ${this.#model.latest}: ${facts.toSorted().join(', ')}`,
+    );
+    for (;;) {
+      try {
+        await send(defined(this.#admin, 'the operator is connected'));
+        return report(this.#model.answered(cluster.image));
+      } catch (error) {
+        // Without a controller, the SDK gives up before it has sent anything.
+        if (!(error instanceof RelevoError) || error.code !== 'TIMED_OUT' || error.outcomeUnknown)
+          throw error;
+      }
+    }
+  }
+
+  #keepCopies(channel: Channel): void {
+    const call = channel.call.bind(channel);
+    channel.call = (method, ...rest) => {
+      if (method.path === SecurityService.alterSecurity.path)
+        this.#copies.push(() => call(method, ...rest));
+      return call(method, ...rest);
+    };
+  }
+}

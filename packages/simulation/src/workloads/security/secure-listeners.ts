@@ -1,0 +1,50 @@
+/** Listeners with logins, next to the open ones. On those, the other workloads are the super user ANONYMOUS. */
+import { assert } from '@relevo/base/assert';
+import type { Channel, Ports } from '@relevo/base/ports';
+import { Relevo } from '@relevo/client/relevo';
+import type { SaslOptions } from '@relevo/client/security/connection-options';
+import { loginWith } from '@relevo/client/security/login';
+import { addressOf, hostOf } from '../../cluster/simulated-cluster.ts';
+import { simulatedCodecs } from '../../world/simulated-codecs.ts';
+import { SimulatedTransport } from '../../world/simulated-transport.ts';
+import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
+
+export const STALE_MS = 1_000;
+/** The topic and the queue that the rules are about. */
+export const GUARDED = 'guarded';
+
+const grpcAddressOf = (id: number): string => `${hostOf(id)}:9095`;
+export const kafkaAddressOf = (id: number): string => `${hostOf(id)}:9094`;
+
+export const secureSettings = (id: number): Record<string, string> => ({
+  'listener.grpc': `default://${addressOf(id)},users://${grpcAddressOf(id)}`,
+  'listener.kafka': `default://${KAFKA_SETTINGS['listener.kafka']},users://${kafkaAddressOf(id)}`,
+  'listener.security.protocol.map': 'default:PLAINTEXT,users:SASL_PLAINTEXT',
+  'sasl.admin.password.file': 'given',
+  'sasl.plaintext.secrets.allowed': 'true',
+  'security.stale.metadata.max.ms': String(STALE_MS),
+  'super.users': 'User:ANONYMOUS',
+});
+
+/** `onChannel` is called before the SDK uses a new channel. */
+export function logIn(
+  ports: Ports,
+  sasl: SaslOptions,
+  onChannel?: (channel: Channel) => void,
+): Promise<Relevo> {
+  const { transport } = ports;
+  assert(transport instanceof SimulatedTransport, 'the client is simulated');
+  const dial = (address: string): Channel => {
+    const channel = transport.dial(address, loginWith(sasl, ports));
+    onChannel?.(channel);
+    return channel;
+  };
+  return Relevo.over(
+    {
+      ...ports,
+      codecs: simulatedCodecs,
+      transport: { dial, probe: transport.probe.bind(transport) },
+    },
+    { brokers: [0, 1, 2].map(grpcAddressOf), connectTimeoutMs: 600_000, waitForBrokers: true },
+  );
+}

@@ -1,0 +1,150 @@
+/** The clients of one user. Each keeps its streams and connections for as long as the brokers let it, and then tries again. */
+import { ApiError } from '@relevo/base/errors';
+import { RelevoError } from '@relevo/client/errors';
+import { ProduceApi } from '@relevo/kafka/gen/apis';
+import {
+  partitionProduceData,
+  produceRequest,
+  topicProduceData,
+} from '@relevo/kafka/gen/produce-request';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import type { Account, Task } from '../../checkers/revocations.ts';
+import { KafkaClient } from '../kafka/kafka-client.ts';
+import { KafkaFetches } from '../kafka/kafka-fetches.ts';
+import { KafkaDisconnected, KafkaLink } from '../kafka/kafka-link.ts';
+import { pause } from '../stage.ts';
+import type { Actor } from '../stage.ts';
+import { GUARDED as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
+
+const PAUSE_MS = 100;
+const REQUEST_TIMEOUT_MS = 3_000;
+
+export type Way = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
+
+/** What each way to be served needs. */
+export const WAYS: Readonly<Record<Way, readonly Task[]>> = {
+  login: [],
+  'SDK producer': ['produce'],
+  'SDK consumer': ['consume'],
+  'Kafka producer': ['produce'],
+  'Kafka consumer': ['consume'],
+  worker: ['consume', 'group'],
+};
+
+export interface User extends Actor {
+  readonly account: Account;
+  /** See `Revocations`. The value of a record is its stamp. */
+  readonly stamp: () => number;
+  readonly onServed: (way: Way, stamp: number) => void;
+}
+
+/** Runs until its process is killed. */
+export async function runClients(user: User): Promise<void> {
+  await Promise.all([
+    forever(user, () => useSdk(user)),
+    produceOverKafka(user),
+    consumeOverKafka(user),
+    ...user.stage.brokers.map((_, id) => forever(user, () => tryLogin(user, id))),
+  ]);
+}
+
+async function useSdk(user: User): Promise<void> {
+  const { ports, prng, account, onServed } = user;
+  const mechanism = prng.pick(['plain', 'scram-sha-256'] as const);
+  const client = await logIn(ports, { ...account, mechanism });
+  const producer = client.producer();
+  await Promise.all([
+    forever(user, async () => {
+      const stamp = user.stamp();
+      await producer.send({ topic, value: String(stamp) });
+      onServed('SDK producer', stamp);
+    }),
+    forever(user, async () => {
+      for await (const { value } of client.consumer({ topics: [topic], from: 'latest' }))
+        onServed('SDK consumer', Number(value));
+    }),
+    forever(user, async () => {
+      for await (const job of client.queue({ group: topic, topics: [topic] })) {
+        onServed('worker', Number(job.value));
+        await job.accept();
+      }
+    }),
+  ]);
+}
+
+function produceOverKafka(user: User): Promise<void> {
+  const client = kafkaClientOf(user);
+  return atLeader(user, client, async (node) => {
+    const stamp = user.stamp();
+    const batch = new BatchBuilder();
+    batch.append(null, Buffer.from(String(stamp)), NO_HEADERS, user.ports.clock.wallMs());
+    const partitionData = [partitionProduceData({ records: batch.build({}, user.ports.crc32c) })];
+    const topicData = [
+      topicProduceData({ name: topic, topicId: client.topicId(topic), partitionData }),
+    ];
+    const request = produceRequest({ acks: -1, timeoutMs: REQUEST_TIMEOUT_MS, topicData });
+    const { responses } = await client.call(node, ProduceApi, request);
+    if (responses[0]?.partitionResponses[0]?.errorCode === 0)
+      user.onServed('Kafka producer', stamp);
+  });
+}
+
+function consumeOverKafka(user: User): Promise<void> {
+  const client = kafkaClientOf(user);
+  const fetches = new KafkaFetches(client, { topic, maxWaitMs: 1_000 });
+  const positions = new Map([[0, { offset: 0, epoch: -1 }]]);
+  return atLeader(user, client, async (node) => {
+    // Without a pause, so that a fetch is waiting when a right is lost.
+    while (client.leaders(topic).get(0)?.node === node) {
+      for (const { records, next } of await fetches.fetch(node, positions)) {
+        positions.set(0, next);
+        for (const { value } of records) user.onServed('Kafka consumer', Number(value));
+      }
+    }
+  });
+}
+
+/** Reaches the brokers that lead nothing, too. */
+async function tryLogin(user: User, broker: number): Promise<void> {
+  const stamp = user.stamp();
+  const link = await KafkaLink.open({
+    ...{ ports: user.ports, account: user.account, clientId: user.name },
+    address: kafkaAddressOf(broker),
+    requestTimeoutMs: REQUEST_TIMEOUT_MS,
+    choose: (_, __, newest) => newest,
+    onWrong: (error) => user.stage.world.fail(error),
+  });
+  link.close();
+  user.onServed('login', stamp);
+  await pause(user, 2 * PAUSE_MS);
+}
+
+const kafkaClientOf = ({ ports, prng, name, account, stage }: User): KafkaClient =>
+  new KafkaClient({
+    ...{ ports, prng, account, clientId: name },
+    bootstrap: stage.brokers.map((_, id) => kafkaAddressOf(id)),
+    requestTimeoutsMs: [REQUEST_TIMEOUT_MS],
+    onWrong: (error) => stage.world.fail(error),
+  });
+
+const atLeader = (
+  user: User,
+  client: KafkaClient,
+  work: (node: number) => Promise<void>,
+): Promise<void> =>
+  forever(user, async () => {
+    await client.refresh([topic]);
+    const leader = client.leaders(topic).get(0);
+    if (leader !== undefined) await work(leader.node);
+  });
+
+async function forever(user: User, work: () => Promise<void>): Promise<void> {
+  for (;;) {
+    await work().catch((error: unknown) => {
+      if (error instanceof RelevoError || error instanceof ApiError)
+        user.stage.world.count(`a user is refused: ${error.code}`);
+      else if (!(error instanceof KafkaDisconnected)) throw error;
+    });
+    await pause(user, PAUSE_MS);
+  }
+}
