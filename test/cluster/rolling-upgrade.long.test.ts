@@ -46,7 +46,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
   const level = async (): Promise<number | undefined> =>
     (await relevo.admin.describeCluster()).features[0]?.level;
 
-  test('large batches are refused until the last broker is upgraded, and nothing is lost', async () => {
+  test('large batches and rules are refused until the last broker is upgraded, and nothing is lost', async () => {
     const topic = 'rolled';
     await relevo.admin.createTopic({
       topic,
@@ -65,11 +65,17 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
         code: 'MESSAGE_TOO_LARGE',
         message: expect.stringMatching(why),
       });
+    const grant = (): Promise<unknown> =>
+      relevo.admin.security.allow({ user: 'ann', consume: topic });
     const isInSync = async (): Promise<boolean> =>
       (await relevo.admin.describeTopic(topic)).partitions.every(({ isr }) => isr.length === 3);
 
     await refused(0, 20 * MIB, /upgrade all nodes/);
     for (const broker of cluster.brokers) {
+      await expect(grant()).rejects.toMatchObject({
+        code: 'UNSUPPORTED_VERSION',
+        message: expect.stringMatching(/upgrade all nodes/),
+      });
       if (broker.id === 3) {
         // Only an upgraded controller takes the value.
         await broker.stop();
@@ -91,7 +97,8 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
       await until('all replicas to be in sync', isInSync);
     }
 
-    await until('the new level', async () => (await level()) === 8);
+    await until('the new level', async () => (await level()) === 9);
+    expect(await grant()).toEqual(await relevo.admin.security.acls());
     await relevo.admin.alterTopicConfig({ topic, set: { 'retention.ms': -1 } });
     for (const partition of PARTITIONS) await write(partition, BATCH_BYTES_MAX - 100);
     for await (const record of relevo.consumer({ topics: [topic], from: 'earliest' })) {

@@ -9,10 +9,16 @@ import { DELIVERY, DELIVERY_TOPICS, readDelivery } from '../upgrade/delivery.ts'
 import { MOVES, finishMoves } from '../upgrade/moves.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
+import { OPTIONAL_LOGINS, SECURITY, readSecurity } from '../upgrade/security.ts';
 
 const recorded = recordingsIn(join(import.meta.dirname, '../upgrade'));
 /** The recorded records and offsets are older than the default retention. */
-const KEEP_FOREVER = { 'log.retention.ms': -1, 'offsets.retention.minutes': 2 ** 31 - 1 };
+const KEEP_FOREVER = {
+  // The audit log has a retention of its own.
+  'log.retention.check.interval.ms': 2 ** 31 - 1,
+  'log.retention.ms': -1,
+  'offsets.retention.minutes': 2 ** 31 - 1,
+};
 
 const text = (bytes: Uint8Array | null): string | null =>
   bytes === null ? null : Buffer.from(bytes).toString();
@@ -40,7 +46,9 @@ test('there are recorded clusters', () => {
 
 test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) => {
   const earlier = readRecorded(path);
-  const cluster = await TestCluster.create({ settings: KEEP_FOREVER });
+  const cluster = await TestCluster.create({
+    settings: { ...KEEP_FOREVER, ...(earlier.hasSecurity === true && OPTIONAL_LOGINS) },
+  });
   try {
     unpackRecorded(earlier, cluster.directory);
     for (const broker of cluster.brokers) broker.start();
@@ -64,6 +72,8 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
       expect(committed).toEqual(earlier.committed);
     }
     if (earlier.hasDelivery === true) expect(await readDelivery(relevo)).toEqual(DELIVERY);
+    if (earlier.hasSecurity === true)
+      expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);

@@ -11,6 +11,7 @@ import { recordDelivery } from './delivery.ts';
 import { recordMoves } from './moves.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
+import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
 
 /** Small, so that there are several segments. */
 const SEGMENT_BYTES = 65_536;
@@ -19,7 +20,9 @@ const COUNT = 1_000;
 const LARGE_BYTES = 8 * 1024 * 1024 + 1;
 
 // The records are dated 2023.
-const cluster = await TestCluster.start({ settings: { ...PATIENT, 'log.retention.ms': -1 } });
+const cluster = await TestCluster.start({
+  settings: { ...PATIENT, ...OPTIONAL_LOGINS, 'log.retention.ms': -1 },
+});
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
 try {
   const { admin } = relevo;
@@ -68,6 +71,7 @@ try {
     ...{ topic, partition, offset },
   }));
   await recordDelivery(relevo);
+  await recordSecurity(relevo);
   records.push(...(await recordMoves(relevo)));
   const { features } = await admin.describeCluster();
   await relevo.close();
@@ -90,6 +94,7 @@ try {
     committed,
     hasDelivery: true,
     hasMoves: true,
+    hasSecurity: true,
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

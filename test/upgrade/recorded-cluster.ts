@@ -34,6 +34,8 @@ export interface RecordedCluster {
   readonly hasDelivery?: boolean;
   /** Whether it has what `recordMoves` writes. Missing in versions without moves. */
   readonly hasMoves?: boolean;
+  /** Whether it has what `recordSecurity` writes. Missing in versions without users. */
+  readonly hasSecurity?: boolean;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
