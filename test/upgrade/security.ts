@@ -38,7 +38,8 @@ export async function recordSecurity(relevo: Relevo): Promise<void> {
 export async function readSecurity(relevo: Relevo, bootstrap: readonly string[]) {
   const { security } = relevo.admin;
   const ann = await Relevo.connect({ bootstrap, sasl: { username: 'ann', password } });
-  const topics = await ann.admin.listTopics().finally(() => ann.close());
+  const topics = await ann.admin.listTopics();
+  await ann.close();
   const rules = (await security.acls()).map(
     ({ principal, deny, action, type, name, prefixed }) =>
       `${principal} ${deny ? 'may not' : 'may'} ${action} ${type} ${name}${prefixed ? '*' : ''}`,

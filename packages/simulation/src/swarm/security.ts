@@ -9,13 +9,12 @@ import { WAYS, runClients } from '../workloads/security/user-clients.ts';
 import type { Way } from '../workloads/security/user-clients.ts';
 import { bootActor, stageOf } from '../workloads/stage.ts';
 import type { Swarm } from './steps/step-context.ts';
-import type { Finish } from './workloads.ts';
 
 const USERS = ['ann', 'bob'];
 /** The interval at which nodes look at their sessions, and the drift of their clocks. */
 const SLACK_MS = 300;
 
-export async function startSecurity(swarm: Swarm): Promise<Finish> {
+export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> {
   const { world, cluster, client } = swarm;
   const prng = world.prng.split('security');
   const model = new Revocations(STALE_MS + SLACK_MS);
