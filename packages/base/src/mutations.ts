@@ -46,7 +46,6 @@ export type Mutation =
   | 'first-elections-forgotten'
   | 'follower-reports-unsynced'
   | 'followers-delete-alone'
-  | 'former-member-reads-on'
   | 'gap-untold'
   | 'hand-back-at-once'
   | 'heartbeats-unconfirmed'
@@ -131,7 +130,6 @@ export type Mutation =
   | 'short-log-leads'
   | 'snapshot-index-behind'
   | 'starting-broker-denies-topics'
-  | 'starting-broker-takes-logins'
   | 'stored-batches-unchecked'
   | 'stored-epochs-trusted'
   | 'successor-does-not-fence'
@@ -219,8 +217,6 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'follower-reports-unsynced': 'a follower reports records that are not yet synced to its disk',
   'followers-delete-alone':
     'a follower deletes old records by itself, though a group has not read them and the leader keeps them',
-  'former-member-reads-on':
-    'open streams and waiting fetches go on when their user is taken out of a role',
   'gap-untold': 'a consumer skips deleted offsets without telling the application',
   'hand-back-at-once': 'a preferred replica leads as soon as it joins the in-sync set',
   'heartbeats-unconfirmed':
@@ -348,8 +344,6 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'snapshot-index-behind': 'a metadata snapshot is stored with the index before its last entry',
   'starting-broker-denies-topics':
     'a starting broker answers from old metadata that a topic does not exist',
-  'starting-broker-takes-logins':
-    'a starting broker checks logins against the metadata of its last run',
   'stored-batches-unchecked': 'a leader sends batches from its log without checking them',
   'stored-epochs-trusted':
     'the leader epoch in a stored batch, which no CRC covers, is not checked against the epoch cache',

@@ -113,11 +113,10 @@ export function createSecurity(
       const isNewMode = mode !== current.mode;
       const hasNewPasswords =
         before.credentials !== now.credentials && !isMutated('old-password-lingers');
-      const hasNewRoles =
-        before.roleMembers !== now.roleMembers && !isMutated('former-member-reads-on');
       if (isOn() && (isNewMode || hasNewPasswords)) sessions.sweep();
       if (isNewMode) audit.flush();
-      if (isNewMode || before.acls !== now.acls || hasNewRoles) access.rulesChanged();
+      if (isNewMode || before.acls !== now.acls || before.roleMembers !== now.roleMembers)
+        access.rulesChanged();
     },
     stop: () => sessions.stop(),
   };

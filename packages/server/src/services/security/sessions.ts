@@ -92,8 +92,7 @@ export class Sessions {
   get staleness(): ApiError | undefined {
     const { standing, clock } = this.#deps;
     const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < this.#staleMs;
-    if (isRecent && (standing.isInformed || isMutated('starting-broker-takes-logins')))
-      return undefined;
+    if (isRecent && standing.isInformed) return undefined;
     const message =
       'this node has no contact with the controllers, so it cannot check logins and rights: use another one';
     return new ApiError('LOGIN_UNAVAILABLE', message);

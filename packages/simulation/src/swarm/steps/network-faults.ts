@@ -1,5 +1,6 @@
 /** Cuts, delays and broken connections. */
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
+import { memberPath } from '@relevo/server/security/member-routes';
 import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
@@ -48,7 +49,11 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
   stalledMetadata: exclusive('links', 'cluster', async ({ world, cluster, plan, wait }) => {
     const followers = cluster.members.filter((id) => !cluster.voters.includes(id));
     if (followers.length === 0) return 'skipped';
-    const hiccups = { path: ControllerService.followMetadata.path, chance: 1, maxMs: 20_000 };
+    const hiccups = {
+      path: memberPath(ControllerService.followMetadata.path),
+      chance: 1,
+      maxMs: 20_000,
+    };
     world.network.setProfile({ ...plan.network, hiccups });
     // Only new connections get hiccups.
     for (const id of followers)
