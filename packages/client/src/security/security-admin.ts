@@ -1,4 +1,5 @@
 /** `admin.security`: users, rights, roles, quotas and the audit log. */
+import { Buffer } from 'node:buffer';
 import type { AuditEvent } from '@relevo/base/audit-event';
 import { aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
