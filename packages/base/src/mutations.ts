@@ -54,11 +54,13 @@ export type Mutation =
   | 'internal-topic-too-small'
   | 'keys-cut-short'
   | 'late-end-ends-next'
+  | 'late-grant-applied'
   | 'late-marker-ends-next'
   | 'late-timers-stay-late'
   | 'leads-before-first-commit'
   | 'learner-refuses-vote'
   | 'lease-has-no-end'
+  | 'lease-proves-rights'
   | 'listed-is-moved'
   | 'loaded-transactions-forgotten'
   | 'log-end-behind-marker'
@@ -76,6 +78,7 @@ export type Mutation =
   | 'no-pre-vote'
   | 'nonces-come-again'
   | 'old-image-deletes'
+  | 'old-password-lingers'
   | 'older-disk-registers'
   | 'older-quorum-passes'
   | 'older-voter-is-heard'
@@ -106,6 +109,7 @@ export type Mutation =
   | 'replaced-coordinator-answers'
   | 'reserve-used-up'
   | 'reset-goes-back'
+  | 'revocation-answered-early'
   | 'scrub-finds-nothing'
   | 'segments-go-before-known'
   | 'segments-go-before-successor'
@@ -222,6 +226,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'internal-topic-too-small': 'an internal topic is created without waiting for enough brokers',
   'keys-cut-short': 'compaction compares only the beginning of the keys',
   'late-end-ends-next': 'a late request to end a transaction ends the next one',
+  'late-grant-applied':
+    'a delayed copy of a change of rights is applied again, after later changes',
   'late-marker-ends-next':
     'a marker of an earlier epoch clears the open transaction of its producer',
   'late-timers-stay-late':
@@ -231,6 +237,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'learner-refuses-vote': 'a new voter does not vote until it has heard of its promotion',
   'lease-has-no-end':
     'a member of a group reads on though the coordinator has been silent for too long',
+  'lease-proves-rights':
+    'a broker trusts its users and rules while it has a lease, though it gets no metadata',
   'listed-is-moved': 'a move ends before its new replicas are in sync',
   'loaded-transactions-forgotten':
     'a new coordinator neither times out nor completes the transactions that it has loaded',
@@ -256,6 +264,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'nonces-come-again': 'a listener does not use a new nonce for each stream',
   'old-image-deletes':
     'a starting broker deletes a log because old metadata does not place it there yet',
+  'old-password-lingers': 'the sessions of a changed password end only at the next sweep',
   'older-disk-registers': 'a broker registers with an old copy of its data directory',
   'older-quorum-passes':
     'a voter accepts an old copy of its quorum directory though the rest of the disk is newer',
@@ -306,6 +315,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'reserve-used-up': 'appends may fill the disk to its last byte',
   'reset-goes-back':
     'a consumer whose offset was deleted goes back to the earlier log start of a new leader',
+  'revocation-answered-early': 'a change of rights succeeds before the live brokers have it',
   'scrub-finds-nothing': 'the scrubber ignores damage',
   'segments-go-before-known':
     'retention removes segments before the new log start offset is durable',

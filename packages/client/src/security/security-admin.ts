@@ -1,4 +1,5 @@
 /** `admin.security`: users, rights, roles, quotas and the audit log. */
+import { Buffer } from 'node:buffer';
 import type { AuditEvent } from '@relevo/base/audit-event';
 import { aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -323,9 +324,10 @@ export class SecurityAdmin {
   }
 
   async #alter(change: Partial<AlterSecurityRequest>, options: AdminCallOptions): Promise<void> {
+    const changeId = Buffer.from(this.#calls.ports.random.bytes(16)).toString('hex');
     await this.#calls.call(
       SecurityService.alterSecurity,
-      alterSecurityRequest(change),
+      alterSecurityRequest({ ...change, changeId }),
       'changing users, rights or quotas',
       options,
     );
