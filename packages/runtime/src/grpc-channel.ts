@@ -194,9 +194,9 @@ const authorization = (
   path: string,
   stream: MessageStream<never>,
 ): CallCredentials =>
-  credentials.createFromMetadataGenerator((_, done) => {
+  credentials.createFromMetadataGenerator((_, send) => {
     authorize(path)
-      .then((value) => done(null, header('authorization', value)))
+      .then((value) => send(null, header('authorization', value)))
       .catch((error: unknown) => stream.cancel(toRpcError(error)));
   });
 

@@ -6,8 +6,9 @@
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
+import type { ProtocolsConfig } from './client-protocols.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
-import type { NodeConfig } from './node-config.ts';
+import type { GrpcAddresses } from './listener-addresses.ts';
 import type { AclMode, Mechanism, SecurityConfig } from './security-config.ts';
 
 export interface ListenerSecurity {
@@ -15,6 +16,13 @@ export interface ListenerSecurity {
   readonly login: 'none' | 'sasl' | 'certificate';
   /** Clients without a login are anonymous, and not refused. */
   readonly isLoginOptional: boolean;
+}
+
+/** `NodeConfig` explains them. */
+interface Settings extends SecurityConfig, ProtocolsConfig, GrpcAddresses {
+  readonly 'listener.any': string;
+  readonly 'cluster.listener.names': readonly string[];
+  readonly 'cluster.auth.required': boolean | 'auto';
 }
 
 const HTTP_LISTENER = 'http';
@@ -33,19 +41,19 @@ export function securityOf(config: SecurityConfig, listener: string): ListenerSe
   };
 }
 
-export const httpListenerName = (config: NodeConfig): string =>
+export const httpListenerName = (config: Settings): string =>
   config['listener.any'] === 'none' ? HTTP_LISTENER : DEFAULT_LISTENER;
 
 /** The listeners of gRPC and of the other protocols for clients, each with its setting. */
 export const clientListeners = (
-  config: NodeConfig,
+  config: Settings,
 ): (ListenerAddress & ListenerSecurity & { readonly key: string })[] =>
   ['listener.grpc' as const, ...CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey)].flatMap(
     (key) => config[key].map((one) => ({ ...one, ...securityOf(config, one.listener), key })),
   );
 
 /** The listeners whose names promise security that they do not have, each as `listener.kafka SSL://host:port`. */
-export const insecureListeners = (config: NodeConfig): string[] =>
+export const insecureListeners = (config: Settings): string[] =>
   clientListeners(config)
     .filter(
       ({ listener, hasTls, login }) =>
@@ -53,10 +61,10 @@ export const insecureListeners = (config: NodeConfig): string[] =>
     )
     .map(({ key, listener, address }) => `${key} ${listener}://${address}`);
 
-export const hasLogins = (config: NodeConfig): boolean =>
+export const hasLogins = (config: Settings): boolean =>
   clientListeners(config).some(({ login }) => login !== 'none');
 
-export function aclModeOf(config: NodeConfig): AclMode {
+export function aclModeOf(config: Settings): AclMode {
   const withLogins = config['security.transition'] === 'none' ? 'enforce' : 'learn';
   return config['acl.mode'] ?? (hasLogins(config) ? withLogins : 'off');
 }
@@ -85,7 +93,7 @@ function protocolOf(config: SecurityConfig, listener: string): string | undefine
 }
 
 /** Combinations that cannot work, or that would protect less than they seem to. One message each. */
-export function securityMistakes(config: NodeConfig): string[] {
+export function securityMistakes(config: Settings): string[] {
   const unmapped = new Set(
     clientListeners(config)
       .map(({ listener }) => listener)
@@ -104,7 +112,7 @@ export function securityMistakes(config: NodeConfig): string[] {
 
 type Rules = readonly (readonly [isBroken: boolean, message: string])[];
 
-function tlsRules(config: NodeConfig): Rules {
+function tlsRules(config: Settings): Rules {
   const all = [...clientListeners(config), securityOf(config, httpListenerName(config))];
   const ofNodes = new Set(
     config['cluster.listener.names'].map((name) => securityOf(config, name).hasTls),
@@ -135,7 +143,7 @@ function tlsRules(config: NodeConfig): Rules {
   ];
 }
 
-function loginRules(config: NodeConfig): Rules {
+function loginRules(config: Settings): Rules {
   const secret = config['cluster.auth.required'];
   const knowsNodes =
     secret === true ||

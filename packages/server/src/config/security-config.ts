@@ -101,8 +101,8 @@ export interface SecurityConfig {
    */
   readonly 'security.transition': 'none' | 'accept' | 'prefer';
   /**
-   * A node that has lost the controllers for this long may have missed a revocation. It then serves only the admin of
-   * `sasl.admin.password.file`. Records are refused earlier, when the broker's session ends. Default: 30,000.
+   * A node that cannot confirm its metadata with the controllers for this long may have missed a revocation. It then serves only the admin of
+   * `sasl.admin.password.file`. Default: 30,000.
    */
   readonly 'security.stale.metadata.max.ms': number;
   /** A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes. Default: none. */

@@ -172,7 +172,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'security.transition':
     'For the rolling restarts that secure a running cluster. With `accept` and `prefer`, listeners also serve clients without TLS or a login. With `accept`, this node still connects to other nodes without TLS.',
   'security.stale.metadata.max.ms':
-    "A node that has lost the controllers for this long may have missed a revocation. It then serves only the admin of `sasl.admin.password.file`. Records are refused earlier, when the broker's session ends.",
+    'A node that cannot confirm its metadata with the controllers for this long may have missed a revocation. It then serves only the admin of `sasl.admin.password.file`.',
   'ssl.certificate.location':
     "A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes.",
   'ssl.key.location': "A PEM file with the node's private key, without a password.",

@@ -118,7 +118,7 @@ test('an old client adds its partitions itself, and gets only errors that it kno
       'UNKNOWN_TOPIC_OR_PARTITION',
     ]);
     expect(await kafka.add(producer, [0], '__transaction_state')).toEqual([
-      'INVALID_TOPIC_EXCEPTION',
+      'TOPIC_AUTHORIZATION_FAILED',
     ]);
     expect(await kafka.add(stale, [0])).toEqual(['INVALID_PRODUCER_EPOCH']);
     expect(codeOf(await kafka.end(stale, true))).toBe('INVALID_PRODUCER_EPOCH');

@@ -774,6 +774,7 @@ export interface NodeDescription {
   readonly clusterListeners: readonly string[];
   /**
    * Whether those calls need the cluster's secret: `secret`, `auto` (not yet required), `none` (anyone can call).
+   * `certificate`: they need one of cluster.node.subjects.
    */
   readonly membership: string;
   /** Offline replicas on this node, each as `orders-3: why`; at most 20. */

@@ -1,4 +1,5 @@
 /** How the callers of one gRPC listener log in: with a certificate, a header, or the ticket of `Login.Authenticate`. */
+import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type {

@@ -7,6 +7,7 @@
  *
  * After version 0 of SaslHandshake, the messages of the exchange come without Kafka's headers.
  */
+import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Clock, Principal } from '@relevo/base/ports';

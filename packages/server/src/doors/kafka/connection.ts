@@ -15,6 +15,7 @@
  * What a client has sent before it closes the connection still runs, because it need not wait for a response (acks=0).
  * Only requests that wait for something to tell it, such as Fetch, are stopped.
  */
+import { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type {

@@ -3,6 +3,7 @@
  * that. While the topic takes no writes, events wait in memory. Changes are in the node's log too, because
  * a crash loses what waits.
  */
+import { Buffer } from 'node:buffer';
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import type { AuditEvent } from '@relevo/base/audit-event';
 import { ApiError, messageOf } from '@relevo/base/errors';

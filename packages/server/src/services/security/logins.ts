@@ -2,6 +2,7 @@
  * Finds out who a client is, for every protocol. Each attempt is audited. A failed one is answered late, and
  * delays the next attempt for that user from that address, so that guessing is slow even without waiting.
  */
+import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relevo/base/ports';

@@ -3,6 +3,7 @@
  * which shares its threads with the syncs of logs. So one hash runs at a time, and a correct password
  * is remembered as a digest for as long as its credential is current.
  */
+import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import {

@@ -109,7 +109,7 @@ export function payloadBytes(message: unknown): number {
 
 /** A fetch that asks for at most one second of a quota, so that the wait after it is short. */
 export function limitedFetch(request: unknown, bytesPerSecond: number): unknown {
-  if (!(request instanceof Object && 'maxBytes' in request)) return request;
+  if (typeof request !== 'object' || request === null || !('maxBytes' in request)) return request;
   const isWithin = Number(request.maxBytes) > 0 && Number(request.maxBytes) <= bytesPerSecond;
   return isWithin
     ? request

@@ -9,6 +9,7 @@
  *                             > c=base64(n,[a=authzid],),r=nonce+ours,p=proof
  *                             < v=signature
  */
+import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import { listText } from '@relevo/base/list-text';
 import type { Ports } from '@relevo/base/ports';
