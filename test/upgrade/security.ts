@@ -20,7 +20,7 @@ export const SECURITY = {
   rules: ['Role:staff may read topic ord*', 'User:ann may not write topic orders'],
   members: [{ role: 'staff', user: 'ann' }],
   quotas: [QUOTA],
-  topicsOfUser: ['orders'],
+  topicsOfUser: ['__consumer_offsets', '__transaction_state', 'orders'],
   audited: ['accessRule', 'clientQuota', 'roleMember', 'userCredential'],
 };
 

@@ -34,7 +34,8 @@ async function warningsOf(
     await world.sleep(SETTLE_MS);
     expect(cluster.ids.map((id) => cluster.node(id)?.unready())).toEqual(Array(3).fill(undefined));
   });
-  return warnings;
+  // These brokers listen beyond loopback without logins, and say so at each start.
+  return warnings.filter((event) => !event.endsWith('without a login'));
 }
 
 test('a rolling restart logs no warning', async () => {
