@@ -45,10 +45,11 @@ test('a broker that is killed for good is replaced without a command; a decommis
   ).toEqual([2, 3, 5]);
   first.start();
   expect(await first.exited()).toBe(0);
-  expect(first.logLines().at(-1)).toMatchObject({
-    event: 'decommissioned',
-    reason: expect.stringContaining(`stop restarting it, or empty`),
-  });
+  // One line for each exit. The last flush can overtake a write in the background, so it need not be the last line.
+  const advice = { reason: expect.stringContaining('stop restarting it, or empty') };
+  await expect
+    .poll(() => first.logLines().filter(({ event }) => event === 'decommissioned'))
+    .toMatchObject([advice, advice]);
 
   let count = 0;
   for await (const _ of relevo.consumer({ topics: ['orders'], from: 'earliest' })) {

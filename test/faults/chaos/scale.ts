@@ -188,11 +188,12 @@ async function resize(context: Context, withKills: boolean): Promise<Figures> {
 
 /** Until nothing has moved or been planned for a while, and all brokers serve. */
 async function untilStill({ admin }: Relevo): Promise<void> {
-  let sinceMs = clockMs();
+  /** When the first of the last quiet looks ended. A look can be slow, and miss moves that begin during it. */
+  let sinceMs: number | undefined;
   let seen: unknown;
   const isStill = async (): Promise<boolean> => {
     const before = sinceMs;
-    sinceMs = clockMs();
+    sinceMs = undefined;
     const { moves, waiting } = await admin.moves.list();
     seen = { moves: moves.slice(0, 3), waiting };
     if (moves.length + waiting > 0) return false;
@@ -201,7 +202,7 @@ async function untilStill({ admin }: Relevo): Promise<void> {
     seen = { planned, underReplicated, notPreferred };
     if (planned + underReplicated + notPreferred > 0 || brokers.some(({ fenced }) => fenced))
       return false;
-    sinceMs = before;
+    sinceMs = before ?? clockMs();
     return clockMs() - sinceMs >= STILL_MS;
   };
   const limits = { deadlineMs: PHASE_MS_MAX, everyMs: 250 };
