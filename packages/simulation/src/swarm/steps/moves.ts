@@ -13,6 +13,8 @@ import type { Action, StepContext, Swarm } from './step-context.ts';
 const LIMITS = [0, 200, 200, 20_000];
 const FACTOR_MAX = 5;
 const LIFT_EVERY_MS = 250;
+/** A call that has timed out can still start its move. Limits are lifted once more after this time. */
+const LATE_CALL_MS = 20_000;
 
 interface Placed extends MoveTarget {
   readonly state: PartitionImage;
@@ -67,12 +69,22 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
 };
 
 /** A limit may be below the write rate. This lifts all limits until the returned function is called. */
-export const liftLimits = (swarm: Swarm): (() => Promise<void>) =>
-  repeat(async () => {
-    const limited = placed(swarm).filter(({ state }) => (state.move?.bytesPerSecond ?? 0) > 0);
-    await mayFail(() => start(swarm, limited))(swarm);
+export function liftLimits(swarm: Swarm): () => Promise<void> {
+  const lift = mayFail(() =>
+    start(
+      swarm,
+      placed(swarm).filter(({ state }) => (state.move?.bytesPerSecond ?? 0) > 0),
+    ),
+  );
+  const stop = repeat(async () => {
+    await lift(swarm);
     await swarm.world.sleep(LIFT_EVERY_MS);
   });
+  return () => {
+    void swarm.world.sleep(LATE_CALL_MS).then(() => lift(swarm));
+    return stop();
+  };
+}
 
 async function start(
   { client }: Swarm,

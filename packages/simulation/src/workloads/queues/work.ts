@@ -9,6 +9,7 @@ const OUTCOMES: Readonly<Record<string, Outcome>> = {
   REQUEST_TIMED_OUT: 'unknown',
   INVALID_RECORD_STATE: 'refused',
   INVALID_SHARE_SESSION_EPOCH: 'refused',
+  LEADER_NOT_AVAILABLE: 'refused',
   NOT_LEADER_OR_FOLLOWER: 'refused',
   SHARE_SESSION_NOT_FOUND: 'refused',
 };
