@@ -155,6 +155,9 @@ export type Mutation =
   | 'watermark-before-truncation'
   | 'watermark-below-min-isr'
   | 'watermark-read-twice'
+  | 'journal-failure-ignored'
+  | 'journal-not-replayed'
+  | 'journal-unsynced'
   | 'young-log-unsynced';
 
 /** What each bug does. */
@@ -385,6 +388,9 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a follower raises its high watermark over records that it must truncate',
   'watermark-read-twice':
     'a read_committed fetch checks the last stable offset, but then reads up to the high watermark',
+  'journal-failure-ignored': 'records count as durable although the sync of the journal has failed',
+  'journal-not-replayed': 'a start does not complete the segments from the journal',
+  'journal-unsynced': 'a small append counts as durable before the journal is synced',
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',
   'watermark-below-min-isr':
     'the high watermark advances with fewer in-sync replicas than min.insync.replicas',

@@ -33,6 +33,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 7: brokers relay the work of clients over the cluster service `Peers`, with the caller.
  * - 8: replicas move; settings of brokers in the metadata; voters change on request.
  * - 9: users, rights, quotas and the audit log.
+ * - 10: the journal takes small appends of all logs. An older broker would not replay it.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -74,9 +75,12 @@ export const MOVES_LEVEL = 8;
 /** From this level on, the metadata has users, rights and quotas, and nodes write the audit log. */
 export const SECURITY_LEVEL = 9;
 
+/** From this level on, synced records may be missing in the segments until the journal is replayed. */
+export const JOURNAL_LEVEL = 10;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 9 }],
+  [METADATA_VERSION, { min: 0, max: 10 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

@@ -82,7 +82,7 @@ describe('the owner of a data directory', () => {
       clusterId: 'x',
       nodeId: 7,
       directoryId: DIRECTORY_ID,
-      isOldLayout: true,
+      layout: 1,
     });
   });
 

@@ -5,57 +5,14 @@
  */
 import { describe, expect, test } from 'vitest';
 import { uuid } from '@relevo/base/ids';
-import type { Uuid } from '@relevo/base/ids';
-import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { Prng } from '@relevo/simulation/prng';
-import type { EventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import {
-  NOW_MS,
-  appendValues,
-  at,
-  batch,
-  config,
-  kindOf,
-  newDisk,
-  readValues,
-  openDirectory,
-} from './support.ts';
+import { begin, die, open } from './lives.ts';
+import type { Life } from './lives.ts';
+import { NOW_MS, appendValues, at, batch, kindOf, newDisk, readValues } from './support.ts';
 
-const IDS = ['A', 'B', 'C', 'D', 'E', 'F', 'G', 'H'].map((letter) => uuid(letter.repeat(22)));
+const OTHER_ID = uuid('B'.repeat(22));
 const JOURNAL = '/data/young-logs.1';
-
-interface Life {
-  readonly directory: LogDirectory;
-  readonly owner: EventOwner;
-  readonly disk: SimulatedDisk;
-}
-
-function begin(disk: SimulatedDisk): Life {
-  const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
-  const directory = openDirectory(disk.port(owner), { youngBytesMax: undefined });
-  return { directory, owner, disk };
-}
-
-function die({ disk, owner }: Life): void {
-  owner.alive = false;
-  disk.releaseLocks(owner);
-}
-
-const open = (
-  { directory }: Life,
-  partition: number,
-  topicId: Uuid = uuid('A'.repeat(22)),
-  segmentBytes = 1_000_000,
-): PartitionLog =>
-  directory.openLog({
-    topic: 'orders',
-    partition,
-    topicId,
-    config: config({ segmentBytes, retentionMs: -1, retentionBytes: -1 }),
-    nowMs: NOW_MS,
-  });
 
 const directories = (disk: SimulatedDisk): string[] =>
   disk
@@ -64,7 +21,7 @@ const directories = (disk: SimulatedDisk): string[] =>
     .flatMap(({ name }) => (name.startsWith('orders-') ? [name] : []));
 
 const settled = async (log: PartitionLog): Promise<void> => {
-  await log.materialize();
+  await log.flush();
   expect(log.isInJournal).toBe(false);
 };
 
@@ -103,6 +60,7 @@ describe('a young log', () => {
       appendValues(log, ['c']);
       await log.sync();
     }
+    life.directory.flushSome();
     await new Promise(setImmediate);
     expect(life.disk.port().exists(JOURNAL)).toBe(false);
     die(life);
@@ -127,14 +85,14 @@ describe('a young log', () => {
     ]);
   });
 
-  test('gets its files from materializeSome: first a hundred logs, then a few per call', async () => {
+  test('gets its files from flushSome: first a hundred logs, then a few per call', async () => {
     const life = begin(newDisk());
     const logs = Array.from({ length: 120 }, (_, partition) => open(life, partition));
     for (const log of logs) appendValues(log, ['a']);
     await Promise.all(logs.map((log) => log.sync()));
     const own: number[] = [];
     for (let call = 0; call < 4; call++) {
-      life.directory.materializeSome();
+      life.directory.flushSome();
       await new Promise(setImmediate);
       own.push(directories(life.disk).length);
     }
@@ -188,13 +146,13 @@ describe('a young log', () => {
   test('does not come back after it was deleted, not even in a new log with its name', async () => {
     const life = await young();
     await life.directory.delete('orders-0', uuid('A'.repeat(22)));
-    const other = open(life, 0, IDS[1]);
+    const other = open(life, 0, OTHER_ID);
     appendValues(other, ['of another topic']);
     await other.sync();
     die(life);
     life.disk.crash();
     const next = begin(life.disk);
-    expect([...(await readValues(open(next, 0, IDS[1]))).values()]).toEqual(['of another topic']);
+    expect([...(await readValues(open(next, 0, OTHER_ID))).values()]).toEqual(['of another topic']);
   });
 
   test.each(['deleted', 'lost'])(
@@ -252,11 +210,11 @@ test('incomplete files of a log are deleted immediately when the disk is full', 
   const life = await young();
   const log = life.directory.log('orders-0');
   life.disk.fail({ operation: 'write', path: /orders-0.*tmp/, code: 'FULL', times: 2 });
-  await log?.materialize();
+  await log?.flush();
   expect(log?.isInJournal).toBe(true);
   expect(directories(life.disk)).toEqual([]);
   life.disk.clearFaults();
-  await log?.materialize();
+  await log?.flush();
   expect(directories(life.disk)).toEqual(['orders-0']);
 });
 
@@ -351,143 +309,4 @@ describe('missing or damaged journal data', () => {
       true,
     ]);
   });
-});
-
-/** The expected records of one log, and earlier versions that a power cut may bring back. */
-interface Model {
-  topicId: Uuid;
-  values: string[];
-  synced: number;
-  before: string[][];
-}
-
-class History {
-  readonly #prng: Prng;
-  readonly #disk: SimulatedDisk;
-  readonly #models: Model[] = [0, 1, 2].map(() => newModel(IDS[0] ?? uuid('A'.repeat(22))));
-  #life: Life;
-  #logs: PartitionLog[] = [];
-  #made = 0;
-
-  constructor(seed: number) {
-    this.#prng = new Prng(seed);
-    this.#disk = newDisk(seed);
-    this.#life = begin(this.#disk);
-    this.#openAll();
-  }
-
-  async run(steps: number): Promise<void> {
-    for (let step = 0; step < steps; step++) await this.#step();
-  }
-
-  async #step(): Promise<void> {
-    const number = this.#prng.integer(0, 2);
-    const [log, model] = [this.#logs[number], this.#models[number]];
-    if (log === undefined || model === undefined) throw new Error('there must be three logs');
-    const what = this.#prng.integer(0, 13);
-    if ([1, 3, 4, 7, 8].includes(what)) this.#disk.unhang();
-    switch (what) {
-      case 0:
-        // The files stay incomplete until a step waits for the disk.
-        this.#disk.hang();
-        void log.materialize();
-        return;
-      case 1:
-        await log.materialize();
-        return;
-      case 2:
-        this.#truncate(log, model);
-        return;
-      case 3:
-        await this.#life.directory.checkpoint(
-          new Map(this.#logs.map((each, n) => [`orders-${n}`, each.syncedEndOffset])),
-        );
-        return;
-      case 4:
-        if (this.#prng.integer(0, 2) > 0) return;
-        await this.#recreate(number, model);
-        return;
-      case 5:
-        await this.#end();
-        return;
-      case 6:
-        log.sync().catch(() => undefined);
-        return;
-      case 7:
-      case 8:
-        if (log.syncedEndOffset < log.logEndOffset) model.before = [];
-        await log.sync();
-        model.synced = log.syncedEndOffset;
-        return;
-      default: {
-        const values = [`${++this.#made}`.repeat(this.#prng.integer(1, 300))];
-        appendValues(log, values);
-        model.values.push(...values);
-      }
-    }
-  }
-
-  #truncate(log: PartitionLog, model: Model): void {
-    const end = this.#prng.integer(0, model.values.length);
-    log.truncateTo(at(end));
-    if (end === model.values.length) return;
-    model.before.push([...model.values]);
-    model.values.length = end;
-    model.synced = Math.min(model.synced, end);
-  }
-
-  async #recreate(number: number, model: Model): Promise<void> {
-    await this.#life.directory.delete(`orders-${number}`, model.topicId);
-    const topicId = IDS[this.#prng.integer(1, IDS.length - 1)] ?? model.topicId;
-    this.#models[number] = newModel(topicId);
-    this.#logs[number] = open(this.#life, number, topicId, 3000);
-  }
-
-  async #end(): Promise<void> {
-    const how = this.#prng.integer(0, 3);
-    if (how === 0) {
-      this.#disk.unhang();
-      await this.#life.directory.close(new Map());
-      for (const model of this.#models) model.synced = model.values.length;
-    }
-    await new Promise(setImmediate);
-    die(this.#life);
-    if (how > 1) this.#disk.crash();
-    // Pending results now reach a dead process.
-    this.#disk.unhang();
-    await new Promise(setImmediate);
-    this.#life = begin(this.#disk);
-    this.#openAll();
-    for (const [number, log] of this.#logs.entries()) {
-      const model = this.#models[number];
-      if (model === undefined) throw new Error('there must be three logs');
-      const found = [...(await readValues(log)).values()];
-      expect(found.length).toBeGreaterThanOrEqual(model.synced);
-      const versions = [model.values, ...model.before];
-      const isBeginning = (all: readonly string[]): boolean =>
-        found.every((value, index) => value === all[index]);
-      expect(versions.some(isBeginning)).toBe(true);
-      model.values = found;
-      model.before = [];
-      model.synced = found.length;
-    }
-  }
-
-  #openAll(): void {
-    this.#logs = this.#models.map(({ topicId }, number) => open(this.#life, number, topicId, 3000));
-  }
-}
-
-const newModel = (topicId: Uuid): Model => ({ topicId, values: [], synced: 0, before: [] });
-
-test('after random operations, synced records survive and no others appear', async () => {
-  const runs = Number(process.env['CRASH_RUNS'] ?? 40);
-  // The last one has found a deleted log that came back.
-  for (const seed of [...Array(runs).keys(), 286]) {
-    try {
-      await new History(seed).run(80);
-    } catch (error) {
-      throw new Error(`seed ${seed}`, { cause: error });
-    }
-  }
 });

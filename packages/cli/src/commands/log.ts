@@ -13,9 +13,8 @@ import { acceptLoss } from '@relevo/log/tools/accept-loss';
 import type { AcceptedLoss } from '@relevo/log/tools/accept-loss';
 import { DirectoryNames } from '@relevo/log/files/directory-names';
 import { DURABLE_LOGS_FILE, lostLogs, notedLog } from '@relevo/log/directory/durable-logs';
-import { readYoungLogs } from '@relevo/log/journal/young-logs';
-import { withYoungLogs } from '@relevo/log/tools/young-logs-view';
-import type { YoungLogsView } from '@relevo/log/tools/young-logs-view';
+import { withJournal } from '@relevo/log/tools/journal-view';
+import type { JournalView } from '@relevo/log/tools/journal-view';
 import {
   CLEAN_SHUTDOWN_FILE,
   LOG_SUFFIX,
@@ -177,7 +176,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
   const found: FoundLog[] = [];
   const lost: LogReport[] = [];
   const roots: string[] = [];
-  const look = (path: string, depth: number, around: YoungLogsView): void => {
+  const look = (path: string, depth: number, around: JournalView): void => {
     const entries = around.disk.list(path);
     const name = basename(path);
     const isNamedSo = name === QUORUM_DIRECTORY || isPartitionDirectory(name);
@@ -186,11 +185,10 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
       found.push({ path, disk: around.disk, lacksEntries: around.damaged.has(path) });
       return;
     }
-    const view = withYoungLogs(around.disk, path);
+    const view = withJournal(around.disk, path);
     if (entries.some(isKeptForAllLogs)) {
       roots.push(path);
-      const young = readYoungLogs(around.disk, path);
-      lost.push(...lostLogs(around.disk, path, young).map((each) => reportOfLost(path, each)));
+      lost.push(...lostLogs(view.disk, path).map((each) => reportOfLost(path, each)));
     }
     if (depth === DEPTH_MAX) return;
     for (const entry of view.disk.list(path)) {
@@ -216,14 +214,14 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
 function directoryMeant(disk: Disk, path: string): string {
   const [root, log] = [dirname(path), parsePartitionName(basename(path))];
   if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
-  const young = withYoungLogs(disk, root).disk;
+  const young = withJournal(disk, root).disk;
   return join(root, new DirectoryNames(young, root).of(log));
 }
 
-/** `path` may be a young log, which exists only in the journal of the data directory. */
-function viewAround(disk: Disk, path: string): YoungLogsView {
-  const isYoung = !disk.exists(path) && disk.exists(dirname(path));
-  return isYoung ? withYoungLogs(disk, dirname(path)) : { disk, damaged: new Set() };
+/** `path` may be a log, with records that only the journal of its data directory has. */
+function viewAround(disk: Disk, path: string): JournalView {
+  const isLog = isPartitionDirectory(basename(path)) && disk.exists(dirname(path));
+  return isLog ? withJournal(disk, dirname(path)) : { disk, damaged: new Set() };
 }
 
 const isKeptForAllLogs = ({ name }: { readonly name: string }): boolean =>

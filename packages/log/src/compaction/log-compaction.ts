@@ -145,6 +145,7 @@ export class LogCompaction {
     if (!isCurrent()) return undefined;
     first.dropIndexFiles();
     starts.forget(first.baseOffset, end);
+    durability.releaseJournaled();
     await this.#syncNames();
     if (!isCurrent()) return undefined;
 

@@ -4,6 +4,8 @@
  *     layout 1   the quorum's files are in `__cluster_metadata-0`, among the partition directories
  *     layout 2   they are in `quorum`, which cannot be the name of a partition directory; partition
  *                directories of topics with long names have short names (`partition-directory.ts`)
+ *     layout 3   segments may lack synced records that the journal has. The owner of the directory
+ *                changes to it when no older program will run there again
  *
  * A migration first writes the new version to `meta.properties`. Otherwise a program that only
  * knows layout 1 could start an empty quorum log beside the moved one. Then it renames, and syncs
@@ -14,7 +16,7 @@ import { QUORUM_LOG_ID } from '@relevo/base/ids';
 import type { Disk, Logger } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY, parsePartitionName } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { writeMetaProperties } from './meta-properties.ts';
+import { NEW_LAYOUT, writeMetaProperties } from './meta-properties.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import { isOrdinaryTopic, partitionDirectory } from '../files/partition-directory.ts';
 import { readTopicId, replaceMetadataNow } from '../files/partition-metadata.ts';
@@ -45,7 +47,7 @@ export function migrateLayout(
 ): void {
   const moves = movesOf(disk, root);
   for (const move of moves) assertFree(disk, root, move);
-  if (found.isOldLayout) writeMetaProperties(disk, root, found);
+  if (found.layout < NEW_LAYOUT) writeMetaProperties(disk, root, found);
   if (moves.length === 0) return;
   for (const { from, to, topic } of moves) {
     const topicId = readTopicId(disk, `${root}/${from}`);

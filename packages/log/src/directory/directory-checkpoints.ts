@@ -60,9 +60,10 @@ export async function inBatches<Item>(
   items: readonly Item[],
   run: (item: Item) => Promise<void>,
   pace?: Pace,
+  atATime: number = LOGS_AT_A_TIME,
 ): Promise<void> {
-  for (let from = 0; from < items.length; from += LOGS_AT_A_TIME) {
-    await Promise.all(items.slice(from, from + LOGS_AT_A_TIME).map(run));
+  for (let from = 0; from < items.length; from += atATime) {
+    await Promise.all(items.slice(from, from + atATime).map(run));
     await pace?.breathe();
   }
 }

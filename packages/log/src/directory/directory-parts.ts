@@ -3,7 +3,7 @@ import type { DirectoryNames } from '../files/directory-names.ts';
 import type { DirectoryOffsets } from './directory-offsets.ts';
 import type { DurableLogs } from './durable-logs.ts';
 import type { FailedLogs } from './failed-logs.ts';
-import type { YoungLogs } from '../journal/young-logs.ts';
+import type { Journal } from '../journal/journal.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 
 /** The state of an open data directory, which its parts share. Logs are known by partition name. */
@@ -11,7 +11,7 @@ export interface DirectoryParts {
   readonly root: string;
   readonly disk: Disk;
   readonly names: DirectoryNames;
-  readonly journal: YoungLogs;
+  readonly journal: Journal;
   readonly durableLogs: DurableLogs;
   readonly failedLogs: FailedLogs;
   readonly offsets: DirectoryOffsets;

@@ -14,7 +14,13 @@ import {
   TEMPORARY_SUFFIX,
 } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { checkOwner, readMetaProperties, writeMetaProperties } from './meta-properties.ts';
+import type { FoundProperties } from './meta-properties.ts';
+import {
+  NEW_LAYOUT,
+  checkOwner,
+  readMetaProperties,
+  writeMetaProperties,
+} from './meta-properties.ts';
 import { identifyPartition } from '../files/partition-directory.ts';
 import type { PartitionDirectory } from '../files/partition-directory.ts';
 
@@ -48,7 +54,7 @@ export function takeOwnership(
   options: DirectoryOwner,
   disk: Disk,
   logger: Logger,
-): { readonly clusterId: string; readonly directoryId: Uuid } {
+): FoundProperties {
   const { root, brokerId, clusterId, newDirectoryId } = options;
   const found = readMetaProperties(disk, root);
   if (found !== undefined) {
@@ -65,7 +71,7 @@ export function takeOwnership(
   if (clusterId === undefined) {
     throw new LogError('foreign', `${root} is a new data directory: a cluster id is required`);
   }
-  const made = { clusterId, nodeId: brokerId, directoryId: newDirectoryId() };
+  const made = { clusterId, nodeId: brokerId, directoryId: newDirectoryId(), layout: NEW_LAYOUT };
   writeMetaProperties(disk, root, made);
   return made;
 }

@@ -219,7 +219,7 @@ function lineOf(name: string, topicId: Uuid | undefined): string {
 export function lostLogs(
   disk: Disk,
   root: string,
-  young: ReadonlyMap<string, { readonly topicId: Uuid }>,
+  youngIdOf?: (name: string) => Uuid | undefined,
 ): LostLog[] {
   const directories = disk.list(root).filter(({ directory }) => directory);
   const recoveryPoints = readRecoveryPoints(disk, root);
@@ -228,7 +228,7 @@ export function lostLogs(
   const lost: LostLog[] = [];
   for (const [name, topicId] of readNotes(disk, root).notes) {
     const parsed = parsePartitionName(name);
-    const youngId = young.get(name)?.topicId;
+    const youngId = youngIdOf?.(name);
     if (youngId !== undefined && youngId === (topicId ?? youngId)) continue;
     if (parsed === undefined) continue;
     if (deleted.some((each) => isDeletedOf(each.name, parsed))) continue;

@@ -10,7 +10,7 @@
  *     log-start-offset-checkpoint       log start offsets
  *     durable-logs                      logs that have records: if one is missing, it was lost
  *     failed-logs                       logs with a failed write: they are not trusted
- *     young-logs.N                      first records of logs that have no directory yet
+ *     journal.N                         synced records that the logs' own files may lack
  *     quorum                            the controller's files; not used here
  *
  * The owner calls `checkpoint` regularly. The more often, the less must be read after a crash, and
@@ -38,7 +38,10 @@ import { GroupCommit } from '../files/group-commit.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
-import { YoungLogs } from '../journal/young-logs.ts';
+import { Journal } from '../journal/journal.ts';
+import { readJournal } from '../journal/journal-reader.ts';
+import { JOURNAL_LAYOUT, writeMetaProperties } from './meta-properties.ts';
+import type { FoundProperties } from './meta-properties.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
 import { statedTopic } from '../files/partition-directory.ts';
@@ -46,7 +49,7 @@ import type { Leftover, PartitionDirectory } from '../files/partition-directory.
 import { PartitionLog } from '../partition/partition-log.ts';
 import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
-import { JournalBackedLogs } from './journal-backed-logs.ts';
+import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { Slots } from '../files/slots.ts';
 import { runInSlices, runNow } from '../files/steps.ts';
 import type { Pace, Step, Steps } from '../files/steps.ts';
@@ -67,10 +70,7 @@ export interface LogDirectoryOptions extends DirectoryOwner {
   readonly reserveBytes?: number;
   /** How many old segments of all logs are kept open. Default: 256. */
   readonly openSegmentsMax?: number;
-  /**
-   * Maximum size of the journal of young logs. Default: 32 MiB. 0: every log gets its own files
-   * immediately.
-   */
+  /** See `Journal`. Default: 32 MiB. */
   readonly youngBytesMax?: number | undefined;
 }
 
@@ -117,8 +117,8 @@ export class LogDirectory {
   readonly #cache: SegmentCache;
   readonly #writes: WriteCount = new WriteCount();
   readonly #young: Slots = new Slots(YOUNG_LOGS_AT_A_TIME);
-  readonly #journal: YoungLogs;
-  readonly #journalBacked: JournalBackedLogs;
+  readonly #journal: Journal;
+  readonly #journalCheckpoints: JournalCheckpoints;
   readonly #removal: LogRemoval;
   readonly #checkpoints: DirectoryCheckpoints;
   readonly #namesSync: GroupCommit;
@@ -126,6 +126,7 @@ export class LogDirectory {
   readonly #offsets: DirectoryOffsets;
   readonly #opening: Map<string, Promise<PartitionLog>> = new Map();
   readonly #found: Map<string, PartitionDirectory>;
+  #properties: FoundProperties;
   #closing = false;
   readonly #unclean: Set<string> = new Set();
 
@@ -161,26 +162,30 @@ export class LogDirectory {
     this.#cache = new SegmentCache(options.openSegmentsMax);
     this.#namesSync = new GroupCommit(() => disk.syncDirectory(root));
     this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger);
-    const { clusterId, directoryId } = takeOwnership(options, disk, deps.logger);
-    this.clusterId = clusterId;
-    this.directoryId = directoryId;
+    this.#properties = takeOwnership(options, disk, deps.logger);
+    this.clusterId = this.#properties.clusterId;
+    this.directoryId = this.#properties.directoryId;
     this.incarnations = beginIncarnation(disk, root, options.newDirectoryId());
     const mark = takeCleanMark(root, disk);
     this.wasCleanShutdown = mark !== undefined;
     this.hasCleanEnd = mark ?? (() => false);
     sweep(root, disk, deps.logger);
     this.names = new DirectoryNames(disk, root);
-    this.#journal = new YoungLogs(root, { ...deps, names: this.names }, options.youngBytesMax);
+    const journalDeps = { ...deps, root, names: this.names };
+    const stored = readJournal(root, journalDeps);
+    this.#journal = new Journal(stored, journalDeps, options.youngBytesMax);
+    if (this.#properties.layout === JOURNAL_LAYOUT) this.#journal.files.allowAppends();
     this.partitions = [
       ...listPartitions(root, disk),
       ...youngPartitions(this.#journal, this.names),
     ];
     this.#durableLogs = new DurableLogs(disk, root);
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
-    for (const { name, topicId, mayLack } of this.#journal.found.values()) {
-      if (mayLack) this.#failedLogs.note(name, topicId, 'cut');
+    for (const { topicId, ...log } of this.partitions) {
+      if (topicId === undefined || this.#failedLogs.isAccepted(log.name, topicId)) continue;
+      if (stored.mayLack({ ...log, topicId })) this.#failedLogs.note(log.name, topicId, 'cut');
     }
-    this.lost = lostLogs(disk, root, this.#journal.found);
+    this.lost = lostLogs(disk, root, (name) => this.#journal.youngId(name));
     // Include lost logs: an operator may restore them.
     const found = [...this.partitions, ...this.lost];
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
@@ -192,8 +197,8 @@ export class LogDirectory {
       ...{ offsets: this.#offsets, unclean: this.#unclean },
       pathOf: (name) => this.pathOf(name),
     };
-    this.#journalBacked = new JournalBackedLogs(parts);
-    this.#removal = new LogRemoval(parts, this.#journalBacked);
+    this.#journalCheckpoints = new JournalCheckpoints(parts);
+    this.#removal = new LogRemoval(parts, this.#journalCheckpoints);
     this.#checkpoints = new DirectoryCheckpoints(parts);
   }
 
@@ -256,16 +261,18 @@ export class LogDirectory {
     const { topicId } = options;
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
-    const isYoung = this.#journal.has(name, topicId);
+    const isYoung = this.#journal.youngId(name) === topicId;
     const acceptsLoss = this.#failedLogs.isAccepted(name, topicId);
-    const isThere = this.#journal.found.has(name) || this.#deps.disk.exists(directory);
+    const isThere = this.#journal.youngId(name) !== undefined || this.#deps.disk.exists(directory);
     if (!isTrusted && isThere) throw notTrusted(this.root, name);
     if (!heldRecords && !isThere) {
       this.#offsets.forget(name);
       this.#failedLogs.removeLater(name);
     }
     this.#unclean.add(name);
-    yield* this.#journalBacked.materializeFound(name);
+    yield* this.#journalCheckpoints.replay(name);
+    const account = this.#journal.accountOf({ name, topic, partition, topicId });
+    const onYoung = (): void => this.#journalCheckpoints.youngLogBegan(name);
     const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
     const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
     const beforeTruncation = (): Step => {
@@ -297,7 +304,7 @@ export class LogDirectory {
         writes: this.#writes,
         space: this.space,
         young: this.#young,
-        youngLogs: this.#journalBacked.homeOf({ name, topic, partition, topicId }),
+        journal: { account, onYoung, youngMemory: this.#journal.youngMemory },
         syncParent: () => this.#namesSync.request(),
         holdsRecords,
         beginsAt,
@@ -366,7 +373,8 @@ export class LogDirectory {
    * So the log is not trusted any more.
    */
   distrust(name: string, topicId: Uuid): void {
-    const isThere = this.#journal.has(name, topicId) || this.#deps.disk.exists(this.pathOf(name));
+    const isThere =
+      this.#journal.youngId(name) === topicId || this.#deps.disk.exists(this.pathOf(name));
     if (isThere) this.#failedLogs.note(name, topicId, 'failed');
   }
 
@@ -437,12 +445,28 @@ export class LogDirectory {
   }
 
   /**
-   * Creates files for some of the young logs, without blocking the event loop. Call it every
-   * second. About a hundred logs get files soon, thousands only gradually, because that costs more
-   * than writing their records.
+   * From now on the journal takes small appends of all logs, and older programs refuse the
+   * directory. If the disk fails, nothing changes.
    */
-  materializeSome(): void {
-    this.#journalBacked.step();
+  journalAppends(): void {
+    if (this.#properties.layout === JOURNAL_LAYOUT) return;
+    try {
+      writeMetaProperties(this.#deps.disk, this.root, this.#properties, JOURNAL_LAYOUT);
+    } catch (error) {
+      if (error instanceof DiskError) return;
+      throw error;
+    }
+    this.#properties = { ...this.#properties, layout: JOURNAL_LAYOUT };
+    this.#journal.files.allowAppends();
+  }
+
+  /**
+   * Flushes some logs in the background, and deletes the journal files that none needs. Call it every
+   * second. About a hundred young logs get files soon, thousands only gradually, because that costs
+   * more than writing their records.
+   */
+  flushSome(): void {
+    this.#journalCheckpoints.step(this.space.isLow);
   }
 
   /** There are unwritten changes that are not offsets. */
@@ -500,7 +524,7 @@ export class LogDirectory {
     await Promise.allSettled(this.#opening.values());
     await this.#removal.idle();
     await this.#checkpoints.idle();
-    this.#journalBacked.clear();
+    this.#journalCheckpoints.close();
     const logs = [...this.#logs];
     const closedCleanly: boolean[] = [];
     await inBatches(logs, async ([, log]) => {
@@ -533,8 +557,10 @@ function openError(name: string, error: unknown): unknown {
   return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
 }
 
-const youngPartitions = (young: YoungLogs, names: DirectoryNames): PartitionDirectory[] =>
-  [...young.found.values()].map(({ name, topic, partition, topicId }) => {
-    const directory = names.of({ topic, partition });
-    return { name, directory, topic, partition, topicId };
-  });
+const youngPartitions = (journal: Journal, names: DirectoryNames): PartitionDirectory[] =>
+  [...journal.found.values()]
+    .filter(({ isYoung }) => isYoung)
+    .map(({ name, topic, partition, topicId }) => {
+      const directory = names.of({ topic, partition });
+      return { name, directory, topic, partition, topicId };
+    });

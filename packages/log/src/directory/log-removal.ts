@@ -18,22 +18,22 @@ import {
   setAsideDirectory,
 } from '../files/partition-directory.ts';
 import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
-import type { JournalBackedLogs } from './journal-backed-logs.ts';
+import type { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runNow } from '../files/steps.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
-/** How many journal-backed logs that nobody has opened get a directory in each call of `leftovers`. */
-const MATERIALIZED_PER_LISTING = 20;
+/** How many logs that nobody has opened are replayed from the journal in each call of `leftovers`. */
+const REPLAYED_PER_LISTING = 20;
 
 export class LogRemoval {
   readonly #parts: DirectoryParts;
-  readonly #journalBacked: JournalBackedLogs;
+  readonly #checkpoints: JournalCheckpoints;
   readonly #deleting: Set<Promise<void>> = new Set();
 
-  constructor(parts: DirectoryParts, journalBacked: JournalBackedLogs) {
+  constructor(parts: DirectoryParts, checkpoints: JournalCheckpoints) {
     this.#parts = parts;
-    this.#journalBacked = journalBacked;
+    this.#checkpoints = checkpoints;
   }
 
   /** Resolves when the running deletions have ended. */
@@ -71,8 +71,7 @@ export class LogRemoval {
     const { disk, durableLogs, journal, pathOf, root } = this.#parts;
     // If `durable-logs` has the log with this topic id, another id in its directory is damage.
     if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
-    if (journal.found.get(name)?.isDamaged === false)
-      runNow(this.#journalBacked.materializeFound(name));
+    if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
     if (!disk.exists(from)) return undefined;
     const to = setAsideDirectory(from, topicId, nowMs);
@@ -83,7 +82,7 @@ export class LogRemoval {
 
   leftovers(): Leftover[] {
     const { disk, root, logs } = this.#parts;
-    this.#journalBacked.materializeUnopened(MATERIALIZED_PER_LISTING);
+    this.#checkpoints.replayUnopened(REPLAYED_PER_LISTING);
     const found: Leftover[] = [];
     for (const { name: directory, directory: isDirectory } of disk.list(root)) {
       if (!isDirectory) continue;
@@ -101,7 +100,7 @@ export class LogRemoval {
   }
 
   async removeLeftover({ directory, topicId, name }: Leftover): Promise<boolean> {
-    const { disk, root, logs, unclean, durableLogs } = this.#parts;
+    const { disk, root, logs, unclean, durableLogs, journal } = this.#parts;
     const path = `${root}/${directory}`;
     if ((name !== undefined && logs.has(name)) || !disk.exists(path)) return false;
     // A log of another topic may have got the directory since it was listed.
@@ -114,8 +113,9 @@ export class LogRemoval {
     disk.rename(path, deleted);
     // Before the first await: a new log may get this name in the meantime.
     if (name !== undefined) unclean.delete(name);
-    const removed = name === undefined ? Promise.resolve() : durableLogs.remove(name);
-    await Promise.all([removed, disk.syncDirectory(root)]);
+    const removed =
+      name === undefined ? [] : [durableLogs.remove(name), journal.drop(name, topicId)];
+    await Promise.all([...removed, disk.syncDirectory(root)]);
     if (name !== undefined) this.#release(name, directory);
     disk.removeTree(deleted);
     return true;
@@ -135,7 +135,7 @@ export class LogRemoval {
   async #delete(name: string, topicId: Uuid): Promise<void> {
     const { disk, logs, unclean, durableLogs, failedLogs, pathOf, root, journal } = this.#parts;
     const forget = async (): Promise<void> => {
-      await this.#forgetInJournal(name, topicId);
+      await journal.drop(name, topicId);
       await durableLogs.remove(name);
     };
     const log = logs.get(name);
@@ -160,24 +160,16 @@ export class LogRemoval {
       await disk.syncDirectory(root);
       await forget().finally(() => disk.removeTree(deleted));
     }
-    await journal.drop(name);
+    await journal.drop(name, topicId);
     await durableLogs.remove(name);
     await failedLogs.remove(name);
-  }
-
-  async #forgetInJournal(name: string, topicId: Uuid): Promise<void> {
-    const parsed = parsePartitionName(name);
-    if (parsed === undefined) return;
-    await this.#parts.journal.forget({ ...parsed, topicId });
   }
 
   /** False if what is stored under this partition name has another topic id. */
   #isOf(name: string, topicId: Uuid): boolean {
     const { logs, journal, disk, pathOf } = this.#parts;
     const found =
-      logs.get(name)?.topicId ??
-      journal.found.get(name)?.topicId ??
-      metadataIn(disk, pathOf(name)).topicId;
+      logs.get(name)?.topicId ?? journal.youngId(name) ?? metadataIn(disk, pathOf(name)).topicId;
     return found === undefined || found === topicId;
   }
 

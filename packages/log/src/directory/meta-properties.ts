@@ -18,13 +18,13 @@ export interface MetaProperties {
   readonly directoryId: Uuid;
 }
 
-/** The current layout, and the oldest one that can be migrated. */
-const LAYOUT_VERSION = 2;
+/** The layouts of `data-layout.ts`: the newest, that of a new directory, and the oldest. */
+export const JOURNAL_LAYOUT = 3;
+export const NEW_LAYOUT = 2;
 const OLDEST_LAYOUT_VERSION = 1;
 
 export interface FoundProperties extends MetaProperties {
-  /** The layout is older and its migration has not started. */
-  readonly isOldLayout: boolean;
+  readonly layout: number;
 }
 
 /** Undefined if there is none. Throws a LogError (`foreign`) if it is invalid. */
@@ -45,7 +45,7 @@ export function readMetaProperties(disk: Disk, root: string): FoundProperties | 
       clusterId,
       nodeId: brokerId(Number(fields.get('node.id'))),
       directoryId: uuid(fields.get('directory.id') ?? ''),
-      isOldLayout: version < LAYOUT_VERSION,
+      layout: version,
     };
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
@@ -59,17 +59,22 @@ function layoutVersion(text: string | undefined, path: string): number {
     throw new RangeError(`version is ${text ?? 'missing'}`);
   }
   const version = Number(text);
-  if (version <= LAYOUT_VERSION) return version;
+  if (version <= JOURNAL_LAYOUT) return version;
   const message =
     `${path}: the data directory has layout ${version}, but this version of relevo only supports layouts ` +
-    `up to ${LAYOUT_VERSION}. Use the version of relevo that used it last, or a newer one`;
+    `up to ${JOURNAL_LAYOUT}. Use the version of relevo that used it last, or a newer one`;
   throw new LogError('foreign', message);
 }
 
 /** Durable on return. */
-export function writeMetaProperties(disk: Disk, root: string, properties: MetaProperties): void {
+export function writeMetaProperties(
+  disk: Disk,
+  root: string,
+  properties: MetaProperties,
+  layout: number = NEW_LAYOUT,
+): void {
   const lines = [
-    `version=${LAYOUT_VERSION}`,
+    `version=${layout}`,
     `cluster.id=${properties.clusterId}`,
     `node.id=${properties.nodeId}`,
     `directory.id=${properties.directoryId}`,

@@ -1,100 +1,127 @@
 /**
- * One file of the journal of young logs. It is append-only. After a failed write or sync nothing
- * more is written to it. Syncs are shared: one covers everything written while the previous one
- * ran.
+ * One file of the journal. Entries collect in memory, and a sync writes them with one call. It
+ * covers everything that was appended while the previous sync ran. After a failed write or sync,
+ * nothing more is appended.
  */
 import { assert } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
-import { crc32c as crcOf } from '@relevo/record/crc32c';
 import { parentOf } from '../files/checkpoint-file.ts';
 import { GroupCommit } from '../files/group-commit.ts';
-import { isDiskError } from '../files/log-error.ts';
-import { NO_ENTRY, encodeEntry } from './young-entries.ts';
-import type { EntryBefore, YoungEntry } from './young-entries.ts';
+import { EntryWriter } from './entries.ts';
+import type { EncodedKey, Entry } from './entries.ts';
+
+/** More than this is written without waiting for a sync. */
+const BUFFER_BYTES = 2 ** 20;
 
 export class JournalFile {
+  readonly number: number;
   readonly path: string;
   readonly #disk: Disk;
   readonly #file: DiskFile;
-  readonly #commit: GroupCommit = new GroupCommit(() => this.#sync());
-  #sizeBytes = 0;
-  #before: EntryBefore = NO_ENTRY;
-  #isNameDurable = false;
+  readonly #entries: EntryWriter;
+  readonly #commit: GroupCommit = new GroupCommit(() => (this.#lastSync = this.#sync()));
+  #writtenBytes = 0;
+  #syncedBytes = 0;
+  /** The sync that is running or has run last, and how far it reaches. */
+  #lastSync: Promise<void> = Promise.resolve();
+  #lastSyncBytes = 0;
   #failure: DiskError | undefined;
-  #isFull = false;
+  /** What was written before a failed write can still be synced. After a failed sync, nothing can. */
+  #syncableBytes = Infinity;
 
   /** Creates the file. Throws a DiskError. */
-  constructor(disk: Disk, path: string) {
+  constructor(disk: Disk, path: string, number: number, crc32c: Crc32c) {
+    this.number = number;
     this.path = path;
     this.#disk = disk;
+    this.#entries = new EntryWriter(crc32c);
     this.#file = disk.open(path, 'create');
     // A power cut may have brought back an old file of this name.
     if (this.#file.size() > 0) this.#file.truncate(0);
   }
 
   get sizeBytes(): number {
-    return this.#sizeBytes;
+    return this.#writtenBytes + this.#entries.length;
   }
-  /** No further writes are possible. */
-  get isUsedUp(): boolean {
-    return this.#isFull || this.#failure !== undefined;
-  }
-
-  /** Throws a DiskError. After that the file is used up. */
-  append(entry: YoungEntry, crc32c: Crc32c): void {
-    assert(!this.isUsedUp, 'no writes after a failed write', { path: this.path });
-    const bytes = encodeEntry(entry, this.#before, crc32c);
-    try {
-      this.#file.write(bytes, this.#sizeBytes);
-    } catch (error) {
-      // A full disk does not affect earlier entries, so syncs still work.
-      if (isDiskError(error, 'FULL')) this.#isFull = true;
-      else throw this.#failed(error);
-      throw error;
-    }
-    this.#sizeBytes += bytes.length;
-    this.#before = { length: bytes.length, key: crcOf(entry.key) };
+  get failure(): DiskError | undefined {
+    return this.#failure;
   }
 
-  /** Resolves when everything written before the call is durable. Rejects with a DiskError. */
-  sync(): Promise<void> {
-    return this.#failure === undefined ? this.#commit.request() : Promise.reject(this.#failure);
+  /** Throws a DiskError. */
+  append(key: EncodedKey, entry: Entry): void {
+    assert(this.#failure === undefined, 'a failed journal file gets no entries');
+    this.#entries.add(key, entry);
+    if (this.#entries.length > BUFFER_BYTES) this.write();
   }
 
-  syncNow(): void {
-    if (this.#failure !== undefined) throw this.#failure;
+  /** Hands the entries to the page cache. Throws a DiskError. */
+  write(): void {
+    const end = this.sizeBytes;
+    this.#write();
+    this.#check(end);
+  }
+
+  /** Resolves when the first `bytes` are durable. Rejects with a DiskError. */
+  syncTo(bytes: number): Promise<void> {
+    if (bytes <= this.#syncedBytes) return Promise.resolve();
+    if (bytes <= this.#lastSyncBytes) return this.#lastSync;
+    return this.#commit.request().then(() => this.#check(bytes));
+  }
+
+  /** Like `syncTo`, but blocking. */
+  syncNowTo(bytes: number): void {
+    this.#write();
+    this.#check(bytes);
     try {
       this.#file.datasyncNow();
-      if (!this.#isNameDurable) this.#disk.syncDirectoryNow(parentOf(this.path));
-      this.#isNameDurable = true;
+      if (this.#syncedBytes === 0) this.#disk.syncDirectoryNow(parentOf(this.path));
     } catch (error) {
-      throw this.#failed(error);
+      this.#failed(error, this.#syncedBytes);
+      throw error;
     }
-  }
-
-  async #sync(): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
-    try {
-      if (this.#isNameDurable) {
-        await this.#file.datasync();
-        return;
-      }
-      await Promise.all([this.#file.datasync(), this.#disk.syncDirectory(parentOf(this.path))]);
-      this.#isNameDurable = true;
-    } catch (error) {
-      throw this.#failed(error);
-    }
-  }
-
-  #failed(error: unknown): unknown {
-    if (error instanceof DiskError) this.#failure ??= error;
-    return error;
   }
 
   /** Waits for a running sync. */
   async close(): Promise<void> {
     await this.#commit.idle();
     this.#file.close();
+  }
+
+  async #sync(): Promise<void> {
+    this.#write();
+    const end = this.#writtenBytes;
+    this.#lastSyncBytes = end;
+    this.#check(end);
+    try {
+      await (this.#syncedBytes > 0
+        ? this.#file.datasync()
+        : Promise.all([this.#file.datasync(), this.#disk.syncDirectory(parentOf(this.path))]));
+    } catch (error) {
+      this.#failed(error, this.#syncedBytes);
+    }
+    this.#check(end);
+    this.#syncedBytes = end;
+  }
+
+  #write(): void {
+    const bytes = this.#entries.take();
+    if (bytes.length === 0 || this.#failure !== undefined) return;
+    try {
+      this.#file.write(bytes, this.#writtenBytes);
+      this.#writtenBytes += bytes.length;
+    } catch (error) {
+      this.#failed(error, this.#writtenBytes);
+    }
+  }
+
+  #failed(error: unknown, syncableBytes: number): void {
+    if (!(error instanceof DiskError)) throw error;
+    this.#failure = error;
+    this.#syncableBytes = syncableBytes;
+  }
+
+  #check(bytes: number): void {
+    if (this.#failure !== undefined && bytes > this.#syncableBytes) throw this.#failure;
   }
 }

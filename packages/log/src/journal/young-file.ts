@@ -1,38 +1,51 @@
 /**
  * The first segment of a young log, as a `DiskFile`. Its bytes are in memory, and the journal of
- * the data directory makes them durable (`young-logs.ts`). When the log gets its own file with the
+ * the data directory makes them durable. When the log gets its own file with the
  * same bytes, that one is used instead.
  */
-import { defined } from '@relevo/base/assert';
 import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
-import type { JournalFile } from './journal-file.ts';
-import { encodeKey } from './young-entries.ts';
-import type { YoungKey } from './young-entries.ts';
+import type { JournalAccount } from './journal-account.ts';
 
-/** The journal that a young log writes to; see `YoungLogs`. */
-export interface YoungJournal {
-  append(file: YoungFile, position: number, records: Uint8Array): JournalFile;
-}
-
+/** If the first append is larger, the log gets its own files immediately. */
+const FIRST_BYTES_MAX = 64 * 2 ** 10;
+/** Above this size a log gets its own files soon. */
+export const YOUNG_LOG_BYTES: number = 16 * 2 ** 10;
+/** Maximum size of a log until its own files exist. */
+const LOG_BYTES_MAX = 2 ** 20;
 const NOTHING = new Uint8Array(0);
+
+/** Limits the size of all young logs together. */
+export class YoungMemory {
+  usedBytes = 0;
+  readonly #bytesMax: number;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Whether a young log may grow by this many bytes. Without `file`: whether a new log may begin with them. */
+  takes(bytes: number, file: YoungFile | undefined): boolean {
+    const used = this.usedBytes + bytes;
+    if (file === undefined) return bytes <= FIRST_BYTES_MAX && used <= this.#bytesMax;
+    return file.size() + bytes <= LOG_BYTES_MAX && used <= 2 * this.#bytesMax;
+  }
+}
 
 export class YoungFile implements DiskFile {
   readonly path: string;
-  readonly key: Uint8Array;
-  readonly #journal: YoungJournal;
+  readonly #account: JournalAccount;
+  readonly #memory: YoungMemory;
   #bytes: Uint8Array = NOTHING;
   #size = 0;
   /** Counts truncations, to detect one while the file is copied. */
   #cuts = 0;
   #real: DiskFile | undefined;
-  /** Journal files with possibly unsynced entries of this log. */
-  readonly #dirty = new Set<JournalFile>();
 
-  constructor(path: string, key: YoungKey, journal: YoungJournal) {
+  constructor(path: string, account: JournalAccount, memory: YoungMemory) {
     this.path = path;
-    this.key = encodeKey(key);
-    this.#journal = journal;
+    this.#account = account;
+    this.#memory = memory;
   }
 
   get hasOwnFile(): boolean {
@@ -51,7 +64,7 @@ export class YoungFile implements DiskFile {
   moveTo(real: DiskFile): void {
     this.#real = real;
     this.#bytes = NOTHING;
-    this.#dirty.clear();
+    this.#resize(0);
   }
 
   size(): number {
@@ -63,7 +76,7 @@ export class YoungFile implements DiskFile {
       this.#real.write(bytes, position);
       return;
     }
-    this.#dirty.add(this.#journal.append(this, position, bytes));
+    this.#account.write(position, bytes);
     const end = position + bytes.length;
     if (end > this.#bytes.length) {
       const grown = new Uint8Array(this.#size === 0 ? end : Math.max(end, 2 * this.#bytes.length));
@@ -71,7 +84,7 @@ export class YoungFile implements DiskFile {
       this.#bytes = grown;
     }
     this.#bytes.set(bytes, position);
-    this.#size = end;
+    this.#resize(end);
   }
 
   readSync(into: Uint8Array, position: number): number {
@@ -88,28 +101,14 @@ export class YoungFile implements DiskFile {
     );
   }
 
-  datasync(): Promise<void> {
-    if (this.#real !== undefined) return this.#real.datasync();
-    if (this.#dirty.size === 0 || isMutated('young-log-unsynced')) return Promise.resolve();
-    if (this.#dirty.size > 1) return this.#syncAll();
-    const [file] = this.#dirty;
-    this.#dirty.clear();
-    return defined(file, 'a journal file').sync();
-  }
-
-  async #syncAll(): Promise<void> {
-    const files = [...this.#dirty];
-    this.#dirty.clear();
-    await Promise.all(files.map((file) => file.sync()));
+  async datasync(): Promise<void> {
+    if (this.#real !== undefined) await this.#real.datasync();
+    else if (!isMutated('young-log-unsynced')) await this.#account.sync();
   }
 
   datasyncNow(): void {
-    if (this.#real !== undefined) {
-      this.#real.datasyncNow();
-      return;
-    }
-    for (const file of this.#dirty) file.syncNow();
-    this.#dirty.clear();
+    if (this.#real === undefined) this.#account.syncNow();
+    else this.#real.datasyncNow();
   }
 
   truncate(size: number): void {
@@ -119,12 +118,18 @@ export class YoungFile implements DiskFile {
     }
     // Nothing to do after a failed write: it did not change the memory.
     if (size === this.#size) return;
-    this.#dirty.add(this.#journal.append(this, size, NOTHING));
-    this.#size = size;
+    this.#account.write(size, NOTHING);
+    this.#resize(size);
     this.#cuts++;
   }
 
   close(): void {
+    this.#resize(0);
     this.#real?.close();
+  }
+
+  #resize(size: number): void {
+    this.#memory.usedBytes += size - this.#size;
+    this.#size = size;
   }
 }

@@ -89,6 +89,7 @@ export class LogCheckpoints {
         if (!isDiskError(error, 'FULL')) throw health.fail('could not write the indexes', error);
       }
     }
+    durability.flushJournaled();
     if (durability.hasWork) await commit.request();
     await commit.idle();
     await epochFile.write();

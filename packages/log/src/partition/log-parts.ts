@@ -79,6 +79,7 @@ export class LogParts {
       syncParent: deps.syncParent,
       named: () => this.files.named(),
       young: deps.young,
+      journal: deps.journal?.account,
     });
     const { health, durability } = this;
     this.segments = new SegmentList(recovered.segments, {
@@ -97,11 +98,12 @@ export class LogParts {
     this.recent = new RecentWrites(deps.writes ?? new WriteCount());
   }
 
-  /** See `PartitionLog.materialize`. */
-  async materialize(): Promise<void> {
-    if (!this.files.isYoung || this.health.state !== 'online') return;
+  /** See `PartitionLog.flush`. */
+  async flush(): Promise<void> {
+    if (this.health.state !== 'online') return;
     try {
-      await this.files.make();
+      if (this.files.isYoung) await this.files.make();
+      this.durability.flushJournaled();
       if (this.health.state === 'online' && this.durability.hasWork) await this.commit.request();
     } catch (error) {
       if (!(error instanceof LogError)) throw error;

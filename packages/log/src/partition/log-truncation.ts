@@ -47,6 +47,8 @@ export class LogTruncation {
       // The file that permits synced records to be missing is in the log's directory, so that must
       // exist.
       if (end < log.recoveryPoint.offset) log.files.makeNow();
+      // The next append may go to a file of the same name, before any sync.
+      if (end <= log.segments.active.baseOffset) log.durability.releaseJournaledNow();
       log.recoveryPoint.lower(end, log.syncedSegment.needs);
       log.syncedSegment.truncatedTo(end);
       this.#removeFrom(end);
@@ -65,6 +67,7 @@ export class LogTruncation {
     const facts = { directory: log.directory, from: log.endOffset, to: offset };
     log.files.makeNow();
     try {
+      log.durability.releaseJournaledNow();
       this.#compaction.beforeTruncatingTo(ZERO);
       log.recoveryPoint.beforeEmptying();
       log.syncedSegment.truncatedTo(ZERO);

@@ -17,6 +17,8 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { Allocate } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
+import type { JournalAccount } from '../journal/journal-account.ts';
+import type { Segment } from '../segment/segment.ts';
 import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
 import { prepareBatch } from './leader-batch.ts';
 import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.ts';
@@ -42,7 +44,7 @@ import { recoverLog } from '../recovery/recovery.ts';
 import type { RetentionHold } from './retention.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import type { Urgency } from '../files/slots.ts';
-import { runNow } from '../files/steps.ts';
+import { runNow, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
 import type { TransactionState } from '../producers/transaction-state.ts';
@@ -89,6 +91,8 @@ export class PartitionLog {
     const cache = deps.cache ?? new SegmentCache();
     try {
       const recovered = yield* recoverLog(options, { ...deps, cache });
+      if (deps.journal !== undefined)
+        yield* settleJournal(deps.journal.account, recovered.segments);
       return new PartitionLog(options, new LogParts(options, deps, cache, recovered));
     } catch (error) {
       if (isDiskError(error, 'FULL')) deps.space?.exhausted(0);
@@ -143,7 +147,7 @@ export class PartitionLog {
   get isYoung(): boolean {
     return !this.#parts.files.isMade || this.#parts.durability.isYoung;
   }
-  /** Its records are only in the journal of young logs. */
+  /** It is young: its records are only in the journal. */
   get isInJournal(): boolean {
     return this.#parts.files.isYoung;
   }
@@ -234,9 +238,9 @@ export class PartitionLog {
     return this.#parts.files.make(urgency);
   }
 
-  /** Creates files for a young log, asynchronously. Errors are ignored: it will be tried again. */
-  materialize(): Promise<void> {
-    return this.#parts.materialize();
+  /** Syncs the records that rely on the journal in the log's own files. Errors are ignored: it will be tried again. */
+  flush(): Promise<void> {
+    return this.#parts.flush();
   }
 
   /**
@@ -353,7 +357,7 @@ export class PartitionLog {
 
   /**
    * Reads the batch with `offset`, or the one after its gap. It opens the file by name, so it notices
-   * a removed or replaced one. A young log must `materialize` first. Rejects like `read`.
+   * a removed or replaced one. A young log must `flush` first. Rejects like `read`.
    */
   readStored(offset: Offset): Promise<Uint8Array> {
     return this.#reads.readStored(offset);
@@ -479,4 +483,16 @@ export class PartitionLog {
     };
     return this.#parts.files.remove({ idle, renamed });
   }
+}
+
+/** A log begins without needed entries, and without live ones for places that it may write to. */
+function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
+  const last = account.lastAppend;
+  if (last === undefined) return;
+  const segment = segments.find((each) => each.baseOffset === last.segment && each.sizeBytes > 0);
+  // Only if the log has gone offline, and is opened again without a restart.
+  const isNeeded = account.neededFrom < Infinity;
+  if (isNeeded && segment !== undefined) yield syncStep(segment.file());
+  if (isNeeded || (segment?.sizeBytes ?? 0) < last.end)
+    yield { isShort: false, now: () => account.releaseNow(), later: () => account.release() };
 }

@@ -10,7 +10,7 @@ import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
-import { YOUNG_LOG_BYTES } from '../journal/young-logs.ts';
+import { YOUNG_LOG_BYTES } from '../journal/young-file.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
 import type { LogParts } from './log-parts.ts';
@@ -48,9 +48,11 @@ export class SegmentWriter {
       if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
       log.endOffset = header.nextOffset;
     }
-    log.durability.changed(segment);
+    const mayJournal =
+      log.config.flushMode === 'sync' && log.files.isMade && log.deps.space?.isLow !== true;
+    log.durability.appended(segment, bytes, mayJournal);
     log.recent.note(first.baseOffset, bytes.length);
-    if (log.files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void log.materialize();
+    if (log.files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void log.flush();
   }
 
   /** Returns the segment that got the bytes. `timestamp`: the latest one of the first batch. */

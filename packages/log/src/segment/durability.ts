@@ -2,17 +2,25 @@
  * Tracks which changes of a log are not durable yet, and syncs them: changed segments and files,
  * the directory if names changed, and its parent for a new log. They are synced in parallel; an
  * offset counts as synced when all are done.
+ *
+ * If nothing but small appends is pending, they have copies in the journal, and only that is synced.
  */
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
 import { METADATA_FILE } from '../files/file-names.ts';
 import { isDiskError, noRoomFor } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
 import type { Slots } from '../files/slots.ts';
+import type { JournalAccount } from '../journal/journal-account.ts';
+
+/** With more bytes per sync than this, a sync of the segment costs less than writing them twice. */
+const JOURNALED_BYTES_MAX = 48 * 2 ** 10;
 
 export interface DurabilityDeps {
+  readonly journal?: JournalAccount | undefined;
   /** Runs after the first sync, before any offset counts as synced. */
   readonly beforeFirst?: (() => Promise<void>) | undefined;
   /** Syncs the data directory, in one call for many logs. */
@@ -39,9 +47,17 @@ export class Durability {
   /** Everything below is durable when the current run ends. */
   #runEnd: Offset;
   /** Truncated since the last run began. */
-  #truncated: Set<Segment> = new Set();
+  readonly #truncated: Set<Segment> = new Set();
   /** Truncated before the current run, which makes the truncation durable. */
-  #truncatedInRun: Set<Segment> = new Set();
+  readonly #truncatedInRun: Set<Segment> = new Set();
+  /** The segment with appends that rely on the journal, and the one for which the current run ends that. */
+  #journaled: Segment | undefined;
+  #flushing: Segment | undefined;
+  /** The next run releases the log's entries in the journal. It gets no new ones until then. */
+  #mustRelease = false;
+  /** Appended since the last run began, and before that run. */
+  #appendedBytes = 0;
+  #runBytes = 0;
 
   readonly #deps: DurabilityDeps;
   #isFirst = true;
@@ -64,8 +80,11 @@ export class Durability {
     return this.#isNew;
   }
 
+  /** The next run must sync files of the log. */
   get hasWork(): boolean {
-    return this.#segments.size > 0 || this.#files.size > 0 || this.#namesChanged;
+    return (
+      this.#segments.size > 0 || this.#files.size > 0 || this.#namesChanged || this.#mustRelease
+    );
   }
 
   /**
@@ -76,8 +95,41 @@ export class Durability {
     return this.#truncated.has(segment) || this.#truncatedInRun.has(segment);
   }
 
-  changed(segment: Segment): void {
-    this.#segments.add(segment);
+  /** `bytes` are now at the end of the segment. */
+  appended(segment: Segment, bytes: Uint8Array, mayJournal: boolean): void {
+    this.#appendedBytes += bytes.length;
+    const isSmall = Math.max(this.#appendedBytes, this.#runBytes) <= JOURNALED_BYTES_MAX;
+    const journal =
+      mayJournal && isSmall && !this.#isNew && !this.hasWork ? this.#deps.journal : undefined;
+    if (journal?.copy(segment.baseOffset, segment.sizeBytes - bytes.length, bytes) === true)
+      this.#journaled = segment;
+    else this.#segments.add(segment);
+  }
+
+  /** After the next run, the log needs none of the entries that it has in the journal now. */
+  flushJournaled(): void {
+    if (this.#journaled !== undefined) this.#segments.add(this.#journaled);
+  }
+
+  /** After the next run, a start replays no earlier append. Only then may other bytes take its place. */
+  releaseJournaled(): void {
+    this.#mustRelease ||= this.#deps.journal?.lastAppend !== undefined;
+  }
+
+  /** The same at once, blocking. Throws a DiskError, or a LogError (`diskFull`). */
+  releaseJournaledNow(): void {
+    const { journal } = this.#deps;
+    if (journal?.lastAppend === undefined) return;
+    for (const segment of [this.#flushing, this.#journaled]) {
+      if (segment?.isRemoved === false) segment.file().datasyncNow();
+    }
+    this.flushJournaled();
+    this.#journaled = undefined;
+    try {
+      journal.releaseNow();
+    } catch (error) {
+      throw this.#notNoted(error, 'the journal');
+    }
   }
 
   /** A file in the log's directory was replaced. */
@@ -150,20 +202,29 @@ export class Durability {
 
   /**
    * Makes all changes reported so far durable. `logEnd` is the current end of the log. Rejects with
-   * a LogError (`diskFull`) if everything is synced but there was no room to note that the log has
-   * records; it can then be called again. After any other rejection it is unknown what is on the
+   * a LogError (`diskFull`) if everything is synced but there was no room for an entry in a file of the
+   * data directory; it can then be called again. After any other rejection it is unknown what is on the
    * disk.
    */
   async run(logEnd: Offset): Promise<void> {
     this.#runEnd = logEnd;
-    this.#truncatedInRun = this.#truncated;
-    this.#truncated = new Set();
-    if (this.hasWork) await this.#workInTurn();
+    this.#runBytes = this.#appendedBytes;
+    this.#appendedBytes = 0;
+    let syncsFiles = this.hasWork;
+    if (!syncsFiles && this.#journaled !== undefined && !isMutated('journal-unsynced')) {
+      try {
+        await this.#deps.journal?.sync();
+      } catch (error) {
+        if (!(error instanceof DiskError)) throw error;
+        // The segment has the same bytes.
+        syncsFiles = !isMutated('journal-failure-ignored');
+      }
+    }
+    if (syncsFiles) await this.#syncFiles();
     if (this.#isFirst && this.#runEnd > this.#end) {
       await this.#noteFirst();
       this.#isFirst = false;
     }
-    this.#truncatedInRun.clear();
     if (this.#runEnd > this.#end) this.#end = this.#runEnd;
   }
 
@@ -171,20 +232,38 @@ export class Durability {
     try {
       await this.#deps.beforeFirst?.();
     } catch (error) {
-      throw isDiskError(error, 'FULL')
-        ? noRoomFor(`an entry for ${this.#directory} in the file durable-logs`, error)
-        : error;
+      throw this.#notNoted(error, 'the file durable-logs');
     }
   }
 
-  #workInTurn(): Promise<void> {
-    const { young } = this.#deps;
-    return this.#isNew && young !== undefined
+  #notNoted(error: unknown, where: string): unknown {
+    const what = `an entry for ${this.#directory} in ${where}`;
+    return isDiskError(error, 'FULL') ? noRoomFor(what, error) : error;
+  }
+
+  async #syncFiles(): Promise<void> {
+    const { young, journal } = this.#deps;
+    const mustRelease = this.#mustRelease;
+    for (const segment of this.#truncated) this.#truncatedInRun.add(segment);
+    this.#truncated.clear();
+    await (this.#isNew && young !== undefined
       ? young.run('ends', () => this.#work())
-      : this.#work();
+      : this.#work());
+    if (mustRelease) {
+      await journal?.release().catch((error: unknown) => {
+        throw this.#notNoted(error, 'the journal');
+      });
+      this.#mustRelease = false;
+    }
+    this.#truncatedInRun.clear();
   }
 
   async #work(): Promise<void> {
+    const journal = this.#journaled && this.#deps.journal;
+    journal?.flushBegins();
+    this.flushJournaled();
+    this.#flushing = this.#journaled;
+    this.#journaled = undefined;
     const segments = [...this.#segments];
     const removed = this.#removed;
     const work: Promise<void>[] = [];
@@ -201,13 +280,15 @@ export class Durability {
     this.#parentChanged = false;
     const isNew = this.#isNew;
     await (work.length === 1 ? work[0] : Promise.all(work));
+    this.#flushing = undefined;
+    journal?.flushed();
     if (isNew) {
       this.#isNew = false;
       this.#firstSegmentIsDurable = true;
       this.#deps.named?.();
     }
     for (const segment of segments) {
-      if (!this.#segments.has(segment)) segment.unpin();
+      if (!this.#segments.has(segment) && segment !== this.#journaled) segment.unpin();
     }
     for (const segment of removed) segment.purge();
   }

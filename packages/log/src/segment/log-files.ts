@@ -1,7 +1,6 @@
 /**
  * Creates and deletes the files of a log. A new log has no files until its first records, so an
- * unused partition costs no disk space. The first records go to the journal of young logs, if there
- * is one (`young-logs.ts`):
+ * unused partition costs no disk space. The first records go to the journal, if there is one:
  *
  *     unmade ──(first records)──> young ──(its turn, or it has grown)──> made
  *        └──────────────(no journal, or the journal is full)──────────────^
@@ -11,6 +10,7 @@
  * directory, which is renamed when it durably contains the whole log. Without a journal, both ways
  * may create the same file: each keeps what it finds.
  */
+import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -30,7 +30,7 @@ import { deletedDirectory } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Urgency } from '../files/slots.ts';
-import type { YoungFile } from '../journal/young-file.ts';
+import { YoungFile } from '../journal/young-file.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -44,7 +44,7 @@ export interface LogFilesDeps {
   readonly topicId: Uuid;
   /** Set if the directory name does not contain the whole topic name. */
   readonly topic: string | undefined;
-  readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'young' | 'youngLogs'>;
+  readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'young' | 'journal'>;
   readonly segments: SegmentList;
   readonly health: LogHealth;
   readonly durability: Durability;
@@ -68,7 +68,7 @@ export class LogFiles {
   /** Undefined in the states unmade and made. */
   #young: YoungFile | undefined;
   /** It has its own file now, but the name of the directory is not durable yet. */
-  #unsettled: YoungFile | undefined;
+  #isUnsettled = false;
   /** The directory may exist already, although not all files do. */
   #isBegun = false;
   #isClosed = false;
@@ -90,11 +90,9 @@ export class LogFiles {
   /** Whether this many bytes can be appended without creating files first. */
   takes(bytes: number): boolean {
     if (this.#isMade) return true;
-    const { youngLogs } = this.#host.deps;
-    if (youngLogs === undefined) return false;
-    if (this.#young !== undefined) return youngLogs.hasRoomFor(this.#young, bytes);
-    // If there is a directory, the journal entries are ignored.
-    return !this.#isBegun && youngLogs.takes(bytes);
+    // If there is a directory, the entries of a young log are ignored.
+    const memory = this.#isBegun ? undefined : this.#host.deps.journal?.youngMemory;
+    return memory?.takes(bytes, this.#young) ?? false;
   }
 
   /** Call it before each append, with its size. Throws like `makeNow`. */
@@ -108,8 +106,10 @@ export class LogFiles {
     const { deps, segments, directory } = this.#host;
     const { active } = segments;
     const path = `${directory}/${offsetFileName(active.baseOffset, LOG_SUFFIX)}`;
-    this.#young = deps.youngLogs?.begin(path);
-    if (this.#young !== undefined) active.beginIn(this.#young);
+    const { account, youngMemory, onYoung } = defined(deps.journal, 'the journal of a young log');
+    this.#young = new YoungFile(path, account, youngMemory);
+    active.beginIn(this.#young);
+    onYoung();
   }
 
   /** See `PartitionLog.make`. */
@@ -159,7 +159,7 @@ export class LogFiles {
   #remove(steps: RemovalSteps): Promise<void> {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
-    if (this.#young !== undefined) return this.#removeYoung(this.#young, steps);
+    if (this.#young !== undefined) return this.#removeYoung(steps);
     // The topic id of a log that is made was compared when it was opened.
     const isOwn =
       this.#isMade ||
@@ -171,11 +171,10 @@ export class LogFiles {
     return this.#removeAll(deleted, steps);
   }
 
-  async #removeYoung(young: YoungFile, { idle, renamed }: RemovalSteps): Promise<void> {
+  async #removeYoung({ idle, renamed }: RemovalSteps): Promise<void> {
     const { deps, directory } = this.#host;
     deps.disk.removeTree(directory + TEMPORARY_SUFFIX);
-    const gone = deps.youngLogs?.gone(young);
-    await Promise.all([idle(), gone]);
+    await Promise.all([idle(), deps.journal?.account.release()]);
     await renamed();
   }
 
@@ -315,16 +314,16 @@ export class LogFiles {
     const { directory, deps, durability } = this.#host;
     deps.disk.rename(aside, directory);
     this.#young = undefined;
-    this.#unsettled = young;
+    this.#isUnsettled = true;
     this.#isMade = true;
     durability.named();
     young.moveTo(real);
   }
 
-  /** The name of the directory is durable, so the journal can drop the log. */
+  /** The name of the directory is durable. Live entries in the journal would now hide a loss of it. */
   named(): void {
-    if (this.#unsettled !== undefined) this.#host.deps.youngLogs?.settled(this.#unsettled);
-    this.#unsettled = undefined;
+    if (this.#isUnsettled) this.#host.deps.journal?.account.releaseLater();
+    this.#isUnsettled = false;
   }
 
   #made(): void {

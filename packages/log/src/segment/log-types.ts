@@ -9,7 +9,8 @@ import type { SegmentCache } from './segment-cache.ts';
 import type { Slots } from '../files/slots.ts';
 import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
-import type { YoungFile } from '../journal/young-file.ts';
+import type { JournalAccount } from '../journal/journal-account.ts';
+import type { YoungMemory } from '../journal/young-file.ts';
 
 export interface RecoveryOptions {
   readonly directory: string;
@@ -63,8 +64,8 @@ export interface PartitionLogDeps {
   readonly codecs?: Decompressor;
   /** Limits how many new logs are created or first synced at once. Default: no limit. */
   readonly young?: Slots;
-  /** Stores the first records of a new log. Default: it gets its own files immediately. */
-  readonly youngLogs?: YoungHome;
+  /** Default: the log gets its own files immediately, and syncs each append there. */
+  readonly journal?: LogJournal;
   /** Syncs the data directory. Default: the log syncs it itself. */
   readonly syncParent?: () => Promise<void>;
   /**
@@ -94,17 +95,12 @@ export interface PartitionLogDeps {
   readonly onOffline?: (reason: LogError) => void;
 }
 
-/** The journal of young logs, as one log sees it. */
-export interface YoungHome {
-  /** Whether a new log whose first append has this many bytes should go to the journal. */
-  takes(bytes: number): boolean;
-  hasRoomFor(file: YoungFile, bytes: number): boolean;
-  /** Creates the file of the first segment in the journal. `path` is its later path. */
-  begin(path: string): YoungFile;
-  /** The log durably has its own file, so the journal can drop it. */
-  settled(file: YoungFile): void;
-  /** The log was deleted. Durable when this resolves. */
-  gone(file: YoungFile): Promise<void>;
+/** The journal, as one log sees it. */
+export interface LogJournal {
+  readonly account: JournalAccount;
+  readonly youngMemory: YoungMemory;
+  /** The log has got its first records, and has no files. */
+  readonly onYoung: () => void;
 }
 
 export interface Appended {

@@ -137,6 +137,7 @@ export class SegmentList {
     for (const segment of dropped) durability.removed(segment);
     const { active } = this;
     const end = active.truncateTo(offset);
+    durability.releaseJournaled();
     if (active.sizeBytes > 0) durability.truncated(active, end);
     else {
       // The next append must use this file, because a new one would have the same name. So make the

@@ -13,8 +13,10 @@ interface Entry {
   readonly source?: string;
   /** Of a directory, once it has been listed. */
   children?: Map<string, Entry>;
-  /** Of a file, once it has been written to. */
-  bytes?: Uint8Array;
+  /** What was written to a file, in order. */
+  writes?: { readonly position: number; bytes: Uint8Array }[];
+  /** Truncations have removed the source's bytes from here on. */
+  sourceEnd?: number;
   /** Of a file that was truncated or written to. A truncation does not read the file. */
   size?: number;
 }
@@ -130,9 +132,16 @@ class OverlayFile implements DiskFile {
 
   readSync(into: Uint8Array, position: number): number {
     const part = into.subarray(0, Math.max(0, this.size() - position));
-    const { bytes } = this.#entry;
-    if (bytes === undefined) return this.#source?.readSync(part, position) ?? 0;
-    part.set(bytes.subarray(position, position + part.length));
+    const { writes = [], sourceEnd = Infinity } = this.#entry;
+    const kept = part.subarray(0, Math.max(0, sourceEnd - position));
+    part.fill(0, this.#source?.readSync(kept, position) ?? 0);
+    for (const { position: at, bytes } of writes) {
+      const [from, to] = [
+        Math.max(at, position),
+        Math.min(at + bytes.length, position + part.length),
+      ];
+      if (from < to) part.set(bytes.subarray(from - at, to - at), from - position);
+    }
     return part.length;
   }
 
@@ -142,15 +151,14 @@ class OverlayFile implements DiskFile {
   }
 
   write(bytes: Uint8Array, position: number): void {
-    const whole = new Uint8Array(Math.max(this.size(), position + bytes.length));
-    this.readSync(whole, 0);
-    whole.set(bytes, position);
-    this.#entry.bytes = whole;
-    this.#entry.size = whole.length;
+    (this.#entry.writes ??= []).push({ position, bytes: new Uint8Array(bytes) });
+    this.#entry.size = Math.max(this.size(), position + bytes.length);
   }
 
   truncate(size: number): void {
-    if (size > this.size()) this.write(new Uint8Array(0), size);
+    for (const write of this.#entry.writes ?? [])
+      write.bytes = write.bytes.subarray(0, Math.max(0, size - write.position));
+    this.#entry.sourceEnd = Math.min(this.#entry.sourceEnd ?? Infinity, size);
     this.#entry.size = size;
   }
 

@@ -12,7 +12,7 @@ import {
 } from '@relevo/controller/features';
 import { nearest } from '@relevo/base/nearest';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { YOUNG_BYTES_MAX } from '@relevo/log/journal/young-logs';
+import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
@@ -155,7 +155,7 @@ const fields = {
   'deleted.topic.directory.retention.ms': milliseconds(0).default(3_600_000),
   'log.message.timestamp.type': oneOf('CreateTime', 'LogAppendTime').default('CreateTime'),
   'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
-  'log.young.bytes.max': integer(0, 1024 * MIB).default(YOUNG_BYTES_MAX),
+  'log.young.bytes.max': integer(0, 1024 * MIB).default(JOURNAL_BYTES),
   ...groupFields,
   ...shareCoordinatorFields,
   ...transactionFields,
@@ -362,8 +362,8 @@ export interface NodeConfig
   /** Appends are refused if less than this is free on the disk. Default: 64 MiB. */
   readonly 'log.disk.reserve.bytes': number;
   /**
-   * New partitions share one journal until they get files of their own. This is its maximum size.
-   * 0: they get their own files at once. Default: 32 MiB.
+   * How much new partitions may keep in the journal, and the size of its files.
+   * 0: no journal. Default: 32 MiB.
    */
   readonly 'log.young.bytes.max': number;
   /**

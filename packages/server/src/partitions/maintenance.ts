@@ -7,6 +7,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { WaitNews } from '@relevo/broker/replica-state';
+import { JOURNAL_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -28,8 +29,8 @@ import { TurnPace } from './turn-pace.ts';
 const SYNC_HANGS_MS = 3_000;
 export const TICK_MS = 500;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
-/** How often young logs get files of their own. */
-const SETTLE_INTERVAL_MS = 1_000;
+/** How often records move from the journal to their logs' own files. */
+const FLUSH_INTERVAL_MS = 1_000;
 /** How often free disk space is checked when nothing is appended. */
 export const SPACE_CHECK_MS = 5_000;
 /**
@@ -86,7 +87,11 @@ export class Maintenance {
       this.#deps.directory.space.check();
       this.#deps.retention.reviewSpace();
     });
-    this.#every(SETTLE_INTERVAL_MS, () => this.#deps.directory.materializeSome());
+    this.#every(FLUSH_INTERVAL_MS, () => {
+      const { directory, image } = this.#deps;
+      if (levelOf(image().features, METADATA_VERSION) >= JOURNAL_LEVEL) directory.journalAppends();
+      directory.flushSome();
+    });
     this.#every(this.#deps.retentionCheckMs, () => this.#deps.retention.run());
   }
 

@@ -33,7 +33,10 @@ export function holdsBatch(
     return Buffer.from(buffer, byteOffset, length).lastIndexOf(header) >= 0;
   };
   const segments = durableFiles(disk, directoryOf(dataDir, name), /\.log$/);
-  if (segments.some(hasHeader) || durableFiles(disk, dataDir, /^young-logs/).some(hasHeader))
+  if (
+    segments.some(hasHeader) ||
+    durableFiles(disk, dataDir, /^(journal|young-logs)/).some(hasHeader)
+  )
     return true;
   // Retention may have deleted the batch, or compaction may have rewritten it.
   const last = nextOffsetAt(header) - 1;

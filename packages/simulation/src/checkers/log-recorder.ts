@@ -4,7 +4,7 @@ import { partitionName } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
 import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
-import { scanEntries } from '@relevo/log/journal/young-entries';
+import { scanEntries } from '@relevo/log/journal/entries';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';
@@ -18,7 +18,7 @@ import type { ReplicaOnDisk } from './replica-checker.ts';
 
 /** The first segment may have been opened in a directory with a temporary suffix. */
 const SEGMENT = /\/(?!__cluster_metadata)(\w+(?:-\d+)+)[^/]*\/\d+\.log$/;
-const JOURNAL = /\/young-logs\.\d+$/;
+const JOURNAL = /\/(journal|young-logs)\.\d+$/;
 const STATES = [
   'Empty',
   'Ongoing',
@@ -145,7 +145,9 @@ export function watchAppends(
     if (partition !== undefined) listener(partition, bytes);
     if (!JOURNAL.test(path)) return;
     scanEntries(bytes, crc32c, {
-      entry: ({ name }, { records }) => listener(name, records),
+      entry: ({ name }, { kind, records }) => {
+        if (kind === 'young') listener(name, records);
+      },
       bad: () => world.fail(new Error(`${path}: a write is not a whole entry`)),
     });
   });

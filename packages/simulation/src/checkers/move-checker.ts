@@ -1,7 +1,7 @@
 /** Checks what a change of the replicas may do (M1, M2), and what it must leave behind (M3). */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
-import { readYoungLogs } from '@relevo/log/journal/young-logs';
+import { withJournal } from '@relevo/log/tools/journal-view';
 import { show } from './metadata-watcher.ts';
 import { directoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
@@ -41,13 +41,12 @@ function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boole
 
 /** The logs on this disk whose partitions are on other brokers. */
 export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: ReplicaOnDisk): string[] {
-  const young = readYoungLogs(disk.port(), dataDir);
-  return [...image.topicsById.values()].flatMap(({ name: topic, id, partitions }) =>
+  const view = withJournal(disk.port(), dataDir).disk;
+  return [...image.topicsById.values()].flatMap(({ name: topic, partitions }) =>
     partitions.flatMap(({ replicas }, number) => {
       if (replicas.some((replica) => replica === broker)) return [];
       const name = partitionName(topic, number);
-      const isThere = disk.lookup(directoryOf(dataDir, name)) !== undefined;
-      return isThere || young.get(name)?.topicId === id
+      return view.exists(directoryOf(dataDir, name))
         ? `M3: broker ${broker} still has a log of ${name}`
         : [];
     }),

@@ -4,7 +4,10 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import { parseOffsetFileName, parsePartitionName } from '@relevo/log/files/file-names';
 import { partitionDirectory } from '@relevo/log/files/partition-directory';
-import { journalNumber, youngContents } from '@relevo/log/journal/young-logs';
+import type { Entry } from '@relevo/log/journal/entries';
+import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
+import { crc32c } from '@relevo/record/crc32c';
+import type { TreeNode } from '../world/disk-image.ts';
 import { partsOf } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
@@ -26,25 +29,31 @@ interface StoredBatch {
 export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
   const directory = directoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) {
-    const journal = disk.list(dataDir).filter((entry) => journalNumber(entry.name) !== undefined);
-    return youngBatches(
-      journal.map((entry) => [entry.name, disk.contents(`${dataDir}/${entry.name}`)] as const),
-      name,
-    );
+    const entries = journalEntries(disk.lookup(dataDir), 'visible', name);
+    return entries.filter(({ kind }) => kind === 'young').flatMap(batchesOfEntry);
   }
   const files = disk.list(directory).filter((entry) => entry.name.endsWith('.log'));
   return files.flatMap(({ name: file }) => batchesIn(disk.contents(`${directory}/${file}`), file));
 }
 
-/** The batches of a log that is only in the journal. */
-function youngBatches(
-  journal: readonly (readonly [string, Uint8Array])[],
+/** The live entries of a log in the journal of a data directory. */
+function journalEntries(
+  root: TreeNode | undefined,
+  version: 'visible' | 'durable',
   name: string,
-): StoredBatch[] {
-  const inOrder = journal.toSorted(([a], [b]) => (journalNumber(a) ?? 0) - (journalNumber(b) ?? 0));
-  const found = youngContents(inOrder.map(([, bytes]) => bytes)).get(name);
-  return found === undefined ? [] : batchesIn(found.content.bytes(), 'the journal of young logs');
+): Entry[] {
+  if (root?.kind !== 'directory') return [];
+  const files = [...root[version]].flatMap(([path, node]) => {
+    const number = journalNumber(path);
+    return node.kind === 'file' && number !== undefined ? { number, path, node } : [];
+  });
+  const reader = new JournalReader(crc32c);
+  for (const { number, path, node } of files.sort((a, b) => a.number - b.number))
+    reader.read(number, path, node[version].view());
+  return reader.logs.get(name)?.entries ?? [];
 }
+
+const batchesOfEntry = ({ records }: Entry): StoredBatch[] => batchesIn(records, 'the journal');
 
 /** The directory of a replica, by the name of its partition. */
 export function directoryOf(dataDir: string, name: string): string {
@@ -72,22 +81,17 @@ export function batchesIn(bytes: Uint8Array, file: string): StoredBatch[] {
 export function durableEnd(disk: SimulatedDisk, dataDir: string, name: string): number {
   const directory = disk.image.durable(partsOf(directoryOf(dataDir, name)));
   let end = 0;
-  if (directory?.kind !== 'directory') {
-    const root = disk.image.durable(partsOf(dataDir));
-    if (root?.kind !== 'directory') return 0;
-    const journal = [...root.durable].flatMap(([fileName, node]) =>
-      node.kind === 'file' && journalNumber(fileName) !== undefined
-        ? [[fileName, node.durable.view()] as const]
-        : [],
-    );
-    return (youngBatches(journal, name).at(-1)?.lastOffset ?? -1) + 1;
-  }
-  for (const [fileName, node] of [...directory.durable].sort(([a], [b]) => (a < b ? -1 : 1))) {
+  const files = directory?.kind === 'directory' ? [...directory.durable] : [];
+  for (const [fileName, node] of files.sort(([a], [b]) => (a < b ? -1 : 1))) {
     if (node.kind !== 'file' || !fileName.endsWith('.log')) continue;
     // Retention may have left only an empty segment.
     if (end === 0) end = parseOffsetFileName(fileName)?.offset ?? 0;
     for (const batch of batchesIn(node.durable.view(), fileName)) end = batch.lastOffset + 1;
   }
+  const kind = directory === undefined ? 'young' : 'append';
+  const entries = journalEntries(disk.image.durable(partsOf(dataDir)), 'durable', name);
+  for (const batch of entries.filter((each) => each.kind === kind).flatMap(batchesOfEntry))
+    end = Math.max(end, batch.lastOffset + 1);
   return end;
 }
 

@@ -236,7 +236,7 @@ class InjuriesRun {
       case 'truncate':
         return this.#truncate(log);
       case 'settle':
-        await log.materialize();
+        await log.flush();
         return;
       case 'restart':
         if (!this.#prng.chance(0.2)) return;

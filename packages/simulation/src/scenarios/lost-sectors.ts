@@ -1,12 +1,12 @@
 /**
  * All brokers are killed, or lose power while nothing is written. One disk loses synced sectors at
- * the end of its logs or of its journal of young logs, so it looks like the result of a power cut.
+ * the end of its logs or of its journal, so it looks like the result of a power cut.
  * Or it loses whole batches at the end of its logs, which leaves no trace at all.
  * The brokers start again in any order. Replicas that lack records must not lead or make others
  * truncate, and no acknowledged record is lost.
  */
 import { partitionName } from '@relevo/base/ids';
-import { journalNumber } from '@relevo/log/journal/young-logs';
+import { journalNumber } from '@relevo/log/journal/journal-reader';
 import { batchesOf } from '@relevo/record/validate';
 import { directoryOf } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';

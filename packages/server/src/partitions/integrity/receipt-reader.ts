@@ -93,7 +93,7 @@ export class ReceiptReader {
     }
     const { log } = partition;
     // A young log is read from memory until it has its own files.
-    await log.materialize();
+    if (log.isInJournal) await log.flush();
     const bytes = await log.readStored(offset as Offset);
     const meanwhile = withoutReading(partition, claim);
     if (meanwhile !== undefined) return meanwhile;

@@ -1,11 +1,13 @@
 import { concatBytes } from '@relevo/base/bytes';
-import { NO_ENTRY, encodeEntry, encodeKey, scanEntries } from '@relevo/log/journal/young-entries';
+import { EntryWriter, encodeKey, scanEntries } from '@relevo/log/journal/entries';
 import { crc32c } from '@relevo/record/crc32c';
 import { expect, test } from 'vitest';
 
 const key = encodeKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
 const records = new Uint8Array(50).fill(7);
-const entry = encodeEntry({ kind: 'records', key, position: 0, records }, NO_ENTRY, crc32c);
+const writer = new EntryWriter(crc32c);
+writer.add(key, { kind: 'young', position: 0, records });
+const entry = writer.take();
 
 function gapsOf(...parts: Uint8Array[]): string[] {
   const gaps: string[] = [];

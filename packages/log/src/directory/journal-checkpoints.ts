@@ -1,0 +1,110 @@
+/** Decides when the records in the journal are synced in their logs' own files, so that journal files can go. */
+import { DiskError } from '@relevo/base/ports';
+import { runNow } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import type { JournalAccount } from '../journal/journal-account.ts';
+import { inBatches } from './directory-checkpoints.ts';
+import type { DirectoryParts } from './directory-parts.ts';
+
+/** How many young logs get their files per step, and at most after a pause. */
+const PER_STEP = 5;
+const AT_ONCE = 100;
+/** Steps that a new log waits, and one whose files could not be created. */
+const FIRST_WAIT = 2;
+const RETRY_WAIT = 100;
+/** A log without entries for this many steps is synced, so that a start need not replay it. */
+const IDLE_WAIT = 30;
+/** After this many steps, every log that is still needed should be open. */
+const UNOPENED_WAIT = 300;
+/** Few, because the syncs that producers wait for use the same disk. */
+const FLUSHES_AT_A_TIME = 2;
+
+export class JournalCheckpoints {
+  readonly #parts: DirectoryParts;
+  /** Young logs, oldest first, with the first step that may create their files. */
+  readonly #young: Map<string, number> = new Map();
+  #steps = 0;
+  #allowance: number = AT_ONCE;
+  #isFlushing = false;
+  #isClosed = false;
+
+  constructor(parts: DirectoryParts) {
+    this.#parts = parts;
+  }
+
+  youngLogBegan(name: string): void {
+    this.#young.set(name, this.#steps + FIRST_WAIT);
+  }
+
+  /** If entries may be lost, that is recorded durably first. */
+  *replay(name: string): Steps<void> {
+    const { journal, failedLogs } = this.#parts;
+    const mayLack = journal.found.get(name)?.mayLack === true;
+    if (mayLack && failedLogs.isChanged) yield failedLogs.writeStep();
+    yield* journal.replay(name);
+  }
+
+  /** Blocking. A log that fails is tried again later. */
+  replayUnopened(max: number): void {
+    const { journal, opening, names } = this.#parts;
+    let replayed = 0;
+    for (const log of journal.found.values()) {
+      if (log.isDamaged || opening.has(log.name) || names.isProvisional(log)) continue;
+      if (replayed++ === max) return;
+      try {
+        runNow(this.replay(log.name));
+      } catch (error) {
+        if (!(error instanceof DiskError)) throw error;
+      }
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  /** See `LogDirectory.flushSome`. */
+  step(isSpaceLow: boolean): void {
+    const { journal, logs } = this.#parts;
+    if (this.#isClosed) return;
+    this.#steps++;
+    this.#materializeSome();
+    const { overdueBelow } = journal.files;
+    if (overdueBelow > 0 || this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP);
+    const due = journal.live().filter((account) => {
+      const isIdle = ++account.idleSteps >= IDLE_WAIT;
+      const hasFiles = logs.get(account.log.name)?.isInJournal === false;
+      return account.neededFrom < overdueBelow || (hasFiles && (isIdle || isSpaceLow));
+    });
+    if (!this.#isFlushing) void this.#flush(due);
+  }
+
+  async #flush(due: readonly JournalAccount[]): Promise<void> {
+    const { journal, logs } = this.#parts;
+    const flush = async (account: JournalAccount): Promise<void> => {
+      await logs.get(account.log.name)?.flush();
+      const isIdle = account.idleSteps >= IDLE_WAIT && account.neededFrom === Infinity;
+      if (!isIdle || this.#isClosed) return;
+      account.idleSteps = 0;
+      account.releaseLater();
+    };
+    this.#isFlushing = true;
+    await inBatches(due, flush, undefined, FLUSHES_AT_A_TIME);
+    if (!this.#isClosed) await journal.files.trim();
+    this.#isFlushing = false;
+  }
+
+  #materializeSome(): void {
+    this.#allowance = Math.min(AT_ONCE, this.#allowance + PER_STEP);
+    for (const [name, from] of this.#young) {
+      if (this.#allowance < 1) return;
+      if (from > this.#steps) continue;
+      const log = this.#parts.logs.get(name);
+      if (log?.isInJournal === true && log.state === 'online') {
+        this.#allowance--;
+        this.#young.set(name, this.#steps + RETRY_WAIT);
+        void log.flush();
+      } else this.#young.delete(name);
+    }
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * The files of the journal. Each start begins a new one. They are deleted oldest first, so that no
+ * entry outlives the one that releases it.
+ */
+import { DiskError } from '@relevo/base/ports';
+import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { GroupCommit } from '../files/group-commit.ts';
+import { JournalFile } from './journal-file.ts';
+import type { StoredFile } from './journal-reader.ts';
+
+/** With the bytes of so many full files, the journal takes no more copies of appends. */
+const FULL_FILES_MAX = 4;
+/** The same for files of any size: each failure leaves one. */
+const FILES_MAX = 32;
+
+export interface JournalFilesDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly logger: Logger;
+  readonly root: string;
+  readonly fileBytes: number;
+  /** The number of the oldest file that a log needs. */
+  readonly neededFrom: () => number;
+}
+
+export class JournalFiles {
+  readonly #deps: JournalFilesDeps;
+  /** Oldest first. A file stays here until its deletion is durable. */
+  readonly #sealed: StoredFile[];
+  readonly #trimming: GroupCommit = new GroupCommit(() => this.#trim());
+  #sealedBytes: number;
+  #active: JournalFile | undefined;
+  #activeNumber: number;
+  #takesAppends = false;
+
+  constructor(found: readonly StoredFile[], deps: JournalFilesDeps) {
+    this.#deps = deps;
+    this.#sealed = [...found];
+    this.#sealedBytes = sizeOf(found);
+    this.#activeNumber = (found.at(-1)?.number ?? 0) + 1;
+  }
+
+  /** The files before it are durably gone. */
+  get oldestNumber(): number {
+    return this.#sealed[0]?.number ?? this.#activeNumber;
+  }
+  /** The files before it should be deleted now; 0: there is no hurry. */
+  get overdueBelow(): number {
+    const isOverdue =
+      this.#sealedBytes >= this.#deps.fileBytes || this.#sealed.length >= FILES_MAX / 2;
+    return isOverdue ? this.#activeNumber : 0;
+  }
+  /** Whether logs with files of their own may copy an append to the journal. */
+  get takesAppends(): boolean {
+    const hasRoom = this.#sealedBytes < FULL_FILES_MAX * this.#deps.fileBytes;
+    return this.#takesAppends && hasRoom && this.#sealed.length < FILES_MAX;
+  }
+
+  /** Older programs cannot read what is written from now on. */
+  allowAppends(): void {
+    this.#seal();
+    this.#takesAppends = true;
+  }
+
+  /** The file for the next entry. Throws a DiskError. */
+  active(): JournalFile {
+    const { disk, root, crc32c, fileBytes } = this.#deps;
+    const active = this.#active;
+    // A journal of size 0 still gets the releases of what an earlier start has left.
+    const isFull = fileBytes > 0 && (active?.sizeBytes ?? 0) >= fileBytes;
+    if (active !== undefined && active.failure === undefined && !isFull) return active;
+    this.#seal();
+    const path = `${root}/${this.#takesAppends ? 'journal' : 'young-logs'}.${this.#activeNumber}`;
+    this.#active = new JournalFile(disk, path, this.#activeNumber, crc32c);
+    return this.#active;
+  }
+
+  /** Deletes the files that no log needs. Errors are logged. */
+  trim(): Promise<void> {
+    return this.#trimming.request();
+  }
+
+  async close(): Promise<void> {
+    await this.trim();
+    this.#seal();
+    for (const file of this.#sealed) if (file instanceof JournalFile) await file.close();
+  }
+
+  #seal(): void {
+    if (this.#active === undefined) return;
+    const { path, failure } = this.#active;
+    if (failure !== undefined && failure.code !== 'FULL')
+      this.#deps.logger.warn('a file of the journal has failed', { path, why: failure.message });
+    this.#sealed.push(this.#active);
+    this.#sealedBytes = sizeOf(this.#sealed);
+    this.#active = undefined;
+    this.#activeNumber++;
+  }
+
+  async #trim(): Promise<void> {
+    const { disk, root, logger, neededFrom } = this.#deps;
+    const needed = neededFrom();
+    if (needed > this.#activeNumber) this.#seal();
+    try {
+      for (const file of this.#sealed.filter(({ number }) => number < needed)) {
+        if (file instanceof JournalFile) await file.close();
+        disk.remove(file.path);
+        await disk.syncDirectory(root);
+        this.#sealed.shift();
+        this.#sealedBytes = sizeOf(this.#sealed);
+      }
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      logger.warn('could not delete an old file of the journal', { why: error.message });
+    }
+  }
+}
+
+const sizeOf = (files: readonly StoredFile[]): number =>
+  files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);

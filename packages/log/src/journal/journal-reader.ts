@@ -1,0 +1,172 @@
+/** Reads the journal: which entries of each log are live, and which logs may have lost some. */
+import type { Offset } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
+import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { readFile } from '../files/checkpoint-file.ts';
+import type { DirectoryNames } from '../files/directory-names.ts';
+import { encodeKey, scanEntries } from './entries.ts';
+import type { BadPlace, Entry, LogKey } from './entries.ts';
+
+const FILE_NAME = /^(?:journal|young-logs)\.([1-9]\d{0,14})$/;
+
+/** The number of a journal file. Undefined for any other name. */
+export function journalNumber(name: string): number | undefined {
+  const number = FILE_NAME.exec(name)?.[1];
+  return number === undefined ? undefined : Number(number);
+}
+
+export interface StoredFile {
+  readonly number: number;
+  readonly path: string;
+  readonly sizeBytes: number;
+}
+
+export interface AppendEnd {
+  readonly segment: Offset;
+  /** A position in it. */
+  readonly end: number;
+}
+
+export interface FoundLog extends LogKey {
+  /** The live ones, in the order of the log. */
+  entries: Entry[];
+  /** It has no directory: its entries are all of it. */
+  isYoung: boolean;
+  /** It is young, and entries are missing, not because of a power cut. */
+  isDamaged: boolean;
+  /** Entries may be missing, because of a power cut or because the disk lost synced data. */
+  mayLack: boolean;
+  /** See `JournalAccount`. */
+  neededFrom: number;
+  lastFile: number;
+  lastAppend: AppendEnd | undefined;
+}
+
+export interface ReaderDeps {
+  readonly disk: Disk;
+  readonly crc32c: Crc32c;
+  readonly names: DirectoryNames;
+  readonly logger?: Logger;
+}
+
+/** Reads the journal of the data directory `root`. Changes nothing. */
+export function readJournal(root: string, deps: ReaderDeps): JournalReader {
+  const { disk, crc32c, names, logger } = deps;
+  const reader = new JournalReader(crc32c, logger);
+  const files = disk.list(root).flatMap(({ name, directory }) => {
+    const number = directory ? undefined : journalNumber(name);
+    return number === undefined ? [] : [{ number, path: `${root}/${name}` }];
+  });
+  for (const { number, path } of files.sort((a, b) => a.number - b.number)) {
+    try {
+      reader.read(number, path, readFile(disk, path) ?? new Uint8Array(0));
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      logger?.error('could not read the journal', { path, why: error.message });
+      reader.read(number, path, undefined);
+    }
+  }
+  // A directory only gets its name when it has the whole young log.
+  for (const log of reader.logs.values())
+    if (log.isYoung && disk.exists(`${root}/${names.of(log)}`)) release(log);
+  return reader;
+}
+
+export class JournalReader {
+  readonly files: StoredFile[] = [];
+  /** By name. Also those whose entries are all released. */
+  readonly logs: Map<string, FoundLog> = new Map();
+  readonly #crc32c: Crc32c;
+  readonly #logger: Logger | undefined;
+  /** A power cut has removed unsynced entries. */
+  #isTorn = false;
+  /** The logs of damaged entries; see `BadPlace`. */
+  readonly #damaged: Set<number | undefined> = new Set();
+
+  constructor(crc32c: Crc32c, logger?: Logger) {
+    this.#crc32c = crc32c;
+    this.#logger = logger;
+  }
+
+  /** Call it in the order of the numbers. `bytes`: undefined if the file cannot be read. */
+  read(number: number, path: string, bytes: Uint8Array | undefined): void {
+    this.files.push({ number, path, sizeBytes: bytes?.length ?? 0 });
+    if (bytes === undefined) return this.#bad({ isTorn: false, key: undefined }, path);
+    scanEntries(bytes, this.#crc32c, {
+      entry: (key, entry) => this.#entry(key, entry, number),
+      bad: (place) => this.#bad(place, path),
+    });
+  }
+
+  /** Whether synced records of the log may be missing in the journal. A damaged entry may have been its only one. */
+  mayLack(key: LogKey): boolean {
+    const log = this.logs.get(key.name);
+    if (log?.topicId === key.topicId && log.isYoung) return log.mayLack;
+    if (log?.topicId === key.topicId && log.mayLack) return true;
+    const damaged = this.#damaged;
+    return damaged.size > 0 && (damaged.has(undefined) || damaged.has(encodeKey(key).crc));
+  }
+
+  #entry(key: LogKey, entry: Entry, file: number): void {
+    const { kind, segment, position, records } = entry;
+    let log = this.logs.get(key.name);
+    if (kind === 'release') {
+      if (log?.topicId === key.topicId) release(log);
+      return;
+    }
+    const isYoung = kind === 'young';
+    if (log?.topicId !== key.topicId || log.isYoung !== isYoung) {
+      // If the log of a damaged first entry is known, `durable-logs` shows that it is missing.
+      const isDamaged = isYoung && this.#damaged.has(undefined);
+      const numbers = { neededFrom: file, lastFile: file, lastAppend: undefined };
+      log = { ...key, ...numbers, entries: [], isYoung, isDamaged, mayLack: false };
+      this.logs.set(key.name, log);
+    }
+    log.neededFrom = Math.min(log.neededFrom, file);
+    log.lastFile = file;
+    if (segment !== undefined) log.lastAppend = { segment, end: position + records.length };
+    if (isYoung && position > endOf(log.entries.at(-1))) {
+      // If a power cut caused the gap, the entries after it were not synced either.
+      log.mayLack = true;
+      log.isDamaged ||= !this.#isTorn;
+    } else replaceFrom(log.entries, entry);
+  }
+
+  #bad({ isTorn, key }: BadPlace, path: string): void {
+    for (const log of this.logs.values()) {
+      if (log.neededFrom === Infinity) continue;
+      if (key !== undefined && encodeKey(log).crc !== key) continue;
+      if (isTorn) log.mayLack = true;
+      else log.isDamaged = log.isYoung;
+    }
+    if (isTorn) {
+      this.#isTorn = true;
+      this.#logger?.warn('ignored incomplete entries in the journal after a power cut', { path });
+    } else {
+      this.#damaged.add(key);
+      this.#logger?.error('the journal is damaged', { path });
+    }
+  }
+}
+
+export const endOf = (entry: Entry | undefined): number =>
+  entry === undefined ? 0 : entry.position + entry.records.length;
+
+function release(log: FoundLog): void {
+  log.entries = [];
+  log.neededFrom = Infinity;
+  log.isYoung = log.isDamaged = log.mayLack = false;
+}
+
+/** An entry replaces everything from its place on. */
+function replaceFrom(entries: Entry[], entry: Entry): void {
+  const { segment = 0, position } = entry;
+  for (let last = entries.at(-1); last !== undefined; last = entries.at(-1)) {
+    const order = (last.segment ?? 0) - segment;
+    if (order < 0 || (order === 0 && endOf(last) <= position)) break;
+    entries.pop();
+    if (order === 0 && last.position < position)
+      entries.push({ ...last, records: last.records.subarray(0, position - last.position) });
+  }
+  entries.push(entry);
+}

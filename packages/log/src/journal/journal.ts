@@ -1,0 +1,103 @@
+/**
+ * The write-ahead journal of a data directory: one sync of it makes the small appends of all logs
+ * durable. README.md explains its rules. This class knows which logs have entries.
+ */
+import type { Uuid } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import { LogError } from '../files/log-error.ts';
+import type { Steps } from '../files/steps.ts';
+import type { LogKey } from './entries.ts';
+import { JournalAccount } from './journal-account.ts';
+import { JournalFiles } from './journal-files.ts';
+import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
+import { replay } from './replay.ts';
+import { YoungMemory } from './young-file.ts';
+
+/** Default of `bytesMax`, and the largest size of a file. */
+export const JOURNAL_BYTES: number = 32 * 2 ** 20;
+
+export interface JournalDeps extends ReaderDeps {
+  readonly root: string;
+  readonly logger: Logger;
+}
+
+export class Journal {
+  readonly files: JournalFiles;
+  readonly youngMemory: YoungMemory;
+  readonly #deps: JournalDeps;
+  readonly #accounts: Map<string, JournalAccount> = new Map();
+  readonly #found: Map<string, FoundLog> = new Map();
+
+  /** `bytesMax`: the size of all young logs together, and of a file. 0: no log uses the journal. */
+  constructor(stored: JournalReader, deps: JournalDeps, bytesMax: number = JOURNAL_BYTES) {
+    this.#deps = deps;
+    this.youngMemory = new YoungMemory(bytesMax);
+    this.files = new JournalFiles(stored.files, {
+      ...deps,
+      fileBytes: Math.min(bytesMax, JOURNAL_BYTES),
+      neededFrom: () => this.live().reduce((min, each) => Math.min(min, each.neededFrom), Infinity),
+    });
+    for (const log of stored.logs.values()) {
+      const { name, topic, partition, topicId } = log;
+      this.accountOf({ name, topic, partition, topicId }).adopt(log);
+      if (log.neededFrom < Infinity) this.#found.set(name, log);
+    }
+  }
+
+  /** The logs with entries from before the start that are not replayed yet. */
+  get found(): ReadonlyMap<string, FoundLog> {
+    return this.#found;
+  }
+
+  /** The topic id of such a log, if it has no directory. */
+  youngId(name: string): Uuid | undefined {
+    const log = this.#found.get(name);
+    return log?.isYoung === true ? log.topicId : undefined;
+  }
+
+  accountOf(key: LogKey): JournalAccount {
+    const known = this.#accounts.get(key.name);
+    if (known?.log.topicId === key.topicId) return known;
+    return new JournalAccount(key, this.files, this.#accounts);
+  }
+
+  /** The accounts with live entries. */
+  live(): JournalAccount[] {
+    for (const [name, { isLive }] of this.#accounts) if (!isLive) this.#accounts.delete(name);
+    return [...this.#accounts.values()];
+  }
+
+  /** Does nothing unless the log is in `found`. Throws a DiskError, or a LogError if the log is damaged. */
+  *replay(name: string): Steps<void> {
+    const log = this.#found.get(name);
+    if (log === undefined) return;
+    if (log.isDamaged) {
+      throw new LogError(
+        'corrupt',
+        `the log of ${name} is damaged: its records are only in the journal in ${this.#deps.root}, but ` +
+          'some synced ones are missing there. If there is another in-sync replica, the log is copied ' +
+          'again from there',
+      );
+    }
+    yield* replay(log, this.#deps);
+    if (this.#found.delete(name)) this.#accounts.get(name)?.releaseLater();
+  }
+
+  /**
+   * The log was deleted or set aside, so no entry may bring it back. Takes effect immediately;
+   * durable when this resolves. Default of `topicId`: any.
+   */
+  async drop(name: string, topicId?: Uuid): Promise<void> {
+    const account = this.#accounts.get(name);
+    if (account === undefined || (topicId ?? account.log.topicId) !== account.log.topicId) return;
+    this.#found.delete(name);
+    await account.release();
+  }
+
+  /** Leaves only what the next start needs. */
+  async close(): Promise<void> {
+    await this.files.trim();
+    for (const account of this.live()) if (account.neededFrom === Infinity) account.releaseLater();
+    await this.files.close();
+  }
+}

@@ -1,0 +1,109 @@
+/** Brings what the journal has of a log into the log's own files, durably. Recovery runs afterwards. */
+import { concatBytes } from '@relevo/base/bytes';
+import { isMutated } from '@relevo/base/mutations';
+import type { Disk, DiskFile } from '@relevo/base/ports';
+import { writeFile } from '../files/checkpoint-file.ts';
+import type { DirectoryNames } from '../files/directory-names.ts';
+import {
+  LOG_SUFFIX,
+  METADATA_FILE,
+  TEMPORARY_SUFFIX,
+  offsetFileName,
+} from '../files/file-names.ts';
+import { statedTopic } from '../files/partition-directory.ts';
+import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
+import { PAUSE, syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
+import type { Steps } from '../files/steps.ts';
+import type { Entry } from './entries.ts';
+import { endOf } from './journal-reader.ts';
+import type { FoundLog } from './journal-reader.ts';
+
+/** Neighbouring entries are read and written together, up to about this size. */
+const RUN_BYTES = 2 ** 20;
+
+interface Target {
+  readonly disk: Disk;
+  readonly root: string;
+  readonly names: DirectoryNames;
+}
+
+export const replay = (log: FoundLog, target: Target): Steps<void> =>
+  log.isYoung ? makeDirectory(log, target) : completeSegments(log, target);
+
+export const recordsOf = (entries: readonly Entry[]): Uint8Array =>
+  concatBytes(entries.map(({ records }) => records));
+
+function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<void> {
+  const name = names.claim(log);
+  const directory = `${root}/${name}`;
+  if (!disk.exists(directory)) {
+    const aside = directory + TEMPORARY_SUFFIX;
+    const metadata = `${aside}/${METADATA_FILE}`;
+    const segment = `${aside}/${offsetFileName(0, LOG_SUFFIX)}`;
+    disk.removeTree(aside);
+    disk.makeDirectory(aside);
+    writeFile(disk, metadata, encodeMetadata(log.topicId, statedTopic(name, log.topic)));
+    writeFile(disk, segment, recordsOf(log.entries));
+    yield syncFileStep(disk, metadata);
+    yield syncFileStep(disk, segment);
+    yield syncDirectoryStep(disk, aside);
+    disk.rename(aside, directory);
+  }
+  yield syncDirectoryStep(disk, root);
+}
+
+/** A missing segment is skipped: recovery knows whether it was deleted or lost. */
+function* completeSegments(log: FoundLog, { disk, root, names }: Target): Steps<void> {
+  const directory = `${root}/${names.of(log)}`;
+  if (log.entries.length === 0 || isMutated('journal-not-replayed')) return;
+  if ((readTopicId(disk, directory) ?? log.topicId) !== log.topicId) return;
+  for (const base of new Set(log.entries.map(({ segment }) => segment ?? 0))) {
+    const path = `${directory}/${offsetFileName(base, LOG_SUFFIX)}`;
+    if (!disk.exists(path)) continue;
+    const file = disk.open(path, 'existing');
+    try {
+      for (const run of runsOf(log.entries.filter(({ segment }) => segment === base))) {
+        fillIn(file, run);
+        yield PAUSE;
+      }
+      yield syncStep(file);
+    } finally {
+      file.close();
+    }
+  }
+}
+
+interface Run {
+  readonly position: number;
+  end: number;
+  readonly entries: Entry[];
+}
+
+function runsOf(entries: readonly Entry[]): Run[] {
+  const runs: Run[] = [];
+  for (const entry of entries) {
+    const run = runs.at(-1);
+    if (run?.end === entry.position && run.end - run.position < RUN_BYTES) {
+      run.entries.push(entry);
+      run.end = endOf(entry);
+    } else runs.push({ position: entry.position, end: endOf(entry), entries: [entry] });
+  }
+  return runs;
+}
+
+/**
+ * A power cut leaves zeros or a short file. Other bytes are never replaced, because the entry may be
+ * the wrong one. Equal bytes are written again: after a failed sync, only the page cache has them.
+ */
+function fillIn(file: DiskFile, { position, end, entries }: Run): void {
+  const stored = new Uint8Array(end - position);
+  file.readSync(stored, position);
+  const fits = ({ position: from, records }: Entry): boolean => {
+    for (let at = 0; at < records.length; at++) {
+      const byte = stored[from - position + at];
+      if (byte !== records[at] && byte !== 0) return false;
+    }
+    return true;
+  };
+  for (const run of runsOf(entries.filter(fits))) file.write(recordsOf(run.entries), run.position);
+}

@@ -1,0 +1,31 @@
+/** A data directory as it would be after its journal is replayed. For tools: nothing is changed. */
+import { DiskError } from '@relevo/base/ports';
+import type { Disk } from '@relevo/base/ports';
+import { crc32c } from '@relevo/record/crc32c';
+import { DirectoryNames } from '../files/directory-names.ts';
+import { runNow } from '../files/steps.ts';
+import { readJournal } from '../journal/journal-reader.ts';
+import { replay } from '../journal/replay.ts';
+import { OverlayDisk } from './overlay-disk.ts';
+
+export interface JournalView {
+  readonly disk: Disk;
+  /** Paths of young logs that lack synced records. */
+  readonly damaged: ReadonlySet<string>;
+}
+
+export function withJournal(disk: Disk, root: string): JournalView {
+  const view = new OverlayDisk(disk, root);
+  const names = new DirectoryNames(disk, root);
+  const damaged = new Set<string>();
+  for (const log of readJournal(root, { disk, crc32c, names }).logs.values()) {
+    try {
+      runNow(replay(log, { disk: view, root, names }));
+    } catch (error) {
+      // The tool finds the same error when it reads that log.
+      if (!(error instanceof DiskError)) throw error;
+    }
+    if (log.isDamaged) damaged.add(`${root}/${names.of(log)}`);
+  }
+  return { disk: view, damaged };
+}

@@ -1,0 +1,179 @@
+/** Small appends of logs with files of their own: the journal makes them durable. */
+import { describe, expect, test } from 'vitest';
+import { utf8Decode } from '@relevo/base/bytes';
+import { withJournal } from '@relevo/log/tools/journal-view';
+import { begin, die, open, turn } from './lives.ts';
+import { TOPIC_ID, appendValues, at, kindOf, newDisk, readValues } from './support.ts';
+
+const SEGMENT = '/data/orders-0/00000000000000000000.log';
+const JOURNAL = '/data/journal.1';
+
+const valuesOf = async (log) => [...(await readValues(log)).values()];
+const journalsOf = (disk) => disk.list('/data').filter(({ name }) => name.startsWith('journal.'));
+
+/** Logs with `a` in their segments, and `b` and `c` durable only in the journal. */
+async function journaled({ count = 2, youngBytesMax = undefined } = {}) {
+  const life = begin(newDisk(), youngBytesMax);
+  life.directory.journalAppends();
+  const logs = Array.from({ length: count }, (_, partition) => open(life, partition, TOPIC_ID));
+  await Promise.all(logs.map((log) => log.make()));
+  const synced = [];
+  life.disk.operationListeners.add((what, path) => what === 'datasync' && synced.push(path));
+  /** Returns the files that were synced. */
+  const write = async (value) => {
+    synced.length = 0;
+    for (const log of logs) appendValues(log, [value]);
+    await Promise.all(logs.map((log) => log.sync()));
+    return [...synced];
+  };
+  for (const value of 'abc') await write(value);
+  return { ...life, log: logs[0], write };
+}
+
+function cutPower(life) {
+  die(life);
+  life.disk.crashKeeping(() => false, 'loseAll');
+}
+
+const reopened = (life) => open(begin(life.disk), 0, TOPIC_ID);
+
+test('one sync covers a hundred logs, and a start brings the records back', async () => {
+  const life = await journaled({ count: 100 });
+  expect(await life.write('d')).toEqual([JOURNAL]);
+  const { length } = life.disk.contents(SEGMENT);
+  cutPower(life);
+  expect(life.disk.contents(SEGMENT).length).toBe(length / 4);
+  expect(withJournal(life.disk.port(), '/data').disk.open(SEGMENT, 'readOnly').size()).toBe(length);
+  const next = begin(life.disk);
+  for (const partition of [0, 99])
+    expect(await valuesOf(open(next, partition, TOPIC_ID))).toEqual(['a', 'b', 'c', 'd']);
+  expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
+});
+
+test('a large append is not written twice', async () => {
+  const life = await journaled({ count: 1 });
+  const before = life.disk.contents(JOURNAL).length;
+  expect(await life.write('x'.repeat(200_000))).toEqual([SEGMENT]);
+  expect(life.disk.contents(JOURNAL).length).toBe(before);
+});
+
+test('the layout keeps older programs out as soon as segments may lack records', () => {
+  const { disk, directory } = begin(newDisk());
+  const layout = () => utf8Decode(disk.contents('/data/meta.properties')).split('\n')[0];
+  disk.fail({ operation: 'write', code: 'FULL' });
+  directory.journalAppends();
+  expect(layout()).toBe('version=2');
+  directory.journalAppends();
+  expect(layout()).toBe('version=3');
+});
+
+test.each([
+  { operation: 'write', code: 'FULL' },
+  { operation: 'write', code: 'IO' },
+  { operation: 'datasync', code: 'IO' },
+])('if a $operation of the journal fails with $code, the segments are synced', async (fault) => {
+  const life = await journaled();
+  life.disk.fail({ ...fault, path: /journal/ });
+  expect(await life.write('d')).toContain(SEGMENT);
+  expect(await life.write('e')).toEqual(['/data/journal.2']);
+  cutPower(life);
+  expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'd', 'e']);
+});
+
+describe('journal files', () => {
+  test('are deleted when their logs are idle, or closed', async () => {
+    const life = await journaled();
+    for (let step = 0; step < 30; step++) {
+      expect(journalsOf(life.disk)).toHaveLength(1);
+      life.directory.flushSome();
+      await turn();
+    }
+    expect(journalsOf(life.disk)).toEqual([]);
+    await life.write('d');
+    await life.directory.close(new Map());
+    expect(journalsOf(life.disk)).toEqual([]);
+    cutPower(life);
+    expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'd']);
+  });
+
+  test('stay few under load, and stop growing if nothing is flushed', async () => {
+    const life = await journaled({ youngBytesMax: 1000 });
+    for (let step = 0; step < 50; step++) {
+      expect(await life.write('d')).not.toContain(SEGMENT);
+      life.directory.flushSome();
+      await turn();
+      expect(journalsOf(life.disk).length).toBeLessThan(3);
+    }
+    for (let step = 0; step < 50; step++) await life.write('e');
+    expect(journalsOf(life.disk)).toHaveLength(5);
+    cutPower(life);
+    expect(reopened(life).logEndOffset).toBe(103);
+  });
+
+  test('stay if the sync of a segment fails', async () => {
+    const life = await journaled({ count: 1 });
+    life.disk.fail({ operation: 'datasync', path: /orders-0/ });
+    await life.log.flush();
+    expect(life.log.state).toBe('offline');
+    await life.directory.close(new Map());
+    expect(journalsOf(life.disk)).toHaveLength(1);
+  });
+});
+
+test.each([
+  ['a truncation', ({ log }) => log.truncateTo(at(1)), ['a']],
+  ['a truncation of the whole segment', ({ log }) => log.truncateTo(at(0)), []],
+  ['a restart of the log', ({ log }) => log.truncateFullyAndStartAt(at(0)), []],
+  [
+    'a new log with the same id',
+    async (life) => {
+      await life.directory.delete('orders-0', TOPIC_ID);
+      const log = open(life, 0, TOPIC_ID);
+      await log.make();
+      appendValues(log, ['n']);
+      await log.sync();
+    },
+    ['n'],
+  ],
+])('no entry outlives %s', async (_, change, left) => {
+  const life = await journaled();
+  await change(life);
+  await turn();
+  cutPower(life);
+  const next = begin(life.disk);
+  expect(await valuesOf(open(next, 0, TOPIC_ID))).toEqual(left);
+  expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
+});
+
+describe('damage', () => {
+  test('to an entry marks its log as truncated, even if it was the last one of that log', async () => {
+    const life = await journaled();
+    cutPower(life);
+    life.disk.flipBit(JOURNAL, Math.floor(life.disk.contents(JOURNAL).length * 0.7), 1);
+    const { directory } = begin(life.disk);
+    expect([0, 1].map((n) => directory.wasTruncated(`orders-${n}`, TOPIC_ID))).toEqual([
+      true,
+      false,
+    ]);
+  });
+
+  test('is noticed below the recovery point if the journal is missing', async () => {
+    const life = await journaled();
+    await life.directory.checkpoint(new Map([['orders-0', at(3)]]));
+    cutPower(life);
+    life.disk.port().remove(JOURNAL);
+    expect(kindOf(() => reopened(life))).toBe('corrupt');
+  });
+
+  test('to a release does not let old entries replace newer records', async () => {
+    const life = await journaled();
+    const beforeRelease = life.disk.contents(JOURNAL).length;
+    life.log.truncateTo(at(1));
+    await turn();
+    const large = 'x'.repeat(200_000);
+    await life.write(large);
+    cutPower(life);
+    life.disk.shorten(JOURNAL, beforeRelease);
+    expect(await valuesOf(reopened(life))).toEqual(['a', large]);
+  });
+});
