@@ -2,6 +2,7 @@
  * What one log has in the journal. An entry is *needed* until the log's own files durably have its
  * records. It is *live*, so that a start would replay it, until it is released or its file is deleted.
  */
+import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { RELEASE, encodeKey } from './entries.ts';
@@ -53,9 +54,15 @@ export class JournalAccount {
     this.#accounts.set(this.log.name, this);
   }
 
-  /** Records of a young log. They have no other place, so they are written at once. Throws a DiskError. */
-  write(position: number, records: Uint8Array): void {
-    this.#add({ kind: 'young', position, records });
+  /**
+   * Records of a young log, which follow `before`. They have no other place, so they are written at
+   * once. A new file gets the whole log, because the end of the last one may not be synced. Throws a
+   * DiskError.
+   */
+  write(before: Uint8Array, records: Uint8Array): void {
+    if (this.#files.active().number === this.#lastFile)
+      this.#add({ kind: 'young', position: before.length, records });
+    else this.#add({ kind: 'young', position: 0, records: concatBytes([before, records]) });
   }
 
   /** Copies what was appended to a segment. False: the segment itself must be synced. */

@@ -76,7 +76,7 @@ export class YoungFile implements DiskFile {
       this.#real.write(bytes, position);
       return;
     }
-    this.#account.write(position, bytes);
+    this.#account.write(this.#bytes.subarray(0, position), bytes);
     const end = position + bytes.length;
     if (end > this.#bytes.length) {
       const grown = new Uint8Array(this.#size === 0 ? end : Math.max(end, 2 * this.#bytes.length));
@@ -118,7 +118,7 @@ export class YoungFile implements DiskFile {
     }
     // Nothing to do after a failed write: it did not change the memory.
     if (size === this.#size) return;
-    this.#account.write(size, NOTHING);
+    this.#account.write(this.#bytes.subarray(0, size), NOTHING);
     this.#resize(size);
     this.#cuts++;
   }
