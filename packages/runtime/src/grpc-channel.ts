@@ -17,14 +17,11 @@ import type {
   Method,
   StreamEvents,
 } from '@relevo/base/ports';
-import {
-  CHANNEL_OPTIONS,
-  CONNECT_TIMEOUT_MS,
-  MESSAGE_BYTES_MAX,
-  WRITES_AHEAD,
-} from './grpc-options.ts';
-import { Frame } from './grpc-frame.ts';
-import { credentialsWith, decodingOf, withoutRetryBuffer } from './grpc-internals.ts';
+import { CHANNEL_OPTIONS, CONNECT_TIMEOUT_MS, MESSAGE_BYTES_MAX } from './grpc-options.ts';
+import { Frame, HEADER_BYTES } from './grpc-frame.ts';
+import { clientWireOf, credentialsWith, withoutRetryBuffer } from './grpc-internals.ts';
+import type { ClientWireCall } from './grpc-internals.ts';
+import type { MessageReader } from './grpc-reader.ts';
 import { fromGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream, tooLarge } from './grpc-stream.ts';
 import type { TlsConnect } from './tls-connect.ts';
@@ -229,8 +226,9 @@ interface ClientStreamOptions {
 class ClientStream<In, Out> extends GrpcStream<In, Out> {
   readonly #options: ClientStreamOptions;
   #call: GrpcCall | undefined;
-  /** Whether a message has been written. */
-  #established = false;
+  #reader: MessageReader | undefined;
+  /** Set when the first message has been written. */
+  #wire: ClientWireCall | undefined;
 
   constructor(encoder: Codec<Out>, decoder: Codec<In>, options: ClientStreamOptions) {
     super(encoder, decoder);
@@ -241,7 +239,11 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   start(call: GrpcCall, events: StreamEvents<In>, body: Frame | undefined): void {
     this.#call = call;
     call.start(header('client-id', this.#options.clientId), {
-      onReceiveMetadata: () => this.#options.connected(),
+      onReceiveMetadata: () => {
+        const wire = clientWireOf(call);
+        this.#reader ??= this.readFrom(wire, wire.http2Stream, MESSAGE_BYTES_MAX);
+        this.#options.connected();
+      },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveStatus: (status) => this.#onStatus(status),
     });
@@ -257,25 +259,27 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   missingBytes(): number {
-    return (this.#call && decodingOf(this.#call)?.readMessageRemaining) ?? 0;
+    return this.#reader?.missingBytes ?? 0;
   }
 
   protected override requestRead(): void {
     this.#call?.startRead();
   }
 
-  protected override write(frame: Frame, done: () => void): void {
-    const callback = (): void => {
-      this.#established = true;
-      done();
-    };
-    const context = { callback: this.#established ? done : callback };
-    this.#call?.sendMessageWithContext(context, frame.message);
+  protected override write(messages: Buffer, done: () => void): void {
+    const call = this.#call;
+    if (this.#wire !== undefined) this.#wire.sendMessageWithContext({ callback: done }, messages);
+    else if (call !== undefined) {
+      const callback = (): void => {
+        this.#wire = clientWireOf(call);
+        done();
+      };
+      call.sendMessageWithContext({ callback }, messages.subarray(HEADER_BYTES));
+    }
   }
 
-  /** Before the connection is up, grpc-js can hold only one message; a second one would replace it. */
-  protected override writesAhead(): number {
-    return this.#established ? WRITES_AHEAD : 1;
+  protected override isConnected(): boolean {
+    return this.#wire !== undefined;
   }
 
   protected override handlerFailed(thrown: unknown): void {

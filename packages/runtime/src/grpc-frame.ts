@@ -3,7 +3,7 @@ import { asBuffer } from './as-buffer.ts';
 import { memory } from './memory.ts';
 
 /** gRPC puts a flag for compression and the length in front of each message. */
-const HEADER_BYTES = 5;
+export const HEADER_BYTES = 5;
 
 /** An encoded message, with room for gRPC's header. Its memory is used again after it was sent. */
 export class Frame {
@@ -28,10 +28,6 @@ export class Frame {
       bytes.set(encoded, HEADER_BYTES);
     }
     return new Frame(bytes);
-  }
-
-  get message(): Buffer {
-    return this.#bytes.subarray(HEADER_BYTES);
   }
 
   /** The message with its header: not compressed, and its length. */

@@ -2,7 +2,13 @@
  * Access to private fields of @grpc/grpc-js that have no public option. They are asserted before use, so that
  * an incompatible version fails in the first test and not in production.
  */
-import type { Http2Server, ServerHttp2Session, ServerHttp2Stream, ServerOptions } from 'node:http2';
+import type {
+  ClientHttp2Stream,
+  Http2Server,
+  ServerHttp2Session,
+  ServerHttp2Stream,
+  ServerOptions,
+} from 'node:http2';
 import type { Socket } from 'node:net';
 import { CallCredentials, ChannelCredentials } from '@grpc/grpc-js';
 import type { Channel, Server, ServerInterceptingCallInterface } from '@grpc/grpc-js';
@@ -68,39 +74,32 @@ export function withoutHeaders(call: ServerInterceptingCallInterface): void {
   internal.serializeMessage = (message) => message;
 }
 
-/** The state of grpc-js's reader of messages. */
-export interface Decoding {
-  /** The size of the message that is arriving, or has arrived last. */
-  readonly readMessageSize: number;
-  /** How much of it has not arrived yet. */
-  readonly readMessageRemaining: number;
+/** The lowest layer of a call. */
+export interface WireCall {
+  decoder: { write(data: Buffer): readonly Buffer[] };
 }
 
-/**
- * Lets a call receive messages of `bytesMax`. The server's own limit still applies to what a compressed message
- * expands to. Returns the stream of the call, and the state of its reader.
- */
-export function receiveUpTo(
-  call: ServerInterceptingCallInterface,
-  bytesMax: number,
-): { readonly stream: ServerHttp2Stream; readonly decoder: Decoding } {
-  const { stream, decoder } = call as unknown as {
-    stream?: ServerHttp2Stream;
-    decoder?: Decoding & { maxReadMessageLength?: number };
-  };
-  assert(stream !== undefined && decoder?.maxReadMessageLength !== undefined, SAME_LAYOUT);
-  decoder.maxReadMessageLength = bytesMax;
-  return { stream, decoder };
+interface ServerWireCall extends WireCall {
+  readonly stream: ServerHttp2Stream;
 }
 
-/** The connection of a call; undefined: it has ended. */
-export const sessionOf = (call: ServerInterceptingCallInterface): object | undefined =>
-  (call as unknown as { stream: ServerHttp2Stream }).stream.session;
+export interface ClientWireCall extends WireCall {
+  readonly http2Stream: ClientHttp2Stream;
+  /** Takes messages with their headers. */
+  sendMessageWithContext(context: { callback: () => void }, messages: Buffer): void;
+}
 
-/** The reader of a client's call; undefined: the call is not connected yet. */
-export function decodingOf(call: object): Decoding | undefined {
-  const { decoder, child } = call as { decoder?: Decoding; child?: object | null };
-  return decoder ?? (child ? decodingOf(child) : undefined);
+export function serverWireOf(call: ServerInterceptingCallInterface): ServerWireCall {
+  assert('stream' in call && 'decoder' in call, SAME_LAYOUT);
+  return call as unknown as ServerWireCall;
+}
+
+/** Only for a call that has sent or received something. */
+export function clientWireOf(call: object): ClientWireCall {
+  const { child } = call as { child?: object | null };
+  if (child) return clientWireOf(child);
+  assert('http2Stream' in call && 'decoder' in call, SAME_LAYOUT);
+  return call as ClientWireCall;
 }
 
 /** Calls `onSession` and `onSocket` for each new connection of a bound server. */

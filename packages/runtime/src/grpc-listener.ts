@@ -21,10 +21,8 @@ import type {
   UnaryHandler,
 } from '@relevo/base/ports';
 import type { ClientBook } from './client-limits.ts';
-import type { Frame } from './grpc-frame.ts';
 import {
-  receiveUpTo,
-  sessionOf,
+  serverWireOf,
   watchConnections,
   widenStreamWindows,
   withoutHeaders,
@@ -35,7 +33,6 @@ import {
   MESSAGE_BYTES_MAX,
   SERVER_OPTIONS,
   WINDOW_BYTES,
-  WRITES_AHEAD,
 } from './grpc-options.ts';
 import { isExpected, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
@@ -180,7 +177,7 @@ export class GrpcListener implements Listener {
       const address = call.getPeer();
       const context: CallContext = {
         address,
-        origin: this.#origins.get(sessionOf(call) ?? call) ?? { host: hostOf() },
+        origin: this.#origins.get(serverWireOf(call).stream.session ?? call) ?? { host: hostOf() },
         authority: call.getHost(),
         listener: this.#name,
         principal: ANONYMOUS,
@@ -303,18 +300,18 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   #takeTurns(arrivals: LargeArrivals): void {
-    const { stream, decoder } = receiveUpTo(
-      this.#call,
-      this.#route.requestBytesMax ?? MESSAGE_BYTES_MAX,
-    );
+    const wire = serverWireOf(this.#call);
+    const { stream } = wire;
+    // The server's own limit still applies to what a compressed message expands to.
+    const reader = this.readFrom(wire, stream, this.#route.requestBytesMax ?? MESSAGE_BYTES_MAX);
     stream.on('data', () => {
-      const bytes = decoder.readMessageSize;
-      if (bytes <= LARGE_MESSAGE_BYTES || decoder.readMessageRemaining === 0) return;
+      const bytes = reader.messageBytes;
+      if (bytes <= LARGE_MESSAGE_BYTES) return;
       // Paused: an earlier message is not delivered yet.
       if (this.#endTurn !== undefined || this.finished || stream.isPaused()) return;
       const message: LargeMessage = {
         bytes,
-        missingBytes: () => (stream.isPaused() ? 0 : decoder.readMessageRemaining),
+        missingBytes: () => (stream.isPaused() ? 0 : reader.missingBytes),
         onTurn: () => stream.resume(),
         onTooSlow: () => {
           const what = `a message of ${bytes} bytes takes too long, while others wait: send it again`;
@@ -426,12 +423,12 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#call.startRead();
   }
 
-  protected override write(frame: Frame, done: () => void): void {
-    this.#call.sendMessage(frame.withHeader, done);
+  protected override write(messages: Buffer, done: () => void): void {
+    this.#call.sendMessage(messages, done);
   }
 
-  protected override writesAhead(): number {
-    return WRITES_AHEAD;
+  protected override isConnected(): boolean {
+    return true;
   }
 
   protected override closeSending(): void {

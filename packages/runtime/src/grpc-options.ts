@@ -10,9 +10,7 @@ export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
 export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
 /** HTTP/2 flow-control window, per stream and per connection. */
 export const WINDOW_BYTES: number = 8 * 1024 * 1024;
-/** Messages per stream that are passed to gRPC at a time; the others wait in our own queue. */
-export const WRITES_AHEAD: number = 32;
-/** The same limit in bytes. */
+/** Bytes per stream that are passed to gRPC at a time; more wait in our own queue. */
 export const WRITE_AHEAD_BYTES: number = 1024 * 1024;
 /** Open calls and streams per connection; further ones wait at the client. */
 export const CONCURRENT_CALLS_MAX = 1000;

@@ -1,15 +1,18 @@
 /**
- * The common part of client and server streams: a write queue measured in bytes, reading one message at a
- * time (none while paused), and a single `onEnd` as the last event.
+ * The common part of client and server streams: a write queue measured in bytes, reading only while all
+ * messages are delivered, and a single `onEnd` as the last event.
  *
  *   open --end()--> ending (queued messages are sent) --> half closed
  *   any --finish(error)--> finished: `onEnd` is called, then nothing more happens
  */
+import type { Readable } from 'node:stream';
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
 import { Allowance } from './delivery-turn.ts';
 import { Frame } from './grpc-frame.ts';
+import type { WireCall } from './grpc-internals.ts';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WRITE_AHEAD_BYTES } from './grpc-options.ts';
+import { MessageReader } from './grpc-reader.ts';
 
 export const tooLarge = (length: number): RpcError =>
   new RpcError(
@@ -28,6 +31,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** Passed to gRPC but not written yet. */
   #writes = 0;
   #writingBytes = 0;
+  #isFlushDue = false;
   #wantsDrain = false;
   #ending = false;
   #halfClosed = false;
@@ -38,12 +42,12 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   readonly #allowance = new Allowance(() => {
     this.#resting = false;
     this.#deliver();
-    this.#read();
   });
   #delivering = false;
-  /** A received message that has not been delivered yet, for example because we are paused. */
-  #held: Buffer | undefined;
-  /** The peer has ended normally; reported after the held message has been delivered. */
+  /** Received messages that have not been delivered yet, for example because we are paused. */
+  #held: Buffer[] = [];
+  #source: Readable | undefined;
+  /** The peer has ended normally; reported after the held messages have been delivered. */
   #peerEnded = false;
   #halfCloseTold = false;
   #endTold = false;
@@ -56,10 +60,10 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
 
   // ------------------------------------------------------------------ implemented by client and server
 
-  /** Asks gRPC for one message. */
+  /** Asks gRPC to go on reading. */
   protected abstract requestRead(): void;
-  /** Passes a message to gRPC; `done` is called when it has been written. */
-  protected abstract write(frame: Frame, done: () => void): void;
+  /** Passes messages with their headers to gRPC; `done` is called when they have been written. */
+  protected abstract write(messages: Buffer, done: () => void): void;
   /** Called after the last message. */
   protected abstract closeSending(): void;
   /** Ends the call on both sides. */
@@ -70,8 +74,8 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract peerEnded(): void;
   /** Our own handler threw. */
   protected abstract handlerFailed(thrown: unknown): void;
-  /** How many messages may be passed to gRPC before the first one has been written. */
-  protected abstract writesAhead(): number;
+  /** Before the connection is up, grpc-js can hold only one message; a second one would replace it. */
+  protected abstract isConnected(): boolean;
   /** A received message is passed to the handler. */
   protected delivering(): void {}
   /** Called once, after the stream has finished. */
@@ -104,6 +108,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
 
   cancel(error: RpcError): void {
     if (this.#finished) return;
+    if (this.#isFlushDue) this.#flush();
     this.abort(error);
     this.finish(error);
   }
@@ -116,10 +121,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     if (!this.#paused) return;
     this.#paused = false;
     // Not synchronously, see README.md.
-    process.nextTick(() => {
-      this.#deliver();
-      this.#read();
-    });
+    process.nextTick(() => this.#deliver());
   }
 
   // --------------------------------------------------------------------- used by client and server
@@ -131,19 +133,32 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** Starts delivering messages. */
   protected attach(events: StreamEvents<In>): void {
     this.#events = events;
-    this.#read();
+    this.#deliver();
+  }
+
+  /** Takes the messages straight from the HTTP/2 stream of the call, before any has arrived. */
+  protected readFrom(call: WireCall, source: Readable, bytesMax: number): MessageReader {
+    const reader = new MessageReader(bytesMax, (message) => {
+      if (!this.#finished) this.#held.push(message);
+    });
+    call.decoder = reader;
+    this.#source = source;
+    source.on('data', () => this.#deliver());
+    return reader;
   }
 
   protected sendFrame(frame: Frame): void {
     this.#queue.push(frame);
     this.#queuedBytes += frame.length;
-    this.#flush();
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    process.nextTick(this.#flush);
   }
 
   protected onBytes(bytes: Buffer): void {
     this.#reading = false;
     if (this.#finished) return;
-    this.#held = bytes;
+    this.#held.push(bytes);
     this.#deliver();
   }
 
@@ -182,35 +197,36 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     this.#queueStart = 0;
     this.#queuedBytes = 0;
     this.#writingBytes = 0;
-    this.#held = undefined;
+    this.#held = [];
     this.released();
     process.nextTick(() => this.tellEnd(error));
   }
 
   // ---------------------------------------------------------------------------------------- reading
 
-  #read(): void {
-    if (this.#reading || this.#paused || this.#resting || this.#finished || this.#peerEnded) return;
-    this.#reading = true;
-    this.requestRead();
-  }
-
   /** A loop, because requestRead may provide the next message synchronously. */
   #deliver(): void {
     if (this.#delivering) return;
     this.#delivering = true;
     try {
-      while (this.#held !== undefined && !this.#paused && !this.#resting) {
-        const bytes = this.#held;
-        this.#held = undefined;
-        this.#resting = !this.#allowance.use(() => this.#deliverOne(bytes));
-        this.#read();
+      while (!this.#paused && !this.#resting && !this.#finished) {
+        const bytes = this.#held.shift();
+        if (bytes !== undefined)
+          this.#resting = !this.#allowance.use(() => this.#deliverOne(bytes));
+        else if (this.#reading || this.#peerEnded) break;
+        else {
+          this.#reading = true;
+          this.requestRead();
+        }
       }
     } finally {
       this.#delivering = false;
     }
-    if (!this.#peerEnded || this.#finished || this.#paused || this.#resting) return;
-    if (this.#held === undefined) this.peerEnded();
+    if (this.#finished) return;
+    if (this.#held.length > 0) {
+      this.#reading = false;
+      this.#source?.pause();
+    } else if (this.#peerEnded && !this.#paused && !this.#resting) this.peerEnded();
   }
 
   #deliverOne(bytes: Buffer): void {
@@ -231,24 +247,29 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
 
   // ---------------------------------------------------------------------------------------- writing
 
-  #flush(): void {
-    while (
-      this.#queueStart < this.#queue.length &&
-      this.#writes < this.writesAhead() &&
-      this.#writingBytes < WRITE_AHEAD_BYTES
-    ) {
-      const frame = this.#queue[this.#queueStart++];
-      if (frame === undefined) break;
-      this.#queuedBytes -= frame.length;
-      this.#writingBytes += frame.length;
+  readonly #flush = (): void => {
+    this.#isFlushDue = false;
+    const isConnected = this.isConnected();
+    while (isConnected ? this.#writingBytes < WRITE_AHEAD_BYTES : this.#writes === 0) {
+      const first = this.#queue[this.#queueStart];
+      if (first === undefined) break;
+      const joined = [first.withHeader];
+      let bytes = first.length;
+      for (let next; (next = this.#queue[++this.#queueStart]) !== undefined;) {
+        if (!isConnected || bytes + next.length > JOINED_BYTES_MAX) break;
+        joined.push(next.withHeader);
+        bytes += next.length;
+      }
+      this.#queuedBytes -= bytes;
+      this.#writingBytes += bytes;
       this.#writes++;
-      this.write(frame, () => this.#written(frame));
+      const messages = joined.length === 1 ? first.withHeader : Buffer.concat(joined);
+      this.write(messages, () => this.#written(first, bytes));
     }
     if (this.#queueStart === this.#queue.length) {
       this.#queue.length = 0;
       this.#queueStart = 0;
-      // grpc-js sends the end after the message it is writing, but before any others that it holds.
-      if (this.#ending && !this.#halfClosed && !this.#finished && this.#writes <= 1) {
+      if (this.#ending && !this.#halfClosed && !this.#finished) {
         this.#halfClosed = true;
         this.closeSending();
       }
@@ -256,13 +277,13 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
       this.#queue.splice(0, this.#queueStart);
       this.#queueStart = 0;
     }
-  }
+  };
 
-  #written(frame: Frame): void {
-    frame.release();
+  #written(first: Frame, bytes: number): void {
+    first.release();
     if (this.#finished) return;
     this.#writes--;
-    this.#writingBytes -= frame.length;
+    this.#writingBytes -= bytes;
     this.#flush();
     if (this.#wantsDrain && this.queuedBytes() <= STREAM_QUEUE_BYTES / 2) {
       this.#wantsDrain = false;
@@ -271,5 +292,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 }
 
+/** Messages that are sent together share a write, up to this size. That is too small for reused memory. */
+const JOINED_BYTES_MAX = 16 * 1024;
 /** How many sent entries may remain in the queue before they are removed. */
 const QUEUE_SLACK = 1024;

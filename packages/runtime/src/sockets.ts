@@ -18,6 +18,7 @@ import type { ToldAddresses } from './proxy-header.ts';
 
 /** With more queued bytes than this, `send` returns false. */
 const QUEUED_BYTES_MAX = 64 * 1024;
+const JOINED_BYTES_MAX = 8 * 1024;
 /** Using a connection is noted at most this often. */
 const USED_EVERY_MS = 1_000;
 /** A connection without traffic is checked after this time, so that vanished peers are noticed. */
@@ -217,14 +218,18 @@ class Connection implements Socket {
       return true;
     }
     // One system call for all parts.
-    socket.cork();
+    if (socket.writableCorked === 0) socket.cork();
     for (const [at, part] of parts.entries()) {
       if (at === last && onSent !== undefined) socket.write(part, () => onSent());
       else socket.write(part);
     }
-    socket.uncork();
+    // Small answers that are sent together share it too.
+    if (socket.writableLength < JOINED_BYTES_MAX) process.nextTick(this.#uncork);
+    else this.#uncork();
     return socket.writableLength <= QUEUED_BYTES_MAX;
   }
+
+  readonly #uncork = (): void => this.#socket.uncork();
 
   pause(): void {
     this.#socket.pause();
@@ -239,6 +244,7 @@ class Connection implements Socket {
   }
 
   destroy(): void {
+    this.#uncork();
     this.#socket.destroy();
   }
 }

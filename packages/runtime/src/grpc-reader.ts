@@ -1,0 +1,60 @@
+/**
+ * Cuts the bytes of a call into messages, in place of the reader of grpc-js. That one copies each
+ * message, and then stops the stream while the message passes several promises.
+ */
+import { HEADER_BYTES } from './grpc-frame.ts';
+
+const NONE: readonly Buffer[] = [];
+
+export class MessageReader {
+  /** The size of the message that is arriving; 0: none is. */
+  messageBytes = 0;
+  readonly #bytesMax: number;
+  readonly #onMessage: (message: Buffer) => void;
+  /** The start of a message, with its header, and how long it must get before it is read again. */
+  #pieces: Buffer[] = [];
+  #piecesBytes = 0;
+  #neededBytes = 0;
+  /** grpc-js decompresses. To keep the order, it also gets all messages after a compressed one. */
+  #isHandedOver = false;
+
+  constructor(bytesMax: number, onMessage: (message: Buffer) => void) {
+    this.#bytesMax = bytesMax;
+    this.#onMessage = onMessage;
+  }
+
+  /** How much of the arriving message is missing. */
+  get missingBytes(): number {
+    return this.messageBytes === 0 ? 0 : this.#neededBytes - this.#piecesBytes;
+  }
+
+  /** Called by grpc-js. Returns the messages for it, with their headers. Throws if one is too large. */
+  write(data: Buffer): readonly Buffer[] {
+    let bytes = data;
+    if (this.#piecesBytes > 0) {
+      this.#pieces.push(data);
+      this.#piecesBytes += data.length;
+      if (this.#piecesBytes < this.#neededBytes) return NONE;
+      bytes = Buffer.concat(this.#pieces, this.#piecesBytes);
+      this.#pieces = [];
+    }
+    let handedOver: Buffer[] | undefined;
+    let at = 0;
+    for (;;) {
+      const size = bytes.length - at < HEADER_BYTES ? 0 : bytes.readUInt32BE(at + 1);
+      if (size > this.#bytesMax)
+        throw new Error(`Received message larger than max (${size} vs ${this.#bytesMax})`);
+      this.messageBytes = size;
+      this.#neededBytes = HEADER_BYTES + size;
+      const end = at + this.#neededBytes;
+      if (end > bytes.length) break;
+      this.#isHandedOver ||= bytes[at] !== 0;
+      if (this.#isHandedOver) (handedOver ??= []).push(bytes.subarray(at, end));
+      else this.#onMessage(bytes.subarray(at + HEADER_BYTES, end));
+      at = end;
+    }
+    this.#piecesBytes = bytes.length - at;
+    if (at < bytes.length) this.#pieces.push(bytes.subarray(at));
+    return handedOver ?? NONE;
+  }
+}
