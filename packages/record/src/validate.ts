@@ -390,6 +390,11 @@ function readVarint(bytes: Uint8Array, end: number, index: number): number {
 
 /** Beyond 2^52 the result is only known to be that large. */
 function readVarlong(bytes: Uint8Array, end: number, index: number): number {
+  const first = bytes[place] ?? 0;
+  if (first < 0x80 && place < end) {
+    place++;
+    return (first >>> 1) ^ -(first & 1);
+  }
   let value = 0;
   let scale = 1;
   for (let count = 0; count < 10; count++) {

@@ -1,4 +1,7 @@
-/** Sends open batches when their linger time is over. It is the same for all, so a queue is enough. */
+/**
+ * Sends open batches when the linger time of the oldest is over. They go together, because each
+ * arrival costs the brokers a round of messages and syncs, however small it is.
+ */
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import { Fifo } from '../fifo.ts';
 import type { PartitionWriter } from './partition-writer.ts';
@@ -54,11 +57,11 @@ export class Linger {
   }
 
   #endUntil(nowMs: number): void {
-    for (;;) {
+    for (let isSending = false; ;) {
       const next = this.#queue.peek();
-      if (next === undefined || next.dueMs > nowMs) return;
+      if (next === undefined || (next.dueMs > nowMs && !isSending)) return;
       this.#queue.shift();
-      next.writer.makeDue(next.batch);
+      if (next.writer.makeDue(next.batch)) isSending = true;
     }
   }
 }

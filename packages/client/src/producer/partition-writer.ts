@@ -210,10 +210,12 @@ export class PartitionWriter implements ChannelUser {
     return batch.sizeInBytes;
   }
 
-  /** Ends the linger time of a batch. */
-  makeDue(batch: ProducerBatch): void {
+  /** Ends the linger time of a batch. True if that has sent it. */
+  makeDue(batch: ProducerBatch): boolean {
     batch.due = true;
-    if (this.#open === batch) this.drain();
+    if (this.#open !== batch) return false;
+    this.drain();
+    return this.#open !== batch;
   }
 
   /** Sends all batches that can be sent now. */

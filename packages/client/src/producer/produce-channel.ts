@@ -109,7 +109,7 @@ export class ProduceChannel {
       this.#sent.set(correlationId, { user, attempt, sentMs, bytes: request.batch.length });
       this.#watchdog ??= this.#watchFor(LATE_MS);
     }
-    if (!stream.send({ ...request, correlationId })) this.#isFull = true;
+    if (!stream.send({ correlationId, ...request })) this.#isFull = true;
   }
 
   /** With acks "none", resolves when the last requests have been sent, or after a timeout. */

@@ -87,7 +87,7 @@ export interface ProducerOptions<Key, Value> {
   readonly acks?: 'all' | 'leader' | 'none';
   /** Avoids duplicates and keeps the order across retries. Requires acks "all". Default: true with acks "all". */
   readonly idempotent?: boolean;
-  /** How long a batch waits for more records, ms, 0 to 60,000. Default: 5; in transactions 0. */
+  /** How long a batch waits for more records at most, ms, 0 to 60,000. Default: 5; in transactions 0. */
   readonly lingerMs?: number;
   /**
    * A batch is sent when it reaches this size, in bytes, 1 KiB to 32 MiB. While it waits for earlier batches it

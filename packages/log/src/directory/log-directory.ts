@@ -299,8 +299,8 @@ export class LogDirectory {
         startProof: this.#offsets.logStarts.proof(name),
       },
       {
-        ...this.#deps,
         cache: this.#cache,
+        ...this.#deps,
         writes: this.#writes,
         space: this.space,
         young: this.#young,

@@ -27,12 +27,11 @@ export class GroupCommit {
     this.#next = undefined;
     const running = this.#run();
     this.#running = running;
-    void this.#settle(running);
+    running.then(this.#settled, this.#settled);
     return running;
   }
 
-  async #settle(running: Promise<void>): Promise<void> {
-    await running.catch(() => undefined);
-    if (this.#running === running && this.#next === undefined) this.#running = undefined;
-  }
+  readonly #settled = (): void => {
+    if (this.#next === undefined) this.#running = undefined;
+  };
 }

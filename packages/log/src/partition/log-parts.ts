@@ -138,7 +138,10 @@ export class LogParts {
   ): ReadHost & ScrubHost {
     const { directory, segments, recent, deps, health } = this;
     return {
-      ...{ directory, segments, recent, deps },
+      directory,
+      segments,
+      recent,
+      deps,
       range: () => {
         health.assertOnline();
         return { start: this.startOffset, end: this.endOffset };

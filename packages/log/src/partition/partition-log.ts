@@ -293,14 +293,16 @@ export class PartitionLog {
   ): Appended {
     this.#parts.health.assertOnline();
     const baseOffset = this.#parts.endOffset;
-    const after = { logEndOffset: baseOffset, latestEpoch: this.latestEpoch, leaderEpoch };
     const { gaps } = this.#parts.gapsFile;
-    const headers = checkFollowerBatches(batches, { ...after, gaps }, this.#parts.deps.crc32c);
+    const after = { logEndOffset: baseOffset, latestEpoch: this.latestEpoch, leaderEpoch, gaps };
+    const headers = checkFollowerBatches(batches, after, this.#parts.deps.crc32c);
     const { segmentBytes } = this.#parts.config;
     const fits = (bytes: number, lastOffset: Offset): boolean =>
       this.#parts.segments.active.hasRoomFor(bytes, lastOffset, segmentBytes);
-    for (const run of segmentRuns(batches, headers, fits))
-      this.#writer.append(run.bytes, run.headers, nowMs);
+    if (headers.length === 1) this.#writer.append(batches, headers, nowMs);
+    else
+      for (const run of segmentRuns(batches, headers, fits))
+        this.#writer.append(run.bytes, run.headers, nowMs);
     return appended(baseOffset, this.#parts.endOffset, batches.length);
   }
 

@@ -341,9 +341,10 @@ export class ProducerState {
       });
       if (entry.batches.length > REMEMBERED_BATCHES) entry.batches.shift();
     }
+    this.transactions.note(batch, marker, receivedMs);
+    if (entry === known && this.#entries.size === 1 && !isIgnored) return;
     this.#entries.delete(producerId);
     this.#entries.set(producerId, entry);
-    this.transactions.note(batch, marker, receivedMs);
     this.#evict(receivedMs);
   }
 

@@ -60,7 +60,7 @@ export class LogReads {
   read(options: ReadWish): Uint8Array | Promise<Uint8Array> {
     const { directory, segments, recent } = this.#host;
     const { start, end } = this.#host.range();
-    const { from } = options;
+    const { from, maxBytes, atLeastOne, byName = false, allocate } = options;
     if (from < start || from > end) {
       const message = `${directory} has offsets ${start} to ${end}, not ${from}`;
       throw new LogError('outOfRange', message);
@@ -68,8 +68,19 @@ export class LogReads {
     const upTo = Math.min(options.upTo, end) as Offset;
     if (from >= upTo) return NOTHING;
     const segment = segments.of(from);
-    const request = { ...options, ...this.#check, upTo, segment };
-    const isRecent = options.byName !== true && recent.covers(from);
+    const { crc32c, epochAt } = this.#check;
+    const request = {
+      segment,
+      from,
+      upTo,
+      maxBytes,
+      atLeastOne,
+      byName,
+      allocate,
+      crc32c,
+      epochAt,
+    };
+    const isRecent = !byName && recent.covers(from);
     return isRecent ? this.#readNow(request) : this.#readLater(request);
   }
 

@@ -113,7 +113,7 @@ export class FetchDoor {
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();
         };
-        const cancel = this.#deps.fetches.fetch(caller, { ...request, upTo }, answer, outlet);
+        const cancel = this.#deps.fetches.fetch(caller, { upTo, ...request }, answer, outlet);
         // The request may have been answered within that call.
         if (underWay.has(request)) cancels.set(request, cancel);
         if (underWay.size >= FETCHES_PER_STREAM_MAX) stream.pause();
@@ -149,7 +149,11 @@ export class FetchDoor {
     }
     const { highWatermark, lastStableOffset, logStartOffset } = outcome;
     return fetchedPartition({
-      ...{ topicId, partition, highWatermark, lastStableOffset, logStartOffset },
+      topicId,
+      partition,
+      highWatermark,
+      lastStableOffset,
+      logStartOffset,
       ...(outcome.kind === 'diverging'
         ? { diverging: outcome.from }
         : this.#refused(caller, target, outcome)),

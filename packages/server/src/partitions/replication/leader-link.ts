@@ -152,7 +152,12 @@ export class LeaderLink {
     assert(!this.#closed, 'a closed link cannot follow partitions');
     this.#forget(partition);
     const followed = {
-      ...{ partition, role, handle: 0, isDiskFull: false, gotDamage: false, held: undefined },
+      partition,
+      role,
+      handle: 0,
+      isDiskFull: false,
+      gotDamage: false,
+      held: undefined,
       leaderStart: partition.logStartOffset,
     };
     this.#followed.set(partition, followed);

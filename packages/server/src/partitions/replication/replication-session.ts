@@ -8,8 +8,8 @@
  * credit and the transport's back-pressure limit what is sent. The new replicas of moves first wait
  * in `PacedCopies`.
  *
- * High watermarks and log starts are sent with batches. Without batches they are sent alone after a
- * few milliseconds: nobody reads from a follower, and after a failover the new leader finds out itself
+ * High watermarks and log starts are sent with batches. Without batches they are sent alone, a little
+ * later: nobody reads from a follower, and after a failover the new leader finds out itself
  * what was committed.
  */
 import { ERRORS } from '@relevo/base/errors';
@@ -40,8 +40,10 @@ const CREDIT_MAX = 256 * 1024 * 1024;
 const READS_AT_ONCE = 2;
 /** Reads per event-loop turn. */
 const READS_PER_TURN = 4;
-/** How long a new high watermark waits for a batch to be sent with. */
-export const WATERMARK_DELAY_MS = 5;
+/** How long a new high watermark waits for a batch to be sent with: longer, the more of them there were. */
+const WATERMARK_DELAY_MS = 5;
+const WATERMARK_DELAY_MS_EACH = 10;
+const WATERMARK_DELAY_MS_MAX = 200;
 /** Interval of keep-alives on an idle stream. */
 export const ALIVE_INTERVAL_MS = 1_000;
 
@@ -125,6 +127,9 @@ export class ReplicationSession {
   #reads = 0;
   readonly #watermarks = new Set<Subscription>();
   #watermarkTimer: TimerHandle | undefined;
+  /** Since the timer was set. */
+  #watermarkMoves = 0;
+  #watermarksNotBeforeMs = 0;
   #sentSinceAlive = false;
   #aliveTimer: TimerHandle | undefined;
 
@@ -380,11 +385,21 @@ export class ReplicationSession {
 
   boundsMoved(subscription: Subscription): void {
     this.#watermarks.add(subscription);
-    this.#watermarkTimer ??= this.#deps.timers.after(WATERMARK_DELAY_MS, this.#sendWatermarks);
+    this.#watermarkMoves++;
+    if (this.#watermarkTimer !== undefined) return;
+    const { clock, timers } = this.#deps;
+    const delayMs = Math.max(WATERMARK_DELAY_MS, this.#watermarksNotBeforeMs - clock.monotonicMs());
+    this.#watermarkTimer = timers.after(delayMs, this.#sendWatermarks);
   }
 
   readonly #sendWatermarks = (): void => {
     this.#watermarkTimer = undefined;
+    const pauseMs = Math.min(
+      this.#watermarkMoves * WATERMARK_DELAY_MS_EACH,
+      WATERMARK_DELAY_MS_MAX,
+    );
+    this.#watermarksNotBeforeMs = this.#deps.clock.monotonicMs() + pauseMs;
+    this.#watermarkMoves = 0;
     for (const subscription of this.#watermarks) {
       const { watermarkSent, startSent, verifiedSent, partition } = subscription;
       const hasMoved =

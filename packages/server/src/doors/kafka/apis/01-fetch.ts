@@ -121,7 +121,7 @@ function dataOf(
       records: NO_RECORDS,
     });
   }
-  if (outcome.kind === 'records') return partitionData({ ...known, records: outcome.batches });
+  if (outcome.kind === 'records') return partitionData({ records: outcome.batches, ...known });
   const { epoch, endOffset } = outcome.from;
   return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });
 }
