@@ -397,7 +397,7 @@ test('kafka-metadata-quorum removes a running controller, and adds it again', as
     ],
   ];
   mkdirSync(copy);
-  writeFileSync(join(copy, 'meta.properties'), meta.replace('version=2', 'version=1'));
+  writeFileSync(join(copy, 'meta.properties'), meta.replace(/version=\d/, 'version=1'));
   writeFileSync(`${copy}.properties`, settings.join('\n'));
   const quorum = async (args: string): Promise<string> =>
     (await run(tools, { tool: 'MetadataQuorumCommand', args: `${server} ${args}`, prints: [] }))

@@ -42,7 +42,7 @@ test('all its data is still there', async () => {
     .map(({ name }) => name);
   const names = ['orders-0', 'orders-1', 'quorum', partitionDirectory(LONG, 0)];
   expect(directories.sort()).toEqual(names.sort());
-  expect(readFileSync(join(data, 'meta.properties'), 'utf8')).toMatch(/^version=2\n/);
+  expect(readFileSync(join(data, 'meta.properties'), 'utf8')).toMatch(/^version=[23]\n/);
 }, 60_000);
 
 test('records can be added and topics deleted, and the logs are intact', async () => {

@@ -283,7 +283,8 @@ export class PartitionProducer<
   #number({ recordCount }: Batch): BatchNumbers | undefined {
     if (this.#options.isIdempotent === false) return undefined;
     assert(this.#identity !== undefined, 'a producer id is needed before a batch is sent');
-    const numbers = { baseSequence: this.#nextSequence, ...this.#identity };
+    const { producerId, producerEpoch: epoch } = this.#identity;
+    const numbers = { producerId, producerEpoch: epoch, baseSequence: this.#nextSequence };
     this.#nextSequence = sequenceAfter(this.#nextSequence, recordCount);
     return this.#options.isTransactional === true ? { ...numbers, isTransactional: true } : numbers;
   }

@@ -179,9 +179,9 @@ describe('a data directory with layout 1', () => {
   test('with a newer layout is rejected', () => {
     const disk = newDisk();
     oldDirectory(disk.port());
-    write(disk.port(), '/data/meta.properties', 'version=3\ncluster.id=one\nnode.id=1\n');
+    write(disk.port(), '/data/meta.properties', 'version=4\ncluster.id=one\nnode.id=1\n');
     expect(messageOf(() => open(disk.port()))).toMatch(
-      /layout 3, but this version of relevo only supports layouts up to 2/,
+      /layout 4, but this version of relevo only supports layouts up to 3/,
     );
   });
 });

@@ -178,7 +178,7 @@ describe('a replica does not count', () => {
       const moveTo = (...replicas: number[]): Promise<void> =>
         admin.moves.start({ partitions: [{ topic, partition: 0, replicas }] });
       await moveTo(0, 1);
-      cluster.process(2).disk.hang(/young|paid/);
+      cluster.process(2).disk.hang(/young|journal|paid/);
       await moveTo(0, 2);
       await world.sleep(300);
       expect(await verify(receipts)).toEqual(['verified: identical identical']);

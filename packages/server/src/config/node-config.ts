@@ -362,8 +362,9 @@ export interface NodeConfig
   /** Appends are refused if less than this is free on the disk. Default: 64 MiB. */
   readonly 'log.disk.reserve.bytes': number;
   /**
-   * How much new partitions may keep in the journal, and the size of its files.
-   * 0: no journal. Default: 32 MiB.
+   * How much new partitions together may keep in the journal before they get files of their own.
+   * Also the size of a journal file, up to 32 MiB. 0: no journal; each partition syncs its own files.
+   * Default: 32 MiB.
    */
   readonly 'log.young.bytes.max': number;
   /**

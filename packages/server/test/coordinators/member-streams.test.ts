@@ -188,7 +188,7 @@ test.each([0, 1000])(
       await world.untilShared(a, b);
       const coordinator = await world.find(await world.process('asker'));
       const { disk } = world.cluster.process(world.cluster.addresses.indexOf(coordinator));
-      const path = /young-logs|__consumer_offsets/;
+      const path = /young-logs|journal|__consumer_offsets/;
       const fail = async (): Promise<void> => {
         disk.fail({ operation: 'write', path, code: 'FULL', times: 1 });
         const offsets = [committedOffset({ topic: 'orders', partition: 0, offset: 1 })];

@@ -158,7 +158,7 @@ function toOldLayout(disk: Disk, root: string): void {
       disk.rename(`${root}/${name}`, `${root}/${partition.name}`);
     }
   }
-  rewrite(disk, `${root}/meta.properties`, (text) => text.replace('version=2', 'version=1'));
+  rewrite(disk, `${root}/meta.properties`, (text) => text.replace(/version=\d/, 'version=1'));
   disk.syncDirectoryNow(root);
 }
 
