@@ -90,7 +90,7 @@ export class Accumulator {
     this.#settings = settings;
     this.#onDelivery = onDelivery;
     this.#stalls = new StallReport(ports, metadata.contact, this.#active);
-    this.#linger = new Linger(ports, this.#settings.lingerMs);
+    this.#linger = new Linger(ports, this.#settings.lingerMs, this.#settings.isLingerAdaptive);
     const needsId = settings.idempotent && transactional === undefined;
     this.#identity = needsId ? this.#newIdentity() : undefined;
     this.#waiting = this.#newWaitingRoom();

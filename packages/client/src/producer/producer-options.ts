@@ -87,7 +87,7 @@ export interface ProducerOptions<Key, Value> {
   readonly acks?: 'all' | 'leader' | 'none';
   /** Avoids duplicates and keeps the order across retries. Requires acks "all". Default: true with acks "all". */
   readonly idempotent?: boolean;
-  /** How long a batch waits for more records at most, ms, 0 to 60,000. Default: 5; in transactions 0. */
+  /** How long a batch waits for more records at most, ms, 0 to 60,000. Default: 5, and up to 15 while earlier batches wait for their answers; in transactions 0. */
   readonly lingerMs?: number;
   /**
    * A batch is sent when it reaches this size, in bytes, 1 KiB to 32 MiB. While it waits for earlier batches it
@@ -141,6 +141,7 @@ export interface ProducerSettings {
   readonly acks: -1 | 0 | 1;
   readonly idempotent: boolean;
   readonly lingerMs: number;
+  readonly isLingerAdaptive: boolean;
   readonly batchBytes: number;
   readonly maxRecordBytes: number;
   readonly bufferBytes: number;
@@ -212,6 +213,7 @@ export function producerSettings<Key, Value>(
     idempotent,
     receiptTokens,
     lingerMs: within('lingerMs', options.lingerMs ?? 5, 0, 60_000),
+    isLingerAdaptive: options.lingerMs === undefined,
     batchBytes,
     maxRecordBytes: wholeWithin('maxRecordBytes', maxRecordBytes, batchBytes, BATCH_BYTES_MAX),
     bufferBytes: wholeWithin('bufferBytes', bufferBytes, batchBytes, 2 ** 36),

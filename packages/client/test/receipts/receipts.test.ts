@@ -200,7 +200,7 @@ describe('a replica does not count', () => {
     'until it has synced the record',
     scenario(async ({ world, cluster, client, write, verify }) => {
       await verify(await write('a'));
-      cluster.process(2).disk.hang(/paid-0/);
+      cluster.process(2).disk.hang(/journal|paid-0/);
       const receipts = await client
         .producer({ receiptTokens: true, acks: 'leader' })
         .send(records(1));
