@@ -1,5 +1,9 @@
 /** Shared by both sides of the baseline. */
-export const PATHS = { sink: '/baseline.Baseline/Sink', source: '/baseline.Baseline/Source' };
+export const PATHS = {
+  sink: '/baseline.Baseline/Sink',
+  source: '/baseline.Baseline/Source',
+  replicate: '/baseline.Baseline/Replicate',
+};
 
 const same = (bytes: Buffer): Buffer => bytes;
 

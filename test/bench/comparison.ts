@@ -16,9 +16,11 @@ export interface Bar {
   readonly figure: string;
   /** The figure of the other system that is compared. Default: `figure`. */
   readonly otherFigure?: string;
-  /** The limit for Relevo's figure divided by the other one. */
-  readonly ratio: number;
-  readonly isMost: boolean;
+  /** The row that has the other figure. Default: the same. */
+  readonly otherRow?: string;
+  /** The limit for Relevo's figure divided by the other one. Default: the figures are only shown. */
+  readonly ratio?: number;
+  readonly isMost?: boolean;
 }
 
 interface Judged {
@@ -32,6 +34,9 @@ export interface Row extends Judged {
   /** The runs leave nothing for the disk to do, so there is no pause between them. */
   readonly isReadOnly?: boolean;
 }
+
+/** The figures of each system. */
+type Round = Readonly<Record<string, Figures>>;
 
 interface Line {
   readonly row: string;
@@ -60,6 +65,9 @@ export const atMost = (ratio: number, figure: string, against: string): Bar => (
   isMost: true,
 });
 
+/** A line without a limit. The other system may lack the figure. */
+export const shown = (figure: string, against: string): Bar => ({ against, figure });
+
 /**
  * Runs `measure` and prints the comparison. Returns whether it has passed: `measure` returns true,
  * and with `strict` all bars are met.
@@ -82,7 +90,7 @@ export async function compared(
 }
 
 export class Comparison {
-  readonly #rounds = new Map<Judged, Readonly<Record<string, Figures>>[]>();
+  readonly #rounds = new Map<Judged, Round[]>();
 
   /** The order changes from round to round, because a run may affect the next one. */
   async measure(
@@ -106,11 +114,7 @@ export class Comparison {
   }
 
   /** For systems that cannot be measured one after the other. `run` returns figures by system. */
-  async measureTogether(
-    row: Judged,
-    rounds: number,
-    run: () => Promise<Readonly<Record<string, Figures>>>,
-  ): Promise<void> {
+  async measureTogether(row: Judged, rounds: number, run: () => Promise<Round>): Promise<void> {
     for (let round = 1; round <= rounds; round++) {
       await settle();
       const seen = await run();
@@ -119,13 +123,16 @@ export class Comparison {
     }
   }
 
-  #add(row: Judged, seen: Readonly<Record<string, Figures>>): void {
+  #add(row: Judged, seen: Round): void {
     this.#rounds.set(row, [...(this.#rounds.get(row) ?? []), seen]);
   }
 
   lines(): Line[] {
-    return [...this.#rounds].flatMap(([row, rounds]) =>
-      row.bars.map((bar) => lineOf(row, bar, rounds)),
+    const all = [...this.#rounds];
+    const roundsOf = (row?: string): Round[] | undefined =>
+      all.find(([{ name }]) => name === row)?.[1];
+    return all.flatMap(([row, rounds]) =>
+      row.bars.map((bar) => lineOf(row, bar, rounds, roundsOf(bar.otherRow))),
     );
   }
 }
@@ -136,25 +143,28 @@ async function settle(): Promise<void> {
   await output('sync', []);
 }
 
-function print(title: string, row: Judged, seen: Readonly<Record<string, Figures>>): void {
+function print(title: string, row: Judged, seen: Round): void {
   for (const [system, figures] of Object.entries(seen)) {
     const list = Object.entries(figures).map(([name, value]) => `${name} ${rounded(value)}`);
     console.log(`${title}: ${row.name}, ${system}: ${list.join(', ')}`);
   }
 }
 
-function lineOf(row: Judged, bar: Bar, rounds: readonly Readonly<Record<string, Figures>>[]): Line {
-  const { system: judged, against, figure, otherFigure } = bar;
+function lineOf(row: Judged, bar: Bar, rounds: readonly Round[], otherRounds = rounds): Line {
+  const { system: judged, figure, otherFigure = figure, ratio: limit } = bar;
   const name = judged === undefined ? row.name : `${row.name} (${judged})`;
-  const of = (system: string, which = figure): number[] =>
-    rounds.map((seen) => at(seen[system] ?? {}, which));
-  const [relevo, other] = [of(judged ?? 'Relevo'), of(against, otherFigure)];
+  const relevo = rounds.map((seen) => at(seen[judged ?? 'Relevo'] ?? {}, figure));
+  const other = otherRounds
+    .map((seen) => seen[bar.against] ?? {})
+    .filter((figures) => limit !== undefined || otherFigure in figures)
+    .map((figures) => at(figures, otherFigure));
   const ratio = median(relevo.map((value, round) => value / (other[round] ?? NaN)));
-  return {
-    ...{ row: name, figure, against: otherFigure ?? against, relevo, other, ratio },
-    bar: `${bar.isMost ? '≤' : '≥'} ${bar.ratio}`,
-    isMet: bar.isMost ? ratio <= bar.ratio : ratio >= bar.ratio,
-  };
+  const against = bar.otherRow ?? bar.otherFigure ?? bar.against;
+  const line = { row: name, figure, against, relevo, other, ratio };
+  if (limit === undefined) return { ...line, bar: '', isMet: true };
+  return bar.isMost === true
+    ? { ...line, bar: `≤ ${limit}`, isMet: ratio <= limit }
+    : { ...line, bar: `≥ ${limit}`, isMet: ratio >= limit };
 }
 
 function tableOf(lines: readonly Line[]): string {
@@ -168,11 +178,9 @@ function tableOf(lines: readonly Line[]): string {
     table.push([
       `${row} ${figure}`,
       spread(relevo),
-      spread(other),
-      against,
-      ratio.toFixed(2),
+      ...(other.length === 0 ? ['', '', ''] : [spread(other), against, ratio.toFixed(2)]),
       bar,
-      verdict,
+      bar === '' ? '' : verdict,
     ]);
   }
   return table.toString();

@@ -13,15 +13,14 @@
  * loses nothing from the page cache.
  */
 import { execFileSync } from 'node:child_process';
-import { readdirSync, statfsSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
 import { writeJson } from '../lib/command.ts';
 import { nowMs, TestCluster } from '../lib/cluster.ts';
+import { assertRoom, evict, filesIn } from './disk.ts';
 
 const { values } = parseArgs({
   options: {
@@ -42,8 +41,6 @@ const ALL_WITHIN_MS = 120_000;
 const LOAD_MS = 12_000;
 const LOAD_IN_FLIGHT = 64;
 const LOAD_DELIVERY_MS = 3_000;
-/** Files per call of the shell that runs dd. */
-const FILES_AT_A_TIME = 200;
 const TOPIC = 'recovered';
 
 const gib = values.quick ? 0.3 : Number(values.gib);
@@ -51,18 +48,6 @@ const partitions = values.quick ? 12 : Number(values.partitions);
 
 /** Brokers log heartbeats that are later than this. */
 const BARS: Bars = { firstAckMs: 15_000, heartbeatLateMsMax: 300 };
-
-function assertRoom(): void {
-  const { bavail, bsize } = statfsSync(tmpdir());
-  const needed = 1.3 * gib * GIB;
-  if (bavail * bsize >= needed) return;
-  const has = (bavail * bsize) / GIB;
-  console.error(
-    `${tmpdir()} has ${has.toFixed(1)} GiB free, but this needs ${(needed / GIB).toFixed(1)}: ` +
-      'use a smaller --gib, or set TMPDIR to a larger disk',
-  );
-  process.exit(78);
-}
 
 /** Sends until the logs have this much data, all of it acknowledged. */
 async function fill(relevo: Relevo): Promise<void> {
@@ -116,14 +101,9 @@ function emptyPageCache(directory: string): string {
   } catch {
     // Not allowed: drop the files one by one.
   }
-  const files = readdirSync(directory, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath, entry.name));
+  const files = filesIn(directory);
   try {
-    const each = 'for f in "$@"; do dd if="$f" iflag=nocache count=0 status=none || exit 1; done';
-    for (let from = 0; from < files.length; from += FILES_AT_A_TIME) {
-      execFileSync('sh', ['-c', each, 'sh', ...files.slice(from, from + FILES_AT_A_TIME)]);
-    }
+    evict(files);
     return `emptied for ${files.length} files (posix_fadvise, by dd)`;
   } catch {
     return 'still warm: no permission to empty it, and no GNU dd';
@@ -158,7 +138,7 @@ async function measure(cluster: TestCluster): Promise<Figures> {
 }
 
 export async function run(): Promise<boolean> {
-  assertRoom();
+  assertRoom(1.3 * gib);
   const cluster = await TestCluster.start();
   try {
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });

@@ -63,7 +63,7 @@ class CommitLoad {
     System.exit(0);
   }
 
-  private static Map<TopicPartition, OffsetAndMetadata> offsets(
+  static Map<TopicPartition, OffsetAndMetadata> offsets(
       String topic, int count, long offset) {
     var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
     for (int partition = 0; partition < count; partition++) {

@@ -1,0 +1,64 @@
+/** Relevo against the commit of `--before`. */
+import { readFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Figures } from '../../lib/figures.ts';
+import { ROOT } from '../../lib/paths.ts';
+import { atLeast, atMost, shown, type Run } from '../comparison.ts';
+import { at, output, source } from '../programs.ts';
+import { KIB, type Load } from '../systems.ts';
+import { withCpu } from './cost.ts';
+import { sized } from './options.ts';
+import { eachOf, versions, type Plan, type PreparedRow, type Stage } from './stage.ts';
+
+const CPU = shown('cpuS', 'before');
+const NO_SLOWER = [atLeast(0.97, 'recordsPerS', 'before'), CPU];
+
+export const BEFORE_ROWS: Plan = {
+  'before-produce-1k-rf1': (stage) =>
+    produce(stage, { records: 600_000, recordBytes: KIB, replicas: 1 }),
+  'before-produce-1k-rf3': (stage) =>
+    produce(stage, { records: 300_000, recordBytes: KIB, replicas: 3 }),
+  'before-consume': async (stage) => ({
+    runs: eachOf(await versions(stage), (system) => system.consume(sized(2_000_000))),
+    bars: NO_SLOWER,
+  }),
+  'before-failover': ({ beforeRoot: before }) =>
+    Promise.resolve({
+      runs: eachOf({ Relevo: ROOT, ...(before !== undefined && { before }) }, failover),
+      bars: [atMost(1.03, 'failoverMs', 'before')],
+    }),
+};
+
+/** One Java producer, as in delivery-peers.ts. Both versions get the same time, not the same work. */
+export const TRANSACTION_ROWS: Plan = {
+  'before-transactions': async (stage) => {
+    const runs: Record<string, Run> = {};
+    for (const [name, { kafka, pids }] of Object.entries(await versions(stage))) {
+      const load = await stage.startJava('DeliveryLoad', kafka);
+      const commitFor = async (seconds: number): Promise<Figures> =>
+        JSON.parse(await load.ask(`transactions ${sized(seconds) * 1000} 1`)) as Figures;
+      await commitFor(5);
+      runs[name] = (share) => withCpu(pids, () => commitFor(4 * share));
+    }
+    return { runs, bars: [atLeast(2, 'perS', 'before'), shown('p99Ms', 'before'), CPU] };
+  },
+};
+
+const produce = async (stage: Stage, load: Load): Promise<PreparedRow> => ({
+  runs: eachOf(await versions(stage), (system, share) =>
+    system.produce({ ...load, records: sized(load.records * share) }),
+  ),
+  bars: NO_SLOWER,
+});
+
+/** How long partitions of a killed broker accept no records, as `npm run chaos` measures it. */
+async function failover(root: string, share: number): Promise<Figures> {
+  const file = join(tmpdir(), 'failover.json');
+  const kills = String(sized(5 * share));
+  const options = ['--kills', kills, '--losses-only', '--json', file];
+  const chaos = [...source('test/faults/chaos/main.ts'), '--only', 'leader', ...options];
+  await output(process.execPath, chaos, { cwd: root });
+  const figures = JSON.parse(readFileSync(file, 'utf8')) as Figures;
+  return { failoverMs: at(figures, 'failoverMsP50') };
+}

@@ -1,0 +1,39 @@
+/** The command line of peers.ts. */
+import { parseArgs } from 'node:util';
+import { chosen, countOf } from '../../lib/command.ts';
+import { PEERS } from '../../lib/paths.ts';
+
+export const JAVA = 'Relevo, Java';
+export const FSYNC = 'Kafka with fsync';
+const SYSTEMS = { sdk: 'Relevo', java: JAVA, kafka: 'Kafka', fsync: FSYNC };
+
+export const { values: options } = parseArgs({
+  options: {
+    quick: { type: 'boolean', default: false },
+    rounds: { type: 'string' },
+    'warm-ups': { type: 'string' },
+    only: { type: 'string' },
+    json: { type: 'string' },
+    strict: { type: 'boolean', default: false },
+    kafka: { type: 'string', default: PEERS },
+    required: { type: 'boolean', default: false },
+    before: { type: 'string' },
+    systems: { type: 'string' },
+    'warm-tools': { type: 'boolean', default: false },
+    'commits-per-s': { type: 'string', default: '500' },
+    gib: { type: 'string', default: '20' },
+  },
+});
+
+/** A quick run shows that everything works. It is too short for good figures. */
+const size = options.quick ? 0.02 : 1;
+export const sized = (amount: number): number => Math.ceil(amount * size);
+
+export const rounds: number = Number(options.rounds ?? (options.quick ? 1 : 4));
+export const warmUps: number = Number(options['warm-ups'] ?? (options.quick ? 0 : 2));
+export const commitsPerS: number = countOf('commits-per-s', options['commits-per-s'], 100_000);
+export const storedGib: number = countOf('gib', options.gib, 100_000) * size;
+/** Those that take part in the comparisons with Kafka. */
+export const systems: ReadonlySet<string> = new Set(
+  chosen('system', options.systems, SYSTEMS).map(([, name]) => name),
+);

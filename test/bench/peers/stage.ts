@@ -1,0 +1,104 @@
+/** Starts what rows need when they first ask for it, and ends all of it after the last row. */
+import { join } from 'node:path';
+import { assert } from '@relevo/base/assert';
+import type { Figures } from '../../lib/figures.ts';
+import { LineProcess } from '../../lib/line-process.ts';
+import { ROOT } from '../../lib/paths.ts';
+import type { Row, Run } from '../comparison.ts';
+import type { KafkaCluster } from '../kafka.ts';
+import { RelevoSystem } from './relevo-system.ts';
+
+const JAVA_SOURCES = [
+  'test/bench/java/CommitLoad.java',
+  'test/bench/java/DeliveryLoad.java',
+  'test/bench/java/LatencyLoad.java',
+  'test/interop/programs/KafkaTools.java',
+];
+/** The tools print numbers for the locale. */
+const JAVA_OPTIONS = ['-Xmx1g', '-Duser.language=en', '-Duser.country=US'];
+
+export interface PreparedRow extends Omit<Row, 'name'> {
+  /** Removes what would disturb the next row. */
+  readonly end?: () => Promise<unknown>;
+}
+
+/** Rows by name. */
+export type Plan = Readonly<Record<string, (stage: Stage) => Promise<PreparedRow>>>;
+
+export class Stage {
+  /** The built workspace of `--before`. */
+  readonly beforeRoot: string | undefined;
+  readonly #kafka: KafkaCluster | undefined;
+  readonly #ends: (() => Promise<void> | void)[] = [];
+  #classPath: string | undefined;
+
+  constructor(kafka: KafkaCluster | undefined, beforeRoot: string | undefined) {
+    this.#kafka = kafka;
+    this.beforeRoot = beforeRoot;
+  }
+
+  get kafka(): KafkaCluster {
+    assert(this.#kafka !== undefined, 'rows that need Kafka only run if it is installed');
+    return this.#kafka;
+  }
+
+  /** Returns the process ids. */
+  async startKafka(): Promise<number[]> {
+    this.#ends.push(() => this.kafka.stop());
+    await this.kafka.start(3);
+    return Promise.all([1, 2, 3].map((broker) => this.kafka.pid(broker)));
+  }
+
+  async startRelevo(root = ROOT, brokers = 3): Promise<RelevoSystem> {
+    const system = await RelevoSystem.start(root, brokers);
+    this.#ends.push(() => system.cluster.destroy());
+    return system;
+  }
+
+  async startJava(main: string, ...args: string[]): Promise<LineProcess> {
+    this.#classPath ??= await this.kafka.compile(...JAVA_SOURCES.map((file) => join(ROOT, file)));
+    return this.#start('java', [...JAVA_OPTIONS, '-cp', this.#classPath, main, ...args]);
+  }
+
+  /** The program uses the built packages, as an application does. */
+  startNode(file: string, ...args: string[]): LineProcess {
+    return this.#start(process.execPath, ['--import', 'tsx', file, ...args]);
+  }
+
+  async end(): Promise<void> {
+    for (const end of this.#ends.toReversed()) await end();
+  }
+
+  #start(program: string, args: readonly string[]): LineProcess {
+    const started = new LineProcess(program, args);
+    this.#ends.push(() => {
+      started.signal('SIGKILL');
+      return started.ended();
+    });
+    return started;
+  }
+}
+
+/** For what the rows of a stage share: `start` is called once for each stage. */
+export function shared<Value>(start: (stage: Stage) => Promise<Value>): typeof start {
+  const values = new WeakMap<Stage, Promise<Value>>();
+  return (stage) => {
+    const value = values.get(stage) ?? start(stage);
+    values.set(stage, value);
+    return value;
+  };
+}
+
+/** This version, and with `--before` the other one. */
+export const versions = shared<Record<string, RelevoSystem>>(async (stage) => ({
+  Relevo: await stage.startRelevo(),
+  ...(stage.beforeRoot !== undefined && { before: await stage.startRelevo(stage.beforeRoot) }),
+}));
+
+export const eachOf = <System>(
+  systems: Readonly<Record<string, System>>,
+  measure: (system: System, share: number) => Promise<Figures>,
+): Record<string, Run> =>
+  Object.fromEntries(
+    Object.entries(systems).map(([name, system]) => [name, (share) => measure(system, share)]),
+  );

@@ -1,0 +1,52 @@
+/** A steady load of small records over few and over many partitions. All versions get this version's SDK. */
+import { fileURLToPath } from 'node:url';
+import type { Figures } from '../../lib/figures.ts';
+import { atMost, shown, type Bar } from '../comparison.ts';
+import { untilQuiet } from './cost.ts';
+import { sized } from './options.ts';
+import type { RelevoSystem } from './relevo-system.ts';
+import { eachOf, shared, versions, type Plan, type PreparedRow, type Stage } from './stage.ts';
+import type { SteadyOrder } from './steady-producer.ts';
+
+const PRODUCER = fileURLToPath(new URL('./steady-producer.ts', import.meta.url));
+const SECONDS = 4;
+
+/** The row that the others are compared with. */
+export const FEW_PARTITIONS = 'steady-3';
+
+export const STEADY_ROWS: Plan = {
+  [FEW_PARTITIONS]: (stage) => steady(stage, 3),
+  'steady-100': (stage) => steady(stage, 100, slowerAtMost(2)),
+  'steady-1000': (stage) => steady(stage, 1000, slowerAtMost(3)),
+};
+
+const slowerAtMost = (ratio: number): Bar => ({
+  ...atMost(ratio, 'p50Ms', 'Relevo'),
+  otherRow: FEW_PARTITIONS,
+});
+
+const producer = shared((stage) => Promise.resolve(stage.startNode(PRODUCER)));
+
+async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise<PreparedRow> {
+  const [systems, load] = [await versions(stage), await producer(stage)];
+  const topic = `steady-${partitions}`;
+  const send = async ({ cluster, pids }: RelevoSystem, seconds: number): Promise<Figures> => {
+    const order: SteadyOrder = { brokers: cluster.bootstrap, pids, topic, partitions, seconds };
+    return JSON.parse(await load.ask(JSON.stringify(order))) as Figures;
+  };
+  for (const system of Object.values(systems)) {
+    await system.createTopic(topic, { partitions, replicas: 3 });
+    // The first row has new brokers, whose code is not optimised yet.
+    await send(system, topic === FEW_PARTITIONS ? sized(10) : 1);
+    await untilQuiet(system.pids);
+  }
+  return {
+    runs: eachOf(systems, (system, share) => send(system, sized(SECONDS * share))),
+    bars: [
+      ...bars,
+      ...['p50Ms', 'p99Ms', 'cores'].map((figure) => shown(figure, 'before')),
+      'before' in systems ? atMost(0.5, 'cpuS', 'before') : shown('cpuS', 'before'),
+    ],
+    end: () => Promise.all(Object.values(systems).map((system) => system.deleteTopic(topic))),
+  };
+}
