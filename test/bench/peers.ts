@@ -53,7 +53,11 @@ export function run(): Promise<boolean> {
     for (const plan of PLANS) {
       if (kafka === undefined && NEED_KAFKA.includes(plan)) continue;
       const stage = new Stage(kafka, beforeRoot);
-      await measure(plan, stage, comparison).finally(() => stage.end());
+      try {
+        await measure(plan, stage, comparison);
+      } finally {
+        await stage.end();
+      }
     }
     const isSkipped = needsKafka && kafka === undefined;
     return !isSkipped || !(options.required || process.env['CI'] === 'true');

@@ -1,7 +1,7 @@
 /**
  * The least that a replica must do: pass each message on, append it to a file, and answer when it is
  * synced here and on the followers. It parses and checks nothing. Syncs overlap with the transfer, and
- * one covers all that has arrived. gRPC is tuned as in Relevo, since its defaults would be easy to beat.
+ * one covers all that has arrived. gRPC has Relevo's settings, since its defaults would be easy to beat.
  * Prints its process id and its port.
  */
 import { randomUUID } from 'node:crypto';

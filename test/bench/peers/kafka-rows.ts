@@ -116,7 +116,8 @@ const started = shared(async (stage) => {
   if (systems.has('Relevo') || systems.has(JAVA)) {
     const relevo = await stage.startRelevo();
     if (systems.has('Relevo')) sdk['Relevo'] = relevo;
-    if (systems.has(JAVA)) java[JAVA] = await warmedUp(new JavaSystem(stage, relevo), WARM_UP_MS.relevo);
+    if (systems.has(JAVA))
+      java[JAVA] = await warmedUp(new JavaSystem(stage, relevo), WARM_UP_MS.relevo);
   }
   if (systems.has('Kafka') || systems.has(FSYNC)) {
     const brokers = { pids: await stage.startKafka(), kafka: stage.kafka.bootstrap };
@@ -129,7 +130,7 @@ const started = shared(async (stage) => {
 });
 
 async function warmedUp(system: JavaSystem, ms: number): Promise<JavaSystem> {
-  for (const endMs = performance.now() + sized(warmUps * ms); performance.now() < endMs; )
+  for (const endMs = performance.now() + sized(warmUps * ms); performance.now() < endMs;)
     await system.produce({ ...SMALL_BATCHES, records: sized(50_000) });
   return system;
 }

@@ -97,7 +97,8 @@ export class RelevoSystem implements System {
 
   async #change(change: (relevo: Relevo) => Promise<unknown>): Promise<void> {
     const relevo = await Relevo.connect({ brokers: this.cluster.bootstrap });
-    await change(relevo).finally(() => relevo.close());
+    await change(relevo);
+    await relevo.close();
     await untilQuiet(this.pids);
   }
 
