@@ -4,8 +4,14 @@
  * profile `upgrades` open all of them.
  */
 import { execFileSync } from 'node:child_process';
+import { statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
+import { DirectoryNames } from '@relevo/log/files/directory-names';
+import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
+import { readJournal } from '@relevo/log/journal/journal-reader';
+import { crc32c } from '@relevo/runtime/crc32c';
+import { NodeDisk } from '@relevo/runtime/disk';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordMoves } from './moves.ts';
@@ -77,6 +83,7 @@ try {
   await relevo.close();
   // One crash, so that there is something to recover, and two orderly stops.
   await cluster.broker(3).kill();
+  loseJournaled(cluster.broker(3).directory);
   await cluster.broker(2).stop();
   await cluster.broker(1).stop();
   const files = Object.fromEntries(
@@ -100,4 +107,18 @@ try {
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);
 } finally {
   await cluster.destroy();
+}
+
+/** Takes the last append out of each segment that has it in the journal, as a power cut may. */
+function loseJournaled(root: string): void {
+  const disk = new NodeDisk();
+  const names = new DirectoryNames(disk, root);
+  for (const log of readJournal(root, { disk, crc32c, names }).logs.values()) {
+    const last = log.entries.at(-1);
+    if (last?.segment === undefined) continue;
+    const path = join(root, names.of(log), offsetFileName(last.segment, LOG_SUFFIX));
+    if (statSync(path).size !== last.position + last.records.length) continue;
+    truncateSync(path, last.position);
+    process.stdout.write(`only the journal has the end of ${log.name}\n`);
+  }
 }

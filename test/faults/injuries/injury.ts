@@ -66,7 +66,7 @@ export const filledFilesIn = (directory: string): string[] =>
 /** Damages any file of a broker that is down. `olderFrom`: see `remember`. */
 export function injureAny(prng: Prng, directory: string, olderFrom: string): Injury {
   const files = filledFilesIn(directory);
-  const group = prng.pick([LOGS, LOGS, LOGS, BESIDE, TOP, QUORUM]);
+  const group = prng.pick([LOGS, LOGS, LOGS, JOURNAL, JOURNAL, BESIDE, TOP, QUORUM]);
   const candidates = files.filter((file) => group.test(file));
   const file = prng.pick(candidates.length > 0 ? candidates : files);
   const [path, older] = [join(directory, file), join(olderFrom, file)];
@@ -115,6 +115,7 @@ export function injure(
 const LOGS = /^[^/]+-\d+\/\d{20}\.log$/;
 /** Other files next to the logs. */
 const BESIDE = /^[^/]+-\d+\/(?!\d{20}\.log$)/;
+const JOURNAL = /^journal\.\d+$/;
 const TOP = /^[^/]+$/;
 const QUORUM = /^quorum\//;
 

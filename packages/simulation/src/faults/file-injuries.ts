@@ -3,6 +3,7 @@
  * itself.
  */
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { journalNumber } from '@relevo/log/journal/journal-reader';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 import type { DiskFault, SimulatedDisk } from '../world/simulated-disk.ts';
@@ -11,7 +12,7 @@ export type FileInjury =
   'bitFlip' | 'zeroedSector' | 'lostTail' | 'vanishedFile' | 'misdirectedWrite';
 
 /** What the file belongs to. */
-export type FileOwner = 'partition' | 'quorum' | 'directory';
+export type FileOwner = 'partition' | 'journal' | 'quorum' | 'directory';
 
 interface Found {
   readonly path: string;
@@ -21,13 +22,14 @@ interface Found {
 /** The data directory's own files are chosen rarely: the broker can rewrite them at any time. */
 const OWNERS: readonly FileOwner[] = [
   ...(['partition', 'partition', 'partition', 'partition', 'partition'] as const),
-  ...(['quorum', 'quorum', 'directory'] as const),
+  ...(['journal', 'journal', 'quorum', 'quorum', 'directory'] as const),
 ];
 
 function filesOf(disk: SimulatedDisk, root: string): Found[] {
   if (disk.lookup(root) === undefined) return [];
   return disk.list(root).flatMap(({ name, directory }): Found[] => {
     const path = `${root}/${name}`;
+    if (journalNumber(name) !== undefined) return [{ path, owner: 'journal' }];
     if (!directory) return name === '.lock' ? [] : [{ path, owner: 'directory' }];
     const owner = name === QUORUM_DIRECTORY ? 'quorum' : 'partition';
     return disk
@@ -115,6 +117,6 @@ export function loseDirectory(disk: SimulatedDisk, root: string, prng: Prng): st
 
 /** Which files' syncs fail: mostly those of partitions. */
 export function drawSync(prng: Prng): Pick<DiskFault, 'path' | 'code' | 'times'> {
-  const path = prng.pick([/-\d+\/\d+\.log$/, /-\d+\/\d+\.log$/, /\/quorum\//, /./]);
+  const path = prng.pick([/-\d+\/\d+\.log$/, /-\d+\/\d+\.log$/, /\/journal\./, /\/quorum\//, /./]);
   return { path, code: prng.pick(['IO', 'IO', 'FULL']), times: prng.integer(1, 3) };
 }

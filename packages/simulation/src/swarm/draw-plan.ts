@@ -237,7 +237,7 @@ function drawSettings(prng: Prng): Record<string, string> {
     'log.retention.check.interval.ms': [200, 1_000],
     'log.index.interval.bytes': [0, 500],
     'log.segment.bytes': [64 * KIB],
-    'log.young.bytes.max': [0, 0, 8 * KIB],
+    'log.young.bytes.max': [0, 2 * KIB, 8 * KIB],
     'log.scrub.interval.ms': [1_000, 3_000],
     'log.cleaner.io.max.bytes.per.second': [64 * KIB],
     'replica.lag.time.max.ms': [400, 800],
