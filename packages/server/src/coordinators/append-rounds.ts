@@ -1,16 +1,21 @@
 /**
  * When the coordinators of a broker append what they have decided. Each append costs a sync on every replica, and messages
- * between the brokers. So under load they append together, once per round, and the decisions of a round share that. After a
- * quiet moment, an append does not wait.
+ * between the brokers. So under load they append together, once per round, and the decisions of a round share that. A round
+ * ends when its appends are committed, or after `roundMs`: a single caller never waits, and one slow partition delays the others
+ * only a little.
  */
-import type { Clock, Timers } from '@relevo/base/ports';
+import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
+
+/** Calls `done` once, when nothing that it has appended is on its way any more. */
+type Append = (done: () => void) => void;
 
 export class AppendRounds {
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #roundMs: number;
-  #waiting: (() => void)[] = [];
-  #lastMs = -Infinity;
+  #waiting: Append[] = [];
+  #round = { startedMs: 0, unfinished: 0 };
+  #timer: TimerHandle | undefined;
 
   constructor(
     { clock, timers }: { readonly clock: Clock; readonly timers: Timers },
@@ -22,18 +27,28 @@ export class AppendRounds {
   }
 
   /** Calls `append` in the next round: at the end of this event-loop turn at the earliest. */
-  next(append: () => void): void {
+  next(append: Append): void {
     this.#waiting.push(append);
     if (this.#waiting.length > 1) return;
-    const waitMs = this.#lastMs + this.#roundMs - this.#clock.monotonicMs();
-    if (waitMs <= 0) this.#timers.soon(this.#run);
-    else this.#timers.after(waitMs, this.#run);
+    const { startedMs, unfinished } = this.#round;
+    const waitMs = startedMs + this.#roundMs - this.#clock.monotonicMs();
+    if (unfinished === 0 || waitMs <= 0) this.#timers.soon(this.#run);
+    else this.#timer = this.#timers.after(waitMs, this.#run);
   }
 
   readonly #run = (): void => {
-    this.#lastMs = this.#clock.monotonicMs();
     const waiting = this.#waiting;
+    const round = { startedMs: this.#clock.monotonicMs(), unfinished: waiting.length };
     this.#waiting = [];
-    for (const append of waiting) append();
+    this.#round = round;
+    this.#timer = undefined;
+    const done = (): void => {
+      round.unfinished -= 1;
+      if (this.#round.unfinished > 0 || this.#timer === undefined) return;
+      this.#timer.cancel();
+      this.#timer = undefined;
+      this.#timers.soon(this.#run);
+    };
+    for (const append of waiting) append(done);
   };
 }

@@ -323,30 +323,37 @@ export class RunningShard<Request, Response, Notice> {
   #appendSoon(): void {
     if (this.#isAppendDue || this.#appends > 0 || this.#batches.isEmpty) return;
     this.#isAppendDue = true;
-    this.#deps.rounds.next(() => {
+    this.#deps.rounds.next((done) => {
       this.#isAppendDue = false;
-      this.#append();
+      // Without a lease it would be refused. `review` tries again.
+      if (this.#state === 'serving' && this.#deps.partitions.hasLease()) this.#append(done);
+      else done();
     });
   }
 
-  #append(): void {
-    // Without a lease it would be refused. `review` tries again.
-    if (this.#state !== 'serving' || !this.#deps.partitions.hasLease()) return;
+  #append(done: () => void): void {
     const at = { topicId: this.#partition.topicId, partition: this.#partition.number };
-    for (const { bytes, count } of this.#batches.take()) {
+    const batches = this.#batches.take();
+    this.#appends = batches.length;
+    for (const { bytes, count } of batches) {
       const options = {
-        ...({ origin: 'service', acks: -1, baseOffset: this.#appendedTo } as const),
-        ...{ leaderEpoch: this.#epoch, timeoutMs: COMMIT_TIMEOUT_MS },
-      };
+        origin: 'service',
+        acks: -1,
+        baseOffset: this.#appendedTo,
+        leaderEpoch: this.#epoch,
+        timeoutMs: COMMIT_TIMEOUT_MS,
+      } as const;
       this.#appendedTo = (this.#appendedTo + count) as Offset;
       this.#deps.metrics.written(count);
-      this.#appends += 1;
-      this.#deps.partitions.append(at, bytes, options, (outcome) => this.#appended(outcome));
+      this.#deps.partitions.append(at, bytes, options, (outcome) => {
+        this.#appends -= 1;
+        if (this.#appends === 0) done();
+        this.#appended(outcome);
+      });
     }
   }
 
   #appended(outcome: AppendOutcome): void {
-    this.#appends -= 1;
     if (this.#state !== 'serving') return;
     // After a timeout the batch is in the log and may still be committed. `review` answers the callers.
     const isInLog =

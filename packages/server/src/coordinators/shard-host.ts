@@ -36,7 +36,7 @@ export interface ShardHostOptions<Request, Response, Notice> {
   readonly topic: string;
   /** The leader epoch of the partition is the coordinator's epoch. */
   readonly newShard: (partition: number, leaderEpoch: number) => Shard<Request, Response, Notice>;
-  /** Under load, appends wait this long for those of other shards. For topics with many partitions. Default: 0. */
+  /** Under load, appends wait up to this long for those of other shards. For topics with many partitions. Default: 0. */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
   /** This broker no longer leads the partition. */

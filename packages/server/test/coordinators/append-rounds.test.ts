@@ -1,0 +1,22 @@
+import type { Ports } from '@relevo/base/ports';
+import { AppendRounds } from '@relevo/server/coordinators/append-rounds';
+import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
+
+test.each([
+  { commitMs: 0, nextMs: 100 },
+  { commitMs: 300, nextMs: 300 },
+  { commitMs: 5_000, nextMs: 1_000 },
+])('an append waits for the last round, but not for long: %o', ({ commitMs, nextMs }) => {
+  const world = new World({ seed: 1, limitMs: 10_000 });
+  return world.run(async () => {
+    const ports = await new Promise<Ports>((resolve) => world.process('broker').boot(resolve));
+    const rounds = new AppendRounds(ports, 1_000);
+    const startMs = world.nowMs;
+    rounds.next((done) => done());
+    rounds.next((done) => ports.timers.after(commitMs, done));
+    await world.sleep(100);
+    await new Promise((resolve) => rounds.next(resolve));
+    expect(world.nowMs - startMs).toBeCloseTo(nextMs, -2);
+  });
+});
