@@ -78,6 +78,8 @@ export async function groups(context: Context): Promise<Figures> {
   const coordinatorKills: number[] = [];
   for (let kill = 0; kill < 3; kill++) {
     await untilHandedBack(relevo, 60_000);
+    // The group has just moved back. That pause must not run into the one that is measured.
+    await pause(WATCH_MS);
     const listed = (await relevo.admin.listGroups()).groups.find(({ group }) => group === GROUP);
     const victim = cluster.broker(listed?.coordinator ?? 1);
     coordinatorKills.push(clockMs());
