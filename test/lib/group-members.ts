@@ -3,6 +3,7 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Transport } from '@relevo/base/ports';
+import { Renewals } from '@relevo/client-core/group/renewals';
 import {
   GroupsService,
   commitOffsetsRequest,
@@ -10,6 +11,7 @@ import {
   fetchOffsetsRequest,
   groupHeartbeat,
   memberRequest,
+  memberResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type {
   AssignedTopic,
@@ -24,6 +26,8 @@ import { pause } from './wait.ts';
 const DEADLINE_MS = 5_000;
 const RETRY_MS = 20;
 const REBALANCE_TIMEOUT_MS = 60_000;
+
+const RENEWALS = new WeakMap<Channel, Renewals<GroupHeartbeatResponse>>();
 
 /** Finds coordinators, and keeps a few connections to each broker. */
 export class GroupConnections {
@@ -83,6 +87,7 @@ export class GroupMember {
   readonly #options: MemberOptions;
   readonly #waiting = new Map<number, (response: MemberResponse | undefined) => void>();
   #stream: MessageStream<MemberRequest> | undefined;
+  #renewals: Renewals<GroupHeartbeatResponse> | undefined;
   #lastId = 0;
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
@@ -179,8 +184,11 @@ export class GroupMember {
   async #connect(): Promise<void> {
     const address = await this.#connections.find(this.#options.group).catch(() => undefined);
     if (address === undefined || this.#closed) return;
+    const channel = this.#connections.to(address);
+    this.#renewals = RENEWALS.get(channel) ?? new Renewals({ soon: setImmediate });
+    RENEWALS.set(channel, this.#renewals);
     await new Promise<void>((ended) => {
-      this.#stream = this.#connections.to(address).open(GroupsService.member, {
+      this.#stream = channel.open(GroupsService.member, {
         onMessage: (response) => {
           const { correlationId } = response;
           if (correlationId === 0) this.#heartbeatIn(0);
@@ -223,7 +231,8 @@ export class GroupMember {
         subscription: { topics, topicPattern: '' },
       }),
     });
-    const response = await this.#ask({ case: 'heartbeat', value });
+    const renewed = value.owned === undefined ? await this.#renew() : undefined;
+    const response = renewed ?? (await this.#ask({ case: 'heartbeat', value }));
     this.#isBeating = false;
     if (response === undefined || this.#closed) return;
     const { heartbeat, error } = response;
@@ -243,6 +252,21 @@ export class GroupMember {
       this.#isIntroduced = false;
       this.#heartbeatIn(RETRY_MS);
     }
+  }
+
+  /** Together with the others on the connection, as the SDK does. Undefined: a heartbeat is needed. */
+  #renew(): Promise<MemberResponse | undefined> {
+    const { group, memberId } = this.#options;
+    return new Promise((resolve) => {
+      this.#renewals?.add({
+        member: { group, memberId, memberEpoch: this.epoch },
+        carry: (members, onAnswers) =>
+          void this.#ask({ case: 'renewal', value: { members } }).then((response) =>
+            onAnswers(response?.renewal?.members ?? []),
+          ),
+        done: (heartbeat) => resolve(heartbeat && memberResponse({ heartbeat })),
+      });
+    });
   }
 
   #answered({ memberEpoch, assignment, heartbeatIntervalMs }: GroupHeartbeatResponse): void {

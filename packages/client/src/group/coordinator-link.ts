@@ -9,9 +9,12 @@ import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ERRORS } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, Method, TimerHandle } from '@relevo/base/ports';
-import { GroupsService } from '@relevo/rpc/gen/client/groups';
+import type { Channel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
+import { Renewals } from '@relevo/client-core/group/renewals';
+import type { RenewedMember } from '@relevo/client-core/group/renewals';
+import { GroupsService, memberResponse } from '@relevo/rpc/gen/client/groups';
 import type {
+  GroupHeartbeatResponse,
   MemberRequest,
   MemberRequestRequest,
   MemberResponse,
@@ -56,12 +59,16 @@ const CALL_TIMEOUT_MS = 5_000;
 const REPORT_MS = 5_000;
 const REPORT_AGAIN_MS = 30_000;
 
+/** The members on one connection share them. */
+const RENEWALS = new WeakMap<Channel, Renewals<GroupHeartbeatResponse>>();
+
 export class CoordinatorLink {
   readonly #group: string;
   readonly #deps: LinkDeps;
   readonly #events: LinkEvents;
   readonly #answers = new Map<number, AnswerHandler>();
   #stream: MessageStream<MemberRequest> | undefined;
+  #renewals: Renewals<GroupHeartbeatResponse> | undefined;
   /** Callers who wait for the next stream. */
   #nextStream: Deferred<void> | undefined;
   #coordinator: Coordinator | undefined;
@@ -127,6 +134,27 @@ export class CoordinatorLink {
     const correlationId = this.#nextId++;
     this.#answers.set(correlationId, onAnswer);
     stream.send({ correlationId, request });
+  }
+
+  /** Like `send` on an open link, for a heartbeat without news. `onAnswer` also gets undefined if a real one is needed. */
+  renew(member: RenewedMember, onAnswer: AnswerHandler): void {
+    const correlationId = this.#nextId++;
+    this.#answers.set(correlationId, onAnswer);
+    this.#renewals?.add({
+      member,
+      carry: (members, onAnswers) => {
+        // A later stream may lead to another broker.
+        if (!this.#answers.has(correlationId)) return onAnswers([]);
+        this.send({ case: 'renewal', value: { members } }, (answer) =>
+          onAnswers(answer?.renewal?.members ?? []),
+        );
+      },
+      done: (heartbeat) => {
+        // If the stream has ended meanwhile, the grace period may have begun after the renewal.
+        if (this.#answers.delete(correlationId))
+          onAnswer(heartbeat && memberResponse({ heartbeat }));
+      },
+    });
   }
 
   /** A call outside of the stream. Rejects with an RpcError. */
@@ -205,6 +233,8 @@ export class CoordinatorLink {
       onEnd: (error) => this.#onEnd(stream, error),
     });
     this.#stream = stream;
+    this.#renewals = RENEWALS.get(channel) ?? new Renewals(this.#deps.ports.timers);
+    RENEWALS.set(channel, this.#renewals);
     this.#events.onOpened();
     this.#nextStream?.resolve();
     this.#nextStream = undefined;

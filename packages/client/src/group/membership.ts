@@ -163,8 +163,8 @@ export class Membership {
     });
   }
 
-  /** Sends a heartbeat soon, because something has changed. */
-  #ask(): void {
+  /** Sends a heartbeat soon. `isRoutine`: nothing has changed, so a renewal can take its place. */
+  #ask(isRoutine = false): void {
     if (this.#isOver) return;
     if (!this.#link.isOpen || this.#askedMs !== undefined) {
       this.#mustAsk = true;
@@ -177,12 +177,16 @@ export class Membership {
     const value = groupHeartbeat(this.#state.heartbeat(this.#mustTellAll));
     this.#mustTellAll = false;
     this.#nextMs = this.#nextBeatMs(sentMs);
-    this.#link.send({ case: 'heartbeat', value }, (answer) => {
+    const isRenewal = isRoutine && value.owned === undefined;
+    const onAnswer = (answer: MemberResponse | undefined): void => {
       this.#askedMs = undefined;
+      if (isRenewal && answer === undefined) this.#mustAsk = true;
       if (answer !== undefined && !this.#isOver) this.#onAnswer(answer, sentMs, round);
       this.#schedule();
       if (this.#mustAsk) this.#ask();
-    });
+    };
+    if (isRenewal) this.#link.renew(value, onAnswer);
+    else this.#link.send({ case: 'heartbeat', value }, onAnswer);
     this.#schedule();
   }
 
@@ -281,7 +285,7 @@ export class Membership {
 
   /**
    * All members of a process send their heartbeats at the same time. Those that share a connection
-   * then arrive together, which costs the broker much less.
+   * then share a renewal.
    */
   #nextBeatMs(sentMs: number): number {
     return (Math.floor(sentMs / this.#intervalMs) + 1) * this.#intervalMs;
@@ -308,7 +312,9 @@ export class Membership {
       const isStuck = nowMs - this.#askedMs >= JOIN_TIMEOUT_MS && !this.#state.isMember;
       if (isStuck) this.#link.reopen('the coordinator does not answer');
     }
-    if (this.#askedMs === undefined && (this.#mustAsk || nowMs >= this.#nextMs)) this.#ask();
+    if (this.#askedMs === undefined && (this.#mustAsk || nowMs >= this.#nextMs)) {
+      this.#ask(!this.#mustAsk);
+    }
     this.#schedule();
   }
 

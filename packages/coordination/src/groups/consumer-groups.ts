@@ -27,6 +27,7 @@ import type {
   ConsumerHeartbeatAnswer,
   GroupNotice,
   MemberClaim,
+  MemberInEpoch,
   RemoveMember,
 } from './group-calls.ts';
 import { GroupChange } from './group-change.ts';
@@ -143,17 +144,24 @@ export class ConsumerGroups {
     now: Now,
   ): Outcome<ConsumerHeartbeatAnswer> | undefined {
     if (!saysNothingNew(request)) return undefined;
+    const known = this.groups.get(request.group)?.members.get(request.memberId)?.facts.caller;
+    const { clientId, host } = request.caller;
+    if (known?.clientId !== clientId || known.host !== host) return undefined;
+    const response = this.renew(request, now);
+    return response && { response, records: [], notices: [] };
+  }
+
+  /** Extends the session of a member that is where it should be. Undefined: it is not. */
+  renew(request: MemberInEpoch, now: Now): ConsumerHeartbeatAnswer | undefined {
     const group = this.groups.get(request.group);
     const member = group?.members.get(request.memberId);
     if (group === undefined || member === undefined) return undefined;
     const { assignment, facts } = member;
     const isSettled = assignment.state === 'stable' && assignment.epoch === group.targetEpoch;
     if (!isSettled || assignment.epoch !== request.memberEpoch) return undefined;
-    const { clientId, host } = facts.caller;
-    const isKnown = clientId === request.caller.clientId && host === request.caller.host;
-    if (!isKnown || facts.classic !== undefined) return undefined;
+    if (facts.classic !== undefined) return undefined;
     this.sessions.heard(group.id, member.id, now.monotonicMs);
-    return { response: this.#answer(member.id, assignment.epoch), records: [], notices: [] };
+    return this.#answer(member.id, assignment.epoch);
   }
 
   /** The member's connection has ended, and the member ended it. Returns whether it is still in the group. */

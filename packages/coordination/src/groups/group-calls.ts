@@ -201,11 +201,17 @@ export interface LowestOffset {
   readonly group: string;
 }
 
+export type MemberInEpoch = Pick<MemberClaim, 'group' | 'memberId' | 'memberEpoch'>;
+/** One for each member. Undefined: it must send a heartbeat. */
+export type RenewalAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
+
 /** Every call with its request and response. */
 export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly consumerHeartbeat: [ConsumerHeartbeat, ConsumerHeartbeatAnswer];
   /** The member's connection has ended, and the member ended it: the grace period starts. */
-  readonly memberDisconnected: [Pick<MemberClaim, 'group' | 'memberId' | 'memberEpoch'>, boolean];
+  readonly memberDisconnected: [MemberInEpoch, boolean];
+  /** Extends the sessions of members that are where they should be, and changes nothing else. */
+  readonly renewMembers: [readonly MemberInEpoch[], RenewalAnswers];
   readonly commitOffsets: [CommitOffsets, readonly OffsetRefusal[]];
   readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
   /** Ends a transaction for all groups of the coordinator. */

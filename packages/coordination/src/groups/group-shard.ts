@@ -172,6 +172,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     switch (kind) {
       case 'memberDisconnected':
         return this.#consumers.disconnected(request, now);
+      case 'renewMembers':
+        return { response: request.map((member) => this.#consumers.renew(member, now)) };
       case 'commitOffsets': {
         const result = this.#offsets.commit(request, now);
         this.#classic.committed(request, now);

@@ -5,7 +5,10 @@ import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group
 import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 
 /** Kinds of calls that name a group. */
-export type CallOfGroup = Exclude<GroupCallKind, 'listGroups' | 'lowestOffsets' | 'writeMarker'>;
+export type CallOfGroup = Exclude<
+  GroupCallKind,
+  'listGroups' | 'lowestOffsets' | 'renewMembers' | 'writeMarker'
+>;
 /** Kinds that any broker passes on. Members of consumer groups call their coordinator directly. */
 export type PassedOnCall = (typeof PASSED_ON)[number];
 

@@ -11,6 +11,8 @@ import type {
   GroupCalls,
   GroupNotice,
   GroupSummary,
+  MemberInEpoch,
+  RenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
 import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
@@ -181,6 +183,11 @@ export class Groups implements GroupHost {
   writeMarker(partition: number, marker: TransactionMarker): Promise<void> {
     this.#guards.arrived(marker);
     return this.#coordinators.callShard(partition, 'writeMarker', marker);
+  }
+
+  /** For members whose groups are in this partition of `__consumer_offsets`. */
+  renewMembers(partition: number, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
+    return this.#coordinators.callShard(partition, 'renewMembers', members);
   }
 
   async listHere(): Promise<readonly GroupSummary[]> {

@@ -5,7 +5,9 @@ import type {
   CommitOffsets,
   ConsumerHeartbeat,
   ConsumerHeartbeatAnswer,
+  MemberInEpoch,
   OffsetRefusal,
+  RenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import {
   GroupsService,
@@ -25,6 +27,8 @@ export interface MemberCall {
   readonly correlationId: number;
   readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
   readonly commit?: CommitOffsets;
+  /** In place of both, for the members of one client. Brokers do not send it. */
+  readonly renewal?: readonly MemberInEpoch[];
 }
 
 export interface MemberAnswer {
@@ -32,6 +36,7 @@ export interface MemberAnswer {
   readonly correlationId: number;
   readonly heartbeat?: ConsumerHeartbeatAnswer | undefined;
   readonly commit?: readonly OffsetRefusal[] | undefined;
+  readonly renewal?: RenewalAnswers;
   readonly error?: { readonly code: ErrorCode; readonly message: string };
 }
 

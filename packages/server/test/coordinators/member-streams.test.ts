@@ -9,6 +9,7 @@ import {
   committedOffset,
   groupHeartbeat,
   memberRequest,
+  memberResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeat, MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
@@ -87,9 +88,7 @@ class Member {
       return answer !== undefined || this.end !== undefined;
     };
     await this.#world.world.until('an answer', isAnswered, 60_000);
-    return (
-      answer ?? { correlationId, error: -1, message: '', heartbeat: undefined, commit: undefined }
-    );
+    return answer ?? memberResponse({ correlationId, error: -1 });
   }
 
   /** Ends the stream, but goes on. */
@@ -260,6 +259,23 @@ test('a member that returns in time keeps its partitions, and hears of new assig
     await world.untilShared(a, b);
     expect(answers).toMatchObject([{ error: ERRORS.GROUP_AUTHORIZATION_FAILED.number }]);
     expect(a.notices).toBeGreaterThan(0);
+  }));
+
+test('a renewal counts only for settled members on its connection', () =>
+  running(async (world) => {
+    const [a, b] = [await world.member('a'), await world.member('b')];
+    await world.untilShared(a, b);
+    const own = { group: 'billing', memberId: 'a', memberEpoch: a.epoch };
+    const members = [
+      { ...own, memberEpoch: 77 },
+      own,
+      { ...own, memberId: 'b' },
+      { ...own, group: '' },
+    ];
+    const { renewal } = await a.ask({ case: 'renewal', value: { members } });
+    expect(renewal?.members.map(({ memberEpoch }) => memberEpoch)).toEqual([0, a.epoch, 0, 0]);
+    const many = { members: Array.from({ length: 501 }, () => own) };
+    expect((await a.ask({ case: 'renewal', value: many })).message).toContain('at most 500');
   }));
 
 test('bad requests are refused, and the stream goes on', () =>

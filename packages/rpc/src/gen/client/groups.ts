@@ -134,6 +134,7 @@ export interface MemberRequest {
 export type MemberRequestRequest =
   | { readonly case: 'heartbeat'; readonly value: GroupHeartbeat }
   | { readonly case: 'commit'; readonly value: CommitOffsetsRequest }
+  | { readonly case: 'renewal'; readonly value: GroupRenewal }
   | { readonly case: undefined };
 
 /** Creates a MemberRequest. Missing fields get proto3's default. */
@@ -159,6 +160,9 @@ function sizeMemberRequest(message: MemberRequest, encoder: Encoder): number {
       size +=
         1 + encoder.close(encoder.open(), sizeCommitOffsetsRequest(message.request.value, encoder));
       break;
+    case 'renewal':
+      size += 1 + encoder.close(encoder.open(), sizeGroupRenewal(message.request.value, encoder));
+      break;
     case undefined:
       break;
   }
@@ -181,6 +185,11 @@ function writeMemberRequest(message: MemberRequest, encoder: Encoder): void {
       encoder.nested();
       writeCommitOffsetsRequest(message.request.value, encoder);
       break;
+    case 'renewal':
+      encoder.byte(34);
+      encoder.nested();
+      writeGroupRenewal(message.request.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -201,12 +210,132 @@ function readMemberRequest(decoder: Decoder, end: number): MemberRequest {
       case 26:
         request = { case: 'commit', value: readCommitOffsetsRequest(decoder, decoder.end()) };
         break;
+      case 34:
+        request = { case: 'renewal', value: readGroupRenewal(decoder, decoder.end()) };
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
   return { correlationId, request };
+}
+
+/**
+ * Stands for one heartbeat from each of up to 500 members that have nothing new to say. They may be in different groups.
+ * Each must have a stream of its own on this connection, whose last heartbeat was accepted. Older brokers answer with
+ * INVALID_REQUEST.
+ */
+export interface GroupRenewal {
+  readonly members: readonly RenewedMember[];
+}
+
+/** Creates a GroupRenewal. Missing fields get proto3's default. */
+export const groupRenewal = (init: Partial<GroupRenewal> = {}): GroupRenewal => ({
+  members: init.members ?? [],
+});
+
+export const GroupRenewalCodec: MessageCodec<GroupRenewal> = messageCodec(
+  sizeGroupRenewal,
+  writeGroupRenewal,
+  readGroupRenewal,
+);
+
+function sizeGroupRenewal(message: GroupRenewal, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.members)
+    size += 1 + encoder.close(encoder.open(), sizeRenewedMember(item, encoder));
+  return size;
+}
+
+function writeGroupRenewal(message: GroupRenewal, encoder: Encoder): void {
+  for (const item of message.members) {
+    encoder.byte(10);
+    encoder.nested();
+    writeRenewedMember(item, encoder);
+  }
+}
+
+function readGroupRenewal(decoder: Decoder, end: number): GroupRenewal {
+  const members: RenewedMember[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        members.push(readRenewedMember(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { members };
+}
+
+export interface RenewedMember {
+  readonly group: string;
+  readonly memberId: string;
+  readonly memberEpoch: number;
+}
+
+/** Creates a RenewedMember. Missing fields get proto3's default. */
+export const renewedMember = (init: Partial<RenewedMember> = {}): RenewedMember => ({
+  group: init.group ?? '',
+  memberId: init.memberId ?? '',
+  memberEpoch: init.memberEpoch ?? 0,
+});
+
+export const RenewedMemberCodec: MessageCodec<RenewedMember> = messageCodec(
+  sizeRenewedMember,
+  writeRenewedMember,
+  readRenewedMember,
+);
+
+function sizeRenewedMember(message: RenewedMember, encoder: Encoder): number {
+  let size = 0;
+  if (message.group !== '') size += 1 + encoder.stringSize(message.group);
+  if (message.memberId !== '') size += 1 + encoder.stringSize(message.memberId);
+  if (message.memberEpoch !== 0) size += 1 + sint32Size(message.memberEpoch);
+  return size;
+}
+
+function writeRenewedMember(message: RenewedMember, encoder: Encoder): void {
+  if (message.group !== '') {
+    encoder.byte(10);
+    encoder.string(message.group);
+  }
+  if (message.memberId !== '') {
+    encoder.byte(18);
+    encoder.string(message.memberId);
+  }
+  if (message.memberEpoch !== 0) {
+    encoder.byte(24);
+    encoder.sint32(message.memberEpoch);
+  }
+}
+
+function readRenewedMember(decoder: Decoder, end: number): RenewedMember {
+  let group: string = '';
+  let memberId: string = '';
+  let memberEpoch: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        group = decoder.string();
+        break;
+      case 18:
+        memberId = decoder.string();
+        break;
+      case 24:
+        memberEpoch = decoder.sint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { group, memberId, memberEpoch };
 }
 
 export interface MemberResponse {
@@ -216,6 +345,7 @@ export interface MemberResponse {
   readonly message: string;
   readonly heartbeat: GroupHeartbeatResponse | undefined;
   readonly commit: CommitOffsetsResponse | undefined;
+  readonly renewal: GroupRenewalResponse | undefined;
 }
 
 /** Creates a MemberResponse. Missing fields get proto3's default. */
@@ -225,6 +355,7 @@ export const memberResponse = (init: Partial<MemberResponse> = {}): MemberRespon
   message: init.message ?? '',
   heartbeat: init.heartbeat,
   commit: init.commit,
+  renewal: init.renewal,
 });
 
 export const MemberResponseCodec: MessageCodec<MemberResponse> = messageCodec(
@@ -243,6 +374,8 @@ function sizeMemberResponse(message: MemberResponse, encoder: Encoder): number {
       1 + encoder.close(encoder.open(), sizeGroupHeartbeatResponse(message.heartbeat, encoder));
   if (message.commit !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeCommitOffsetsResponse(message.commit, encoder));
+  if (message.renewal !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeGroupRenewalResponse(message.renewal, encoder));
   return size;
 }
 
@@ -269,6 +402,11 @@ function writeMemberResponse(message: MemberResponse, encoder: Encoder): void {
     encoder.nested();
     writeCommitOffsetsResponse(message.commit, encoder);
   }
+  if (message.renewal !== undefined) {
+    encoder.byte(50);
+    encoder.nested();
+    writeGroupRenewalResponse(message.renewal, encoder);
+  }
 }
 
 function readMemberResponse(decoder: Decoder, end: number): MemberResponse {
@@ -277,6 +415,7 @@ function readMemberResponse(decoder: Decoder, end: number): MemberResponse {
   let message: string = '';
   let heartbeat: GroupHeartbeatResponse | undefined = undefined;
   let commit: CommitOffsetsResponse | undefined = undefined;
+  let renewal: GroupRenewalResponse | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -295,12 +434,67 @@ function readMemberResponse(decoder: Decoder, end: number): MemberResponse {
       case 42:
         commit = readCommitOffsetsResponse(decoder, decoder.end());
         break;
+      case 50:
+        renewal = readGroupRenewalResponse(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { correlationId, error, message, heartbeat, commit };
+  return { correlationId, error, message, heartbeat, commit, renewal };
+}
+
+export interface GroupRenewalResponse {
+  /**
+   * One for each member, in order, with its epoch and the times. Epoch 0: it was not renewed, and must send a heartbeat on its
+   * own stream. Ignore the answer for a member whose stream has ended meanwhile.
+   */
+  readonly members: readonly GroupHeartbeatResponse[];
+}
+
+/** Creates a GroupRenewalResponse. Missing fields get proto3's default. */
+export const groupRenewalResponse = (
+  init: Partial<GroupRenewalResponse> = {},
+): GroupRenewalResponse => ({
+  members: init.members ?? [],
+});
+
+export const GroupRenewalResponseCodec: MessageCodec<GroupRenewalResponse> = messageCodec(
+  sizeGroupRenewalResponse,
+  writeGroupRenewalResponse,
+  readGroupRenewalResponse,
+);
+
+function sizeGroupRenewalResponse(message: GroupRenewalResponse, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.members)
+    size += 1 + encoder.close(encoder.open(), sizeGroupHeartbeatResponse(item, encoder));
+  return size;
+}
+
+function writeGroupRenewalResponse(message: GroupRenewalResponse, encoder: Encoder): void {
+  for (const item of message.members) {
+    encoder.byte(10);
+    encoder.nested();
+    writeGroupHeartbeatResponse(item, encoder);
+  }
+}
+
+function readGroupRenewalResponse(decoder: Decoder, end: number): GroupRenewalResponse {
+  const members: GroupHeartbeatResponse[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        members.push(readGroupHeartbeatResponse(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { members };
 }
 
 /**

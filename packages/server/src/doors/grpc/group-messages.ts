@@ -3,6 +3,7 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type {
   CommitOffsets,
+  ConsumerHeartbeatAnswer,
   FetchOffsets,
   FetchedOffset,
   OffsetRefusal,
@@ -17,6 +18,7 @@ import {
   type CommittedOffset,
   type FetchOffsetsRequest,
   type FetchOffsetsResponse,
+  type GroupHeartbeatResponse,
   type MemberRequest,
   type MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
@@ -27,6 +29,7 @@ export const orUndefined = (text: string): string | undefined => (text === '' ? 
 export function memberCallOf({ correlationId, request }: MemberRequest): MemberCall {
   if (request.case === undefined) return { correlationId };
   if (request.case === 'commit') return { correlationId, commit: commitOf(request.value) };
+  if (request.case === 'renewal') return { correlationId, renewal: request.value.members };
   const message = request.value;
   const heartbeat = {
     group: message.group,
@@ -46,6 +49,7 @@ export function memberResponseOf({
   correlationId,
   heartbeat,
   commit,
+  renewal,
   error,
 }: MemberAnswer): MemberResponse {
   const topics = heartbeat?.assignment;
@@ -55,8 +59,19 @@ export function memberResponseOf({
     message: error?.message ?? '',
     heartbeat: heartbeat && { ...heartbeat, assignment: topics && { topics } },
     commit: commit && commitAnswer(commit),
+    renewal: renewal && { members: renewal.map(renewalAnswer) },
   };
 }
+
+const renewalAnswer = (answer: ConsumerHeartbeatAnswer | undefined): GroupHeartbeatResponse => ({
+  memberId: '',
+  memberEpoch: answer?.memberEpoch ?? 0,
+  heartbeatIntervalMs: answer?.heartbeatIntervalMs ?? 0,
+  sessionTimeoutMs: answer?.sessionTimeoutMs ?? 0,
+  disconnectGraceMs: answer?.disconnectGraceMs ?? 0,
+  assignment: undefined,
+  reason: '',
+});
 
 export const commitOf = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets => ({
   ...claim,

@@ -1,8 +1,13 @@
 /** The members that have a stream to this broker, because it coordinates their groups. */
 import type { StreamEvents } from '@relevo/base/ports';
-import type { Caller as Client } from '@relevo/coordination/groups/group-calls';
+import type {
+  Caller as Client,
+  MemberInEpoch,
+  RenewalAnswers,
+} from '@relevo/coordination/groups/group-calls';
 import type { Groups } from '../../coordinators/groups.ts';
 import type { Caller } from '../caller.ts';
+import { ENTRIES_PER_TURN, checkCount } from '../request-limits.ts';
 import { clientOf } from './group-service.ts';
 import { MemberStream } from './member-stream.ts';
 import type {
@@ -12,6 +17,9 @@ import type {
   MemberStreamDeps,
   StreamMember,
 } from './member-stream.ts';
+
+/** A coordinator that loads, or waits for its replicas, holds up the renewals of other groups at most this long. */
+const RENEWAL_WAIT_MS = 100;
 
 export interface GroupMembersDeps extends MemberStreamDeps {
   readonly groups: Groups;
@@ -60,6 +68,37 @@ export class GroupMembers implements MemberRegistry {
     this.#away.delete(keyOf(member));
     const partition = this.#deps.groups.partitionOf(member.group);
     if (partition !== undefined) this.#partitions.set(stream, partition);
+  }
+
+  /** Only members whose stream is open are renewed. So a late renewal cannot end the grace period of one that is gone. */
+  async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
+    checkCount('members', members.length, ENTRIES_PER_TURN);
+    const { access, clock, timers, groups } = this.#deps;
+    const nowMs = clock.monotonicMs();
+    const byPartition = new Map<number, MemberInEpoch[]>();
+    for (const member of members) {
+      if (!access.allows(caller, 'joinGroup', 'group', member.group)) continue;
+      const stream = this.#members.get(keyOf(member));
+      const partition = stream?.hear(caller, nowMs) ? this.#partitions.get(stream) : undefined;
+      if (partition === undefined) continue;
+      const others = byPartition.get(partition);
+      if (others === undefined) byPartition.set(partition, [member]);
+      else others.push(member);
+    }
+    const answers = new Map<MemberInEpoch, RenewalAnswers[number]>();
+    const calls = Array.from(byPartition, async ([partition, some]) => {
+      const renewed = await groups.renewMembers(partition, some);
+      some.forEach((member, at) => answers.set(member, renewed[at]));
+    });
+    await new Promise<void>((resolve) => {
+      const timer = timers.after(RENEWAL_WAIT_MS, resolve);
+      // After a refusal, each member gets the reason with its own heartbeat.
+      void Promise.allSettled(calls).then(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
+    return members.map((member) => answers.get(member));
   }
 
   ended(stream: MemberStream, member: StreamMember, isAway: boolean): void {

@@ -6,7 +6,11 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
-import type { Caller as Client } from '@relevo/coordination/groups/group-calls';
+import type {
+  Caller as Client,
+  MemberInEpoch,
+  RenewalAnswers,
+} from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { MemberAnswer, MemberCall } from '../../peers/member-calls.ts';
@@ -45,6 +49,8 @@ export interface StreamMember {
 export interface MemberRegistry {
   /** The first heartbeat has arrived. */
   joined(stream: MemberStream, member: StreamMember): void;
+  /** Counts as a heartbeat on the streams of these members. */
+  renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers>;
   /** The stream has ended. `isAway`: the member has ended it, and the coordinator must hear of that. */
   ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
   /** False: the member has come back, or this broker has not coordinated its group all the time. */
@@ -101,6 +107,13 @@ export class MemberStream implements StreamEvents<MemberCall> {
   close(message: string): void {
     this.#isEnded = true;
     this.#stream.cancel(new RpcError('FAILED_PRECONDITION', message, { code: 'NOT_COORDINATOR' }));
+  }
+
+  /** A renewal has arrived. False: it came over another connection, so it says nothing about this stream. */
+  hear({ address }: Caller, nowMs: number): boolean {
+    if (address !== this.#caller.address) return false;
+    this.#heardMs = nowMs;
+    return true;
   }
 
   onMessage(call: MemberCall): void {
@@ -164,7 +177,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     else if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
   }
 
-  async #ask({ correlationId, heartbeat, commit }: MemberCall): Promise<MemberAnswer> {
+  async #ask({ correlationId, heartbeat, commit, renewal }: MemberCall): Promise<MemberAnswer> {
     const { groupService } = this.#deps;
     const caller = this.#caller;
     if (heartbeat !== undefined) {
@@ -172,6 +185,9 @@ export class MemberStream implements StreamEvents<MemberCall> {
       const answer = await groupService.callHere(caller, 'consumerHeartbeat', request);
       this.#epoch = heartbeat.memberEpoch < 0 ? undefined : answer.memberEpoch;
       return { correlationId, heartbeat: answer };
+    }
+    if (renewal !== undefined) {
+      return { correlationId, renewal: await this.#registry.renew(caller, renewal) };
     }
     if (commit === undefined) {
       throw new ApiError('INVALID_REQUEST', 'the request has neither a heartbeat nor a commit');

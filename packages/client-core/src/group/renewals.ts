@@ -1,0 +1,52 @@
+/**
+ * Renews the sessions of the members on one connection with one message, which costs a broker far less than a heartbeat from
+ * each. The stream of any of them carries it. A member that is not renewed, for whatever reason, sends its own heartbeat.
+ */
+import type { Timers } from '@relevo/base/ports';
+
+/** In one message. */
+const MEMBERS_MAX = 200;
+
+export interface RenewedMember {
+  readonly group: string;
+  readonly memberId: string;
+  readonly memberEpoch: number;
+}
+
+export interface Renewal<Answer> {
+  readonly member: RenewedMember;
+  /** Sends a renewal on this member's stream. `onAnswers` gets one for each member, or none at all. */
+  carry(members: readonly RenewedMember[], onAnswers: (answers: readonly Answer[]) => void): void;
+  /** Undefined: the member must send a heartbeat. */
+  done(answer: Answer | undefined): void;
+}
+
+export class Renewals<Answer extends Pick<RenewedMember, 'memberEpoch'>> {
+  readonly #timers: Pick<Timers, 'soon'>;
+  readonly #waiting: Renewal<Answer>[] = [];
+
+  constructor(timers: Pick<Timers, 'soon'>) {
+    this.#timers = timers;
+  }
+
+  /** It is sent when this event-loop turn ends. */
+  add(renewal: Renewal<Answer>): void {
+    if (this.#waiting.push(renewal) > 1) return;
+    this.#timers.soon(() => {
+      while (this.#waiting.length > 0) this.#send(this.#waiting.splice(0, MEMBERS_MAX));
+    });
+  }
+
+  #send(renewals: readonly Renewal<Answer>[]): void {
+    const onAnswers = (answers: readonly Answer[]): void => {
+      for (const [at, renewal] of renewals.entries()) {
+        const answer = answers[at];
+        renewal.done(answer?.memberEpoch === renewal.member.memberEpoch ? answer : undefined);
+      }
+    };
+    const members = renewals.map(({ member }) => member);
+    // A single member would save nothing.
+    if (members.length === 1) onAnswers([]);
+    else renewals[0]?.carry(members, onAnswers);
+  }
+}
