@@ -56,19 +56,23 @@ export interface GroupStatusesDeps {
 }
 
 /** A partition of a group, with what is known about it so far. */
-interface Behind extends PartitionDescription {
-  readonly log: LogEnds | undefined;
-  readonly lag: number | undefined;
-  /** Where the group continues, at the latest; undefined: not known. */
-  next: ReadPosition | undefined;
+interface Behind extends PartitionStatus {
+  lag: number | undefined;
+  lagMs: number | undefined;
+  stall: Stall | undefined;
 }
+
+/** Where groups continue, at the latest. Only for partitions that may have unread records. */
+type Positions = Map<Behind, ReadPosition>;
+/** By topic and partition; undefined: the leader did not answer. */
+type Ends = Map<string, Map<number, LogEnds | undefined>>;
 
 export class GroupStatuses {
   readonly #deps: GroupStatusesDeps;
   readonly #stallMs: number;
   readonly #arrivals: FirstArrivals;
-  /** By partition name, from this round; undefined: the leader did not answer. */
-  #ends = new Map<string, LogEnds | undefined>();
+  /** From this round. */
+  #ends: Ends = new Map();
   /** First unread records by position. From this round, and the one before. */
   #unread = new Map<string, UnreadRecord>();
   #earlierUnread: ReadonlyMap<string, UnreadRecord> = new Map();
@@ -95,79 +99,78 @@ export class GroupStatuses {
       this.#arrivals.startRound();
     }
     const ends = await this.#endsOf(descriptions);
-    const behind = descriptions.map(({ partitions }) =>
-      partitions.map((partition) =>
-        compare(partition, ends.get(partitionName(partition.topic, partition.partition))),
+    const statuses = descriptions.map((description) => ({
+      ...description,
+      partitions: description.partitions.map((at) =>
+        compare(at, ends.get(at.topic)?.get(at.partition)),
       ),
-    );
-    const all = behind.flat();
-    await this.#placeUncommitted(all);
-    const unread = await this.#unreadOf(all);
+    }));
+    const positions = await this.#positionsOf(statuses.map(({ partitions }) => partitions));
+    if (positions.size === 0) return statuses;
+    const unread = await this.#unreadOf(positions);
     const nowMs = this.#deps.clock.wallMs();
-    const statuses = descriptions.map((description, at) => {
-      const members = new Map(description.members.map((member) => [member.memberId, member]));
-      const partitions = (behind[at] ?? []).map(({ next, ...partition }): PartitionStatus => {
-        const first = next && unread.get(positionName(next));
+    for (const status of statuses) {
+      const members = new Map(status.members.map((member) => [member.memberId, member]));
+      for (const at of status.partitions) {
+        const next = positions.get(at);
+        if (next === undefined) continue;
+        const first = unread.get(positionName(next));
         if (first?.emptyTo !== undefined) {
-          const heldBack = Math.max(0, (partition.log?.highWatermark ?? 0) - first.emptyTo);
-          const lag = partition.lag && heldBack;
-          return { ...partition, lag, lagMs: lag === 0 ? 0 : undefined, stall: undefined };
+          at.lag &&= Math.max(0, (at.log?.highWatermark ?? 0) - first.emptyTo);
+          if (at.lag === 0) at.lagMs = 0;
+          continue;
         }
         const writtenMs = first?.timestampMs;
-        const lagMs = partition.lag === 0 ? 0 : writtenMs && Math.max(0, nowMs - writtenMs);
-        const owner = members.get(partition.memberId ?? '');
-        const sinceMs = this.#stalledSince(partition, owner, writtenMs, nowMs);
-        const isStalled = sinceMs !== undefined && next !== undefined;
-        const stall = isStalled ? { sinceMs, offset: next.offset, key: undefined } : undefined;
-        return { ...partition, lagMs, stall };
-      });
-      return { ...description, partitions };
-    });
+        at.lagMs = writtenMs && Math.max(0, nowMs - writtenMs);
+        const sinceMs = this.#stalledSince(at, members.get(at.memberId ?? ''), writtenMs, nowMs);
+        if (sinceMs !== undefined) at.stall = { sinceMs, offset: next.offset, key: undefined };
+      }
+    }
     return this.#withKeys(statuses);
   }
 
   /** Many groups read the same topics: each partition is asked for once in a round. */
-  async #endsOf(
-    descriptions: readonly GroupDescription[],
-  ): Promise<ReadonlyMap<string, LogEnds | undefined>> {
+  async #endsOf(descriptions: readonly GroupDescription[]): Promise<Ends> {
     const ends = this.#ends;
-    const unknown = new Map<string, PartitionDescription>();
-    for (const { partitions } of descriptions) {
-      for (const at of partitions) {
-        const name = partitionName(at.topic, at.partition);
-        if (!ends.has(name)) unknown.set(name, at);
-      }
+    const unknown = descriptions.flatMap(({ partitions }) =>
+      partitions.filter(({ topic, partition }) => ends.get(topic)?.has(partition) !== true),
+    );
+    if (unknown.length === 0) return ends;
+    const found = await this.#deps.backlogs.ends(unknown);
+    for (const { topic, partition } of unknown) {
+      const known = ends.get(topic) ?? new Map<number, LogEnds | undefined>();
+      ends.set(topic, known.set(partition, found.get(partitionName(topic, partition))));
     }
-    if (unknown.size === 0) return ends;
-    const found = await this.#deps.backlogs.ends([...unknown.values()]);
-    for (const name of unknown.keys()) ends.set(name, found.get(name));
     return ends;
   }
 
-  /** Sets `next` where a member has had a partition for long, and has committed nothing. */
-  async #placeUncommitted(partitions: readonly Behind[]): Promise<void> {
+  /** Without a committed offset, there is a position only if a member has had the partition for long. */
+  async #positionsOf(groups: readonly (readonly Behind[])[]): Promise<Positions> {
     const longAgoMs = this.#deps.clock.wallMs() - this.#stallMs;
-    const suspects = partitions.filter(
-      ({ committed, memberId, assignedMs }) =>
+    const positions: Positions = new Map();
+    const searches: Promise<unknown>[] = [];
+    for (const partitions of groups) {
+      for (const at of partitions) {
+        const { topic, partition, log, lag, memberId, assignedMs } = at;
+        if (log === undefined || lag === 0) continue;
         // An older coordinator may not know since when.
-        committed === undefined &&
-        memberId !== undefined &&
-        assignedMs > 0 &&
-        assignedMs <= longAgoMs,
-    );
-    await Promise.all(
-      suspects.map(async (at) => {
-        at.next =
-          at.log && (await this.#arrivals.find(at, at.log, Math.ceil(at.assignedMs) + START_MS));
-      }),
-    );
+        const isLongOwned = memberId !== undefined && assignedMs > 0 && assignedMs <= longAgoMs;
+        if (lag !== undefined) {
+          positions.set(at, { topic, partition, offset: log.highWatermark - lag });
+        } else if (isLongOwned) {
+          const search = this.#arrivals.find(at, log, Math.ceil(assignedMs) + START_MS);
+          searches.push(search.then((next) => next && positions.set(at, next)));
+        }
+      }
+    }
+    await Promise.all(searches);
+    return positions;
   }
 
-  async #unreadOf(partitions: readonly Behind[]): Promise<ReadonlyMap<string, UnreadRecord>> {
+  async #unreadOf(positions: Positions): Promise<ReadonlyMap<string, UnreadRecord>> {
     const unread = this.#unread;
     const unknown: ReadPosition[] = [];
-    for (const { lag, log, next } of partitions) {
-      if (lag === 0 || next === undefined) continue;
+    for (const [{ log }, next] of positions) {
       const name = positionName(next);
       const known = unread.get(name) ?? this.#earlierUnread.get(name);
       // A record does not change, but where there was none, one may have arrived.
@@ -218,13 +221,27 @@ export class GroupStatuses {
   }
 }
 
-function compare(partition: PartitionDescription, log: LogEnds | undefined): Behind {
-  const { topic, partition: number, committed } = partition;
-  if (log === undefined || committed === undefined) {
-    return { ...partition, log, lag: undefined, next: undefined };
-  }
+/** Field by field: this runs for each partition of each group, and a spread takes many times as long. */
+function compare(
+  { topic, partition, memberId, assignedMs, reason, committed }: PartitionDescription,
+  log: LogEnds | undefined,
+): Behind {
   // What retention has deleted cannot be read any more.
-  const offset = Math.max(committed.offset, log.logStartOffset);
-  const lag = Math.max(0, log.highWatermark - offset);
-  return { ...partition, log, lag, next: { topic, partition: number, offset } };
+  const lag =
+    log &&
+    committed &&
+    Math.max(0, log.highWatermark - Math.max(committed.offset, log.logStartOffset));
+  const lagMs = lag === 0 ? 0 : undefined;
+  return {
+    topic,
+    partition,
+    memberId,
+    assignedMs,
+    reason,
+    committed,
+    log,
+    lag,
+    lagMs,
+    stall: undefined,
+  };
 }
