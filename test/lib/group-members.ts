@@ -20,6 +20,7 @@ import type {
   MemberResponse,
   OffsetError,
 } from '@relevo/rpc/gen/client/groups';
+import { NodeTimers } from '@relevo/runtime/clock';
 import { nowMs } from './cluster.ts';
 import { pause } from './wait.ts';
 
@@ -185,7 +186,7 @@ export class GroupMember {
     const address = await this.#connections.find(this.#options.group).catch(() => undefined);
     if (address === undefined || this.#closed) return;
     const channel = this.#connections.to(address);
-    this.#renewals = RENEWALS.get(channel) ?? new Renewals({ soon: setImmediate });
+    this.#renewals = RENEWALS.get(channel) ?? new Renewals(new NodeTimers());
     RENEWALS.set(channel, this.#renewals);
     await new Promise<void>((ended) => {
       this.#stream = channel.open(GroupsService.member, {

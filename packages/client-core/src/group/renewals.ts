@@ -6,6 +6,8 @@ import type { Timers } from '@relevo/base/ports';
 
 /** In one message. */
 const MEMBERS_MAX = 200;
+/** The members' timers are set for the same time, but do not fire at exactly the same. */
+const GATHER_MS = 3;
 
 export interface RenewedMember {
   readonly group: string;
@@ -22,17 +24,16 @@ export interface Renewal<Answer> {
 }
 
 export class Renewals<Answer extends Pick<RenewedMember, 'memberEpoch'>> {
-  readonly #timers: Pick<Timers, 'soon'>;
+  readonly #timers: Pick<Timers, 'after'>;
   readonly #waiting: Renewal<Answer>[] = [];
 
-  constructor(timers: Pick<Timers, 'soon'>) {
+  constructor(timers: Pick<Timers, 'after'>) {
     this.#timers = timers;
   }
 
-  /** It is sent when this event-loop turn ends. */
   add(renewal: Renewal<Answer>): void {
     if (this.#waiting.push(renewal) > 1) return;
-    this.#timers.soon(() => {
+    this.#timers.after(GATHER_MS, () => {
       while (this.#waiting.length > 0) this.#send(this.#waiting.splice(0, MEMBERS_MAX));
     });
   }
