@@ -183,10 +183,15 @@ test(
     const a = await start(scene, 'a', { by: 'key' });
     for (let round = 0; round < 3; round++) {
       await scene.world.sleep(300);
-      await untilOpen(scene);
-      a.process.pause();
-      await transactions.abort(`processor:${a.processor.member.id}@billing`);
-      a.process.resume();
+      let outcome: string;
+      // The commit may be on its way already.
+      do {
+        await untilOpen(scene);
+        a.process.pause();
+        outcome = await outcomeOf(transactions.abort(`processor:${a.processor.member.id}@billing`));
+        a.process.resume();
+      } while (outcome === 'INVALID_TXN_STATE');
+      expect(outcome).toBe('ok');
     }
     await expectCopied(scene);
   }),
