@@ -42,6 +42,8 @@ import type { Proposals } from './proposals.ts';
 /** A healthy host accepts a connection within a round trip, even if the process is slow. */
 const PROBE_TIMEOUT_MS = 150;
 const PROBE_AGAIN_MS = 25;
+/** A process that is dying may close its streams before its listener. */
+const ACCEPTED_PROBES = 3;
 /**
  * A broker is gone if nothing has answered connection attempts for this fraction of a session
  * (1/3).
@@ -435,16 +437,17 @@ export class SessionStreams {
     const { clock, timers, transport, logger } = this.#deps;
     const { peerAddress } = broker;
     const endMs = clock.monotonicMs() + this.#sessions.timeoutMs / SILENT_PART;
-    for (;;) {
+    for (let accepted = 0; ;) {
       const result = await transport.probe(peerAddress, PROBE_TIMEOUT_MS);
       logger.debug('checked whether a broker still accepts connections', {
         broker: broker.id,
         result,
       });
       if (!this.#active || this.#connections.has(broker.id)) return undefined;
-      if (result === 'accepted') return undefined;
+      if (result === 'accepted' && ++accepted === ACCEPTED_PROBES) return undefined;
       if (result === 'refused') return `nothing listens at ${peerAddress}`;
       if (clock.monotonicMs() >= endMs) {
+        if (accepted > 0) return undefined;
         return `its stream broke, and nothing answers at ${peerAddress}`;
       }
       await new Promise<void>((resolve) => timers.after(PROBE_AGAIN_MS, resolve));
