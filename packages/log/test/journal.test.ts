@@ -12,7 +12,7 @@ const valuesOf = async (log) => [...(await readValues(log)).values()];
 const journalsOf = (disk) => disk.list('/data').filter(({ name }) => name.startsWith('journal.'));
 
 /** Logs with `a` in their segments, and `b` and `c` durable only in the journal. */
-async function journaled({ count = 2, youngBytesMax = undefined } = {}) {
+async function journaled({ count = 2, youngBytesMax = 2 ** 20 } = {}) {
   const life = begin(newDisk(), youngBytesMax);
   life.directory.journalAppends();
   const logs = Array.from({ length: count }, (_, partition) => open(life, partition, TOPIC_ID));
@@ -106,6 +106,7 @@ describe('journal files', () => {
     }
     for (let step = 0; step < 50; step++) await life.write('e');
     expect(journalsOf(life.disk)).toHaveLength(5);
+    expect(open(life, 2).takes(100)).toBe(false);
     cutPower(life);
     expect(reopened(life).logEndOffset).toBe(103);
   });
@@ -122,6 +123,14 @@ describe('journal files', () => {
 
 test.each([
   ['a truncation', ({ log }) => log.truncateTo(at(1)), ['a']],
+  [
+    'a truncation whose first release fails',
+    ({ log, disk }) => {
+      disk.fail({ operation: 'datasync', path: /journal/ });
+      log.truncateTo(at(1));
+    },
+    ['a'],
+  ],
   ['a truncation of the whole segment', ({ log }) => log.truncateTo(at(0)), []],
   ['a restart of the log', ({ log }) => log.truncateFullyAndStartAt(at(0)), []],
   [
@@ -137,7 +146,7 @@ test.each([
   ],
 ])('no entry outlives %s', async (_, change, left) => {
   const life = await journaled();
-  await change(life);
+  await Promise.resolve(change(life));
   await turn();
   cutPower(life);
   const next = begin(life.disk);

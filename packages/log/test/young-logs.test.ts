@@ -3,6 +3,7 @@
  * any shutdown or crash, whether or not the log had its own files by then. Missing ones must be
  * reported.
  */
+import { acceptLoss } from '@relevo/log/tools/accept-loss';
 import { describe, expect, test } from 'vitest';
 import { uuid } from '@relevo/base/ids';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -189,6 +190,9 @@ describe('a young log', () => {
     const next = begin(life.disk);
     expect(kindOf(() => open(next, 0))).toBe('corrupt');
     expect(kindOf(() => open(next, 1))).toBe('no error');
+    die(next);
+    acceptLoss(life.disk.port(), '/data', ['orders-0']);
+    expect([...(await readValues(open(begin(life.disk), 0))).values()]).toEqual(['a']);
   });
 
   test('rejects a record when the disk is full and accepts the next one', async () => {
@@ -272,6 +276,19 @@ describe('missing or damaged journal data', () => {
     expect([...(await readValues(open(next, 1))).values()]).toEqual(['a', 'b']);
     await next.directory.forget('orders-0');
     expect(open(next, 0).logEndOffset).toBe(0);
+  });
+
+  test('does not affect a log that begins later, even if it is unknown whose it was', async () => {
+    const life = await young();
+    die(life);
+    flipped(life, life.disk.contents(JOURNAL).length - 5);
+    const next = begin(life.disk);
+    const later = open(next, 2);
+    appendValues(later, ['c']);
+    await later.sync();
+    die(next);
+    const last = begin(life.disk);
+    expect([0, 2].map((n) => kindOf(() => open(last, n)))).toEqual(['corrupt', 'no error']);
   });
 
   test('is damage if the whole journal is missing, even for new logs', async () => {

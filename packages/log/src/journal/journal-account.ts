@@ -5,6 +5,7 @@
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
+import { isDiskError } from '../files/log-error.ts';
 import { RELEASE, encodeKey } from './entries.ts';
 import type { EncodedKey, Entry, LogKey } from './entries.ts';
 import type { JournalFile } from './journal-file.ts';
@@ -100,11 +101,17 @@ export class JournalAccount {
     this.#neededFrom = this.#neededAfterFlush;
   }
 
-  /** No entry so far is needed, or may be replayed. Durable when this resolves; rejects with a DiskError. */
-  async release(): Promise<void> {
+  /** No entry so far is needed, or may be replayed. Durable when this resolves; rejects with a DiskError. `retries`: once, in the next file. */
+  async release(retries = true): Promise<void> {
     const entries = this.#entries;
-    const file = this.#appendRelease();
-    await file?.syncTo(file.sizeBytes);
+    const attempt = async (): Promise<void> => {
+      const file = this.#appendRelease();
+      await file?.syncTo(file.sizeBytes);
+    };
+    await attempt().catch((error: unknown) => {
+      if (!retries || entries !== this.#entries || !isDiskError(error, 'IO')) throw error;
+      return attempt();
+    });
     if (entries === this.#entries) this.#lastFile = 0;
   }
 
@@ -117,7 +124,7 @@ export class JournalAccount {
 
   /** For entries that do no harm if they are replayed. */
   releaseLater(): void {
-    this.release().catch((error: unknown) => {
+    this.release(false).catch((error: unknown) => {
       if (!(error instanceof DiskError)) throw error;
     });
   }

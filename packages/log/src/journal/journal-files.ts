@@ -8,7 +8,7 @@ import { GroupCommit } from '../files/group-commit.ts';
 import { JournalFile } from './journal-file.ts';
 import type { StoredFile } from './journal-reader.ts';
 
-/** With the bytes of so many full files, the journal takes no more copies of appends. */
+/** With the bytes of so many full files, the journal takes no more appends. */
 const FULL_FILES_MAX = 4;
 /** The same for files of any size: each failure leaves one. */
 const FILES_MAX = 32;
@@ -50,10 +50,13 @@ export class JournalFiles {
       this.#sealedBytes >= this.#deps.fileBytes || this.#sealed.length >= FILES_MAX / 2;
     return isOverdue ? this.#activeNumber : 0;
   }
+  get hasRoom(): boolean {
+    const bytesMax = FULL_FILES_MAX * this.#deps.fileBytes;
+    return this.#sealedBytes < bytesMax && this.#sealed.length < FILES_MAX;
+  }
   /** Whether logs with files of their own may copy an append to the journal. */
   get takesAppends(): boolean {
-    const hasRoom = this.#sealedBytes < FULL_FILES_MAX * this.#deps.fileBytes;
-    return this.#takesAppends && hasRoom && this.#sealed.length < FILES_MAX;
+    return this.#takesAppends && this.hasRoom;
   }
 
   /** Older programs cannot read what is written from now on. */

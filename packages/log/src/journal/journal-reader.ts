@@ -115,10 +115,15 @@ export class JournalReader {
       return;
     }
     const isYoung = kind === 'young';
-    if (log?.topicId !== key.topicId || log.isYoung !== isYoung) {
+    const isWholeLog = isYoung && position === 0;
+    if (log?.topicId !== key.topicId || log.isYoung !== isYoung || isWholeLog) {
       // If the log of a damaged first entry is known, `durable-logs` shows that it is missing.
-      const isDamaged = isYoung && this.#damaged.has(undefined);
-      const numbers = { neededFrom: file, lastFile: file, lastAppend: undefined };
+      const isDamaged = isYoung && !isWholeLog && this.#damaged.has(undefined);
+      const numbers = {
+        neededFrom: Math.min(file, log?.neededFrom ?? file),
+        lastFile: file,
+        lastAppend: undefined,
+      };
       log = { ...key, ...numbers, entries: [], isYoung, isDamaged, mayLack: false };
       this.logs.set(key.name, log);
     }

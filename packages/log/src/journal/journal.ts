@@ -31,12 +31,12 @@ export class Journal {
   /** `bytesMax`: the size of all young logs together, and of a file. 0: no log uses the journal. */
   constructor(stored: JournalReader, deps: JournalDeps, bytesMax: number = JOURNAL_BYTES) {
     this.#deps = deps;
-    this.youngMemory = new YoungMemory(bytesMax);
     this.files = new JournalFiles(stored.files, {
       ...deps,
       fileBytes: Math.min(bytesMax, JOURNAL_BYTES),
       neededFrom: () => this.live().reduce((min, each) => Math.min(min, each.neededFrom), Infinity),
     });
+    this.youngMemory = new YoungMemory(bytesMax, this.files);
     for (const log of stored.logs.values()) {
       const { name, topic, partition, topicId } = log;
       this.accountOf({ name, topic, partition, topicId }).adopt(log);

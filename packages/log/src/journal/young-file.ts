@@ -6,6 +6,7 @@
 import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
 import type { JournalAccount } from './journal-account.ts';
+import type { JournalFiles } from './journal-files.ts';
 
 /** If the first append is larger, the log gets its own files immediately. */
 const FIRST_BYTES_MAX = 64 * 2 ** 10;
@@ -19,13 +20,16 @@ const NOTHING = new Uint8Array(0);
 export class YoungMemory {
   usedBytes = 0;
   readonly #bytesMax: number;
+  readonly #files: JournalFiles;
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, files: JournalFiles) {
+    this.#files = files;
     this.#bytesMax = bytesMax;
   }
 
   /** Whether a young log may grow by this many bytes. Without `file`: whether a new log may begin with them. */
   takes(bytes: number, file: YoungFile | undefined): boolean {
+    if (!this.#files.hasRoom) return false;
     const used = this.usedBytes + bytes;
     if (file === undefined) return bytes <= FIRST_BYTES_MAX && used <= this.#bytesMax;
     return file.size() + bytes <= LOG_BYTES_MAX && used <= 2 * this.#bytesMax;

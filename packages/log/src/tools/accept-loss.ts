@@ -11,6 +11,7 @@
 import { defined } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
+import { crc32c } from '@relevo/record/crc32c';
 import { encodeCheckpoint, replaceFileNow, writeFile } from '../files/checkpoint-file.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/failed-logs.ts';
@@ -27,6 +28,9 @@ import {
 } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { replaceMetadataNow } from '../files/partition-metadata.ts';
+import { runNow } from '../files/steps.ts';
+import { readJournal } from '../journal/journal-reader.ts';
+import { replay } from '../journal/replay.ts';
 import { knownExtentOf } from './verify-log.ts';
 
 const COPY_BYTES = 2 ** 20;
@@ -58,10 +62,15 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     throw new LogError('foreign', `${wrong} is not offline here (offline logs: ${offline})`);
   }
   const directories = new DirectoryNames(disk, root);
+  const target = { disk, root, names: directories };
+  const journal = readJournal(root, { crc32c, ...target });
   return names.map((name) => {
     const { topic, partition } = defined(parsePartitionName(name), 'a partition');
     const { topicId, why } = defined(failed.get(name), 'a log that is offline');
     const directory = `${root}/${directories.claim({ topic, partition })}`;
+    const found = journal.logs.get(name);
+    const journaled = found?.topicId === topicId ? found : undefined;
+    if (journaled?.isYoung === true) runNow(replay(journaled, target));
     if (!disk.exists(directory)) {
       // A log that had records is never replaced with an empty one, except here.
       disk.makeDirectory(directory);
@@ -69,6 +78,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
     }
     const bytes = rewrite(disk, directory, why === 'other');
+    // Not earlier: the old files may be unreadable.
+    if (journaled?.isYoung === false) runNow(replay(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
     writeFailedLogs(disk, root, failed);
     return { name, directory, bytes };
