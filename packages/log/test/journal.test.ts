@@ -154,6 +154,23 @@ test.each([
   expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
 });
 
+test('a truncation that only the page cache had at a kill cannot hide later records', async () => {
+  const life = await journaled({ count: 1 });
+  await life.log.flush();
+  await life.directory.checkpoint(new Map([['orders-0', at(1)]]));
+  life.directory.flushSome();
+  await turn();
+  die(life);
+  const file = life.disk.port().open(SEGMENT, 'existing');
+  file.truncate(file.size() / 3);
+  const next = begin(life.disk);
+  const log = open(next, 0, TOPIC_ID);
+  appendValues(log, ['n']);
+  await log.sync();
+  cutPower(next);
+  expect(await valuesOf(reopened(next))).toEqual(['a', 'n']);
+});
+
 describe('damage', () => {
   test('to an entry marks its log as truncated, even if it was the last one of that log', async () => {
     const life = await journaled();

@@ -480,7 +480,7 @@ class Recovery {
     }
   }
 
-  /** Removes what was not kept, and syncs what was kept above the recovery point. */
+  /** Removes what was not kept, and syncs the segments that were read. */
   *#makeDurable(
     found: Segment[],
     kept: Segment[],
@@ -494,10 +494,9 @@ class Recovery {
     for (const segment of kept.slice(firstScanned)) {
       const isCut = segment.file().size() > segment.sizeBytes;
       if (isCut) segment.cutTail();
-      if (isCut || segment.nextOffset > recoveryPoint) {
-        yield syncStep(segment.file());
-        changed = true;
-      }
+      // Even without new records: a killed process may have truncated or created the file.
+      yield syncStep(segment.file());
+      changed ||= isCut || segment.nextOffset > recoveryPoint || segment.sizeBytes === 0;
       if (segment === kept.at(-1)) continue;
       segment.seal();
       for (const suffix of [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX]) {
