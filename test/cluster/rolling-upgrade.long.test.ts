@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
+import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
@@ -97,7 +98,10 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
       await until('all replicas to be in sync', isInSync);
     }
 
-    await until('the new level', async () => (await level()) === 9);
+    await until(
+      'the new level',
+      async () => (await level()) === SUPPORTED_FEATURES.get(METADATA_VERSION)?.max,
+    );
     expect(await grant()).toEqual(await relevo.admin.security.acls());
     await relevo.admin.alterTopicConfig({ topic, set: { 'retention.ms': -1 } });
     for (const partition of PARTITIONS) await write(partition, BATCH_BYTES_MAX - 100);

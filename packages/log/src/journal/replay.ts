@@ -41,13 +41,19 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
     const metadata = `${aside}/${METADATA_FILE}`;
     const segment = `${aside}/${offsetFileName(0, LOG_SUFFIX)}`;
     disk.removeTree(aside);
-    disk.makeDirectory(aside);
-    writeFile(disk, metadata, encodeMetadata(log.topicId, statedTopic(name, log.topic)));
-    writeFile(disk, segment, recordsOf(log.entries));
-    yield syncFileStep(disk, metadata);
-    yield syncFileStep(disk, segment);
-    yield syncDirectoryStep(disk, aside);
-    disk.rename(aside, directory);
+    try {
+      disk.makeDirectory(aside);
+      writeFile(disk, metadata, encodeMetadata(log.topicId, statedTopic(name, log.topic)));
+      writeFile(disk, segment, recordsOf(log.entries));
+      yield syncFileStep(disk, metadata);
+      yield syncFileStep(disk, segment);
+      yield syncDirectoryStep(disk, aside);
+      disk.rename(aside, directory);
+    } catch (error) {
+      // The log may be deleted before the next attempt.
+      disk.removeTree(aside);
+      throw error;
+    }
   }
   yield syncDirectoryStep(disk, root);
 }
