@@ -1,0 +1,25 @@
+/** All routes of the HTTP API. Their names are the operation ids in the OpenAPI document. */
+import type { z } from 'zod';
+import type { newRecord, problem, record } from './route.ts';
+import { CLUSTER_ROUTES } from './routes/cluster.ts';
+import { GROUP_ROUTES } from './routes/groups.ts';
+import { QUEUE_ROUTES } from './routes/queues.ts';
+import { RECORD_ROUTES } from './routes/records.ts';
+import { SECURITY_ROUTES } from './routes/security.ts';
+import { TOPIC_ROUTES } from './routes/topics.ts';
+
+export type Routes = typeof RECORD_ROUTES & typeof TOPIC_ROUTES & typeof GROUP_ROUTES & typeof QUEUE_ROUTES & typeof CLUSTER_ROUTES & typeof SECURITY_ROUTES;
+
+export const ROUTES: Routes = { ...RECORD_ROUTES, ...TOPIC_ROUTES, ...GROUP_ROUTES, ...QUEUE_ROUTES, ...CLUSTER_ROUTES, ...SECURITY_ROUTES };
+
+export type RouteName = keyof Routes;
+/** What a caller sends, and the same with all defaults. */
+export type Input<Name extends RouteName> = z.input<Routes[Name]['input']>;
+export type CheckedInput<Name extends RouteName> = z.output<Routes[Name]['input']>;
+export type Output<Name extends RouteName> = Frozen<z.output<Routes[Name]['output']>>;
+
+export type Problem = z.output<typeof problem>;
+export type ApiRecord = Frozen<z.output<typeof record>>;
+export type NewRecord = z.input<typeof newRecord>;
+
+type Frozen<Value> = Value extends object ? { readonly [Key in keyof Value]: Frozen<Value[Key]> } : Value;

@@ -1,0 +1,15 @@
+/** The limits of the HTTP API. docs/http.md lists them. */
+const MIB = 1024 * 1024;
+
+/** A body with records, and any other. */
+export const RECORDS_BODY_BYTES_MAX: number = 16 * MIB;
+export const BODY_BYTES_MAX: number = MIB;
+/** Objects and arrays within each other. */
+export const NESTING_MAX = 256;
+export const RECORDS_MAX = 10_000;
+export const WAIT_MAX_MS = 60_000;
+/** A cursor must fit into a header. */
+export const CURSOR_PARTITIONS_MAX = 2_000;
+/** On one broker. */
+export const STREAMS_MAX = 1_000;
+export const SCAN_MAX_MS = 10_000;

@@ -1,0 +1,58 @@
+/** Generates the OpenAPI 3.1 document from the routes. */
+import { VERSION } from '@relevo/base/version';
+import { z } from 'zod';
+import { ROUTES } from './api.ts';
+import { hasJsonBody, problem } from './route.ts';
+import type { Route } from './route.ts';
+
+type Schema = z.core.JSONSchema.BaseSchema;
+
+export function openApiDocument(): object {
+  const paths: Record<string, Record<string, object>> = {};
+  for (const [name, route] of Object.entries<Route>(ROUTES)) {
+    (paths[route.path] ??= {})[route.method.toLowerCase()] = operationOf(name, route);
+  }
+  const content = { 'application/problem+json': { schema: schemaOf(problem) } };
+  return {
+    openapi: '3.1.0',
+    info: { title: 'Relevo', version: VERSION, description: 'Every broker serves every request.' },
+    paths,
+    security: [{}, { basic: [] }, { bearer: [] }],
+    components: {
+      responses: { problem: { description: 'The request has failed.', content } },
+      securitySchemes: { basic: { type: 'http', scheme: 'basic' }, bearer: { type: 'http', scheme: 'bearer' } },
+    },
+  };
+}
+
+/** Always as input, which leaves room for later fields in answers. */
+export function schemaOf(type: z.ZodType): Schema {
+  const { $schema: _, ...schema } = z.toJSONSchema(type, { io: 'input' });
+  return schema;
+}
+
+function operationOf(operationId: string, route: Route): object {
+  const { path, summary, input, output, headers = {}, isStream } = route;
+  const isInPath = (name: string): boolean => path.includes(`{${name}}`);
+  const { properties = {}, required = [] } = schemaOf(input);
+  const fields = Object.entries(properties)
+    .filter(([name]) => isInPath(name) || !hasJsonBody(route))
+    .map(([name, schema]) => ({ name, in: isInPath(name) ? 'path' : 'query', required: required.includes(name), schema }));
+  const ofHeaders = Object.entries(headers).map(([name, description]) => ({ name, in: 'header', description, schema: { type: 'string' } }));
+  const body = z.strictObject(Object.fromEntries(Object.entries(input.shape).filter(([name]) => !isInPath(name))));
+  const content = hasJsonBody(route) ? { 'application/json': body } : route.content;
+  return {
+    operationId,
+    summary,
+    tags: [path.split('/')[2]],
+    parameters: [...fields, ...ofHeaders],
+    ...(content && { requestBody: { required: true, content: contentOf(content) } }),
+    responses: {
+      200: { description: 'Done.', content: contentOf({ [isStream ? 'text/event-stream' : 'application/json']: output }) },
+      default: { $ref: '#/components/responses/problem' },
+    },
+  };
+}
+
+const contentOf = (types: Readonly<Record<string, z.ZodType>>): object =>
+  Object.fromEntries(Object.entries(types).map(([name, type]) => [name, { schema: schemaOf(type) }]));

@@ -1,0 +1,97 @@
+/** What describes a route, and the schemas that several routes share. */
+import { z } from 'zod';
+import { WAIT_MAX_MS } from './limits.ts';
+
+export interface Route {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
+  /** `{name}` is a field of `input`. */
+  readonly path: string;
+  readonly summary: string;
+  /** The fields that are not in the path: a query for GET, DELETE and routes with `content`, otherwise a JSON body. */
+  readonly input: z.ZodObject;
+  /** The answer, with status 200. Other fields are not sent. */
+  readonly output: z.ZodType;
+  /** For a route that reads its body itself: by media type. */
+  readonly content?: Readonly<Record<string, z.ZodType>>;
+  /** Optional request headers, each with its meaning. */
+  readonly headers?: Readonly<Record<string, string>>;
+  /** The answer is a stream of server-sent events, each with an `output`. */
+  readonly isStream?: true;
+  /** It needs no login. */
+  readonly isOpen?: true;
+}
+
+export const hasJsonBody = ({ method, content }: Route): boolean =>
+  method !== 'GET' && method !== 'DELETE' && content === undefined;
+
+export const number = z.number();
+export const string = z.string();
+export const boolean = z.boolean();
+export const ids = z.array(number);
+export const nothing = z.object({});
+
+/** Text from a caller. Half a surrogate pair has no UTF-8 bytes. */
+export const text = string
+  .max(32_767)
+  .refine((given) => !/\p{Surrogate}/u.test(given), 'has half of a surrogate pair');
+export const name = text.min(1);
+export const index = z.int32().min(0);
+export const offset = z.int().min(0);
+export const flag = boolean.default(false);
+export const execute = flag.describe('False: only show what would happen.');
+export const waitMs = z.int().min(0).max(WAIT_MAX_MS).default(0).describe('How long to wait if there is nothing yet.');
+
+export const settingValues = z.record(text, z.union([text, number, boolean])).default({});
+export const settingChanges = {
+  set: settingValues,
+  unset: z.array(name).default([]).describe('Settings that go back to their defaults.'),
+};
+
+export const problem = z.object({
+  title: string,
+  status: number,
+  code: string.describe("Relevo's error code."),
+  detail: string.describe('What happened, and what to do.'),
+  retriable: boolean,
+});
+
+export const values = z
+  .enum(['json', 'text', 'base64'])
+  .default('json')
+  .describe('How values are shown. Bytes that are not JSON fall back to text, and then to base64.');
+
+const encoding = z.literal('base64').optional();
+const header = z.object({ key: string, value: string.nullable(), valueEncoding: encoding });
+
+export const record = z.object({
+  topic: string,
+  partition: number,
+  offset: number,
+  timestamp: number.describe('Ms since 1970.'),
+  key: string.nullable(),
+  keyEncoding: encoding,
+  value: z.unknown().describe('A string is text, and null a tombstone. Anything else is the stored JSON.'),
+  valueEncoding: encoding,
+  headers: z.array(header),
+});
+
+export const newRecord = z.object({
+  key: z.unknown().optional(),
+  keyEncoding: encoding,
+  value: z.unknown().describe('A string is stored as text, and other JSON as it is written. null is a tombstone.'),
+  valueEncoding: encoding,
+  headers: z.union([z.record(string, string.nullable()), z.array(header)]).optional(),
+  partition: index.optional().describe('Default: chosen by the key.'),
+  timestamp: z.union([offset, z.iso.datetime({ offset: true })]).optional(),
+});
+
+export const job = z.object({
+  offset: number,
+  state: z.enum(['unknown', 'waiting', 'delayed', 'held', 'accepted', 'failed', 'done']),
+  attempts: number.describe('0: none, or not known any more.'),
+  deliverAtMs: number.optional(),
+  holder: string.optional(),
+  progress: string.optional(),
+  result: string.optional(),
+  error: string.optional(),
+});

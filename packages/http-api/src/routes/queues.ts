@@ -1,0 +1,96 @@
+import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
+import { z } from 'zod';
+import { boolean, index, job, name, nothing, number, offset, record, settingChanges, string, text, values, waitMs } from '../route.ts';
+import type { Route } from '../route.ts';
+import { missingBrokers } from './groups.ts';
+
+const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
+const lockMs = number.describe('Finish or extend the job within this time.');
+const settings = z.array(z.object({ name: string, value: string, isDefault: boolean }));
+
+export const QUEUE_ROUTES = {
+  takeJobs: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/take',
+    summary: 'Lock the next jobs of a topic. The first take creates the queue',
+    input: z.strictObject({ queue: name, topic: name, limit: z.int().min(1).max(1_000).default(1), waitMs, values }),
+    output: z.object({ jobs: z.array(record.extend({ token: string, attempt: number, lockMs })) }),
+  },
+  extendJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/extend',
+    summary: 'Start the lock of a job again',
+    input: z.strictObject({ ...held, progress: text.optional() }),
+    output: nothing,
+  },
+  acceptJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/accept',
+    summary: 'The job is done',
+    input: z.strictObject({ ...held, result: text.optional() }),
+    output: nothing,
+  },
+  releaseJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/release',
+    summary: 'The attempt has failed. The job comes again if it has attempts left',
+    input: z.strictObject({ ...held, error: text.optional(), delayMs: offset.max(DELAY_MAX_MS).optional().describe('Default: the back-off of the queue.') }),
+    output: nothing,
+  },
+  rejectJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/reject',
+    summary: 'The job cannot be done. It goes to the dead-letter topic, if the queue has one',
+    input: z.strictObject({ ...held, reason: text.optional() }),
+    output: nothing,
+  },
+  listQueues: {
+    method: 'GET',
+    path: '/v1/queues',
+    summary: 'The queues that you may see',
+    input: z.strictObject({}),
+    output: z.object({ queues: z.array(z.object({ queue: string, state: string, workers: number })), missingBrokers }),
+  },
+  describeQueue: {
+    method: 'GET',
+    path: '/v1/queues/{queue}',
+    summary: 'Workers, jobs by state, and settings of a queue',
+    input: z.strictObject({ queue: name }),
+    output: z.object({
+      state: string,
+      workers: z.array(z.object({ memberId: string, clientId: string, host: string, topics: z.array(string) })),
+      partitions: z.array(
+        z.object({
+          topic: string,
+          partition: number,
+          startOffset: number,
+          unfinished: number.optional().describe('Waiting, held and delayed jobs. Missing: the leader did not answer.'),
+          held: number,
+          delayed: number,
+        }),
+      ),
+      settings: settings.describe('Empty if you may not see them.'),
+    }),
+  },
+  peekJobs: {
+    method: 'GET',
+    path: '/v1/queues/{queue}/jobs',
+    summary: 'The first unfinished jobs of a partition. Nothing is locked',
+    input: z.strictObject({ queue: name, topic: name, partition: index, limit: z.int().min(1).max(1_000).default(100) }),
+    output: z.object({ jobs: z.array(job) }),
+  },
+  alterQueueSettings: {
+    method: 'PATCH',
+    path: '/v1/queues/{queue}/settings',
+    summary: 'Change settings of a queue, which need not exist yet',
+    input: z.strictObject({ queue: name, ...settingChanges }),
+    output: z.object({ settings }),
+  },
+  deleteQueue: {
+    method: 'DELETE',
+    path: '/v1/queues/{queue}',
+    summary: 'Delete a queue that has no workers. Its topics stay',
+    input: z.strictObject({ queue: name }),
+    output: nothing,
+  },
+} as const satisfies Record<string, Route>;

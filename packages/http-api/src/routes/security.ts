@@ -1,0 +1,86 @@
+import { ACTIONS, RESOURCE_TYPES } from '@relevo/base/rights';
+import { z } from 'zod';
+import { boolean, flag, name, nothing, number, string } from '../route.ts';
+import type { Route } from '../route.ts';
+
+const right = {
+  action: z.enum(ACTIONS),
+  type: z.enum(RESOURCE_TYPES),
+  name: name.describe('The cluster is called kafka-cluster. A queue is a group.'),
+};
+const rule = {
+  principal: name.describe('User:NAME, Role:NAME, or User:* for everybody.'),
+  ...right,
+  host: string.default('*'),
+  prefixed: flag,
+  deny: flag,
+};
+const member = { role: name, user: name };
+const rules = z.array(z.strictObject(rule)).default([]);
+const members = z.array(z.strictObject(member)).default([]);
+
+export const SECURITY_ROUTES = {
+  describeSession: {
+    method: 'GET',
+    path: '/v1/session',
+    summary: 'How to log in, who you are, and where the brokers serve this API',
+    isOpen: true,
+    input: z.strictObject({}),
+    output: z.object({
+      logins: z.array(z.enum(['password', 'token', 'certificate'])).describe('Those that work on this connection.'),
+      session: z
+        .object({
+          user: string,
+          aclMode: z.enum(['off', 'learn', 'enforce']),
+          clusterId: string,
+          version: string,
+          broker: number.describe('The one that answers.'),
+          brokers: z.array(z.object({ id: number, url: string })),
+        })
+        .optional()
+        .describe('Missing: log in first.'),
+    }),
+  },
+  createSession: {
+    method: 'POST',
+    path: '/v1/session',
+    summary: 'Trade a Basic login for a Bearer token of this API. It ends after 12 hours, or when the password changes',
+    input: z.strictObject({}),
+    output: z.object({ token: string, expiresMs: number }),
+  },
+  checkRights: {
+    method: 'POST',
+    path: '/v1/session/rights',
+    summary: 'Whether you have these rights',
+    input: z.strictObject({ rights: z.array(z.strictObject(right)).max(1_000) }),
+    output: z.object({ allowed: z.array(boolean) }),
+  },
+  describeSecurity: {
+    method: 'GET',
+    path: '/v1/security',
+    summary: 'Users with a password, rules and roles. The audit log is the topic __relevo_audit',
+    input: z.strictObject({}),
+    output: z.object({ users: z.array(string), rules: z.array(z.object(rule)), members: z.array(z.object(member)) }),
+  },
+  alterRights: {
+    method: 'PATCH',
+    path: '/v1/security',
+    summary: 'Change rules and the members of roles, all or none',
+    input: z.strictObject({ addRules: rules, removeRules: rules, addMembers: members, removeMembers: members }),
+    output: nothing,
+  },
+  setPassword: {
+    method: 'PUT',
+    path: '/v1/security/users/{user}',
+    summary: 'Create a user, or change its password',
+    input: z.strictObject({ user: name, password: name.max(1_024) }),
+    output: nothing,
+  },
+  deleteUser: {
+    method: 'DELETE',
+    path: '/v1/security/users/{user}',
+    summary: 'Delete a user, with its roles and the rules that allow it something',
+    input: z.strictObject({ user: name }),
+    output: nothing,
+  },
+} as const satisfies Record<string, Route>;

@@ -1,0 +1,87 @@
+import { z } from 'zod';
+import { boolean, ids, name, nothing, number, settingChanges, settingValues, string } from '../route.ts';
+import type { Route } from '../route.ts';
+
+const count = z.int32().min(1);
+const sizeBytes = number.optional().describe('On the leaders. It needs the right to describe the cluster.');
+
+const partition = z.object({
+  partition: number,
+  leader: number.describe('-1: none.'),
+  replicas: ids.describe('The preferred leader first.'),
+  isr: ids,
+  adding: ids.optional().describe('Only while the partition moves, like `removing`.'),
+  removing: ids.optional(),
+  lag: ids.optional().describe('Offsets behind the leader, in the order of `replicas`; -1: unknown. Only if one is out of sync.'),
+});
+
+export const TOPIC_ROUTES = {
+  listTopics: {
+    method: 'GET',
+    path: '/v1/topics',
+    summary: 'The topics that you may see',
+    input: z.strictObject({}),
+    output: z.object({
+      topics: z.array(
+        z.object({
+          name: string,
+          internal: boolean,
+          partitions: number,
+          replicationFactor: number,
+          underReplicated: number,
+          offline: number,
+          records: number.describe('Offsets in the logs, so markers and compacted records count too.'),
+          sizeBytes,
+        }),
+      ),
+    }),
+  },
+  listPartitions: {
+    method: 'GET',
+    path: '/v1/partitions',
+    summary: 'Where the partitions of all these topics are',
+    input: z.strictObject({}),
+    output: z.object({ topics: z.array(z.object({ name: string, internal: boolean, partitions: z.array(partition) })) }),
+  },
+  createTopic: {
+    method: 'POST',
+    path: '/v1/topics',
+    summary: 'Create a topic',
+    input: z.strictObject({ name, partitions: count.optional(), replicationFactor: count.optional(), settings: settingValues }),
+    output: z.object({ topicId: string, partitions: number, replicationFactor: number }),
+  },
+  describeTopic: {
+    method: 'GET',
+    path: '/v1/topics/{topic}',
+    summary: 'The partitions and settings of a topic',
+    input: z.strictObject({ topic: name }),
+    output: z.object({
+      name: string,
+      topicId: string,
+      internal: boolean,
+      partitions: z.array(partition.extend({ startOffset: number.optional(), endOffset: number.optional(), sizeBytes })),
+      settings: z.array(z.object({ name: string, value: string, isDefault: boolean, note: string })).describe('Empty if you may not see them.'),
+    }),
+  },
+  alterTopicSettings: {
+    method: 'PATCH',
+    path: '/v1/topics/{topic}/settings',
+    summary: 'Change settings of a topic',
+    input: z.strictObject({ topic: name, ...settingChanges }),
+    output: nothing,
+  },
+  addPartitions: {
+    method: 'POST',
+    path: '/v1/topics/{topic}/partitions',
+    summary: 'Raise the number of partitions. Keys then belong to other partitions',
+    input: z.strictObject({ topic: name, partitions: count.describe('The new total.') }),
+    output: z.object({ partitions: number }),
+  },
+  deleteTopic: {
+    method: 'DELETE',
+    path: '/v1/topics/{topic}',
+    summary: 'Delete a topic with all its records',
+    input: z.strictObject({ topic: name }),
+    output: nothing,
+  },
+} as const satisfies Record<string, Route>;
