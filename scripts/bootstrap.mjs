@@ -30,6 +30,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 const STAMPS = join(ROOT, 'node_modules', '.cache', 'relevo');
+const CONSOLE = join(ROOT, 'packages', 'console');
 const NODE_MIN = [20, 19];
 /** How often to check whether another process has finished its build. */
 const LOCK_POLL_MS = 100;
@@ -44,7 +45,8 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 export function prepare() {
   checkNode();
   install();
-  build();
+  buildPackages();
+  buildConsole();
 }
 
 function checkNode() {
@@ -105,25 +107,52 @@ function isPackageWanted() {
 
 // -------------------------------------------------------------------------------------------- build
 
-/**
- * Runs `tsc -b` if sources or settings changed since the last successful build, or if its output is
- * missing.
- */
-function build() {
-  if (isBuilt()) return;
-  withLock(() => {
-    // Another process may have built in the meantime.
-    if (isBuilt()) return;
-    const sources = fingerprint();
+function buildPackages() {
+  const folders = packageFolders();
+  const inputs = [
+    ...['tsconfig.json', 'tsconfig.base.json'].map((name) => join(ROOT, name)),
+    ...['bundle.mjs', 'bundle-options.mjs'].map((name) => join(ROOT, 'scripts', name)),
+    ...folders.flatMap(sourcesOf),
+  ];
+  const outputs = folders.map((folder) => join(folder, 'dist'));
+  ifOutOfDate('build', { inputs, outputs }, () => {
     const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
     step('building (tsc -b)', () => run(process.execPath, [tsc, '-b', 'packages/cli']));
     const bundler = join(ROOT, 'scripts', 'bundle.mjs');
     step('bundling (scripts/bundle.mjs)', () => run(process.execPath, [bundler]));
-    writeStamp('build', `${sources} ${outputs()}`);
   });
 }
 
-const isBuilt = () => readStamp('build') === `${fingerprint()} ${outputs()}`;
+export function buildConsole() {
+  if (!existsSync(join(CONSOLE, 'vite.config.ts'))) return;
+  const inputs = [
+    ...['index.html', 'vite.config.ts', 'public'].map((name) => join(CONSOLE, name)),
+    ...['console', 'http-api', 'base'].flatMap((name) => sourcesOf(join(ROOT, 'packages', name))),
+  ];
+  const outputs = [join(CONSOLE, 'dist', 'site', 'index.html')];
+  ifOutOfDate('console', { inputs, outputs }, () => {
+    const vite = join(ROOT, 'node_modules', 'vite', 'bin', 'vite.js');
+    // With the NODE_ENV of a test runner, Vite would build for development.
+    const options = { cwd: CONSOLE, env: { ...process.env, NODE_ENV: 'production' } };
+    step('building the console (vite build)', () =>
+      run(process.execPath, [vite, 'build', '--logLevel', 'warn'], options),
+    );
+  });
+}
+
+/** Builds if an input has changed since the last successful build, or if an output has gone. */
+function ifOutOfDate(stamp, { inputs, outputs }, build) {
+  const present = () => outputs.map((path) => (existsSync(path) ? 'b' : '-')).join('');
+  const isBuilt = () => readStamp(stamp) === `${fingerprint(inputs)} ${present()}`;
+  if (isBuilt()) return;
+  withLock(() => {
+    // Another process may have built in the meantime.
+    if (isBuilt()) return;
+    const sources = fingerprint(inputs);
+    build();
+    writeStamp(stamp, `${sources} ${present()}`);
+  });
+}
 
 /** Concurrent builds would overwrite each other's files, so the second process waits. */
 function withLock(work) {
@@ -163,48 +192,29 @@ function isAlive(pid) {
   }
 }
 
-/** Which packages are built: one letter per package. */
-const outputs = () =>
-  packageFolders()
-    .map((folder) => (existsSync(join(folder, 'dist')) ? 'b' : '-'))
-    .join('');
-
+/** The packages that run in Node.js. */
 const packageFolders = () =>
   readdirSync(join(ROOT, 'packages'))
     .map((name) => join(ROOT, 'packages', name))
-    .filter((folder) => existsSync(join(folder, 'tsconfig.json')));
+    .filter((folder) => folder !== CONSOLE && existsSync(join(folder, 'tsconfig.json')));
+
+const sourcesOf = (folder) =>
+  ['package.json', 'tsconfig.json', 'src'].map((name) => join(folder, name));
 
 /**
- * A hash of the names, times and sizes of all inputs of the build. Takes a few milliseconds, much
- * less than hashing contents.
+ * A hash of the names, times and sizes of these files, and of all files in these folders. Takes a
+ * few milliseconds, much less than hashing contents.
  */
-function fingerprint() {
+function fingerprint(paths) {
   const hash = createHash('sha256');
   const add = (path) => {
-    const { mtimeMs, size } = statSync(path);
-    hash.update(`${path}\0${mtimeMs}\0${size}\n`);
+    const found = statSync(path, { throwIfNoEntry: false });
+    if (found?.isDirectory()) {
+      for (const name of readdirSync(path).toSorted()) add(join(path, name));
+    } else hash.update(`${path}\0${found?.mtimeMs}\0${found?.size}\n`);
   };
-  add(join(ROOT, 'tsconfig.json'));
-  add(join(ROOT, 'tsconfig.base.json'));
-  add(join(ROOT, 'scripts', 'bundle.mjs'));
-  add(join(ROOT, 'scripts', 'bundle-options.mjs'));
-  for (const folder of packageFolders()) {
-    add(join(folder, 'package.json'));
-    add(join(folder, 'tsconfig.json'));
-    walk(join(folder, 'src'), add);
-  }
+  for (const path of paths) add(path);
   return hash.digest('hex');
-}
-
-function walk(folder, visit) {
-  if (!existsSync(folder)) return;
-  const entries = readdirSync(folder, { withFileTypes: true });
-  entries.sort((a, b) => (a.name < b.name ? -1 : 1));
-  for (const entry of entries) {
-    const path = join(folder, entry.name);
-    if (entry.isDirectory()) walk(path, visit);
-    else visit(path);
-  }
 }
 
 // -------------------------------------------------------------------------------------------- steps

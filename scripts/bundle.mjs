@@ -11,6 +11,8 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { BUNDLE_OPTIONS } from './bundle-options.mjs';
 import { OUTSIDE_THE_PACK } from './bundle-outside.mjs';
+import { CONSOLE_LIBRARIES } from './console.mjs';
+import { licencesOf } from './licences.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 const CLI = join(ROOT, 'packages', 'cli');
@@ -28,6 +30,11 @@ const inputs = Object.keys(metafile.inputs)
   .filter((path) => path.startsWith('packages/'))
   .map((path) => [path, statSync(join(ROOT, path)).mtimeMs]);
 writeFileSync(join(CLI, 'dist', 'relevo.inputs.json'), JSON.stringify(inputs));
+// For the image.
+writeFileSync(
+  join(CLI, 'dist', 'THIRD-PARTY-LICENSES'),
+  licencesOf([...Object.keys(metafile.inputs), ...CONSOLE_LIBRARIES]),
+);
 
 const { status } = spawnSync(
   process.execPath,

@@ -3,8 +3,8 @@
  *
  *   node scripts/image.mjs FOLDER
  *
- * Copies the bundle of scripts/bundle.mjs with its code cache, the launcher, and the packages
- * outside the bundle with all their dependencies, in the versions of the lock file.
+ * Copies the bundle of scripts/bundle.mjs with its code cache, the launcher, the console, and the
+ * packages outside the bundle with all their dependencies, in the versions of the lock file.
  */
 import { chmodSync, cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -13,6 +13,7 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { BUNDLE_OPTIONS } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
+import { copyConsole } from './console.mjs';
 import { copyPackages } from './copy-packages.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -35,6 +36,8 @@ for (const name of ['relevo.cjs', cache]) {
 }
 // The image has no sources, so the bundle cannot be out of date.
 writeFileSync(join(launcher, 'dist', 'relevo.inputs.json'), '[]');
+copyConsole(join(launcher, 'dist'));
+cpSync(join(CLI, 'dist', 'THIRD-PARTY-LICENSES'), join(target, 'THIRD-PARTY-LICENSES'));
 cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
 
 await build({

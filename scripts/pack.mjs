@@ -12,7 +12,6 @@ import {
   cpSync,
   mkdirSync,
   readFileSync,
-  readdirSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -21,9 +20,11 @@ import { createRequire } from 'node:module';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { npm, prepare } from './bootstrap.mjs';
+import { buildConsole, npm, prepare } from './bootstrap.mjs';
 import { BUNDLE_OPTIONS } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
+import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
+import { licencesOf } from './licences.mjs';
 import { copyDeclarations, isBuiltin, packageOf } from './pack-types.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -37,6 +38,7 @@ const TARGET = join(ROOT, 'dist');
  * uses:          other published packages that it depends on instead of including their code
  * leftOut:       libraries that its code mentions but never loads
  * loadedByName:  libraries that it loads in a way that the bundler does not see
+ * console:       whether it has a broker, which serves the web console
  * examples:      whether its folder examples belongs to the package
  */
 const PACKAGES = [
@@ -54,6 +56,7 @@ const PACKAGES = [
     description: 'Relevo clusters inside the process of a test, ready in a fraction of a second',
     readme: 'README.md',
     loadedByName: LOADED_WHEN_WANTED,
+    console: true,
     examples: true,
   },
   {
@@ -62,6 +65,7 @@ const PACKAGES = [
     description: 'A replicated event log: the broker, and the command line for clusters',
     readme: 'README.npm.md',
     program: true,
+    console: true,
     loadedByName: LOADED_WHEN_WANTED,
   },
 ];
@@ -77,6 +81,7 @@ async function main() {
     '--build',
     ...libraries.map(({ folder }) => join(WORKSPACE, folder)),
   ]);
+  buildConsole();
   rmSync(TARGET, { recursive: true, force: true });
   for (const one of PACKAGES) await create(one);
   if (!withTarballs) return;
@@ -109,6 +114,10 @@ async function create(one) {
   writeFileSync(join(target, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, 'README.md'), readmeOf(join(home, one.readme)));
   if (one.examples) cpSync(join(home, 'examples'), join(target, 'examples'), { recursive: true });
+  if (one.console) {
+    copyConsole(join(target, 'dist'));
+    bundled.push(...CONSOLE_LIBRARIES);
+  }
   cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));
   writeFileSync(join(target, 'THIRD-PARTY-LICENSES'), licencesOf(bundled));
 }
@@ -249,22 +258,6 @@ function readmeOf(path) {
   return readFileSync(path, 'utf8')
     .replace(/^## Where to start reading\n[\s\S]*?(?=^## |(?![\s\S]))/m, '')
     .replaceAll(/\[([^\]]+)\]\((?!https?:|#)[^)]+\)/g, '$1');
-}
-
-/** The licences of all libraries in a bundle, which require that their text comes with it. */
-function licencesOf(inputs) {
-  const folders = inputs.flatMap(
-    (path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? [],
-  );
-  const texts = unique(folders).map((folder) => {
-    const home = join(ROOT, folder);
-    const { name, version, license } = JSON.parse(readFileSync(join(home, 'package.json'), 'utf8'));
-    const files = readdirSync(home).filter((file) => /^(licen[cs]e|notice)/i.test(file));
-    const text = files.map((file) => readFileSync(join(home, file), 'utf8').trim());
-    return [`${name} ${version} (${license})`, ...text].join('\n\n');
-  });
-  const what = 'This package contains code of these libraries, under their licences.';
-  return `${[what, ...texts].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
 }
 
 const unique = (names) => [...new Set(names)].toSorted((a, b) => a.localeCompare(b));
