@@ -26,12 +26,14 @@ import { HandlerTransform } from './processor/transform.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
+import { isList } from './producer/send-all.ts';
 import { register } from './prometheus.ts';
 import type { MetricsRegistry } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
 import { checkedSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
+import type { TracedRecord, Tracing } from './tracing/tracing.ts';
 
 export interface RelevoOptions extends SecurityOptions {
   /**
@@ -59,6 +61,11 @@ export interface RelevoOptions extends SecurityOptions {
   readonly logLevel?: 'debug' | 'info' | 'warn' | 'error' | 'silent';
   /** Used instead of the log on stderr: `console`, or a logger of pino or winston. */
   readonly logger?: ClientLogger;
+  /**
+   * Makes spans for sends, transactions and handlers with the global provider of OpenTelemetry, and carries their context in
+   * the record headers `traceparent` and `tracestate` (W3C Trace Context). Default: false.
+   */
+  readonly tracing?: boolean;
 }
 
 /** Type of keys and values without a serializer. */
@@ -76,6 +83,7 @@ const NAMES: NamesOf<RelevoOptions> = {
   clientId: true,
   logLevel: true,
   logger: true,
+  tracing: true,
   tls: true,
   ssl: true,
   sasl: true,
@@ -87,6 +95,7 @@ export class Relevo {
   readonly #ports: ClientPorts;
   readonly #connections: Connections;
   readonly #metadata: Metadata;
+  readonly #tracing: Tracing | undefined;
   readonly #producers = new Set<Producer<never, never>>();
   readonly #consumers = new Set<OpenConsumer>();
   readonly #queues = new Set<Pick<Queue, 'close'>>();
@@ -100,11 +109,13 @@ export class Relevo {
     ports: ClientPorts,
     connections: Connections,
     metadata: Metadata,
+    tracing: Tracing | undefined,
   ) {
     this.clientId = clientId;
     this.#ports = ports;
     this.#connections = connections;
     this.#metadata = metadata;
+    this.#tracing = tracing;
     this.admin = new Admin({ ports, metadata, connections });
   }
 
@@ -126,6 +137,7 @@ export class Relevo {
   /** Connects through the given ports. The simulator uses this. */
   static async over(ports: ClientPorts, options: RelevoOptions): Promise<Relevo> {
     const { brokers, clientId, connectTimeoutMs, waitForBrokers } = checkedOptions(options);
+    const tracing = options.tracing === true ? await loadTracing(clientId) : undefined;
     const connections = new Connections(ports.transport);
     const metadata = new Metadata(ports, connections, brokers);
     try {
@@ -136,7 +148,7 @@ export class Relevo {
       connections.close();
       throw error;
     }
-    return new Relevo(clientId, ports, connections, metadata);
+    return new Relevo(clientId, ports, connections, metadata, tracing);
   }
 
   /** The cluster's id. */
@@ -211,6 +223,17 @@ export class Relevo {
     });
     this.#queues.add(queue);
     return queue;
+  }
+
+  /**
+   * For loops: runs `work` in a span that continues the trace of a record or job, or links to those of a batch. Handlers have
+   * such a span already. Without the option `tracing`, this only runs `work`.
+   */
+  async traced<Result>(records: TracedRecord | readonly TracedRecord[], work: () => Result | PromiseLike<Result>): Promise<Result> {
+    const all = isList(records) ? records : [records];
+    if (!all.every((record) => Array.isArray(record?.headers))) throw invalid('records', 'a consumed record, or an array of them', records);
+    if (typeof work !== 'function') throw invalid('work', 'a function', work);
+    return this.#tracing === undefined ? work() : this.#tracing.process(all, work);
   }
 
   /** What this client has done since it connected. */
@@ -292,8 +315,14 @@ export class Relevo {
       metadata: this.#metadata,
       connections: this.#connections,
       figures: this.#figures,
+      tracing: this.#tracing,
     };
   }
+}
+
+async function loadTracing(clientId: string): Promise<Tracing> {
+  const { OpenTelemetry } = await import('./tracing/open-telemetry.ts');
+  return new OpenTelemetry(clientId);
 }
 
 const isOfGroup = <Key, Value>(
@@ -344,5 +373,6 @@ function checkedOptions(options: RelevoOptions): {
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
   within('connectTimeoutMs', connectTimeoutMs, 1, DAY_MS);
   flag('waitForBrokers', waitForBrokers);
+  flag('tracing', options.tracing ?? false);
   return { brokers, connectTimeoutMs, waitForBrokers, clientId };
 }

@@ -19,6 +19,7 @@ import { Fifo } from '../fifo.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
 import type { Serializer } from '../serializers.ts';
+import type { Tracing } from '../tracing/tracing.ts';
 import type {
   ConsumedRecord,
   ConsumerSettings,
@@ -38,6 +39,7 @@ export interface PartitionSetDeps {
   readonly metadata: Metadata;
   readonly connections: Connections;
   readonly figures: Figures;
+  readonly tracing?: Tracing | undefined;
 }
 
 export interface PartitionSetEvents {

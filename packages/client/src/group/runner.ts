@@ -56,6 +56,7 @@ const AHEAD_PER_HANDLER = 4;
 
 export class Runner<Key, Value> {
   readonly #settings: RunSettings<Key, Value>;
+  readonly #handle: RunSettings<Key, Value>['handle'];
   readonly #deps: PartitionSetDeps;
   readonly #host: RunnerHost<Key, Value>;
   readonly #letters: DeadLetters;
@@ -75,7 +76,9 @@ export class Runner<Key, Value> {
     deps: PartitionSetDeps,
     host: RunnerHost<Key, Value>,
   ) {
+    const { tracing } = deps;
     this.#settings = settings;
+    this.#handle = tracing === undefined ? settings.handle : (records, context) => tracing.handle(host.group, records, () => settings.handle(records, context));
     this.#deps = deps;
     this.#host = host;
     this.#letters = new DeadLetters(deps);
@@ -212,7 +215,7 @@ export class Runner<Key, Value> {
     context: { readonly signal: AbortSignal; readonly attempt: number },
   ): Promise<{ readonly error: unknown } | undefined> {
     try {
-      await this.#settings.handle(records, context);
+      await this.#handle(records, context);
       return undefined;
     } catch (error) {
       return { error };

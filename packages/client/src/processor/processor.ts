@@ -100,7 +100,8 @@ export class Processor {
           await input.onRevoked?.(change);
         },
       },
-      deps,
+      // The transform makes the spans, because it also sees the errors that end in dead letters.
+      { ...deps, tracing: undefined },
     );
   }
 

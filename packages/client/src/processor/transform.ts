@@ -48,11 +48,13 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     deps: AccumulatorDeps,
   ) {
     const clock = new CoarseClock(deps.ports.clock);
-    this.#handler = options.handler;
+    const { handler } = options;
+    const { tracing } = deps;
+    this.#handler = tracing === undefined ? handler : (record, context) => tracing.handle(settings.input.group, [record], () => handler(record, context));
     this.#settings = settings;
     this.#deps = deps;
     this.#input = deserializersOf(options);
-    this.#outputs = new RecordPreparer(clock, options.output ?? {});
+    this.#outputs = new RecordPreparer(clock, options.output ?? {}, deps.tracing);
     this.#letters = new RecordPreparer(clock, {});
   }
 

@@ -15,6 +15,7 @@ import type { Connections } from '../connections.ts';
 import { RelevoError, callError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
+import type { Tracing } from '../tracing/tracing.ts';
 import { bounded, deferred, isDoneWithin } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import { BufferPool } from './buffer-pool.ts';
@@ -37,6 +38,7 @@ export interface AccumulatorDeps {
   readonly metadata: Metadata;
   readonly connections: Connections;
   readonly figures: Figures;
+  readonly tracing?: Tracing | undefined;
 }
 
 export interface AccumulatorOptions {
@@ -171,6 +173,10 @@ export class Accumulator {
 
   /** Throws if the record is rejected. */
   submit(record: PreparedRecord, handle: SendHandle | undefined): void {
+    if (record.trace !== undefined) {
+      record.trace(record, handle, this);
+      return;
+    }
     if (handle === undefined) this.#checkOverfull(record);
     else handle.timestamp = record.timestamp;
     const topic = this.#topics.get(record.topic);

@@ -12,9 +12,11 @@ import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts'
 import type { NamesOf } from '../options.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
+import type { Tracing } from '../tracing/tracing.ts';
 import type { CoarseClock } from './coarse-clock.ts';
 import { namedPartition } from './partitioner.ts';
 import type { PartitionChoice } from './partitioner.ts';
+import type { SendHandle } from './producer-batch.ts';
 import type {
   Partitioner,
   ProducerOptions,
@@ -28,7 +30,11 @@ export interface PreparedRecord extends PartitionChoice {
   readonly value: FieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
+  readonly trace?: TracedSubmit | undefined;
 }
+
+/** Starts the record's span, which ends with `handle`, and submits the record with the span's context. */
+type TracedSubmit = (record: PreparedRecord, handle: SendHandle | undefined, accumulator: { submit(record: PreparedRecord, handle: SendHandle | undefined): void }) => void;
 
 /** Approximate overhead of a record in addition to its key and value. */
 const RECORD_OVERHEAD_BYTES = 24;
@@ -68,10 +74,12 @@ export class RecordPreparer<Key, Value> {
   readonly #key: Serializer<Key, unknown>;
   readonly #value: Serializer<Value, unknown>;
   readonly #partitioner: Partitioner<Key, Value> | undefined;
+  readonly #tracing: Tracing | undefined;
 
-  constructor(clock: CoarseClock, options: ProducerOptions<Key, Value>) {
+  constructor(clock: CoarseClock, options: ProducerOptions<Key, Value>, tracing?: Tracing) {
     const { key, value } = serializersOf(options, 'serialize');
     this.#clock = clock;
+    this.#tracing = tracing;
     this.#partitioner = options.partitioner;
     // The type parameters default to the input types of this serializer; `field` checks its output.
     const plain = bytesSerializer as Serializer<unknown, unknown>;
@@ -91,7 +99,7 @@ export class RecordPreparer<Key, Value> {
       );
     }
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
-    return {
+    const record = {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
       value: value === undefined || value === null ? null : field(this.#value, value, 'value'),
@@ -100,6 +108,7 @@ export class RecordPreparer<Key, Value> {
       partition,
       choose: partition === undefined ? this.#chooser(input) : undefined,
     };
+    return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
   #chooser(input: ProducerRecord<Key, Value>): PreparedRecord['choose'] {

@@ -46,7 +46,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     const { onDelivery } = options;
     this.#deps = deps;
     this.#settings = settings;
-    this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), options);
+    this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), options, deps.tracing);
     this.#reportsDeliveries = onDelivery !== undefined;
     this.#transactions = new TransactionCalls(options, this.#preparer, deps);
     this.#accumulator = new Accumulator({ settings, onDelivery }, deps);
@@ -133,7 +133,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     options: TransactionOptions = {},
   ): Promise<Result> {
     if (this.#closing !== undefined) return Promise.reject(closedError('the producer'));
-    return this.#transactions.run(work, options);
+    const run = (): Promise<Result> => this.#transactions.run(work, options);
+    return this.#deps.tracing?.transaction(run) ?? run();
   }
 
   /**

@@ -9,6 +9,7 @@ import { RelevoError, abortedError, callbackError, closedError } from '../errors
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import { checkNames, within } from '../options.ts';
+import type { Tracing } from '../tracing/tracing.ts';
 import { deferred, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
@@ -21,6 +22,7 @@ import type { JobHandler, QueueOptions, QueueRunOptions } from './queue-options.
 export interface QueueDeps extends LinkDeps {
   readonly clientId: string;
   readonly figures: Figures;
+  readonly tracing?: Tracing | undefined;
   readonly onClosed: () => void;
 }
 
@@ -100,8 +102,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   ): Promise<void> {
     checkRun(handler, options);
     this.#begin();
+    const { tracing } = this.#deps;
+    const handle: JobHandler<Key, Value> = tracing === undefined ? handler : (job) => tracing.handle(this.group, [job], () => handler(job));
     for (let loop = 0; loop < this.#concurrency; loop++) {
-      this.#work(handler, options).catch((error: unknown) =>
+      this.#work(handle, options).catch((error: unknown) =>
         this.#fail(callbackError('onError', error)),
       );
     }

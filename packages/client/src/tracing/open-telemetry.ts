@@ -1,0 +1,138 @@
+/**
+ * Spans by OpenTelemetry's semantic conventions for messaging. Loaded only with the option `tracing`.
+ *
+ * A record remembers the active context when it is prepared, but its span starts when it is submitted. So records
+ * that are dropped in between, such as the outputs of a failed handler, leave no open span.
+ */
+import { INVALID_SPAN_CONTEXT, ROOT_CONTEXT, SpanKind, SpanStatusCode, context, isSpanContextValid, trace } from '@opentelemetry/api';
+import type { Attributes, Context, Span, SpanOptions } from '@opentelemetry/api';
+import { messageOf } from '@relevo/base/errors';
+import { RelevoError } from '../errors.ts';
+import type { PreparedRecord } from '../producer/prepared-record.ts';
+import type { SendHandle } from '../producer/producer-batch.ts';
+import { contextIn, withContext, withoutContext } from './trace-headers.ts';
+import type { TracedRecord, Tracing, Work } from './tracing.ts';
+
+export class OpenTelemetry implements Tracing {
+  readonly #common: Attributes;
+
+  constructor(clientId: string) {
+    this.#common = { 'messaging.system': 'relevo', 'messaging.client.id': clientId };
+  }
+
+  prepared(record: PreparedRecord): PreparedRecord {
+    const parent = context.active();
+    const active = trace.getSpanContext(parent) ?? INVALID_SPAN_CONTEXT;
+    const given = contextIn(record.headers);
+    // The application's own context stays. One of the active trace was only copied from an input.
+    const isKept = given !== undefined && given.traceId !== active.traceId;
+    const options = isKept
+      ? { kind: SpanKind.CLIENT, links: [{ context: given }] }
+      : { kind: SpanKind.PRODUCER };
+    return {
+      ...record,
+      headers: isKept ? record.headers : withContext(record.headers, active),
+      trace: (checked, handle, accumulator) => {
+        const span = this.#start(handle ? 'send' : 'create', checked.topic, options, parent);
+        const headers = isKept ? checked.headers : withSpan(checked.headers, span);
+        if (handle !== undefined) endWith(handle, span);
+        try {
+          accumulator.submit({ ...checked, headers, trace: undefined }, handle);
+        } catch (error) {
+          // The caller rejects a handle.
+          if (handle === undefined) noteError(span, error);
+          throw error;
+        } finally {
+          if (handle === undefined) span.end();
+        }
+      },
+    };
+  }
+
+  handle<Result>(group: string, records: readonly TracedRecord[], work: Work<Result>): Promise<Result> {
+    // The active context is that of whatever woke the client up.
+    return this.#process(records, ROOT_CONTEXT, { 'messaging.consumer.group.name': group }, work);
+  }
+
+  process<Result>(records: readonly TracedRecord[], work: Work<Result>): Promise<Result> {
+    return this.#process(records, context.active(), {}, work);
+  }
+
+  transaction<Result>(work: Work<Result>): Promise<Result> {
+    const parent = context.active();
+    return runIn(startSpan('transaction', { attributes: this.#common }, parent), parent, work);
+  }
+
+  #process<Result>(records: readonly TracedRecord[], ambient: Context, more: Attributes, work: Work<Result>): Promise<Result> {
+    const [first] = records;
+    const only = records.length === 1 ? first : undefined;
+    const senders = records.map(({ headers }) => contextIn(headers));
+    const sender = only && senders[0];
+    const parent = sender ? trace.setSpanContext(ambient, sender) : ambient;
+    const linked = sender ? [sender, trace.getSpanContext(ambient)] : senders;
+    const options = {
+      kind: SpanKind.CONSUMER,
+      links: linked.flatMap((one) => (one ? [{ context: one }] : [])),
+      attributes: { ...more, ...(only ? placeOf(only) : { 'messaging.batch.message_count': records.length }) },
+    };
+    const topic = records.every((one) => one.topic === first?.topic) ? first?.topic : undefined;
+    return runIn(this.#start('process', topic, options, parent), parent, work);
+  }
+
+  #start(operation: 'create' | 'send' | 'process', topic: string | undefined, options: SpanOptions, parent: Context): Span {
+    const attributes = {
+      ...this.#common,
+      'messaging.operation.name': operation,
+      'messaging.operation.type': operation,
+      'messaging.destination.name': topic,
+      ...options.attributes,
+    };
+    const name = topic === undefined ? operation : `${operation} ${topic}`;
+    return startSpan(name, { ...options, attributes }, parent);
+  }
+}
+
+/** The package has its own copy of the API. A kept tracer of that copy would miss a provider that is registered later. */
+const startSpan = (name: string, options: SpanOptions, parent: Context): Span =>
+  trace.getTracer('@relevo/client').startSpan(name, options, parent);
+
+/** Without a provider, spans have no ids. */
+const withSpan = (headers: PreparedRecord['headers'], span: Span): PreparedRecord['headers'] =>
+  isSpanContextValid(span.spanContext()) ? withContext(headers, span.spanContext()) : withoutContext(headers);
+
+async function runIn<Result>(span: Span, parent: Context, work: Work<Result>): Promise<Result> {
+  try {
+    return await context.with(trace.setSpan(parent, span), work);
+  } catch (error) {
+    noteError(span, error);
+    throw error;
+  } finally {
+    span.end();
+  }
+}
+
+function endWith(handle: SendHandle, span: Span): void {
+  const { resolve, reject } = handle;
+  handle.resolve = (receipt) => {
+    span.setAttributes(placeOf(receipt)).end();
+    resolve(receipt);
+  };
+  handle.reject = (error) => {
+    noteError(span, error);
+    span.end();
+    reject(error);
+  };
+}
+
+function noteError(span: Span, error: unknown): void {
+  const message = messageOf(error);
+  const name = error instanceof Error ? error.name : '_OTHER';
+  span.setAttribute('error.type', error instanceof RelevoError ? error.code : name);
+  span.setStatus({ code: SpanStatusCode.ERROR, message });
+  span.recordException(error instanceof Error ? error : message);
+}
+
+const placeOf = ({ partition, offset }: Pick<TracedRecord, 'partition' | 'offset'>): Attributes => ({
+  'messaging.destination.partition.id': String(partition),
+  ...(offset >= 0 && { 'messaging.relevo.offset': offset }),
+});

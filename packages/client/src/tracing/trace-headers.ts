@@ -1,0 +1,41 @@
+/** W3C Trace Context in the headers of a record. `traceparent` is VERSION-TRACE-SPAN-FLAGS, in hex. */
+import { createTraceState, isSpanContextValid } from '@opentelemetry/api';
+import type { SpanContext } from '@opentelemetry/api';
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import type { HeaderInput } from '@relevo/record/batch-builder';
+
+const PARENT = 'traceparent';
+const STATE = 'tracestate';
+/** Versions after 00 may have more fields. */
+const PARENT_FORMAT = /^(?!ff)([\da-f]{2})-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(-.*)?$/;
+
+/** Undefined: they have none, or an invalid one. */
+export function contextIn(headers: readonly HeaderInput[]): SpanContext | undefined {
+  const [, version, traceId = '', spanId = '', flags = '', more] =
+    PARENT_FORMAT.exec(textOf(headers, PARENT)) ?? [];
+  const found = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true };
+  if (!isSpanContextValid(found) || (version === '00' && more !== undefined)) return undefined;
+  const state = textOf(headers, STATE);
+  return state === '' ? found : { ...found, traceState: createTraceState(state) };
+}
+
+/** Replaces the context that they have. */
+export function withContext(
+  headers: readonly HeaderInput[],
+  { traceId, spanId, traceFlags, traceState }: SpanContext,
+): readonly HeaderInput[] {
+  const all = withoutContext(headers);
+  const flags = traceFlags.toString(16).padStart(2, '0');
+  all.push([PARENT, utf8Encode(`00-${traceId}-${spanId}-${flags}`)]);
+  const state = traceState?.serialize() ?? '';
+  if (state !== '') all.push([STATE, utf8Encode(state)]);
+  return all;
+}
+
+export const withoutContext = (headers: readonly HeaderInput[]): HeaderInput[] =>
+  headers.filter(([name]) => name !== PARENT && name !== STATE);
+
+function textOf(headers: readonly HeaderInput[], wanted: string): string {
+  const value = headers.findLast(([name]) => name === wanted)?.[1];
+  return value ? utf8Decode(value) : '';
+}
