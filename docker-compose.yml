@@ -6,6 +6,8 @@
 # From the host:            localhost:19091, 19092, 19093         localhost:29091, 29092, 29093
 # From other containers:    broker-1:9093, broker-2:9093 …        broker-1:9092, broker-2:9092 …
 #
+# The console and the HTTP API: http://localhost:19081, 19082, 19083; from containers, http://broker-1:9094 …
+#
 # The network of the containers is relevo_default.
 #
 # Each broker has two listeners for each protocol. Clients get the addresses that work on the listener they connect
@@ -41,6 +43,7 @@ x-settings: &settings
   RELEVO_LISTENER_GRPC: inside://0.0.0.0:9093,outside://0.0.0.0:19093
   RELEVO_LISTENER_KAFKA: inside://0.0.0.0:9092,outside://0.0.0.0:29092
   RELEVO_INTER_BROKER_LISTENER_NAME: inside
+  RELEVO_HTTP_API: 'true'
   RELEVO_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
   RELEVO_CLUSTER_SECRET_FILE: /var/lib/relevo-secret/cluster
   RELEVO_LOG_LEVEL: ${RELEVO_LOG_LEVEL:-info}
@@ -55,7 +58,7 @@ x-secure-settings: &secure-settings
   <<: *settings
   RELEVO_CLUSTER_ID: ${RELEVO_CLUSTER_ID:-relevo-compose}-secure
   RELEVO_CONTROLLER_QUORUM_VOTERS: 1@secure-1:9093,2@secure-2:9093,3@secure-3:9093
-  RELEVO_LISTENER_SECURITY_PROTOCOL_MAP: inside:SASL_SSL,outside:SASL_SSL
+  RELEVO_LISTENER_SECURITY_PROTOCOL_MAP: inside:SASL_SSL,outside:SASL_SSL,http:SASL_SSL
   RELEVO_SSL_CERTIFICATE_LOCATION: /var/lib/relevo-secret/broker.pem
   RELEVO_SSL_CA_LOCATION: /var/lib/relevo-secret/ca.pem
   RELEVO_SASL_ADMIN_PASSWORD_FILE: /var/lib/relevo-secret/admin-password
@@ -113,7 +116,8 @@ services:
       RELEVO_NODE_ID: 1
       RELEVO_ADVERTISED_GRPC: inside://broker-1:9093,outside://localhost:19091
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29091
-    ports: ['127.0.0.1:19091:19093', '127.0.0.1:29091:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19081
+    ports: ['127.0.0.1:19091:19093', '127.0.0.1:29091:29092', '127.0.0.1:19081:9094']
     volumes: ['broker-1:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
   broker-2:
@@ -123,7 +127,8 @@ services:
       RELEVO_NODE_ID: 2
       RELEVO_ADVERTISED_GRPC: inside://broker-2:9093,outside://localhost:19092
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29092
-    ports: ['127.0.0.1:19092:19093', '127.0.0.1:29092:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19082
+    ports: ['127.0.0.1:19092:19093', '127.0.0.1:29092:29092', '127.0.0.1:19082:9094']
     volumes: ['broker-2:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
   broker-3:
@@ -133,7 +138,8 @@ services:
       RELEVO_NODE_ID: 3
       RELEVO_ADVERTISED_GRPC: inside://broker-3:9093,outside://localhost:19093
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29093
-    ports: ['127.0.0.1:19093:19093', '127.0.0.1:29093:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19083
+    ports: ['127.0.0.1:19093:19093', '127.0.0.1:29093:29092', '127.0.0.1:19083:9094']
     volumes: ['broker-3:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
   # docker compose --profile grow up: a fourth broker, which gets its share of the replicas by itself.
@@ -147,7 +153,8 @@ services:
       RELEVO_NODE_ID: 4
       RELEVO_ADVERTISED_GRPC: inside://broker-4:9093,outside://localhost:19094
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29094
-    ports: ['127.0.0.1:19094:19093', '127.0.0.1:29094:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19084
+    ports: ['127.0.0.1:19094:19093', '127.0.0.1:29094:29092', '127.0.0.1:19084:9094']
     volumes: ['broker-4:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
 
   # docker compose --profile secure run --rm secure [COMMAND]: starts a separate cluster with TLS,
@@ -189,7 +196,8 @@ services:
       RELEVO_NODE_ID: 1
       RELEVO_ADVERTISED_GRPC: inside://secure-1:9093,outside://localhost:19191
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29191
-    ports: ['127.0.0.1:19191:19093', '127.0.0.1:29191:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19181
+    ports: ['127.0.0.1:19191:19093', '127.0.0.1:29191:29092', '127.0.0.1:19181:9094']
     volumes: ['secure-1:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
 
   secure-2:
@@ -199,7 +207,8 @@ services:
       RELEVO_NODE_ID: 2
       RELEVO_ADVERTISED_GRPC: inside://secure-2:9093,outside://localhost:19192
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29192
-    ports: ['127.0.0.1:19192:19093', '127.0.0.1:29192:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19182
+    ports: ['127.0.0.1:19192:19093', '127.0.0.1:29192:29092', '127.0.0.1:19182:9094']
     volumes: ['secure-2:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
 
   secure-3:
@@ -209,7 +218,8 @@ services:
       RELEVO_NODE_ID: 3
       RELEVO_ADVERTISED_GRPC: inside://secure-3:9093,outside://localhost:19193
       RELEVO_ADVERTISED_KAFKA: outside://localhost:29193
-    ports: ['127.0.0.1:19193:19093', '127.0.0.1:29193:29092']
+      RELEVO_ADVERTISED_HTTP: localhost:19183
+    ports: ['127.0.0.1:19193:19093', '127.0.0.1:29193:29092', '127.0.0.1:19183:9094']
     volumes: ['secure-3:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
 
   # docker compose --profile demo up: two example microservices, see packages/examples.

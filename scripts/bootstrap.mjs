@@ -124,7 +124,6 @@ function buildPackages() {
 }
 
 export function buildConsole() {
-  if (!existsSync(join(CONSOLE, 'vite.config.ts'))) return;
   const inputs = [
     ...['index.html', 'vite.config.ts', 'public'].map((name) => join(CONSOLE, name)),
     ...['console', 'http-api', 'base'].flatMap((name) => sourcesOf(join(ROOT, 'packages', name))),

@@ -72,7 +72,7 @@ async function oneCluster(): Promise<readonly string[]> {
   await relevo.producer().send({ topic: 'orders', value: 'paid' });
   await relevo.close();
   await cluster.stop();
-  return cluster.bootstrap;
+  return [...cluster.bootstrap, ...cluster.httpUrls.map((url) => new URL(url).host)];
 }
 
 /** The first cluster and the first client load code, which leaves some descriptors. */
@@ -154,6 +154,24 @@ describe('a cluster', () => {
     const values = await Promise.all(clients.map((relevo) => valuesOf(relevo, 'orders', 1)));
     expect(values).toEqual([['of cluster 0'], ['of cluster 1']]);
     expect(clients[0]?.clusterId).not.toBe(clients[1]?.clusterId);
+  });
+
+  test('serves HTTP on each broker that runs', async () => {
+    const cluster = await started();
+    await (await connected(cluster)).admin.createTopic({ topic: 'orders', partitions: 1 });
+    const [first, second] = cluster.httpUrls;
+    const records = '/v1/topics/orders/records';
+    const events = await fetch(`${first}/v1/topics/orders/events`);
+    await cluster.kill(1);
+    await expect(events.text()).rejects.toThrow('terminated');
+    await expect(fetch(`${first}/healthz`)).rejects.toThrow('fetch failed');
+
+    expect(cluster.httpUrl).toBe(second);
+    await fetch(`${second}${records}`, { method: 'POST', body: 'paid' });
+    await cluster.restart(1);
+    expect(await (await fetch(`${first}${records}?waitMs=5000`)).json()).toMatchObject({
+      records: [{ value: 'paid' }],
+    });
   });
 
   test('loses nothing acknowledged when its brokers are killed and restarted', async () => {

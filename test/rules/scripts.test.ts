@@ -47,6 +47,8 @@ beforeEach(() => {
     write(path, '');
   for (const path of ['package-lock.json', 'node_modules/.package-lock.json'])
     write(path, '{"packages":{}}');
+  write('packages/console/index.html', '');
+  write('node_modules/vite/bin/vite.js', '');
   write('package.json', manifest);
   write('scripts/pack.mjs', "console.log('packed')");
   write('packages/cli/bin/launch.cjs', CLUSTER);
@@ -54,6 +56,20 @@ beforeEach(() => {
 });
 
 afterEach(() => rmSync(clone, { recursive: true, force: true }));
+
+test('a change of the console builds only the console again', () => {
+  const steps = () =>
+    spawnSync(process.execPath, ['scripts/bootstrap.mjs', 'build'], {
+      cwd: clone,
+      encoding: 'utf8',
+    }).stderr.match(/(tsc|vite)(?=.*done)/g);
+  write('packages/console/tsconfig.json', '');
+  expect([steps(), steps()]).toEqual([['tsc', 'vite'], null]);
+  for (const path of ['index.html', 'src/views/topics.css']) {
+    write(`packages/console/${path}`, 'changed');
+    expect(steps()).toEqual(['vite']);
+  }
+});
 
 describe('Windows', () => {
   test('the scripts need nothing that cmd.exe lacks', () => {

@@ -11,6 +11,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { consoleLines } from '@relevo/cli/local-cluster/http-port';
 import {
   markRemoved,
   planLayout,
@@ -60,6 +61,29 @@ describe('the data directory of relevo start', () => {
     expect(resolveConfig({ file: settings(configFile) })['listener.kafka']).toEqual([
       { listener: 'default', address: '127.0.0.1:9112' },
     ]);
+  });
+
+  test('has the console, also on added brokers', () => {
+    prepare({ brokers: 1 });
+    const cluster = prepare({ brokers: 2 });
+    expect(cluster.brokers.map(({ configFile }) => settings(configFile)['http.api'])).toEqual([
+      true,
+      true,
+    ]);
+    expect(consoleLines(cluster, {})).toEqual(['Console and HTTP API: http://localhost:9094/']);
+  });
+
+  test('without the HTTP API does not get it by a start or by growth', () => {
+    for (const { configFile } of prepare({ brokers: 1 }).brokers)
+      writeFileSync(configFile, readFileSync(configFile, 'utf8').replace('http.api: true\n', ''));
+    expect(consoleLines(prepare({ brokers: 2 }), {})[0]).toContain('add "http.api: true"');
+  });
+
+  test('has no HTTP API if a variable moves the port', () => {
+    const environment = { RELEVO_LISTENER_HTTP: '0.0.0.0:9094' };
+    const cluster = planLayout({ directory: data(), fresh: false, brokers: 1 });
+    writeLayout(cluster, environment);
+    expect(consoleLines(cluster, environment)[0]).toContain('are off');
   });
 
   test('from before there was a listener for Kafka clients stays as it is', () => {

@@ -21,6 +21,7 @@ test('it stays secure when it is moved, restarted and grown', async () => {
   };
   const password = readFileSync(file('admin-password'), 'utf8').trim();
   expect(cluster.output).not.toContain(password);
+  expect(cluster.output).toContain(`Console and HTTP API: https://localhost:${cluster.port + 1}/`);
   for (const name of ['admin-password', 'ca.key', 'broker.key', 'kcat.conf', 'client.properties'])
     expect(statSync(file(name)).mode & 0o077).toBe(0);
   await ok('topic', 'create', 'orders');

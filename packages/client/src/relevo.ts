@@ -229,9 +229,13 @@ export class Relevo {
    * For loops: runs `work` in a span that continues the trace of a record or job, or links to those of a batch. Handlers have
    * such a span already. Without the option `tracing`, this only runs `work`.
    */
-  async traced<Result>(records: TracedRecord | readonly TracedRecord[], work: () => Result | PromiseLike<Result>): Promise<Result> {
+  async traced<Result>(
+    records: TracedRecord | readonly TracedRecord[],
+    work: () => Result | PromiseLike<Result>,
+  ): Promise<Result> {
     const all = isList(records) ? records : [records];
-    if (!all.every((record) => Array.isArray(record?.headers))) throw invalid('records', 'a consumed record, or an array of them', records);
+    if (!all.every((record) => Array.isArray(record?.headers)))
+      throw invalid('records', 'a consumed record, or an array of them', records);
     if (typeof work !== 'function') throw invalid('work', 'a function', work);
     return this.#tracing === undefined ? work() : this.#tracing.process(all, work);
   }

@@ -1,7 +1,18 @@
 /** The option `tracing`, with OpenTelemetry's SDK and a broker as in production. */
-import { ROOT_CONTEXT, SpanKind, SpanStatusCode, context, createTraceState, trace } from '@opentelemetry/api';
+import {
+  ROOT_CONTEXT,
+  SpanKind,
+  SpanStatusCode,
+  context,
+  createTraceState,
+  trace,
+} from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  SimpleSpanProcessor,
+} from '@opentelemetry/sdk-trace-base';
 import type { ReadableSpan } from '@opentelemetry/sdk-trace-base';
 import type { Ports } from '@relevo/base/ports';
 import { Relevo, stringHeaders } from '@relevo/client';
@@ -13,7 +24,12 @@ import { queueScenario, type QueueWorld } from './queue/queue-world.ts';
 const TRACE = '0af7651916cd43dd8448eb211c80319c';
 const SPAN = 'b7ad6b7169203331';
 const PARENT = `00-${TRACE}-${SPAN}-01`;
-const REQUEST = trace.setSpanContext(ROOT_CONTEXT, { traceId: TRACE, spanId: SPAN, traceFlags: 1, traceState: createTraceState('shop=1') });
+const REQUEST = trace.setSpanContext(ROOT_CONTEXT, {
+  traceId: TRACE,
+  spanId: SPAN,
+  traceFlags: 1,
+  traceState: createTraceState('shop=1'),
+});
 const JOB = { topic: 'jobs', partition: 0, value: 'paid' };
 const JOBS = { topics: ['jobs'], from: 'earliest' } as const;
 
@@ -21,7 +37,9 @@ const exporter = new InMemorySpanExporter();
 beforeEach(() => {
   exporter.reset();
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  trace.setGlobalTracerProvider(
+    new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }),
+  );
 });
 afterEach(() => {
   trace.disable();
@@ -36,12 +54,15 @@ const errorsOf = (name: string) => spans(name).map(({ attributes }) => attribute
 /** The names from the root to the span. */
 function pathTo(span: ReadableSpan | undefined): string[] {
   if (span === undefined) return [];
-  const parent = exporter.getFinishedSpans().find((one) => idOf(one) === span.parentSpanContext?.spanId);
+  const parent = exporter
+    .getFinishedSpans()
+    .find((one) => idOf(one) === span.parentSpanContext?.spanId);
   return [...pathTo(parent), span.name];
 }
 
 async function firstRecords(relevo: Relevo, topic: string) {
-  for await (const records of relevo.consumer({ ...JOBS, topics: [topic] }).batches()) return records;
+  for await (const records of relevo.consumer({ ...JOBS, topics: [topic] }).batches())
+    return records;
   return [];
 }
 
@@ -56,75 +77,116 @@ const scenario = (run: (relevo: Relevo, scene: QueueWorld) => Promise<void>) => 
   await queueScenario(inWorld, 1, { 'transaction.state.log.num.partitions': '1' })();
 };
 
-test('one trace goes through a queue, a processor, a group, a transaction and a loop', scenario(async (relevo, { world }) => {
-  for (const topic of ['a', 'b', 'c']) await relevo.admin.createTopic({ topic, partitions: 1 });
-  const producer = relevo.producer();
-  await context.with(REQUEST, () => producer.send(JOB));
-  void relevo.queue({ group: 'crew', topics: ['jobs'] }).run(() => producer.send({ topic: 'a' }));
-  void relevo.processor({ ...JOBS, group: 'copy', topics: ['a'], handler: (record, { send }) => send({ ...record, topic: 'b' }) }).run();
-  void relevo.consumer({ ...JOBS, group: 'billing', topics: ['b'] }).run({ handler: () => producer.transaction((tx) => tx.send({ topic: 'c' })) });
-  await world.until('the last handler has ended', () => spans('process b').length === 1, 60_000);
-  const records = await firstRecords(relevo, 'c');
-  const active = await relevo.traced(records, () => trace.getActiveSpan()?.spanContext().spanId);
+test(
+  'one trace goes through a queue, a processor, a group, a transaction and a loop',
+  scenario(async (relevo, { world }) => {
+    for (const topic of ['a', 'b', 'c']) await relevo.admin.createTopic({ topic, partitions: 1 });
+    const producer = relevo.producer();
+    await context.with(REQUEST, () => producer.send(JOB));
+    void relevo.queue({ group: 'crew', topics: ['jobs'] }).run(() => producer.send({ topic: 'a' }));
+    void relevo
+      .processor({
+        ...JOBS,
+        group: 'copy',
+        topics: ['a'],
+        handler: (record, { send }) => send({ ...record, topic: 'b' }),
+      })
+      .run();
+    void relevo
+      .consumer({ ...JOBS, group: 'billing', topics: ['b'] })
+      .run({ handler: () => producer.transaction((tx) => tx.send({ topic: 'c' })) });
+    await world.until('the last handler has ended', () => spans('process b').length === 1, 60_000);
+    const records = await firstRecords(relevo, 'c');
+    const active = await relevo.traced(records, () => trace.getActiveSpan()?.spanContext().spanId);
 
-  const [last] = spans('process c');
-  expect(active).toBe(idOf(last));
-  expect(pathTo(last).join(', ')).toBe('send jobs, process jobs, send a, process a, send b, process b, transaction, send c, process c');
-  expect(exporter.getFinishedSpans()).toHaveLength(9);
-  expect(records.map(stringHeaders)).toEqual([{ traceparent: `00-${TRACE}-${idOf(spans('send c')[0])}-01`, tracestate: 'shop=1' }]);
-  expect([spans('send c')[0]?.kind, last?.kind]).toEqual([SpanKind.PRODUCER, SpanKind.CONSUMER]);
-  expect(spans('process b')[0]?.attributes).toEqual({
-    'messaging.system': 'relevo',
-    'messaging.client.id': 'shop',
-    'messaging.operation.name': 'process',
-    'messaging.operation.type': 'process',
-    'messaging.consumer.group.name': 'billing',
-    'messaging.destination.name': 'b',
-    'messaging.destination.partition.id': '0',
-    'messaging.relevo.offset': 0,
-  });
-}));
+    const [last] = spans('process c');
+    expect(active).toBe(idOf(last));
+    expect(pathTo(last).join(', ')).toBe(
+      'send jobs, process jobs, send a, process a, send b, process b, transaction, send c, process c',
+    );
+    expect(exporter.getFinishedSpans()).toHaveLength(9);
+    expect(records.map(stringHeaders)).toEqual([
+      { traceparent: `00-${TRACE}-${idOf(spans('send c')[0])}-01`, tracestate: 'shop=1' },
+    ]);
+    expect([spans('send c')[0]?.kind, last?.kind]).toEqual([SpanKind.PRODUCER, SpanKind.CONSUMER]);
+    expect(spans('process b')[0]?.attributes).toEqual({
+      'messaging.system': 'relevo',
+      'messaging.client.id': 'shop',
+      'messaging.operation.name': 'process',
+      'messaging.operation.type': 'process',
+      'messaging.consumer.group.name': 'billing',
+      'messaging.destination.name': 'b',
+      'messaging.destination.partition.id': '0',
+      'messaging.relevo.offset': 0,
+    });
+  }),
+);
 
-test('failed sends, transactions and attempts have their errors', scenario(async (relevo, { world }) => {
-  const producer = relevo.producer({ maxRecordBytes: 1024 });
-  await producer.send(JOB);
-  const tooLargeWithContext = { ...JOB, value: 'x'.repeat(920) };
-  await expect(producer.send([JOB, tooLargeWithContext])).rejects.toThrow('none of the 2');
-  await expect(producer.send(tooLargeWithContext)).rejects.toThrow('maxRecordBytes');
-  const fail = () => Promise.reject(new RangeError('no stock'));
-  await expect(producer.transaction(fail)).rejects.toThrow('no stock');
-  void relevo.processor({ ...JOBS, group: 'copy', handler: fail, retry: { attempts: 2 }, deadLetterTopic: 'failed' }).run();
-  await world.until('both attempts', () => spans('process jobs').length === 2, 60_000);
+test(
+  'failed sends, transactions and attempts have their errors',
+  scenario(async (relevo, { world }) => {
+    const producer = relevo.producer({ maxRecordBytes: 1024 });
+    await producer.send(JOB);
+    const tooLargeWithContext = { ...JOB, value: 'x'.repeat(920) };
+    await expect(producer.send([JOB, tooLargeWithContext])).rejects.toThrow('none of the 2');
+    await expect(producer.send(tooLargeWithContext)).rejects.toThrow('maxRecordBytes');
+    const fail = () => Promise.reject(new RangeError('no stock'));
+    await expect(producer.transaction(fail)).rejects.toThrow('no stock');
+    void relevo
+      .processor({
+        ...JOBS,
+        group: 'copy',
+        handler: fail,
+        retry: { attempts: 2 },
+        deadLetterTopic: 'failed',
+      })
+      .run();
+    await world.until('both attempts', () => spans('process jobs').length === 2, 60_000);
 
-  expect(errorsOf('send jobs')).toEqual([undefined, 'MESSAGE_TOO_LARGE']);
-  expect(errorsOf('process jobs')).toEqual(['RangeError', 'RangeError']);
-  expect(spans('transaction')).toMatchObject([{ status: { code: SpanStatusCode.ERROR, message: 'no stock' }, events: [{ name: 'exception' }] }]);
-}));
+    expect(errorsOf('send jobs')).toEqual([undefined, 'MESSAGE_TOO_LARGE']);
+    expect(errorsOf('process jobs')).toEqual(['RangeError', 'RangeError']);
+    expect(spans('transaction')).toMatchObject([
+      {
+        status: { code: SpanStatusCode.ERROR, message: 'no stock' },
+        events: [{ name: 'exception' }],
+      },
+    ]);
+  }),
+);
 
-test("a batch links to its records, and the application's own context stays", scenario(async (relevo, { world }) => {
-  const producer = relevo.producer({ onDelivery: () => undefined });
-  producer.enqueue(JOB);
-  await producer.send({ ...JOB, headers: { traceparent: PARENT } });
-  const consumer = relevo.consumer({ ...JOBS, group: 'billing' });
-  void context.with(REQUEST, () => consumer.run({ batchHandler: () => undefined }));
-  await world.until('the batch is handled', () => spans('process jobs').length === 1, 60_000);
+test(
+  "a batch links to its records, and the application's own context stays",
+  scenario(async (relevo, { world }) => {
+    const producer = relevo.producer({ onDelivery: () => undefined });
+    producer.enqueue(JOB);
+    await producer.send({ ...JOB, headers: { traceparent: PARENT } });
+    const consumer = relevo.consumer({ ...JOBS, group: 'billing' });
+    void context.with(REQUEST, () => consumer.run({ batchHandler: () => undefined }));
+    await world.until('the batch is handled', () => spans('process jobs').length === 1, 60_000);
 
-  const [batch] = spans('process jobs');
-  expect(linksOf(spans('send jobs')[0])).toEqual([SPAN]);
-  expect(linksOf(batch)).toEqual([idOf(spans('create jobs')[0]), SPAN]);
-  expect(batch?.parentSpanContext).toBeUndefined();
-  expect(batch?.attributes['messaging.batch.message_count']).toBe(2);
-}));
+    const [batch] = spans('process jobs');
+    expect(linksOf(spans('send jobs')[0])).toEqual([SPAN]);
+    expect(linksOf(batch)).toEqual([idOf(spans('create jobs')[0]), SPAN]);
+    expect(batch?.parentSpanContext).toBeUndefined();
+    expect(batch?.attributes['messaging.batch.message_count']).toBe(2);
+  }),
+);
 
-test('without the option or a provider, records get no headers', scenario(async (relevo, { client }) => {
-  await context.with(REQUEST, () => client.producer().send(JOB));
-  const records = await firstRecords(client, 'jobs');
-  expect(await client.traced(records, () => 'done')).toBe('done');
-  trace.disable();
-  await relevo.producer().send({ topic: 'failed' });
-  expect([...records, ...(await firstRecords(client, 'failed'))].map(stringHeaders)).toEqual([{}, {}]);
-  expect(exporter.getFinishedSpans()).toEqual([]);
-}));
+test(
+  'without the option or a provider, records get no headers',
+  scenario(async (relevo, { client }) => {
+    await context.with(REQUEST, () => client.producer().send(JOB));
+    const records = await firstRecords(client, 'jobs');
+    expect(await client.traced(records, () => 'done')).toBe('done');
+    trace.disable();
+    await relevo.producer().send({ topic: 'failed' });
+    expect([...records, ...(await firstRecords(client, 'failed'))].map(stringHeaders)).toEqual([
+      {},
+      {},
+    ]);
+    expect(exporter.getFinishedSpans()).toEqual([]);
+  }),
+);
 
 test.each([
   [PARENT, SPAN],

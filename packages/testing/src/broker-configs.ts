@@ -14,7 +14,8 @@ const FIXED: Readonly<Record<string, string>> = {
   'process.roles': 'the first three brokers are also controllers',
   'log.dir': 'use the option directory',
   'listener.grpc': 'the brokers listen on free ports of 127.0.0.1, see cluster.bootstrap',
-  'listener.http': 'these brokers serve no HTTP',
+  'listener.http': 'the brokers listen on free ports of 127.0.0.1, see cluster.httpUrls',
+  'advertised.http': 'the brokers listen on free ports of 127.0.0.1, see cluster.httpUrls',
   'listener.any': 'each protocol has its own port',
   'listener.kafka': 'the brokers listen on free ports of 127.0.0.1, see cluster.kafkaBootstrap',
   'advertised.kafka': 'the brokers listen on free ports of 127.0.0.1, see cluster.kafkaBootstrap',
@@ -50,12 +51,14 @@ export function brokerConfigs(
     path,
     ports,
     kafkaPorts,
+    httpPorts,
     founders: count,
   }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
   { settings, secure }: CheckedOptions,
 ): readonly NodeConfig[] {
   const addresses = ports.map(addressOf);
   const kafkaAddresses = kafkaPorts.map(addressOf);
+  const httpAddresses = httpPorts.map(addressOf);
   for (const [name, instead] of Object.entries(FIXED)) {
     if (Object.hasOwn(settings, name)) {
       throw new TypeError(`settings: ${name} cannot be set for startCluster: ${instead}`);
@@ -77,6 +80,7 @@ export function brokerConfigs(
         'min.insync.replicas': count >= 3 ? 2 : 1,
         'log.disk.reserve.bytes': 0,
         'group.initial.rebalance.delay.ms': 0,
+        'http.api': true,
         ...PATIENT,
         ...settings,
         ...security,
@@ -85,7 +89,7 @@ export function brokerConfigs(
         'process.roles': 'broker,controller',
         'log.dir': join(path, `broker-${index + 1}`),
         'listener.grpc': address,
-        'listener.http': 'none',
+        'listener.http': httpAddresses[index],
         'listener.kafka': kafkaAddresses[index],
         // The first voters may have been decommissioned.
         ...(index < count

@@ -1,11 +1,14 @@
 /** A broker of the cluster: the node that production runs too, on ports that can die. */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
+import { httpListenerName, securityOf } from '@relevo/server/config/listener-security';
 import type { NodeConfig } from '@relevo/server/config/node-config';
+import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
 import { Life } from './life.ts';
 import { mortalPorts } from './mortal-ports.ts';
+import type { MortalPorts } from './mortal-ports.ts';
 
 /** How often a starting broker is asked whether it is ready. */
 const POLL_MS = 3;
@@ -26,6 +29,7 @@ type ClusterImage = ReturnType<BrokerParts['image']>;
 /** From a start to the end of that run. */
 interface Run {
   readonly life: Life;
+  readonly ports: MortalPorts;
   readonly node: Node;
   image: () => ClusterImage | undefined;
 }
@@ -43,6 +47,12 @@ export class Broker {
   constructor(options: BrokerOptions) {
     this.id = options.config['node.id'];
     this.#options = options;
+  }
+
+  get httpUrl(): string {
+    const { config } = this.#options;
+    const { hasTls } = securityOf(config, httpListenerName(config));
+    return `${hasTls ? 'https' : 'http'}://${config['listener.http']}`;
   }
 
   get running(): boolean {
@@ -71,7 +81,7 @@ export class Broker {
     if (this.#run !== undefined) throw new Error(`broker ${this.id} is already being started`);
     const run = this.#newRun();
     this.#run = run;
-    const started = run.node.start();
+    const started = this.#start(run);
     const ended = new Promise<void>((resolve) => run.life.atEnd(resolve));
     try {
       await Promise.race([started, ended]);
@@ -132,13 +142,29 @@ export class Broker {
     return this.kill();
   }
 
+  async #start({ life, ports, node }: Run): Promise<void> {
+    await node.start();
+    if (!life.alive) return;
+    const serving = serveHttp(this.#options.config, ports, node);
+    // It may die while the port opens.
+    life.atEnd(() =>
+      serving?.then(
+        (http) => http.close(),
+        () => undefined,
+      ),
+    );
+    await serving;
+  }
+
   #newRun(): Run {
     const { config, flush, logger } = this.#options;
     const life = new Life();
     const isReady = (): boolean => run.node.unready() === undefined;
+    const ports = mortalPorts(life, { config, flush, logger, isReady });
     const run: Run = {
       life,
-      node: createNode(config, mortalPorts(life, { config, flush, logger, isReady }), {
+      ports,
+      node: createNode(config, ports, {
         components: ({ image }) => {
           run.image = image;
           return [];

@@ -21,7 +21,7 @@ const FILES = {
 
 /** `path`: the cluster's directory. */
 export const secureSettings = (path: string): BrokerSettings => ({
-  'listener.security.protocol.map': 'default:SASL_SSL',
+  'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
   ...Object.fromEntries(
     Object.entries(FILES).map(([key, name]) => [key, join(path, FOLDER, name)]),
   ),

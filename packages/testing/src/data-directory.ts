@@ -26,12 +26,15 @@ export interface DataDirectory {
   readonly ports: readonly number[];
   /** The same for clients of the Kafka protocol. */
   readonly kafkaPorts: readonly number[];
+  readonly httpPorts: readonly number[];
   /** How many of the brokers the cluster began with. */
   readonly founders: number;
   /** The ids of decommissioned brokers. */
   readonly removed: readonly number[];
   /** Records added or removed brokers, for a later cluster in the same directory. */
-  with(change: Partial<Pick<DataDirectory, 'ports' | 'kafkaPorts' | 'removed'>>): DataDirectory;
+  with(
+    change: Partial<Pick<DataDirectory, 'ports' | 'kafkaPorts' | 'httpPorts' | 'removed'>>,
+  ): DataDirectory;
   /** Removes a temporary directory. Called once. */
   release(): Promise<void>;
 }
@@ -42,6 +45,7 @@ export interface DataDirectoryOptions {
   /** Free ports, one for each broker. */
   readonly ports: readonly number[];
   readonly kafkaPorts: readonly number[];
+  readonly httpPorts: readonly number[];
   /** Whether to use these ports although an earlier cluster has left others. */
   readonly mustMove: boolean;
 }
@@ -56,7 +60,7 @@ const remove = (path: string): void => rmSync(path, { recursive: true, force: tr
 
 /** Throws if the user's directory cannot be used for this many brokers. */
 export function openDataDirectory(options: DataDirectoryOptions): DataDirectory {
-  const { path, ports, kafkaPorts } = options;
+  const { path, ports, kafkaPorts, httpPorts } = options;
   if (path !== undefined) return keptDirectory(resolve(path), options);
   const made = mkdtempSync(join(tmpdir(), 'relevo-testing-'));
   if (temporary.size === 0) process.on('exit', removeAll);
@@ -66,6 +70,7 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
     clusterId: newClusterId(),
     ports,
     kafkaPorts,
+    httpPorts,
     founders: ports.length,
     removed: [],
   };
@@ -103,6 +108,8 @@ interface Description {
   readonly ports: readonly number[];
   /** Missing in directories from before Relevo served Kafka clients. */
   readonly kafkaPorts?: readonly number[];
+  /** Missing in directories from before these brokers served HTTP. */
+  readonly httpPorts?: readonly number[];
   /** These two are missing in directories from before clusters could grow. */
   readonly founders?: number;
   readonly removed?: readonly number[];
@@ -110,7 +117,7 @@ interface Description {
 
 function keptDirectory(
   path: string,
-  { ports, kafkaPorts, mustMove }: DataDirectoryOptions,
+  { ports, kafkaPorts, httpPorts, mustMove }: DataDirectoryOptions,
 ): DataDirectory {
   const file = join(path, DESCRIPTION);
   const found = existsSync(file) ? readDescription(file) : undefined;
@@ -133,6 +140,7 @@ function keptDirectory(
     clusterId: found?.clusterId ?? newClusterId(),
     ports: kept?.ports ?? ports,
     kafkaPorts: kept?.kafkaPorts ?? kafkaPorts,
+    httpPorts: kept?.httpPorts ?? httpPorts,
     founders: found?.founders ?? ports.length,
     removed: found?.removed ?? [],
   };
@@ -146,12 +154,21 @@ function readDescription(file: string): Description {
     if (typeof read === 'object' && read !== null && 'clusterId' in read && 'ports' in read) {
       const { clusterId, ports } = read;
       const kafkaPorts = 'kafkaPorts' in read ? read.kafkaPorts : undefined;
+      const httpPorts = 'httpPorts' in read ? read.httpPorts : undefined;
       if (typeof clusterId === 'string' && arePorts(ports)) {
-        const isComplete = arePorts(kafkaPorts) && kafkaPorts.length === ports.length;
+        const isComplete = (others: unknown): others is readonly number[] =>
+          arePorts(others) && others.length === ports.length;
         const founders = 'founders' in read ? Number(read.founders) : ports.length;
         const removed =
           'removed' in read && Array.isArray(read.removed) ? read.removed.map(Number) : [];
-        return { clusterId, ports, founders, removed, ...(isComplete && { kafkaPorts }) };
+        return {
+          clusterId,
+          ports,
+          founders,
+          removed,
+          ...(isComplete(kafkaPorts) && { kafkaPorts }),
+          ...(isComplete(httpPorts) && { httpPorts }),
+        };
       }
     }
   } catch (error) {

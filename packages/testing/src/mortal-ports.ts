@@ -11,6 +11,7 @@ import { hmacSha256 } from '@relevo/runtime/hmac';
 import { memory } from '@relevo/runtime/memory';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { createNetwork } from '@relevo/runtime/network';
+import type { Network } from '@relevo/runtime/network';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import { networkOptions, readSecrets } from '@relevo/server/machine-setup';
 import type { NodeDeps } from '@relevo/server/node-types';
@@ -26,11 +27,14 @@ export interface MortalPortsOptions extends MortalDiskOptions {
   readonly isReady: () => boolean;
 }
 
+export type MortalPorts = NodeDeps &
+  Pick<Network, 'listenPorts'> & { readonly metrics: PromMetrics };
+
 export function mortalPorts(
   life: Life,
   { config, flush, logger, isReady }: MortalPortsOptions,
-): NodeDeps {
-  const { transport, sockets, tokens, certificates, closeTls } = createNetwork(
+): MortalPorts {
+  const { transport, sockets, listenPorts, tokens, certificates, closeTls } = createNetwork(
     networkOptions(config),
     { logger, describe: { isReady } },
   );
@@ -42,6 +46,7 @@ export function mortalPorts(
     disk: new MortalDisk(life, { flush }),
     transport: new MortalTransport(life, transport),
     sockets: new MortalSockets(life, sockets),
+    listenPorts,
     logger,
     metrics: new PromMetrics(),
     memory,

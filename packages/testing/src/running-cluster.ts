@@ -1,3 +1,4 @@
+import { assert } from '@relevo/base/assert';
 import type { Broker } from './broker.ts';
 import { addressOf } from './broker-configs.ts';
 import { NO_SECURITY, createSecurity } from './cluster-security.ts';
@@ -44,6 +45,16 @@ export class RunningCluster implements TestCluster {
     return this.#data.kafkaPorts.map(addressOf);
   }
 
+  get httpUrl(): string {
+    const broker = this.#brokers.find(({ running }) => running) ?? this.#brokers[0];
+    assert(broker !== undefined, 'a started cluster has a broker');
+    return broker.httpUrl;
+  }
+
+  get httpUrls(): readonly string[] {
+    return this.#brokers.map(({ httpUrl }) => httpUrl);
+  }
+
   get credentials(): TestCluster['credentials'] {
     return this.#security.credentials;
   }
@@ -74,9 +85,13 @@ export class RunningCluster implements TestCluster {
 
   async addBroker(): Promise<number> {
     // The ports of a broker that is down look free.
-    const free = await freePorts(2, [...this.#data.ports, ...this.#data.kafkaPorts]);
+    const free = await freePorts(3, [
+      ...this.#data.ports,
+      ...this.#data.kafkaPorts,
+      ...this.#data.httpPorts,
+    ]);
     this.#checkRuns();
-    const { ports, kafkaPorts } = this.#data;
+    const { ports, kafkaPorts, httpPorts } = this.#data;
     if (ports.length === BROKERS_MAX) {
       throw new RangeError(
         `a cluster has at most ${BROKERS_MAX} brokers, including decommissioned ones`,
@@ -84,7 +99,8 @@ export class RunningCluster implements TestCluster {
     }
     this.#data = this.#data.with({
       ports: [...ports, ...free.slice(0, 1)],
-      kafkaPorts: [...kafkaPorts, ...free.slice(1)],
+      kafkaPorts: [...kafkaPorts, ...free.slice(1, 2)],
+      httpPorts: [...httpPorts, ...free.slice(2)],
     });
     await this.start();
     return ports.length + 1;

@@ -21,17 +21,17 @@ const PORT_ATTEMPTS_MAX = 5;
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<TestCluster> {
   const checked = checkedOptions(options);
+  const { brokers, directory } = checked;
   for (let attempt = 1; ; attempt++) {
-    const free = await freePorts(2 * checked.brokers);
-    const ports = free.slice(0, checked.brokers);
-    const kafkaPorts = free.slice(checked.brokers);
+    const free = await freePorts(3 * brokers);
+    const ports = {
+      ports: free.slice(0, brokers),
+      kafkaPorts: free.slice(brokers, 2 * brokers),
+      httpPorts: free.slice(2 * brokers),
+    };
     // Before anything is written, so that a wrong setting leaves no trace.
-    brokerConfigs(
-      { clusterId: 'unknown', path: '.', ports, kafkaPorts, founders: checked.brokers },
-      checked,
-    );
-    const { directory } = checked;
-    const data = openDataDirectory({ path: directory, ports, kafkaPorts, mustMove: attempt > 1 });
+    brokerConfigs({ clusterId: 'unknown', path: '.', ...ports, founders: brokers }, checked);
+    const data = openDataDirectory({ path: directory, ...ports, mustMove: attempt > 1 });
     const cluster = new RunningCluster(data, brokerMaker(checked));
     try {
       if (checked.secure) await cluster.secure();

@@ -13,6 +13,15 @@ export interface TestCluster {
   readonly kafkaBootstrap: readonly string[];
 
   /**
+   * The console and the HTTP API of the first broker that runs now, such as `http://127.0.0.1:20417`. With the option
+   * `secure` it has `https`, and needs a login.
+   */
+  readonly httpUrl: string;
+
+  /** The same for all brokers, also those that do not run now, ordered by id. */
+  readonly httpUrls: readonly string[];
+
+  /**
    * The CA and the admin's login, as options of both the SDK and KafkaJS:
    * `Relevo.connect({ bootstrap, ...cluster.credentials })`. Empty without the option `secure`.
    */

@@ -44,7 +44,8 @@ const TYPE_SETTINGS = [
   { module: 'node20', files: ['program.mts', 'program.cts', 'cluster.mts'] },
 ];
 /** TypeScript: next to the version of this repository. */
-const DEVELOPMENT = 'typescript@5.9 jest@30 vitest@4';
+const DEVELOPMENT =
+  'typescript@5.9 jest@30 vitest@4 @opentelemetry/api@1 @opentelemetry/sdk-trace-base@2';
 
 const { values } = parseArgs({ options: { keep: { type: 'boolean', default: false } } });
 const home = mkdtempSync(join(tmpdir(), 'relevo-install-'));
@@ -87,6 +88,9 @@ async function main(): Promise<void> {
   run(project, 'npx jest secure');
   checkLicences(project);
   report('certificates and tokens work, and their libraries are not in the client');
+  cpSync(join(PROGRAMS, 'http-in-jest.cjs'), join(project, 'http.test.cjs'));
+  run(project, 'npx jest http.test');
+  report('@relevo/testing has the console, and the client traces with the global provider');
   checkTypes(project, [project, ROOT]);
   for (const name of ['@relevo/client/dist/index.cjs', 'relevo/dist/relevo.cjs']) {
     checkSourceMap(join(project, 'node_modules', name));
@@ -195,6 +199,8 @@ async function startCluster(
   const state = (): string => readFileSync(log, 'utf8');
   await until('relevo start', () => state().includes('3 brokers ready'), { state });
   report(`npx relevo start: ${/3 brokers ready in [^,\n]+/.exec(state())?.[0]}`);
+  const smoke = [process.execPath, join('.ci', 'smoke-http.mjs'), `http://localhost:${port + 1}`];
+  report(run(ROOT, smoke).trim());
   const stop = async (): Promise<void> => {
     signal('SIGINT');
     await until('the end of relevo start', () => state().includes('stopped in'), { state });
@@ -272,7 +278,7 @@ function checkTypes(project: string, folders: readonly string[]): void {
 function checkLicences(project: string): void {
   for (const name of ['relevo', '@relevo/testing', '@relevo/client']) {
     const text = readFileSync(join(project, 'node_modules', name, 'THIRD-PARTY-LICENSES'), 'utf8');
-    for (const library of ['jose', '@peculiar/x509', 'reflect-metadata']) {
+    for (const library of ['jose', '@peculiar/x509', 'reflect-metadata', 'preact', 'uplot']) {
       const has = text.includes(`\n${library} `);
       must(has === (name !== '@relevo/client'), `${name} ${has ? 'has' : 'lacks'} ${library}`);
     }

@@ -3,6 +3,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { httpsStatus } from '../../lib/https-status.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { assertEngine } from './lib/engine.ts';
 
@@ -33,4 +34,9 @@ test('one command starts a cluster that needs TLS and a login, and later ones ke
   onTestFinished(() => relevo.close());
   const receipt = await relevo.producer().send({ topic: 'orders', value: 'paid' });
   expect(receipt).toMatchObject({ offset: 0 });
+
+  const url = 'https://localhost:19181';
+  expect(await httpsStatus(`${url}/`, ca)).toBe(200);
+  expect(await httpsStatus(`${url}/v1/topics`, ca)).toBe(401);
+  expect(await httpsStatus(`${url}/v1/topics`, ca, `admin:${sasl.password}`)).toBe(200);
 }, 180_000);

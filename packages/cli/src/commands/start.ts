@@ -9,6 +9,7 @@ import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { answering, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
+import { consoleLines } from '../local-cluster/http-port.ts';
 import {
   BROKERS_DEFAULT,
   BROKERS_MAX,
@@ -97,7 +98,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   const { runBy, added } = cluster;
   const starting = runBy === undefined ? cluster.brokers : added;
   await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
-  writeLayout(cluster);
+  writeLayout(cluster, context.host.env);
   if (runBy !== undefined) {
     await untilJoined(context, cluster, READY_TIMEOUT_MS);
     return EXIT.ok;
@@ -169,7 +170,7 @@ async function welcome(
   try {
     const description = await relevo.admin.describeCluster();
     const topics = await relevo.admin.listTopics();
-    context.out.line(welcomeText(cluster, description, topics, readyMs));
+    context.out.line(welcomeText(cluster, description, topics, readyMs, context.host.env));
   } finally {
     await relevo.close();
   }
@@ -180,6 +181,7 @@ function welcomeText(
   description: DescribedCluster,
   topics: readonly ListedTopic[],
   readyMs: number,
+  env: Host['env'],
 ): string {
   const elsewhere = bootstrapOption(cluster.brokers);
   const own = topics.find((each) => !each.topic.startsWith(INTERNAL_PREFIX));
@@ -214,6 +216,7 @@ function welcomeText(
     `  npx relevo cluster status --watch${elsewhere}`,
     '',
     ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
+    ...consoleLines(cluster, env),
     ...CLIENT_PROTOCOLS.map((protocol) => protocolLine(cluster, protocol)),
     'Ctrl-C stops the cluster. The data is kept for the next start.',
   ].join('\n');

@@ -33,7 +33,7 @@ import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config'
 import { retirementFile } from '@relevo/server/lifecycle/retirement';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { makeSecretFile } from './secret-file.ts';
-import { SECURE_SETTINGS, SecureFiles } from './secure-files.ts';
+import { SecureFiles, secureSettings } from './secure-files.ts';
 
 export const BROKERS_DEFAULT = 3;
 export const BROKERS_MAX = 32;
@@ -46,6 +46,8 @@ const PORTS_APART = 10;
 const VOTERS_MAX = 3;
 const HOST = '127.0.0.1';
 const LOG_BYTES_KEPT = 16 * 1024 * 1024;
+
+type Environment = Readonly<Record<string, string | undefined>>;
 
 export interface LocalBroker {
   readonly id: number;
@@ -202,9 +204,12 @@ export function isRetired(configFile: string): boolean {
 }
 
 /** Undefined: it is invalid, which the start reports. */
-function configIn(configFile: string): NodeConfig | undefined {
+export function configIn(
+  configFile: string,
+  environment: Environment = {},
+): NodeConfig | undefined {
   try {
-    return readConfig(configFile, {});
+    return readConfig(configFile, { environment });
   } catch (error) {
     if (error instanceof ConfigError) return undefined;
     throw error;
@@ -215,10 +220,7 @@ function configIn(configFile: string): NodeConfig | undefined {
  * Throws if a broker's data directory is outside the cluster's directory. This happens when a cluster was
  * moved or copied and its configuration still has the old path. Changes nothing.
  */
-export function refuseDataElsewhere(
-  cluster: PlannedCluster,
-  environment: Readonly<Record<string, string | undefined>>,
-): void {
+export function refuseDataElsewhere(cluster: PlannedCluster, environment: Environment): void {
   if (cluster.isNew) return;
   if (environment['RELEVO_LOG_DIR'] !== undefined) {
     throw new CommandError(
@@ -239,10 +241,7 @@ export function refuseDataElsewhere(
   }
 }
 
-function dataDirectoryOf(
-  configFile: string,
-  environment: Readonly<Record<string, string | undefined>>,
-): string {
+function dataDirectoryOf(configFile: string, environment: Environment): string {
   try {
     return readConfig(configFile, { environment })['log.dir'];
   } catch (error) {
@@ -262,7 +261,7 @@ const realPath = (path: string): string =>
   existsSync(path) ? realpathSync(path) : join(realPath(dirname(path)), basename(path));
 
 /** Creates the missing files of the cluster; a new cluster starts with an empty directory. */
-export function writeLayout(cluster: PlannedCluster): void {
+export function writeLayout(cluster: PlannedCluster, environment: Environment = {}): void {
   const { directory, brokers, clusterId, port, isNew, added, founders, runBy } = cluster;
   const lasting = { clusterId, port, ...(cluster.secure && { secure: true }) };
   if (isNew) {
@@ -273,13 +272,23 @@ export function writeLayout(cluster: PlannedCluster): void {
   }
   for (const broker of runBy === undefined ? brokers : added) {
     if (!existsSync(broker.configFile))
-      writeFileSync(broker.configFile, configText(cluster, broker));
+      writeFileSync(broker.configFile, configText(cluster, broker, getsApi(cluster, environment)));
     keepLogShort(broker.logFile);
   }
   // After their files: a running `relevo start` starts the brokers as soon as it sees this.
   const last = added.at(-1);
   if (last !== undefined) writeDescription(directory, { ...lasting, brokers: last.id, founders });
   if (runBy === undefined) writeFileSync(pidFile(directory), `${process.pid}\n`);
+}
+
+/**
+ * Whether a new file turns the HTTP API on. It must not if a variable may move the port to a network, as in the image,
+ * or if the other brokers have it off.
+ */
+function getsApi({ isNew, brokers }: PlannedCluster, environment: Environment): boolean {
+  if ((environment['RELEVO_LISTENER_HTTP'] ?? environment['RELEVO_LISTENER_ANY']) !== undefined)
+    return false;
+  return isNew || brokers.some(({ configFile }) => configIn(configFile)?.['http.api']);
 }
 
 function writeDescription(directory: string, description: Description): void {
@@ -389,14 +398,14 @@ function keepLogShort(path: string): void {
 }
 
 /** Paths are relative to the file, so that it works from any directory and can be moved. */
-function configText(cluster: PlannedCluster, broker: LocalBroker): string {
+function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolean): string {
   // The defaults of topics stay the same on all brokers when the cluster grows.
   const size = cluster.founders;
   const voters = idsUpTo(size < VOTERS_MAX ? 1 : VOTERS_MAX).map(
     (id) => `${id}@${localBroker(cluster.directory, cluster.port, id, true).grpc}`,
   );
   const others = cluster.brokers.filter(({ id }) => id < broker.id).map(({ grpc }) => grpc);
-  const settings: Readonly<Record<string, string | number>> = {
+  const settings: Readonly<Record<string, string | number | boolean>> = {
     'cluster.id': cluster.clusterId,
     'node.id': broker.id,
     'process.roles': 'broker,controller',
@@ -406,13 +415,14 @@ function configText(cluster: PlannedCluster, broker: LocalBroker): string {
       : { 'controller.quorum.bootstrap.servers': others.join(',') }),
     'listener.grpc': broker.grpc,
     'listener.http': broker.http,
+    ...(hasApi && { 'http.api': true }),
     ...Object.fromEntries(
       CLIENT_PROTOCOLS.map((one) => [one.listenerKey, broker.protocols.get(one) ?? 'none']),
     ),
     'log.dir': `broker-${broker.id}`,
     // A cluster that was created without a secret stays without one.
     ...(existsSync(join(cluster.directory, SECRET_FILE)) && { 'cluster.secret.file': SECRET_FILE }),
-    ...(cluster.secure && SECURE_SETTINGS),
+    ...(cluster.secure && secureSettings(hasApi)),
     'default.replication.factor': Math.min(size, 3),
     'min.insync.replicas': size >= 3 ? 2 : 1,
     // Kafka clients that try something alone need not wait for others.

@@ -4,6 +4,7 @@ import { listText } from '@relevo/base/list-text';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { durationText } from '../units.ts';
+import { httpUrlOf } from './http-port.ts';
 import { PORT_DEFAULT, markRemoved } from './layout.ts';
 import type { LocalBroker, LocalCluster, PlannedCluster } from './layout.ts';
 import { answersReady, endText, type BrokerProcess } from './processes.ts';
@@ -18,13 +19,15 @@ export const bootstrapOption = ([first]: readonly LocalBroker[]): string =>
 
 /** Waits for the brokers that the `relevo start` in another process starts for us. */
 export async function untilJoined(
-  { out, signal }: CommandContext,
+  { host, out, signal }: CommandContext,
   cluster: PlannedCluster,
   timeoutMs: number,
 ): Promise<void> {
   const endMs = performance.now() + timeoutMs;
-  for (const { id, http, logFile } of cluster.added) {
-    while (!(await answersReady(http))) {
+  for (const broker of cluster.added) {
+    const { id, logFile } = broker;
+    const url = httpUrlOf(broker, host.env);
+    while (!(await answersReady(url))) {
       if (performance.now() > endMs) {
         throw new CommandError(
           `broker ${id} was not ready after ${durationText(timeoutMs)}; see ${logFile}. If there is no such ` +

@@ -2,9 +2,11 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, createWriteStream, openSync, readFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { request as requestWithTls } from 'node:https';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { httpUrlOf } from './http-port.ts';
 import { isRetired, type LocalBroker } from './layout.ts';
 
 /** Time between readiness checks of a starting broker. */
@@ -23,6 +25,7 @@ export class BrokerProcess {
   /** Resolves when the process has ended, for any reason. */
   readonly ended: Promise<BrokerEnd>;
   readonly #child: ChildProcess;
+  readonly #httpUrl: string;
   #end: BrokerEnd | undefined;
   /** Size of the log file when this run began. */
   readonly #logStart: number;
@@ -40,6 +43,7 @@ export class BrokerProcess {
       stdio: ['pipe', pretty ? 'pipe' : log, pretty ? 'pipe' : log],
     });
     closeSync(log);
+    this.#httpUrl = httpUrlOf(broker, host.env);
     if (pretty) show(this.#child, broker, host);
     this.ended = new Promise((resolve) => {
       const end = (code: number | null, signal: NodeJS.Signals | null): void => {
@@ -62,7 +66,7 @@ export class BrokerProcess {
 
   /** Resolves when the broker is ready or has left; rejects when it fails or `signal` is aborted. */
   async ready(signal: AbortSignal): Promise<void> {
-    while (!this.hasLeft && !(await answersReady(this.broker.http))) {
+    while (!this.hasLeft && !(await answersReady(this.#httpUrl))) {
       this.checkRunning();
       await delay(POLL_MS, undefined, { signal });
     }
@@ -134,9 +138,11 @@ function show(child: ChildProcess, broker: LocalBroker, host: Host): void {
 }
 
 /** Asks /readyz; no answer counts as not ready. */
-export function answersReady(address: string): Promise<boolean> {
+export function answersReady(url: string): Promise<boolean> {
   return new Promise((resolve) => {
-    const asked = request(`http://${address}/readyz`, { timeout: PROBE_TIMEOUT_MS, agent: false });
+    // Any certificate will do: the port is on this machine, and gets no secret.
+    const options = { timeout: PROBE_TIMEOUT_MS, agent: false, rejectUnauthorized: false };
+    const asked = (url.startsWith('https:') ? requestWithTls : request)(`${url}/readyz`, options);
     asked.once('response', (response) => {
       response.resume();
       resolve(response.statusCode === 200);

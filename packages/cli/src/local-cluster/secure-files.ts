@@ -18,13 +18,13 @@ import { makeSecretFile } from './secret-file.ts';
 const RENEWAL_MS = 30 * 86_400_000;
 const PASSWORD = 'admin-password';
 
-export const SECURE_SETTINGS: Readonly<Record<string, string>> = {
-  'listener.security.protocol.map': 'default:SASL_SSL',
+export const secureSettings = (hasApi: boolean): Readonly<Record<string, string>> => ({
+  'listener.security.protocol.map': hasApi ? 'default:SASL_SSL,http:SASL_SSL' : 'default:SASL_SSL',
   'ssl.certificate.location': 'secure/broker.pem',
   'ssl.key.location': 'secure/broker.key',
   'ssl.ca.location': 'secure/ca.pem',
   'sasl.admin.password.file': `secure/${PASSWORD}`,
-};
+});
 
 export class SecureFiles {
   readonly #folder: string;
@@ -80,6 +80,10 @@ export class SecureFiles {
   /** The command that lets the CLI in a terminal log in. */
   exportLine(): string {
     return `export RELEVO_CA=${shellWord(this.#path('ca.pem'))} RELEVO_USER=admin RELEVO_PASSWORD_FILE=${shellWord(this.#path(PASSWORD))}`;
+  }
+
+  browserLine(): string {
+    return `Log in as admin, with the password in ${this.#path(PASSWORD)}. A browser warns unless it trusts ${this.#path('ca.pem')}.`;
   }
 
   /** How other clients log in. */

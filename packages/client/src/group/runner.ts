@@ -78,7 +78,11 @@ export class Runner<Key, Value> {
   ) {
     const { tracing } = deps;
     this.#settings = settings;
-    this.#handle = tracing === undefined ? settings.handle : (records, context) => tracing.handle(host.group, records, () => settings.handle(records, context));
+    this.#handle =
+      tracing === undefined
+        ? settings.handle
+        : (records, context) =>
+            tracing.handle(host.group, records, () => settings.handle(records, context));
     this.#deps = deps;
     this.#host = host;
     this.#letters = new DeadLetters(deps);

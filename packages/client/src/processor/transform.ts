@@ -50,7 +50,11 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     const clock = new CoarseClock(deps.ports.clock);
     const { handler } = options;
     const { tracing } = deps;
-    this.#handler = tracing === undefined ? handler : (record, context) => tracing.handle(settings.input.group, [record], () => handler(record, context));
+    this.#handler =
+      tracing === undefined
+        ? handler
+        : (record, context) =>
+            tracing.handle(settings.input.group, [record], () => handler(record, context));
     this.#settings = settings;
     this.#deps = deps;
     this.#input = deserializersOf(options);

@@ -34,7 +34,11 @@ export interface PreparedRecord extends PartitionChoice {
 }
 
 /** Starts the record's span, which ends with `handle`, and submits the record with the span's context. */
-type TracedSubmit = (record: PreparedRecord, handle: SendHandle | undefined, accumulator: { submit(record: PreparedRecord, handle: SendHandle | undefined): void }) => void;
+type TracedSubmit = (
+  record: PreparedRecord,
+  handle: SendHandle | undefined,
+  accumulator: { submit(record: PreparedRecord, handle: SendHandle | undefined): void },
+) => void;
 
 /** Approximate overhead of a record in addition to its key and value. */
 const RECORD_OVERHEAD_BYTES = 24;

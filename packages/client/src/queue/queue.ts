@@ -103,7 +103,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     checkRun(handler, options);
     this.#begin();
     const { tracing } = this.#deps;
-    const handle: JobHandler<Key, Value> = tracing === undefined ? handler : (job) => tracing.handle(this.group, [job], () => handler(job));
+    const handle: JobHandler<Key, Value> =
+      tracing === undefined
+        ? handler
+        : (job) => tracing.handle(this.group, [job], () => handler(job));
     for (let loop = 0; loop < this.#concurrency; loop++) {
       this.#work(handle, options).catch((error: unknown) =>
         this.#fail(callbackError('onError', error)),

@@ -4,7 +4,15 @@
  * A record remembers the active context when it is prepared, but its span starts when it is submitted. So records
  * that are dropped in between, such as the outputs of a failed handler, leave no open span.
  */
-import { INVALID_SPAN_CONTEXT, ROOT_CONTEXT, SpanKind, SpanStatusCode, context, isSpanContextValid, trace } from '@opentelemetry/api';
+import {
+  INVALID_SPAN_CONTEXT,
+  ROOT_CONTEXT,
+  SpanKind,
+  SpanStatusCode,
+  context,
+  isSpanContextValid,
+  trace,
+} from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanOptions } from '@opentelemetry/api';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '../errors.ts';
@@ -49,7 +57,11 @@ export class OpenTelemetry implements Tracing {
     };
   }
 
-  handle<Result>(group: string, records: readonly TracedRecord[], work: Work<Result>): Promise<Result> {
+  handle<Result>(
+    group: string,
+    records: readonly TracedRecord[],
+    work: Work<Result>,
+  ): Promise<Result> {
     // The active context is that of whatever woke the client up.
     return this.#process(records, ROOT_CONTEXT, { 'messaging.consumer.group.name': group }, work);
   }
@@ -63,7 +75,12 @@ export class OpenTelemetry implements Tracing {
     return runIn(startSpan('transaction', { attributes: this.#common }, parent), parent, work);
   }
 
-  #process<Result>(records: readonly TracedRecord[], ambient: Context, more: Attributes, work: Work<Result>): Promise<Result> {
+  #process<Result>(
+    records: readonly TracedRecord[],
+    ambient: Context,
+    more: Attributes,
+    work: Work<Result>,
+  ): Promise<Result> {
     const [first] = records;
     const only = records.length === 1 ? first : undefined;
     const senders = records.map(({ headers }) => contextIn(headers));
@@ -73,13 +90,21 @@ export class OpenTelemetry implements Tracing {
     const options = {
       kind: SpanKind.CONSUMER,
       links: linked.flatMap((one) => (one ? [{ context: one }] : [])),
-      attributes: { ...more, ...(only ? placeOf(only) : { 'messaging.batch.message_count': records.length }) },
+      attributes: {
+        ...more,
+        ...(only ? placeOf(only) : { 'messaging.batch.message_count': records.length }),
+      },
     };
     const topic = records.every((one) => one.topic === first?.topic) ? first?.topic : undefined;
     return runIn(this.#start('process', topic, options, parent), parent, work);
   }
 
-  #start(operation: 'create' | 'send' | 'process', topic: string | undefined, options: SpanOptions, parent: Context): Span {
+  #start(
+    operation: 'create' | 'send' | 'process',
+    topic: string | undefined,
+    options: SpanOptions,
+    parent: Context,
+  ): Span {
     const attributes = {
       ...this.#common,
       'messaging.operation.name': operation,
@@ -98,7 +123,9 @@ const startSpan = (name: string, options: SpanOptions, parent: Context): Span =>
 
 /** Without a provider, spans have no ids. */
 const withSpan = (headers: PreparedRecord['headers'], span: Span): PreparedRecord['headers'] =>
-  isSpanContextValid(span.spanContext()) ? withContext(headers, span.spanContext()) : withoutContext(headers);
+  isSpanContextValid(span.spanContext())
+    ? withContext(headers, span.spanContext())
+    : withoutContext(headers);
 
 async function runIn<Result>(span: Span, parent: Context, work: Work<Result>): Promise<Result> {
   try {
@@ -132,7 +159,10 @@ function noteError(span: Span, error: unknown): void {
   span.recordException(error instanceof Error ? error : message);
 }
 
-const placeOf = ({ partition, offset }: Pick<TracedRecord, 'partition' | 'offset'>): Attributes => ({
+const placeOf = ({
+  partition,
+  offset,
+}: Pick<TracedRecord, 'partition' | 'offset'>): Attributes => ({
   'messaging.destination.partition.id': String(partition),
   ...(offset >= 0 && { 'messaging.relevo.offset': offset }),
 });

@@ -13,7 +13,11 @@ export interface Tracing {
   /** The record with `trace`, and with room for its context, so that checks of its size hold. */
   prepared(record: PreparedRecord): PreparedRecord;
   /** Runs a handler that the client calls. */
-  handle<Result>(group: string, records: readonly TracedRecord[], work: Work<Result>): Promise<Result>;
+  handle<Result>(
+    group: string,
+    records: readonly TracedRecord[],
+    work: Work<Result>,
+  ): Promise<Result>;
   /** Runs the body of a loop of the application, which may have a span of its own. */
   process<Result>(records: readonly TracedRecord[], work: Work<Result>): Promise<Result>;
   transaction<Result>(work: Work<Result>): Promise<Result>;

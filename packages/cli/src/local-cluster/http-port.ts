@@ -1,0 +1,23 @@
+/** The HTTP ports of a local cluster, as their files and the environment configure them. */
+import { httpListenerName, securityOf } from '@relevo/server/config/listener-security';
+import type { Host } from '../context.ts';
+import { configIn, type LocalBroker, type LocalCluster } from './layout.ts';
+
+export function httpUrlOf({ configFile, http }: LocalBroker, env: Host['env']): string {
+  const config = configIn(configFile, env);
+  const hasTls = config !== undefined && securityOf(config, httpListenerName(config)).hasTls;
+  return `${hasTls ? 'https' : 'http'}://${http}`;
+}
+
+/** Where the console is, or how to turn it on. */
+export function consoleLines({ brokers, secure }: LocalCluster, env: Host['env']): string[] {
+  const serving = brokers.find(({ configFile }) => configIn(configFile, env)?.['http.api']);
+  if (serving === undefined) {
+    const tls = secure ? ' and ",http:SASL_SSL" to its listener.security.protocol.map' : '';
+    return [
+      `The console and the HTTP API are off: to change that, add "http.api: true" to each broker-*.yaml${tls}, and start again.`,
+    ];
+  }
+  const url = httpUrlOf(serving, env).replace('127.0.0.1', 'localhost');
+  return [`Console and HTTP API: ${url}/`, ...(secure ? [`  ${secure.browserLine()}`] : [])];
+}
