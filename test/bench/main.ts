@@ -21,6 +21,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['failover', () => import('./failover.ts')],
   ['moves', () => import('./moves.ts')],
   ['security', () => import('./security.ts')],
+  ['http', () => import('./http.ts')],
   ['testing', () => import('./testing.ts')],
 ]);
 

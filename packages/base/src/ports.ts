@@ -526,6 +526,8 @@ export interface Metrics {
     read: () => readonly Measured[],
     type?: 'gauge' | 'counter',
   ): void;
+  /** The present values of a metric, as Prometheus would get them. */
+  read?(name: string): readonly Measured[];
 }
 
 /** All ports of a node. */

@@ -2,9 +2,10 @@
 import { parseDuration } from '@relevo/base/quantities';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { StartPosition } from '@relevo/client';
+import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
 import type { Output } from './output.ts';
-import { noteMoment, parseTime } from './time.ts';
+import { noteMoment } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */
 export function parsePosition(text: string, nowMs: number, option = '--from'): StartPosition {

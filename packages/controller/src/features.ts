@@ -33,7 +33,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 7: brokers relay the work of clients over the cluster service `Peers`, with the caller.
  * - 8: replicas move; settings of brokers in the metadata; voters change on request.
  * - 9: users, rights, quotas and the audit log.
- * - 10: the journal takes small appends of all logs. An older broker would not replay it.
+ * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -77,6 +77,9 @@ export const SECURITY_LEVEL = 9;
 
 /** From this level on, synced records may be missing in the segments until the journal is replayed. */
 export const JOURNAL_LEVEL = 10;
+
+/** From this level on, brokers coordinate idempotency keys, and know the calls behind the HTTP API. */
+export const HTTP_LEVEL = 10;
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([

@@ -4,6 +4,10 @@ const MIB = 1024 * 1024;
 /** A body with records, and any other. */
 export const RECORDS_BODY_BYTES_MAX: number = 16 * MIB;
 export const BODY_BYTES_MAX: number = MIB;
+/** All unanswered bodies on one broker. */
+export const BODIES_BYTES_MAX: number = 256 * MIB;
+export const JSON_VALUES_MAX = 1_000_000;
+export const IDEMPOTENCY_KEY_LENGTH_MAX = 255;
 /** Objects and arrays within each other. */
 export const NESTING_MAX = 256;
 export const RECORDS_MAX = 10_000;

@@ -1,11 +1,14 @@
 /** HTTP endpoints for operators and orchestrators: `/metrics`, `/healthz`, `/readyz`. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Origin } from '@relevo/base/ports';
-import type { FastifyRequest } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { PromMetrics } from './metrics.ts';
 import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
+
+type Handler = (request: IncomingMessage, response: ServerResponse, origin: Origin) => void;
 
 export interface HttpServerOptions {
   readonly host: string;
@@ -20,6 +23,8 @@ export interface HttpServerOptions {
   readonly warnings?: () => readonly string[];
   /** Rejects if the caller may not see metrics and warnings, which name topics. Default: all may. */
   readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
+  /** Makes the handler of all other paths, when it is first needed. Default: they get 404. */
+  readonly others?: (() => Promise<Handler>) | undefined;
   /** Serve on this port instead, which has TLS or other protocols. */
   readonly shared?: SharedPort | undefined;
 }
@@ -27,6 +32,10 @@ export interface HttpServerOptions {
 const WARNINGS_MAX = 20;
 /** On a shared port, where others than operators may connect. */
 const IDLE_MS = 30_000;
+/** For the other paths: longer than any wait that a request can ask for. */
+const SILENCE_MS = 120_000;
+/** Their cursors grow with the partitions. */
+const HEADER_BYTES_MAX = 64 * 1024;
 
 export interface HttpServer {
   /** host:port, with the actual port. */
@@ -40,12 +49,19 @@ export interface HttpServer {
  */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   const { fastify } = await import('fastify');
-  const app = fastify({ logger: false, forceCloseConnections: true });
   const origins = new WeakMap<Socket, Origin>();
-  const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> => {
-    const origin = origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
-    return options.admit?.(origin, headers.authorization).catch((error: unknown) => error);
-  };
+  const originOf = (socket: Socket): Origin => origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
+  const passOn = options.others && passingOn(options.others, originOf);
+  const app = fastify({
+    logger: false,
+    forceCloseConnections: true,
+    requestTimeout: SILENCE_MS,
+    http: { maxHeaderSize: HEADER_BYTES_MAX },
+    ...(passOn && { frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply) }),
+  });
+  app.addHook('onRequest', ({ is404 }, reply, next) => (is404 && passOn ? passOn(reply) : next()));
+  const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> =>
+    options.admit?.(originOf(socket), headers.authorization).catch((error: unknown) => error);
   app.get('/metrics', async (request, reply) => {
     const refusal = await refusalOf(request);
     if (refusal !== undefined) {
@@ -102,6 +118,18 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const taken = app.server.address();
   const takenPort = typeof taken === 'object' && taken !== null ? taken.port : port;
   return { address: `${host}:${takenPort}`, close: () => app.close() };
+}
+
+function passingOn(create: () => Promise<Handler>, originOf: (socket: Socket) => Origin): (reply: FastifyReply) => void {
+  let handler: Promise<Handler> | undefined;
+  return (reply) => {
+    const { request, raw } = reply.hijack();
+    request.socket.setTimeout(SILENCE_MS);
+    (handler ??= create()).then(
+      (handle) => handle(request.raw, raw, originOf(request.socket)),
+      (error: unknown) => raw.writeHead(500).end(`the HTTP API cannot be loaded: ${messageOf(error)}\n`),
+    );
+  };
 }
 
 function statusOf(refusal: unknown): number {

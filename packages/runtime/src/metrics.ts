@@ -13,7 +13,7 @@ type Labels = Readonly<Record<string, string>>;
 interface Sample {
   /** Only if it differs from the family's name: `…_bucket`, `…_sum`, `…_count`. */
   readonly metricName?: string;
-  readonly labels: Readonly<Record<string, string | number>>;
+  readonly labels: Labels;
   readonly value: number;
 }
 
@@ -61,6 +61,11 @@ export class PromMetrics implements Metrics {
     const samples = (): readonly Sample[] =>
       read().map(({ labels = {}, value }) => ({ labels, value }));
     this.#series(name, help, type, {}, () => ({ samples }));
+  }
+
+  read(name: string): readonly Measured[] {
+    const all = [...(this.#families.get(name)?.series.values() ?? [])];
+    return all.flatMap(({ series, labels }) => series.samples(name, labels));
   }
 
   /** All metrics, including those of the process, in Prometheus' text format. */
@@ -160,7 +165,7 @@ class HistogramSeries implements Histogram, Series {
     let count = 0;
     const buckets = this.#counts.map((inBucket, i) => {
       count += inBucket;
-      const le = this.#bounds[i] ?? '+Inf';
+      const le = String(this.#bounds[i] ?? '+Inf');
       return { metricName: `${name}_bucket`, labels: { ...labels, le }, value: count };
     });
     return [

@@ -5,6 +5,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { Component } from './component.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import type { NodeSettings } from './config/node-settings.ts';
+import { overHttp } from './doors/http/http-door.ts';
 import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import type { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
@@ -22,9 +23,12 @@ import type { PartitionIo } from './partitions/partition-io.ts';
 import { limitedLogger } from './security/limited-logger.ts';
 import type { Access } from './services/access.ts';
 import type { Admin } from './services/admin.ts';
+import type { Balancing } from './services/balancing.ts';
 import type { BrokerSettings } from './services/broker-settings.ts';
 import { createGroupServices } from './services/groups/create-group-services.ts';
+import { LagHistory } from './services/groups/lag-history.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
+import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/log-dirs.ts';
 import type { Moves } from './services/moves.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
@@ -36,6 +40,7 @@ import { createRelay } from './services/relay/create-relay.ts';
 import { relayWork } from './services/relay/relayed-worker.ts';
 import { SharesOfLeaders } from './services/relay/shares-of-leaders.ts';
 import type { SecurityServices } from './services/security/create-security.ts';
+import { createStateless } from './services/stateless/create-stateless.ts';
 import type { Topics } from './services/topics.ts';
 import { createTransactionServices } from './services/transactions/create-transaction-services.ts';
 import { GroupConsumers } from './services/relay/group-consumers.ts';
@@ -56,6 +61,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly access: Access;
   readonly admin: Admin;
   readonly moves: Moves;
+  readonly balancing: Balancing;
   readonly settings: NodeSettings;
   readonly brokerSettings: BrokerSettings;
   readonly topics: Topics;
@@ -90,19 +96,26 @@ export function clientServices(
   };
   const queues = new QueueAdmin({ ...queueDeps, offsets });
   const workers = new Workers(config['group.consumer.disconnect.grace.ms'], queueDeps);
+  const sharesOfLeaders = new SharesOfLeaders(queueDeps);
   const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {
     ...queueDeps,
-    sharesOfLeaders: new SharesOfLeaders(queueDeps),
+    sharesOfLeaders,
   });
+  const lagHistory = new LagHistory();
   const { component: groupComponent, ...groupServices } = createGroupServices(config, {
     ...deps,
     groups,
     offsets,
     queues,
+    lagHistory: config['http.api'] ? lagHistory : undefined,
   });
   const groupConsumers = new GroupConsumers({ ...deps, ...groupServices, offsets });
   const routing = new Routing(brokerId(config['node.id']), { ...deps, groups });
   const forDoors = { ...deps, ...transactionServices, ...groupServices, groupConsumers, routing };
+  const forHttp = { ...queueDeps, ...forDoors, offsets, queues, sharesOfLeaders, lagHistory };
+  const { component: statelessComponent, ...stateless } = createStateless(config, forHttp);
+  const inspection = createInspection({ ...forHttp, ...stateless });
+  const http = overHttp({ ...forHttp, ...stateless, ...inspection, config, logger: limitedLogger(deps) });
   return [
     records.component,
     relay,
@@ -118,5 +131,7 @@ export function clientServices(
     groupsOverGrpc(forDoors),
     groupConsumers,
     overKafka(config, { ...forDoors, logger: limitedLogger(deps), queues, shareSessions }),
+    statelessComponent,
+    ...(config['http.api'] ? [inspection.activity, http] : []),
   ];
 }

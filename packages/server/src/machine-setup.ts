@@ -1,8 +1,11 @@
-/** What the configuration of a node asks of its machine: secrets from files, and ports with TLS. */
+/** What the configuration of a node asks of its machine: secrets from files, ports with TLS, and HTTP. */
 import { readFileSync, statSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
+import { readConsoleFiles } from '@relevo/runtime/console-files';
+import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import type { NetworkOptions } from '@relevo/runtime/network';
+import type { ProcessPorts } from '@relevo/runtime/ports';
 import {
   clientListeners,
   httpListenerName,
@@ -10,7 +13,7 @@ import {
   securityOf,
 } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
-import type { NodeDeps } from './node-types.ts';
+import type { Node, NodeDeps } from './node-types.ts';
 import { SecretError, checkSecretMode, secretsIn } from './security/cluster-secret.ts';
 
 /** Throws a SecretError. */
@@ -89,3 +92,27 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
       transition !== 'accept' && securityOf(config, config['inter.broker.listener.name']).hasTls,
   };
 }
+
+/** Call it when the node has started. */
+export function serveHttp(
+  config: NodeConfig,
+  ports: Pick<ProcessPorts, 'metrics' | 'listenPorts'>,
+  node: Node,
+): Promise<HttpServer> | undefined {
+  const listener = config['listener.http'];
+  if (listener === 'none') return undefined;
+  const colon = listener.lastIndexOf(':');
+  const door = node.httpDoor();
+  return startHttpServer({
+    host: listener.slice(0, colon).replace(/^\[|\]$/g, ''),
+    port: Number(listener.slice(colon + 1)),
+    metrics: ports.metrics,
+    shared: ports.listenPorts.at(listener),
+    admit: (origin, authorization) => node.admitMonitor(origin, authorization),
+    others: door && (() => door(readConsoleFiles())),
+    unhealthy: () => node.unhealthy(),
+    unready: () => node.unready(),
+    warnings: () => node.warnings(),
+  });
+}
+

@@ -7,13 +7,13 @@ import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { codecs } from '@relevo/runtime/compression';
-import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
+import type { HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
-import { networkOptions, readSecrets } from './machine-setup.ts';
+import { networkOptions, readSecrets, serveHttp } from './machine-setup.ts';
 import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
 import { StartError } from './start-error.ts';
@@ -129,26 +129,6 @@ function reportFailure(what: 'cannot start' | 'has failed', error: unknown): num
   process.stderr.write(`relevo: the broker ${what}: ${bug ? error.stack : messageOf(error)}\n`);
   const configuration = error instanceof StartError && error.kind === 'configuration';
   return configuration ? EXIT.configuration : EXIT.failed;
-}
-
-function serveHttp(
-  config: NodeConfig,
-  ports: ProcessPorts,
-  node: Node,
-): Promise<HttpServer> | undefined {
-  const listener = config['listener.http'];
-  if (listener === 'none') return undefined;
-  const colon = listener.lastIndexOf(':');
-  return startHttpServer({
-    host: listener.slice(0, colon).replace(/^\[|\]$/g, ''),
-    port: Number(listener.slice(colon + 1)),
-    metrics: ports.metrics,
-    shared: ports.listenPorts.at(listener),
-    admit: (origin, authorization) => node.admitMonitor(origin, authorization),
-    unhealthy: () => node.unhealthy(),
-    unready: () => node.unready(),
-    warnings: () => node.warnings(),
-  });
 }
 
 /** Resolves with the name of the first SIGTERM or SIGINT; a second one ends the process at once. */

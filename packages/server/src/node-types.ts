@@ -42,6 +42,8 @@ export interface Node {
   warnings(): readonly string[];
   /** Rejects with an ApiError unless this caller of `listener.http` may see metrics and warnings. */
   admitMonitor(origin: Origin, authorization: string | undefined): Promise<void>;
+  /** Undefined: it serves no HTTP API. */
+  httpDoor(): Component['http'];
   /** Called once, when the node has failed and must be stopped. */
   onFatal(listener: (reason: StartError) => void): void;
 }

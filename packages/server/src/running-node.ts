@@ -109,6 +109,10 @@ export class RunningNode implements Node {
     return defined(this.#node, 'a started node').admitMonitor(origin, authorization);
   }
 
+  httpDoor(): Component['http'] {
+ return this.#node?.components.find(({ http }) => http !== undefined)?.http;
+ }
+
   onFatal(listener: (reason: StartError) => void): void {
     this.#fatalListeners.push(listener);
   }

@@ -2,6 +2,7 @@
 import { createReadStream } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
+import { looksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
 import { messageOf } from '@relevo/base/errors';
@@ -24,7 +25,7 @@ import { parseDeliverAt } from '../position.ts';
 import { Progress } from '../progress.ts';
 import { quantityBetween } from '../quantity-options.ts';
 import { ReceiptPrinter } from '../receipt-printer.ts';
-import { isoTime, looksLikeSeconds, noteMoment } from '../time.ts';
+import { isoTime, noteMoment } from '../time.ts';
 import { bytesText, count, durationText, plural } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;

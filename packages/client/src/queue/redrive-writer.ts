@@ -2,11 +2,9 @@
  * Writes the jobs of a redrive and its position in one transaction. `QUEUE.redrive` is both the consumer group that has
  * the position and the transactional id, so a redrive fences the one before it.
  */
-import { Buffer } from 'node:buffer';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { sha256Hex } from '@relevo/base/sha256';
-import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/base/transactions-topic';
+import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError, abortedError } from '../errors.ts';
@@ -26,7 +24,6 @@ import type { JobReceipt } from './queues-admin-types.ts';
 /** A redrive that is killed holds back read_committed readers for this long, unless another one starts. */
 const TRANSACTION_TIMEOUT_MS = 30_000;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
-const SUFFIX = '.redrive';
 
 type Bytes = Uint8Array | null;
 export type NewJob = ProducerRecord<Bytes, Bytes>;
@@ -118,12 +115,4 @@ export class RedriveWriter {
       throw new RelevoError(cause.code, message, { cause, outcomeUnknown: cause.outcomeUnknown });
     }
   }
-}
-
-/** If the id would be too long, it has the beginning of the queue's name and a digest of the whole name. */
-function redriveId(queue: string): string {
-  const whole = queue + SUFFIX;
-  if (whole.length <= TRANSACTIONAL_ID_LENGTH_MAX) return whole;
-  const bytes = Buffer.from(queue);
-  return `${bytes.toString('utf8', 0, 100)}~${sha256Hex(bytes)}${SUFFIX}`;
 }

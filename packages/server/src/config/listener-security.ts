@@ -64,6 +64,13 @@ export const insecureListeners = (config: Settings): string[] =>
 export const hasLogins = (config: Settings): boolean =>
   clientListeners(config).some(({ login }) => login !== 'none');
 
+/** The API must not be a way around the logins of other listeners, although `/metrics` on its port may be open. */
+export function apiSecurity(config: Settings): ListenerSecurity {
+  const own = securityOf(config, httpListenerName(config));
+  if (own.login !== 'none' || !hasLogins(config)) return own;
+  return { ...own, login: 'sasl', isLoginOptional: config['security.transition'] !== 'none' };
+}
+
 export function aclModeOf(config: Settings): AclMode {
   const withLogins = config['security.transition'] === 'none' ? 'enforce' : 'learn';
   return config['acl.mode'] ?? (hasLogins(config) ? withLogins : 'off');

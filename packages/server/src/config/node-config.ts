@@ -18,6 +18,8 @@ import { CLIENT_PROTOCOLS, protocolFields } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
 import { groupFields, groupMistakes } from './group-config.ts';
 import type { GroupConfig } from './group-config.ts';
+import { httpFields } from './http-config.ts';
+import type { HttpConfig } from './http-config.ts';
 import { securityMistakes } from './listener-security.ts';
 import { securityFields } from './security-config.ts';
 import type { SecurityConfig } from './security-config.ts';
@@ -161,6 +163,7 @@ const fields = {
   ...transactionFields,
   ...protocolFields,
   ...securityFields,
+  ...httpFields,
   'metrics.topics.max': integer(0, 100_000).default(200),
   'log.level': oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
   'log.pretty': boolean.default(false),
@@ -178,7 +181,7 @@ export interface Voter {
 
 /** The settings under the keys of the file. Durations in ms, sizes in bytes. */
 export interface NodeConfig
-  extends GroupConfig, ShareCoordinatorConfig, TransactionConfig, ProtocolsConfig, SecurityConfig {
+  extends GroupConfig, ShareCoordinatorConfig, TransactionConfig, ProtocolsConfig, SecurityConfig, HttpConfig {
   /** The name of the cluster; nodes of different clusters refuse each other. No default. */
   readonly 'cluster.id': string;
   /** The id of the node, unique in the cluster. No default. */
@@ -197,7 +200,7 @@ export interface NodeConfig
    * that callers come from. Default: 127.0.0.1:9093.
    */
   readonly 'listener.grpc': readonly ListenerAddress[];
-  /** Where HTTP listens, for /metrics, /healthz and /readyz, or `none`. Default: 127.0.0.1:9094. */
+  /** Where HTTP listens, for /metrics, /healthz, /readyz and `http.api`, or `none`. Default: 127.0.0.1:9094. */
   readonly 'listener.http': string;
   /**
    * One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP or Kafka. Then

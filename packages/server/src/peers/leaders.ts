@@ -30,6 +30,8 @@ export interface LeaderAppend extends Address {
   readonly acks: number;
   readonly timeoutMs: number;
   readonly batch: Uint8Array;
+  /** For a batch of a transaction. */
+  readonly transactionalId?: string;
 }
 
 export interface Appended {

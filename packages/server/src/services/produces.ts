@@ -128,6 +128,7 @@ export class Produces {
    * ever answer.
    */
   readonly #appended: Gate;
+  #lastArrivalMs = -Infinity;
   #transactional: TransactionalPath | undefined;
 
   constructor(deps: ProducesDeps) {
@@ -160,6 +161,11 @@ export class Produces {
   useTransactions(path: TransactionalPath): void {
     this.#transactional = path;
   }
+
+  /** When the last batch came, on the monotonic clock. */
+  get lastArrivalMs(): number {
+ return this.#lastArrivalMs;
+ }
 
   get inHandBytes(): number {
     return this.#inHand.bytes;
@@ -209,6 +215,7 @@ export class Produces {
   produce(caller: Caller, request: ProduceRequest, done: (outcome: AppendOutcome) => void): void {
     const arrivedMs = this.#deps.clock.monotonicMs();
     const bytes = request.batch.length;
+    this.#lastArrivalMs = arrivedMs;
     this.#requests.add(1);
     this.#inHand.take(bytes);
     this.#appended.take(bytes);

@@ -5,7 +5,7 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 /** Repeats `call` after retriable errors while `goesOn`. A leader that was replaced does not try again. */
 export async function retrying<Result>(
   { timers, random }: Pick<Ports, 'timers' | 'random'>,
-  goesOn: () => boolean,
+  goesOn: (error: ApiError) => boolean,
   call: () => Promise<Result>,
 ): Promise<Result> {
   for (let attempt = 0; ; attempt++) {
@@ -13,11 +13,11 @@ export async function retrying<Result>(
       return await call();
     } catch (error) {
       const mayWork = error instanceof ApiError && error.retriable && !isFenced(error);
-      if (!mayWork || !goesOn()) throw error;
+      if (!mayWork || !goesOn(error)) throw error;
       await new Promise<void>((resume) =>
         timers.after(backoffMs(FAILOVER_RETRY, attempt, random), resume),
       );
-      if (!goesOn()) throw error;
+      if (!goesOn(error)) throw error;
     }
   }
 }

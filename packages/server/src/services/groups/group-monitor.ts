@@ -20,6 +20,7 @@ import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { GroupGaps } from './group-gaps.ts';
 import type { GroupStatus, GroupStatuses, PartitionStatus } from './group-status.ts';
+import type { LagHistory } from './lag-history.ts';
 
 /** Partitions with series of their own. */
 const PARTITIONS_MAX = 2_000;
@@ -40,6 +41,7 @@ export interface GroupMonitorDeps {
   readonly metrics: Metrics;
   readonly groups: Pick<GroupHost, 'listHere' | 'callHere'>;
   readonly statuses: GroupStatuses;
+  readonly lagHistory?: LagHistory | undefined;
 }
 
 export interface GroupMonitorOptions {
@@ -140,6 +142,7 @@ export class GroupMonitor {
     this.#counted = counted;
     this.#statuses = statuses.sort((a, b) => (a.group < b.group ? -1 : 1));
     this.#gaps.review(this.#statuses);
+    this.#deps.lagHistory?.record(statuses, this.#deps.clock.wallMs());
   }
 
   /** Counts the rebalances that were completed since the last time. */

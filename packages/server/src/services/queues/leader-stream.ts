@@ -252,7 +252,7 @@ interface Outbox {
 }
 
 /** Bytes are copied, because a view would keep the whole message in memory. */
-function shareAction(action: JobAction): AcknowledgeAction {
+export function shareAction(action: JobAction): AcknowledgeAction {
   switch (action.case) {
     case 'accept': {
       const { result } = action.value;

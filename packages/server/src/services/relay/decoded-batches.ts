@@ -126,7 +126,7 @@ export class BatchDecoder {
   }
 }
 
-function copyOf(record: ConsumedRecord): ConsumedRecord {
+export function copyOf(record: ConsumedRecord): ConsumedRecord {
   const copy = (bytes: Uint8Array | undefined): Uint8Array | undefined =>
     bytes && new Uint8Array(bytes);
   const headers = record.headers.map(({ key, value }) => ({ key, value: copy(value) }));

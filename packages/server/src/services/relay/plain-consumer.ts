@@ -19,7 +19,7 @@ import type { BatchDecoder } from './decoded-batches.ts';
 import type { LeaderFetches } from './leader-fetches.ts';
 import type { LeaderOffsets } from './leader-offsets.ts';
 import { LogTruncated, ReadError } from './records.ts';
-import type { ConsumeRequest, ConsumedRecord, RecordSink } from './records.ts';
+import type { ConsumeRequest, ConsumedRecord, NextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
 /** How long a partition may be unreadable before the call ends with an error. */
@@ -29,6 +29,7 @@ const REFETCHES_MAX = 5;
 const DEFAULTS = {
   partitions: [],
   from: 'latest',
+  positions: new Map<number, NextOffset>(),
   upTo: 'stable',
   maxRecords: 0,
   stopAtEnd: false,
@@ -112,8 +113,10 @@ export class PlainConsumer {
       const message = `${topic.name} has no partition ${number}: it has 0 to ${all.length - 1}`;
       throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
     }
-    const at = typeof from === 'object' && 'offset' in from ? from : undefined;
-    this.#positions = wanted.map((partition) => ({
+    const common = typeof from === 'object' && 'offset' in from ? from : undefined;
+    this.#positions = wanted.map((partition) => {
+ const at = request.positions.get(partition) ?? common;
+ return {
       partition,
       offset: at?.offset,
       endOffset: undefined,
@@ -124,7 +127,7 @@ export class PlainConsumer {
       failsSinceMs: undefined,
       refetches: 0,
       mustReportDamage: false,
-    }));
+    };});
   }
 
   start(): void {
@@ -304,6 +307,7 @@ export class PlainConsumer {
     position.failsSinceMs = undefined;
     position.isInLog = true;
     const records: ConsumedRecord[] = [];
+    const before = position.offset ?? 0;
     const damage = await this.#decodeAll(position, fetched, records);
     const { maxRecords } = this.#request;
     const left = maxRecords === 0 ? records.length : Math.max(0, maxRecords - this.#sentCount);
@@ -314,7 +318,11 @@ export class PlainConsumer {
     await this.#send(some, name);
     this.#sending--;
     if (this.#ended) return;
-    this.#sink.advanced?.({ offset: position.offset ?? 0, leaderEpoch: position.lastEpoch ?? -1 });
+    const { offset = 0, endOffset = Infinity, lastEpoch = -1 } = position;
+    // The fetch may have gone past the end, but those records were not sent.
+    const isPast = offset > endOffset && offset > before;
+    const next = isPast ? { offset: Math.max(endOffset, before), leaderEpoch: -1 } : { offset, leaderEpoch: lastEpoch };
+    this.#sink.advanced?.(next, position.partition);
     // The records before the damage were sent, and may be all that the client wants.
     if (damage === undefined || this.#hasEnough()) return;
     if (this.#request.stopAtEnd && this.#isAtEnd(position)) return;

@@ -8,19 +8,20 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { TopicImage } from '@relevo/controller/image';
 import { batchLimit } from '@relevo/controller/size-limits';
+import type { SizeLimit } from '@relevo/controller/size-limits';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import { partitionForKey } from '@relevo/record/murmur2';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { NewProducer } from '../producer-ids.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
 import { NumberedSends, numbersOf } from './numbered-sends.ts';
 import type { CallNumbers } from './numbered-sends.ts';
-import { jobRecord, runsOf } from './plain-jobs.ts';
-import type { Call, Job, JobRecord, Written } from './plain-jobs.ts';
+import type { Call, Job, Written } from './plain-jobs.ts';
 import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
+import { portionsOf, receiptsOf } from './portions.ts';
+import type { Layout, Portion } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
 
 export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
@@ -36,9 +37,6 @@ export interface PlainProducerDeps extends LeaderWriterDeps {
   /** Issues a new producer id. */
   readonly newProducer: () => Promise<NewProducer>;
 }
-
-/** The records of one call for one batch. */
-type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & { readonly partition: number };
 
 interface Enqueued {
   readonly portion: Portion;
@@ -79,7 +77,7 @@ export class PlainProducer {
       throw new ApiError('INVALID_REQUEST', message);
     }
     const numbers = numbersOf(request, acks);
-    const topic = await this.#topic(request.topic);
+    const topic = await this.topic(request.topic);
     // Clients that set every field send 0 for "no preference".
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
@@ -118,56 +116,45 @@ export class PlainProducer {
         'accepts (max.message.bytes): send fewer in one call';
       throw new ApiError('MESSAGE_TOO_LARGE', message);
     }
-    const lane = this.#lane(topic, partition);
+    const response = await this.writeNumbered(topic, call, portion, numbers);
+    const receipts = receiptsOf(portion, response);
+    // For a duplicate without own timestamps, return those of the original call.
+    const stored = records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
+    if (stored === undefined) return receipts;
+    return receipts.map((each) => ({ ...each, timestampMs: stored }));
+  }
+
+  async writeNumbered(topic: TopicImage, call: Call, portion: Portion, numbers: CallNumbers): Promise<Written> {
+    const lane = this.#lane(topic, portion.partition);
     assertRoomInAll(this.#held, [portion]);
     lane.queue.assertRoomFor([portion]);
     lane.queue.hold(portion);
     try {
-      const response = await this.#numbered.write(topic, numbers, {
-        call,
-        records: portion.records,
-      });
-      const receipts = receiptsOf(portion, response);
-      // For a duplicate without own timestamps, return those of the original call.
-      const stored =
-        records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
-      if (stored === undefined) return receipts;
-      return receipts.map((each) => ({ ...each, timestampMs: stored }));
+      return await this.#numbered.write(topic, numbers, { call, records: portion.records });
     } finally {
       lane.queue.release([portion]);
       this.#forgetIfDeleted(lane);
     }
   }
 
-  /**
-   * Groups the records by partition, in order, and splits them into batches that the topic accepts.
-   */
-  #portions(topic: TopicImage, records: readonly PlainRecord[]): Portion[] {
-    const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
-    const limit = {
-      topic: topic.name,
-      ...batchLimit(this.#deps.image().features, maxMessageBytes),
-    };
-    const wallMs = this.#deps.clock.wallMs();
-    const unkeyed = this.#turn++ % topic.partitions.length;
-    const byPartition = new Map<number, JobRecord[]>();
-    records.forEach((record, index) => {
-      const partition = partitionOf(topic, record, unkeyed);
-      const own = jobRecord(record, index, wallMs, limit);
-      const others = byPartition.get(partition);
-      if (others === undefined) byPartition.set(partition, [own]);
-      else others.push(own);
-    });
-    return [...byPartition].flatMap(([partition, own]) =>
-      runsOf(own, limit.bytes).map((run) => ({
-        ...run,
-        partition,
-        batchBytesMax: limit.bytes,
-      })),
-    );
+  /** For the next call. */
+  layoutOf(topic: TopicImage): Layout {
+    const partitions = topic.partitions.length;
+    const batchBytes = this.#limitOf(topic).bytes;
+    return { partitions, unkeyed: this.#turn++ % partitions, wallMs: this.#deps.clock.wallMs(), batchBytes };
   }
 
-  async #topic(name: string): Promise<TopicImage> {
+  #limitOf(topic: TopicImage): SizeLimit {
+    const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
+    return batchLimit(this.#deps.image().features, maxMessageBytes);
+  }
+
+  #portions(topic: TopicImage, records: readonly PlainRecord[]): Portion[] {
+    return portionsOf(topic.name, records, this.layoutOf(topic), this.#limitOf(topic).advice);
+  }
+
+  /** Asks the controller before it rejects with UNKNOWN_TOPIC_OR_PARTITION. */
+  async topic(name: string): Promise<TopicImage> {
     const known = this.#deps.image().topicsByName.get(name);
     if (known !== undefined) return known;
     checkNameLength(name);
@@ -244,26 +231,3 @@ export class PlainProducer {
     return { producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
   }
 }
-
-function partitionOf(topic: TopicImage, record: PlainRecord, unkeyed: number): number {
-  const count = topic.partitions.length;
-  const { partition, key } = record;
-  if (partition !== undefined) {
-    if (partition >= 0 && partition < count) return partition;
-    throw new ApiError(
-      'UNKNOWN_TOPIC_OR_PARTITION',
-      `${topic.name} has no partition ${partition}: it has 0 to ${count - 1}`,
-    );
-  }
-  return key === undefined ? unkeyed : partitionForKey(key, count);
-}
-
-const receiptsOf = (
-  { partition, records }: Portion,
-  { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn, tokens }: Written,
-): Receipt[] =>
-  records.map(({ timestampMs: own }, at): Receipt => {
-    const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : own;
-    const token = tokens?.[at];
-    return { partition, offset: baseOffset + at, leaderEpoch, timestampMs, syncedOn, token };
-  });

@@ -56,6 +56,8 @@ export interface ConsumeRequest {
   readonly partitions?: readonly number[];
   /** Default: latest. */
   readonly from?: 'earliest' | 'latest' | NextOffset | { readonly timestampMs: number };
+  /** By partition, in place of `from`. */
+  readonly positions?: ReadonlyMap<number, NextOffset>;
   /** Default: stable, which is read_committed. */
   readonly upTo?: ReadEnd;
   /** Ends after this many records. Default, or 0: no limit. */
@@ -79,7 +81,7 @@ export interface RecordSink {
   /** About 1 MiB of one partition at most. False: send no more until `Consumer.drained`. */
   records(records: readonly ConsumedRecord[]): boolean;
   /** All records below `next` were sent. Markers and aborted records move it too. */
-  advanced?(next: NextOffset): void;
+  advanced?(next: NextOffset, partition: number): void;
   /** The last call. Without an error: all requested records were sent. */
   end(error?: ApiError): void;
 }

@@ -21,20 +21,21 @@ export type RelayDeps = PlainProducerDeps &
 export class Relay implements Component {
   readonly name = 'relay';
   readonly #deps: RelayDeps & PlainConsumerDeps;
-  readonly #producer: PlainProducer;
+  /** For services that have authorized their caller. */
+  readonly producer: PlainProducer;
   readonly #consumers = new Set<Consumer>();
 
   constructor(deps: RelayDeps) {
     const fetches = new LeaderFetches(deps);
     const offsets = new LeaderOffsets(deps);
     this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
-    this.#producer = new PlainProducer(deps);
+    this.producer = new PlainProducer(deps);
   }
 
   /** One receipt per record, in order. Rejects with an ApiError; some records may be written then. */
   async send(caller: Caller, request: SendRequest): Promise<readonly Receipt[]> {
     this.#deps.access.check(caller, 'produce', 'topic', request.topic);
-    return this.#producer.send(request);
+    return this.producer.send(request);
   }
 
   /** The sink is not called within this call. It gets all errors, and refusals too. */
@@ -57,7 +58,7 @@ export class Relay implements Component {
       if (!this.#consumers.has(consumer)) return;
       reader = new PlainConsumer(this.#deps, caller, request, {
         records: (records) => sink.records(records),
-        advanced: (next) => sink.advanced?.(next),
+        advanced: (next, partition) => sink.advanced?.(next, partition),
         end,
       });
       reader.start();

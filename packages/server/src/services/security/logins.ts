@@ -24,6 +24,8 @@ export const LOGIN_BYTES_MAX: number = 64 * 1024;
 export const LOGIN_TIMEOUT_MS = 30_000;
 /** An attempt waits for this many failures of others. */
 const WAITS_MAX = 50;
+const TICKET_PREFIX = 'relevo.';
+const TICKET_MS = 12 * 3_600_000;
 
 /** A client that is not known yet. */
 export interface Applicant {
@@ -32,7 +34,8 @@ export interface Applicant {
   readonly tls: TlsPeer | undefined;
 }
 
-export interface LoginsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+export interface LoginsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics' | 'cryptography'> {
+  readonly clusterSecrets: readonly Uint8Array[];
   readonly tokens?: TokenVerifier | undefined;
   readonly passwords: Passwords;
   readonly sessions: Sessions;
@@ -66,7 +69,7 @@ export class Logins {
   mechanisms(applicant: Applicant): readonly Mechanism[] {
     if (applicant.security.login !== 'sasl') return [];
     return mechanismsOf(this.#config).filter(
-      (name) => name.startsWith('SCRAM') || this.#takesSecrets(applicant),
+      (name) => name.startsWith('SCRAM') || this.takesSecrets(applicant),
     );
   }
 
@@ -96,7 +99,7 @@ export class Logins {
     if (header === undefined || applicant.security.login !== 'sasl')
       return this.implicit(applicant);
     const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
-    if (!this.#takesSecrets(applicant)) {
+    if (!this.takesSecrets(applicant)) {
       throw this.refused(
         applicant,
         'header',
@@ -105,7 +108,10 @@ export class Logins {
         ),
       );
     }
-    if (scheme.toLowerCase() === 'bearer') return this.withToken(applicant, value);
+    if (scheme.toLowerCase() === 'bearer') {
+      const isTicket = applicant.caller.protocol === 'http' && value.startsWith(TICKET_PREFIX);
+      return isTicket ? this.#withTicket(applicant, value) : this.withToken(applicant, value);
+    }
     const [, user, password = ''] =
       /^([^:]*):(.*)$/s.exec(Buffer.from(value, 'base64').toString()) ?? [];
     const hasPasswords = this.mechanisms(applicant).some((name) => name !== 'OAUTHBEARER');
@@ -175,6 +181,33 @@ export class Logins {
     );
   }
 
+  /** A token that stands for a login with a password, so that a browser need not keep the password. */
+  newTicket({ credential, expiresMs }: Login): { readonly token: string; readonly expiresMs: number } {
+    if (credential === undefined || expiresMs !== undefined) {
+      throw new ApiError('INVALID_REQUEST', 'only a login with a password gets a token: send the header "Authorization: Basic …"');
+    }
+    const endMs = Math.floor(this.#deps.clock.wallMs()) + TICKET_MS;
+    return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
+  }
+
+  async #withTicket(applicant: Applicant, ticket: string): Promise<Login> {
+    const [, user = '', end] = ticket.split('.');
+    const credential = this.credentialOf(Buffer.from(user, 'base64url').toString());
+    const expiresMs = Number(end);
+    const isRight = (): boolean => this.#deps.cryptography.isEqual(Buffer.from(ticket), Buffer.from(this.#ticketOf(credential, expiresMs)));
+    const login = { ...(await this.withProof(applicant, 'PLAIN', credential, isRight)), expiresMs };
+    this.#deps.sessions.check(login);
+    return login;
+  }
+
+  /** Every broker can check it. The cluster's secret keeps a copy of the metadata from being enough to make one. */
+  #ticketOf({ user, serverKey }: Credential, expiresMs: number): string {
+    const { cryptography, clusterSecrets } = this.#deps;
+    const claim = `${TICKET_PREFIX}${Buffer.from(user).toString('base64url')}.${expiresMs}`;
+    const key = Buffer.concat([Buffer.from(serverKey), ...clusterSecrets.slice(0, 1)]);
+    return `${claim}.${Buffer.from(cryptography.hmac('sha256', key, claim)).toString('base64url')}`;
+  }
+
   async withToken(applicant: Applicant, token: string): Promise<Login> {
     const { tokens, clock } = this.#deps;
     const startMs = clock.monotonicMs();
@@ -228,7 +261,8 @@ export class Logins {
     return { principal: { kind: 'user', name, roles }, expiresMs: claims.exp * 1000 };
   }
 
-  #takesSecrets({ tls }: Applicant): boolean {
+  /** Whether this client may send a password or a token as it is. */
+  takesSecrets({ tls }: Applicant): boolean {
     return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
   }
 

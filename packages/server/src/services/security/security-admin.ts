@@ -1,6 +1,7 @@
 /** Describes and changes users, rights and quotas. */
-import type { Random } from '@relevo/base/ports';
+import type { Cryptography, Random } from '@relevo/base/ports';
 import type { Right } from '@relevo/base/rights';
+import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { parseRight } from '@relevo/controller/parts/security';
@@ -16,7 +17,7 @@ import { checkCount } from '../request-limits.ts';
 import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
 import { base64 } from './passwords.ts';
 import type { Passwords } from './passwords.ts';
-import { checkManaged, parsed, removalOf } from './security-records.ts';
+import { checkManaged, parsed, passwordRecord, removalOf } from './security-records.ts';
 
 export type Part = keyof SecurityState;
 
@@ -34,6 +35,7 @@ export interface RightsQuestion {
 
 export interface SecurityAdminDeps {
   readonly random: Random;
+  readonly cryptography: Cryptography;
   readonly access: Access;
   readonly authorizer: AclAuthorizer;
   readonly passwords: Passwords;
@@ -91,6 +93,19 @@ export class SecurityAdmin {
       );
     }
     await outcome;
+  }
+
+  /** For clients that send the password itself, and not its hashes. */
+  async setPassword(caller: Caller, user: string, password: string): Promise<void> {
+    const { access, cryptography, passwords, random } = this.#deps;
+    access.check(caller, 'alterRights', 'cluster');
+    const records: SecurityRecord[] = [];
+    for (const mechanism of SCRAM_MECHANISMS) {
+      const salt = random.bytes(SALT_BYTES);
+      const saltedPassword = await cryptography.pbkdf2(hashOf(mechanism), password, salt, ITERATIONS_MIN);
+      records.push(passwordRecord(passwords, { user, mechanism, iterations: ITERATIONS_MIN, salt, saltedPassword }));
+    }
+    await this.alter(caller, ['credentials'], () => records);
   }
 
   /** A later user of the same name inherits nothing. Denials stay, because a certificate or token may have the name too. */

@@ -1,0 +1,85 @@
+/**
+ * Remembers a text for each idempotency key, until it has not changed for the retention time. Keys and values
+ * of its records are UTF-8. A full shard refuses new keys: forgetting one early would allow a duplicate.
+ */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { NOTHING } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, Now, ReplayedAt, RequestOf, Shard } from '../shard.ts';
+
+const SWEEP_MS = 1_000;
+const EXPIRIES_PER_SWEEP = 5_000;
+/** About the memory of an entry without its value. */
+const ENTRY_BYTES = 200;
+
+export interface KeyCalls {
+  /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards. */
+  swap: [{ readonly key: string; readonly expected?: string; readonly value: string }, string];
+}
+
+export interface KeyShardOptions {
+  readonly retentionMs: number;
+  readonly bytesMax: number;
+}
+
+type KeyDecision = Decision<string, never>;
+
+export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
+  readonly #options: KeyShardOptions;
+  /** The oldest change first. */
+  readonly #entries = new Map<string, { readonly value: string; readonly changedMs: number }>();
+  #bytes = 0;
+  #sweepMs = 0;
+
+  constructor(options: KeyShardOptions) {
+    this.#options = options;
+  }
+
+  handle({ request: { key, expected, value } }: RequestOf<KeyCalls>, to: CallId): KeyDecision {
+    const present = this.#entries.get(key)?.value;
+    if (present !== undefined && present !== expected) {
+      return { ...NOTHING, replies: [{ to, outcome: { response: present } }] };
+    }
+    if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
+      const message = 'there is no room for more idempotency keys: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
+      return { ...NOTHING, replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }] };
+    }
+    const records = [{ key: utf8Encode(key), value: utf8Encode(value) }];
+    return { records, replies: [{ to, outcome: { response: value } }], notices: [] };
+  }
+
+  replay(record: CoordinatorRecord, { timestampMs: changedMs }: ReplayedAt): void {
+    const key = utf8Decode(record.key);
+    const before = this.#entries.get(key);
+    if (before !== undefined) this.#bytes -= ENTRY_BYTES + before.value.length;
+    this.#entries.delete(key);
+    if (record.value === null) return;
+    const value = utf8Decode(record.value);
+    this.#entries.set(key, { value, changedMs });
+    this.#bytes += ENTRY_BYTES + value.length;
+  }
+
+  tick({ wallMs, monotonicMs }: Now): KeyDecision {
+    const records: CoordinatorRecord[] = [];
+    for (const [key, { changedMs }] of this.#entries) {
+      if (changedMs + this.#options.retentionMs > wallMs || records.length === EXPIRIES_PER_SWEEP) break;
+      records.push({ key: utf8Encode(key), value: null });
+    }
+    this.#sweepMs = monotonicMs + SWEEP_MS;
+    return { ...NOTHING, records };
+  }
+
+  nextDeadlineMs(): number | undefined {
+    return this.#entries.size === 0 ? undefined : this.#sweepMs;
+  }
+
+  loaded(): KeyDecision {
+    return NOTHING;
+  }
+
+  topicsChanged(): KeyDecision {
+    return NOTHING;
+  }
+
+  /** No call waits here. */
+  forget(): void {}
+}

@@ -1,0 +1,24 @@
+import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
+import { expect, test } from 'vitest';
+
+test('a key is kept for its time, also by the next coordinator; a full shard refuses only new keys', () => {
+  const options = { retentionMs: 1_000, bytesMax: 1 };
+  let shard = new KeyShard(options);
+  const log = [];
+  const apply = ({ records, replies }, timestampMs: number) => {
+    log.push(...records.map((record) => [record, { timestampMs }]));
+    shard = new KeyShard(options);
+    for (const [record, at] of log) shard.replay(record, at);
+    return replies[0]?.outcome.response ?? replies[0]?.outcome.refusal.code;
+  };
+  const swap = (wallMs: number, key: string, value: string, expected?: string) => {
+    apply(shard.tick({ wallMs, monotonicMs: 0 }), wallMs);
+    return apply(shard.handle({ kind: 'swap', request: { key, value, expected } }, 1), wallMs);
+  };
+  expect(swap(0, 'a', 'plan')).toBe('plan');
+  expect(swap(0, 'a', 'other plan')).toBe('plan');
+  expect(swap(0, 'b', 'plan')).toBe('THROTTLED');
+  expect(swap(500, 'a', 'done', 'plan')).toBe('done');
+  expect(swap(1_499, 'a', 'late', 'plan')).toBe('done');
+  expect(swap(1_500, 'a', 'new plan')).toBe('new plan');
+});

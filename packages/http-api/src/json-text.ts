@@ -1,0 +1,73 @@
+/** JSON as text. JSON.parse would round 9007199254740993, and make 1.1 of 1.10. */
+import { JSON_VALUES_MAX, NESTING_MAX } from './limits.ts';
+
+/** Calls `see` with each of `{}[]:,` outside strings. Brackets have the depth of what they enclose. */
+function scan(json: string, see: (character: string, at: number, depth: number) => void): void {
+  let depth = 0;
+  for (let at = 0; at < json.length; at++) {
+    const character = json.charAt(at);
+    if (character === '"') at = endOfString(json, at);
+    else if (character === ':' || character === ',') see(character, at, depth);
+    else if (character === '{' || character === '[') see(character, at, ++depth);
+    else if (character === '}' || character === ']') see(character, at, depth--);
+  }
+}
+
+function endOfString(json: string, start: number): number {
+  for (let at = json.indexOf('"', start + 1); at >= 0; at = json.indexOf('"', at + 1)) {
+    let backslashes = 0;
+    while (json[at - 1 - backslashes] === '\\') backslashes++;
+    if (backslashes % 2 === 0) return at;
+  }
+  return json.length;
+}
+
+/** The texts of the members of a valid JSON object or array, by name or index. */
+function membersOf(json: string): ReadonlyMap<unknown, string> {
+  const members = new Map<unknown, string>();
+  let start = 0;
+  let name: unknown;
+  scan(json, (character, at, depth) => {
+    if (depth > 1) return;
+    const text = json.slice(start, at).trim();
+    if (character === ':') name = JSON.parse(text);
+    else if (text !== '') members.set(name ?? members.size, text);
+    start = at + 1;
+  });
+  return members;
+}
+
+/** Gives the text of a member. The JSON is scanned once, and only if one is needed. */
+export function lazyMembers(json: () => string): (name: string | number) => string {
+  let members: ReadonlyMap<unknown, string> | undefined;
+  return (name) => (members ??= membersOf(json())).get(name) ?? '';
+}
+
+/** Why parsing this text would cost too much; undefined: it would not. */
+export function excessIn(json: string): string | undefined {
+  let [values, deepest] = [0, 0];
+  scan(json, (character, _, depth) => {
+    if (character === ',' || character === '[' || character === '{') values++;
+    deepest = Math.max(deepest, depth);
+  });
+  if (deepest > NESTING_MAX) return `it is nested more than ${NESTING_MAX} deep`;
+  return values > JSON_VALUES_MAX ? `it has more than ${JSON_VALUES_MAX} values` : undefined;
+}
+
+/** Valid JSON that `jsonWithRaw` copies as it is. */
+export class RawJson {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** JSON.stringify for plain data. Node.js 20 has no JSON.rawJSON. */
+export function jsonWithRaw(value: unknown): string {
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
+  if (value instanceof RawJson) return value.text;
+  if (Array.isArray(value)) return `[${value.map(jsonWithRaw).join()}]`;
+  const members = Object.entries(value).filter(([, member]) => member !== undefined);
+  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${jsonWithRaw(member)}`).join()}}`;
+}

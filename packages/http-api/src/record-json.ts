@@ -1,0 +1,120 @@
+/**
+ * Reads a record in the JSON that the HTTP API and the command line print.
+ *
+ * Only `value` is required. A key or value is text, base64 if a field `…Encoding` says so, or other JSON, whose text is
+ * stored as it is written. Headers may be an object, and the timestamp a time with its zone.
+ */
+import { nearest } from '@relevo/base/nearest';
+import { lazyMembers } from './json-text.ts';
+import { parseTime } from './time.ts';
+
+type Header = readonly [name: string, value: Uint8Array | null];
+
+export interface JsonRecord {
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly Header[];
+  /** Ms since 1970. */
+  readonly timestamp: number | undefined;
+  readonly partition: number | undefined;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const RECORD_FIELDS: readonly string[] = [
+  'topic',
+  'partition',
+  'offset',
+  'timestamp',
+  'key',
+  'keyEncoding',
+  'value',
+  'valueEncoding',
+  'headers',
+];
+const HEADER_FIELDS: readonly string[] = ['key', 'value', 'valueEncoding'];
+
+/** `source` gives the text that `parsed` came from. Throws a TypeError, in which `what` names the record. */
+export function recordIn(what: string, parsed: unknown, source: () => string): JsonRecord {
+  const fields = object(what, parsed, RECORD_FIELDS);
+  if (fields['value'] === undefined) throw new TypeError('"value" is missing; use null for a tombstone');
+  const textOf = lazyMembers(source);
+  return {
+    key: bytes(fields, 'key', textOf),
+    value: bytes(fields, 'value', textOf),
+    headers: headers(fields['headers'], lazyMembers(() => textOf('headers'))),
+    timestamp: timestamp(fields),
+    partition: wholeNumber(fields, 'partition'),
+  };
+}
+
+function object(what: string, value: unknown, names: readonly string[]): Fields {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+    throw new TypeError(`${what} must be an object like {"key":"k1","value":"paid"}`);
+  }
+  const unknown = Object.keys(value).find((name) => !names.includes(name));
+  if (unknown === undefined) return value as Fields;
+  const near = nearest(unknown, names);
+  const hint = near === undefined ? `use ${names.join(', ')}` : `did you mean "${near}"?`;
+  throw new TypeError(`"${unknown}" is not a field of a record; ${hint}`);
+}
+
+/** `textOf` gives the JSON text of a field. */
+function bytes(fields: Fields, name: string, textOf: (name: string) => string): Uint8Array | null {
+  const given = fields[name] ?? null;
+  const encoding = fields[`${name}Encoding`] ?? undefined;
+  if (given === null) return null;
+  const value = typeof given === 'string' ? given : textOf(name);
+  if (encoding === 'base64') {
+    const decoded = Buffer.from(value, 'base64');
+    if (decoded.toString('base64') === value) return decoded;
+    throw new TypeError(`"${name}" is not valid base64`);
+  }
+  if (encoding !== undefined) throw new TypeError(`"${name}Encoding" can only be "base64"`);
+  if (/\p{Surrogate}/u.test(value)) {
+    throw new TypeError(`"${name}" has half of a surrogate pair, which has no UTF-8 bytes`);
+  }
+  return Buffer.from(value, 'utf8');
+}
+
+function headers(value: unknown, textOf: (name: string | number) => string): readonly Header[] {
+  if (value === undefined || value === null) return [];
+  if (typeof value !== 'object') {
+    throw new TypeError('"headers" must be a list like [{"key":"source","value":"web"}]');
+  }
+  if (!Array.isArray(value)) {
+    return Object.entries(value).map(([key, one]: [string, unknown]) => [
+      key,
+      bytes({ [key]: one }, key, textOf),
+    ]);
+  }
+  return value.map((each: unknown, index): Header => {
+    const fields = object('a header', each, HEADER_FIELDS);
+    const { key } = fields;
+    if (typeof key !== 'string') throw new TypeError('the "key" of a header must be a string');
+    return [key, bytes(fields, 'value', lazyMembers(() => textOf(index)))];
+  });
+}
+
+function timestamp(fields: Fields): number | undefined {
+  const value = fields['timestamp'];
+  // The file may come from another time zone.
+  const hasZone = typeof value === 'string' && /:[\d.,]+ ?(?:Z|UTC|GMT|[+-][\d:]+)$/i.test(value);
+  return (
+    (hasZone ? parseTime(value) : undefined) ??
+    wholeNumber(
+      fields,
+      'timestamp',
+      ' of ms since 1970, or a time with its zone such as "2026-11-21T08:00:00Z"',
+    )
+  );
+}
+
+function wholeNumber(fields: Fields, name: string, more = ''): number | undefined {
+  const given = fields[name] ?? undefined;
+  const value = typeof given === 'string' && /^\d+$/.test(given) ? Number(given) : given;
+  if (value === undefined || (typeof value === 'number' && Number.isSafeInteger(value))) {
+    return value;
+  }
+  throw new TypeError(`"${name}" must be a whole number${more}`);
+}

@@ -1,0 +1,34 @@
+/**
+ * Moments as people write them. Some forms leave the time zone or the unit open, so commands say what they understood.
+ *
+ *     2026-11-21T08:00:00Z   2026-11-21 09:00+01:00     with a zone
+ *     2026-11-21T09:00       2026-11-21 09:00:00,250    local time
+ *     2026-11-21                                        midnight in UTC
+ *     @1795248000000         @1795248000                ms since 1970; ten digits are seconds
+ */
+
+/** In ms since 1970. Undefined: the text is not a time. */
+export function parseTime(given: string): number | undefined {
+  const ms = timeMs(given.trim());
+  return Number.isSafeInteger(ms) ? ms : undefined;
+}
+
+function timeMs(given: string): number {
+  if (/^@\d+$/.test(given)) {
+    const number = Number(given.slice(1));
+    return looksLikeSeconds(number) ? number * 1000 : number;
+  }
+  const text = given
+    .replace(/^(\d{4})[/.](\d\d)[/.](\d\d)/, '$1-$2-$3')
+    .replace(/^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)/, '$1-$2-$3T$4:$5:$6')
+    .replace(/(:\d\d),(\d)/, '$1.$2')
+    .replace(/(:[\d.]+[+-]\d\d)$/, '$1:00');
+  const [, month, day = '01'] = /^(\d{4}-\d\d)(?:-(\d\d))?(?:$|[T ])/i.exec(text) ?? [];
+  // Date.parse takes 31 February as a day in March.
+  const exists = month !== undefined && new Date(`${month}-${day}`).getUTCDate() === Number(day);
+  return exists ? Date.parse(text) : NaN;
+}
+
+/** As seconds it is in the years 2001 to 2286, as ms in the first months of 1970. */
+export const looksLikeSeconds = (timestamp: number): boolean =>
+  timestamp >= 1e9 && timestamp < 1e10;

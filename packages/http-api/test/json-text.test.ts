@@ -1,0 +1,25 @@
+import { RawJson, excessIn, jsonWithRaw, lazyMembers } from '@relevo/http-api/json-text';
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+
+const tricky = fc.string({ unit: fc.constantFrom(...'\\"{}[]:, a'.split('')) });
+const value = fc.oneof(tricky, fc.jsonValue(), fc.dictionary(tricky, fc.array(tricky)));
+
+test('the text of each member is found, whatever its strings contain', () =>
+  fc.assert(
+    fc.property(fc.dictionary(tricky, value), fc.nat(2), (object, indent) => {
+      const ofObject = lazyMembers(() => JSON.stringify(object, null, indent));
+      const ofArray = lazyMembers(() => JSON.stringify(Object.values(object), null, indent));
+      Object.entries(object).forEach(([name, member], index) => {
+        expect(JSON.stringify(JSON.parse(ofObject(name)))).toBe(JSON.stringify(member));
+        expect(ofArray(index)).toBe(ofObject(name));
+      });
+      expect(jsonWithRaw([object, new RawJson('1.10')])).toBe(`[${JSON.stringify(object)},1.10]`);
+    }),
+  ));
+
+test('brackets count towards the limits only outside strings', () => {
+  expect(excessIn(`"${'['.repeat(257)}`)).toBeUndefined();
+  expect(excessIn('['.repeat(257))).toMatch(/nested/);
+  expect(excessIn(`[${'0,'.repeat(1_000_000)}0]`)).toMatch(/values/);
+});

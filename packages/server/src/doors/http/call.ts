@@ -1,0 +1,55 @@
+/** What the handler of a route gets, and what it must return. */
+import type { IncomingHttpHeaders } from 'node:http';
+import type { Ports } from '@relevo/base/ports';
+import type { CheckedInput, Output, RouteName, Routes } from '@relevo/http-api/api';
+import type { NodeConfig } from '../../config/node-config.ts';
+import type { Caller } from '../../services/caller.ts';
+import type { ClusterServices } from '../../services/cluster-services.ts';
+import type { GroupServices } from '../../services/groups/create-group-services.ts';
+import type { InspectionServices } from '../../services/inspection/create-inspection.ts';
+import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
+import type { Relay } from '../../services/relay/relay.ts';
+import type { SecurityServices } from '../../services/security/create-security.ts';
+import type { Applicant } from '../../services/security/logins.ts';
+import type { Login } from '../../services/security/sessions.ts';
+import type { StatelessServices } from '../../services/stateless/create-stateless.ts';
+
+export interface HttpDoorDeps
+  extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'>, Omit<ClusterServices, 'component' | 'watches'>, GroupServices, InspectionServices, SecurityServices, StatelessServices {
+  readonly config: NodeConfig;
+  readonly relay: Relay;
+  readonly queues: QueueAdmin;
+}
+
+export interface Call {
+  readonly caller: Caller;
+  readonly applicant: Applicant;
+  /** Undefined only on an open route. */
+  readonly login: Login | undefined;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: Uint8Array;
+  /** The client is gone, has lost its login or a right, or the broker stops. */
+  readonly signal: AbortSignal;
+}
+
+export interface StreamEvent<Data> {
+  /** Default: `message`. */
+  readonly event?: string;
+  readonly id?: string;
+  /** Without data, the event only keeps the stream alive. */
+  readonly data?: Data | Record<string, never>;
+}
+
+/** The handlers of a table of routes. */
+export type Handlers<Table> = {
+  readonly [Name in keyof Table & RouteName]: (
+    input: CheckedInput<Name>,
+    call: Call,
+  ) => Routes[Name] extends { isStream: true } ? AsyncIterable<StreamEvent<Output<Name>>> : Promise<Answer<Output<Name>>>;
+};
+
+/** A handler need not return an empty answer. */
+type Answer<Value> = string extends keyof Value ? unknown : Value;
+
+export const settingsIn = (values: Readonly<Record<string, string | number | boolean>>): Map<string, string> =>
+  new Map(Object.entries(values).map(([name, value]) => [name, String(value)]));

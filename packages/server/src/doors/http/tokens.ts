@@ -1,0 +1,71 @@
+/**
+ * The state that clients keep for the brokers. None of it is secret or gives a right, so it is not signed.
+ *
+ *     cursor   TOPIC_ID.all.P_OFFSET_EPOCH.P_OFFSET_EPOCH…   `some` in place of `all`: new partitions are not read
+ *     others   JSON in base64url
+ */
+import { Buffer } from 'node:buffer';
+import { index, offset } from '@relevo/http-api/route';
+import { parseTime } from '@relevo/http-api/time';
+import { z } from 'zod';
+import type { Covered } from '../../services/inspection/search.ts';
+import type { Taken } from '../../services/stateless/group-leases.ts';
+import type { JobLock } from '../../services/stateless/job-takes.ts';
+import type { Positions, Start } from '../../services/stateless/pages.ts';
+import { invalid } from './problems.ts';
+
+export interface Cursor {
+  readonly topicId: string;
+  readonly isWhole: boolean;
+  readonly positions: Positions;
+}
+
+export const cursorText = ({ topicId, isWhole, positions }: Cursor): string =>
+  [topicId, isWhole ? 'all' : 'some', ...[...positions].map(([partition, at]) => `${partition}_${at.offset}_${at.leaderEpoch}`)].join('.');
+
+export function cursorIn(text: string): Cursor {
+  const [topicId = '', scope, ...parts] = text.split('.');
+  if (parts.length === 0 || !parts.every((part) => /^\d{1,9}_\d{1,15}_(-1|\d{1,9})$/.test(part))) throw damaged('cursor');
+  const numbers = parts.map((part) => part.split('_').map(Number));
+  const positions = new Map(numbers.map(([partition = 0, next = 0, leaderEpoch = -1]) => [partition, { offset: next, leaderEpoch }]));
+  return { topicId, isWhole: scope === 'all', positions };
+}
+
+export function startIn(from: string): Start {
+  if (from === 'earliest' || from === 'latest') return from;
+  if (/^-?\d{1,15}$/.test(from)) return { offset: Number(from) };
+  // A query turns + into a space. The broker's own time zone is no guess for the caller's.
+  const time = from.replace(/(:[\d.]+) (\d\d:?\d\d)$/, '$1+$2');
+  const timestampMs = /^(@\d+|[\d-]+)$|:[\d.]+(Z|[+-][\d:]+)$/i.test(time) ? parseTime(time) : undefined;
+  if (timestampMs !== undefined) return { timestampMs: Math.max(0, timestampMs) };
+  throw invalid('from: use earliest, latest, an offset, -N for the last N, or a time such as 2026-11-21T08:00:00Z');
+}
+
+interface Token<Value> {
+  write(value: Value): string;
+  read(text: string): Value;
+}
+
+const token = <Value>(name: string, schema: z.ZodType<Value>): Token<Value> => ({
+  write: (value) => Buffer.from(JSON.stringify(schema.parse(value))).toString('base64url'),
+  read: (text) => {
+    try {
+      return schema.parse(JSON.parse(Buffer.from(text, 'base64url').toString()));
+    } catch {
+      throw damaged(name);
+    }
+  },
+});
+
+const damaged = (name: string): Error => invalid(`the ${name} is damaged, or belongs to another route: send it as you got it`);
+
+const short = z.string().max(1_024);
+
+export const TAKE_TOKEN: Token<Taken> = token('token', z.object({ id: short, group: short, topic: short, topicId: short, spans: z.array(z.tuple([index, offset, offset])) }));
+
+export const JOB_TOKEN: Token<JobLock> = token('token', z.object({ member: short, topicId: short, partition: index, offset }));
+
+export const SEARCH_CURSOR: Token<{ readonly topicId: string; readonly covered: readonly Covered[] }> = token(
+  'cursor',
+  z.object({ topicId: short, covered: z.array(z.object({ partition: index, from: offset, to: offset, end: offset })) }),
+);

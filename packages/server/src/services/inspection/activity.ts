@@ -1,0 +1,130 @@
+/**
+ * The recent traffic and events of the cluster, in the memory of each broker. Every broker has a stream from every
+ * other one. Its first message fills the gap after a restart, and its end tells when the sender died.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import { RpcError } from '@relevo/base/ports';
+import type { MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
+import { HTTP_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type { Component } from '../../component.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
+import type { BrokerCalls, BrokerStream } from '../../peers/broker-calls.ts';
+import type { Known } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { Timeline, tell } from './timeline.ts';
+import type { ClusterEvent, ToldEvent } from './timeline.ts';
+import { trafficMeter } from './traffic.ts';
+import type { Traffic } from './traffic.ts';
+
+const SAMPLE_MS = 2_000;
+const KEPT_MS = 15 * 60_000;
+
+export interface Sample extends Traffic {
+  readonly broker: number;
+  readonly timeMs: number;
+}
+
+interface Report {
+  readonly samples: readonly Sample[];
+  readonly events: readonly ClusterEvent[];
+}
+
+export interface ActivityDeps extends Known, Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+  readonly nodeId: BrokerId;
+  readonly brokerCalls: BrokerCalls;
+  readonly publisher: Pick<MetadataPublisher, 'onController'>;
+  readonly standing: Pick<Standing, 'isInformed'>;
+}
+
+/** It records nothing unless it runs as a component. */
+export class Activity implements Component {
+  readonly name = 'traffic and events';
+  readonly #deps: ActivityDeps;
+  readonly #timeline: Timeline;
+  /** By broker and time. */
+  readonly #samples = new Map<string, Sample>();
+  readonly #open: BrokerStream<null, never, Report>;
+  readonly #senders = new Map<BrokerId, MessageStream<never>>();
+  readonly #receivers = new Set<MessageStream<Report>>();
+  #timer: TimerHandle | undefined;
+  /** Changes before that are old ones, which the broker replays. */
+  #wasInformed = false;
+
+  constructor(deps: ActivityDeps) {
+    this.#deps = deps;
+    this.#timeline = new Timeline(() => deps.clock.wallMs());
+    this.#open = deps.brokerCalls.defineStream('activity', (_: null, stream: MessageStream<Report>) => {
+      this.#receivers.add(stream);
+      stream.send({ samples: [...this.#samples.values()], events: this.#timeline.events });
+      return { onMessage: () => undefined, onEnd: () => void this.#receivers.delete(stream) };
+    });
+  }
+
+  describe(caller: Caller, sinceMs: number): { readonly samples: readonly Sample[]; readonly events: readonly ToldEvent[] } {
+    const { access } = this.#deps;
+    access.check(caller, 'describeCluster', 'cluster');
+    const isVisible = ({ topic }: ClusterEvent): boolean => topic === undefined || access.allows(caller, 'describeTopic', 'topic', topic);
+    return {
+      samples: [...this.#samples.values()].filter(({ timeMs }) => timeMs > sinceMs).sort((a, b) => a.timeMs - b.timeMs),
+      events: this.#timeline.events.filter(isVisible).map(tell),
+    };
+  }
+
+  start(): void {
+    this.#deps.publisher.onController((active) => {
+      if (active !== undefined && this.#wasInformed) this.#timeline.controllerChanged(active.id);
+    });
+    this.#sampleLater(trafficMeter(this.#deps));
+  }
+
+  imageChanged(delta: MetadataDelta, image: ClusterImage): void {
+    if (this.#wasInformed) this.#timeline.imageChanged(delta, image);
+    this.#connect();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    for (const stream of [...this.#senders.values(), ...this.#receivers]) stream.cancel(new RpcError('UNAVAILABLE', 'the broker is stopping'));
+  }
+
+  #sampleLater(measure: () => Traffic): void {
+    const { clock, timers, nodeId } = this.#deps;
+    const timeMs = (Math.round(clock.wallMs() / SAMPLE_MS) + 1) * SAMPLE_MS;
+    this.#timer = timers.after(timeMs - clock.wallMs(), () => {
+      const report = { samples: [{ broker: nodeId, timeMs, ...measure() }], events: [] };
+      this.#keep(report);
+      for (const stream of this.#receivers) if (stream.queuedBytes() === 0) stream.send(report);
+      for (const [key, sample] of this.#samples) if (sample.timeMs <= timeMs - KEPT_MS) this.#samples.delete(key);
+      this.#connect();
+      this.#sampleLater(measure);
+    });
+  }
+
+  #connect(): void {
+    const { image, nodeId, clock, standing } = this.#deps;
+    const { lostMs } = this.#timeline;
+    this.#wasInformed = standing.isInformed;
+    if (this.#timer === undefined || levelOf(image().features, METADATA_VERSION) < HTTP_LEVEL) return;
+    for (const { id, fenced } of image().brokers.values()) {
+      if (id === nodeId || fenced || this.#senders.has(id)) continue;
+      const onMessage = (report: Report): void => {
+        lostMs.delete(id);
+        this.#keep(report);
+      };
+      const onEnd = (): void => {
+        this.#senders.delete(id);
+        if (!lostMs.has(id) && image().brokers.get(id)?.fenced === false) lostMs.set(id, clock.wallMs());
+      };
+      this.#senders.set(id, this.#open(id, null, { onMessage, onEnd }));
+    }
+  }
+
+  #keep({ samples, events }: Report): void {
+    for (const sample of samples) this.#samples.set(`${sample.broker} ${sample.timeMs}`, sample);
+    this.#timeline.adopt(events);
+  }
+}

@@ -1,0 +1,83 @@
+/**
+ * Filters in the Common Expression Language. It is interpreted, and reaches nothing but the record. Its cost
+ * is bounded in two ways: a watchdog ends a slow expression, and macros cannot be nested or chained so deeply that
+ * they double a text again and again.
+ */
+import { Script, createContext } from 'node:vm';
+import { celEnv, isCelError, parse, plan } from '@bufbuild/cel';
+import type { CelInput } from '@bufbuild/cel';
+import { utf8Decode } from '@relevo/base/bytes';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { ConsumedRecord } from '../relay/records.ts';
+
+/** Well below the time after which other nodes miss this one. */
+const WATCHDOG_MS = 250;
+const MACRO_DEPTH_MAX = 2;
+const ADDITIONS_MAX = 8;
+
+const textOf = (bytes: Uint8Array | undefined): string | null => (bytes === undefined ? null : utf8Decode(bytes));
+
+const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> = {
+  key: ({ key }) => textOf(key),
+  value: ({ value }) => parsed(textOf(value)),
+  text: ({ value }) => textOf(value) ?? '',
+  headers: ({ headers }) => new Map(headers.map(({ key, value }) => [key, textOf(value)])),
+  partition: ({ partition }) => BigInt(partition),
+  offset: ({ offset }) => BigInt(offset),
+  timestamp: ({ timestampMs }) => BigInt(timestampMs),
+};
+
+const ENVIRONMENT = celEnv();
+/** `node:vm` is no sandbox here. It is only the one way to interrupt a function. */
+const CALL = new Script('work()');
+const CONTEXT = createContext();
+
+export interface CelFilter {
+  readonly matches: (record: ConsumedRecord) => boolean | string;
+  readonly guard: (work: () => void) => void;
+}
+
+export function compileCel(source: string): CelFilter {
+  const used = Object.entries(VARIABLES).filter(([name]) => source.includes(name));
+  const evaluate = guard(() => {
+    const tree = parse(source);
+    if (additionsIn(tree.expr, 0) > ADDITIONS_MAX) throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
+    return plan(ENVIRONMENT, tree);
+  });
+  const matches: CelFilter['matches'] = (record) => {
+    const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));
+    if (typeof result === 'boolean') return result;
+    return isCelError(result) ? result.message : 'the result is neither true nor false';
+  };
+  return { matches, guard };
+}
+
+function guard<Result>(work: () => Result): Result {
+  try {
+    return CALL.runInContext(Object.assign(CONTEXT, { work }), { timeout: WATCHDOG_MS }) as Result;
+  } catch (error) {
+    const isSlow = Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT';
+    const why = isSlow ? `it took more than ${WATCHDOG_MS} ms for one step: simplify it` : messageOf(error);
+    throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${why}`);
+  } finally {
+    CONTEXT['work'] = undefined;
+  }
+}
+
+/** Throws if macros are too deep. */
+function additionsIn(node: unknown, depth: number): number {
+  if (depth > MACRO_DEPTH_MAX) throw new RangeError(`nest or chain at most ${MACRO_DEPTH_MAX} macros such as exists and map`);
+  if (typeof node !== 'object' || node === null) return node === '_+_' ? 1 : 0;
+  const inner = 'loopStep' in node ? depth + 1 : depth;
+  return Object.values(node).reduce((sum: number, child) => sum + additionsIn(child, inner), 0);
+}
+
+function parsed(text: string | null): CelInput {
+  // A failed parse is slow.
+  if (text === null || !/^\s*([[{"]|(-?[\d.eE+-]+|true|false)\s*$)/.test(text)) return text;
+  try {
+    return JSON.parse(text) as CelInput;
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,38 @@
+/** The services with which people look into a cluster. */
+import { Activity } from './activity.ts';
+import type { ActivityDeps } from './activity.ts';
+import { DeadLetters } from './dead-letters.ts';
+import { Fates } from './fates.ts';
+import type { FatesDeps } from './fates.ts';
+import { Overview } from './overview.ts';
+import type { OverviewDeps } from './overview.ts';
+import { Redrives } from './redrives.ts';
+import type { RedrivesDeps } from './redrives.ts';
+import { Scanner } from './scanner.ts';
+import type { ScannerDeps } from './scanner.ts';
+import { Search } from './search.ts';
+import type { SearchDeps } from './search.ts';
+
+export interface InspectionServices {
+  readonly activity: Activity;
+  readonly overview: Overview;
+  readonly search: Search;
+  readonly deadLetters: DeadLetters;
+  readonly redrives: Redrives;
+  readonly fates: Fates;
+}
+
+type Deps = ActivityDeps & FatesDeps & OverviewDeps & RedrivesDeps & ScannerDeps & SearchDeps;
+
+export function createInspection(below: Omit<Deps, 'scanner' | keyof InspectionServices>): InspectionServices {
+  const deps = { ...below, scanner: new Scanner(below), overview: new Overview(below) };
+  const deadLetters = new DeadLetters(deps);
+  return {
+    activity: new Activity(deps),
+    overview: deps.overview,
+    search: new Search(deps),
+    deadLetters,
+    redrives: new Redrives(deps),
+    fates: new Fates({ ...deps, deadLetters }),
+  };
+}

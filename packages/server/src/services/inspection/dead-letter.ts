@@ -1,0 +1,49 @@
+/** Reads the headers of a dead letter. Queues and the SDK's consumers each have their own. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { DEAD_LETTER_HEADER_PREFIX } from '@relevo/base/queue-headers';
+import { redriveId } from '@relevo/client-core/work/redrive-id';
+import type { TopicImage } from '@relevo/controller/image';
+import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
+import type { ConsumedRecord, RecordHeader } from '../relay/records.ts';
+
+const PREFIXES = [DEAD_LETTER_HEADER_PREFIX, 'dead-letter.'];
+
+export interface DeadLetter {
+  /** Empty: a consumer without a group. */
+  readonly group: string;
+  /** These three say where the record was. */
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly error: string;
+  /** 0: unknown. */
+  readonly attempts: number;
+  /** Those of the original record. */
+  readonly headers: readonly RecordHeader[];
+}
+
+/** A dead letter can fail again and get more headers, so the last ones count. */
+export function deadLetterIn({ headers }: ConsumedRecord): DeadLetter | undefined {
+  const origin = headers.findLast(({ key }) => PREFIXES.some((one) => key === `${one}topic`));
+  if (origin === undefined) return undefined;
+  const prefix = origin.key.slice(0, -'topic'.length);
+  const read = (name: string): string => utf8Decode(headers.findLast(({ key }) => key === prefix + name)?.value ?? new Uint8Array());
+  const number = (name: string): number => (/^\d{1,15}$/.test(read(name)) ? Number(read(name)) : -1);
+  if (read('topic') === '' || number('partition') < 0) return undefined;
+  return {
+    group: read('group'),
+    topic: read('topic'),
+    partition: number('partition'),
+    offset: number('offset'),
+    error: read('error') || read('last-error') || read('reason'),
+    attempts: Math.max(0, number('attempts')),
+    headers: headers.filter(({ key }) => !key.startsWith(prefix)),
+  };
+}
+
+/** The group whose offsets say how far dead letters were sent back. `relevo queue redrive` uses the same. */
+export const positionGroup = (topic: TopicImage, group: string): string => redriveId(group || `${topic.name}:`);
+
+/** The metadata is the id of the topic, unless an operator has set the offset. */
+export const isPositionIn = ({ name, id }: TopicImage, { topic, metadata }: CommittedOffset): boolean =>
+  topic === name && (metadata === id || metadata === '');

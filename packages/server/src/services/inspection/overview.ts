@@ -1,0 +1,140 @@
+/** Collects what each broker knows only about itself. One that does not answer soon is left out. */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
+import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
+import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
+import { CLUSTER } from '../access.ts';
+import type { Known } from '../access.ts';
+import type { BrokerSettings } from '../broker-settings.ts';
+import type { Caller } from '../caller.ts';
+import type { GroupLag, LagHistory } from '../groups/lag-history.ts';
+import type { LogDirs } from '../log-dirs.ts';
+import { NO_MEMBER } from '../stateless/group-leases.ts';
+
+const DEADLINE_MS = 1_500;
+
+export interface LogFigures {
+  readonly startOffset: number;
+  readonly endOffset: number;
+  /** Undefined: the caller may not describe the cluster. */
+  readonly sizeBytes: number | undefined;
+}
+
+export type Logs = (topic: string, partition: number, broker: number) => LogFigures | undefined;
+
+export interface DiskUse {
+  readonly usedBytes: number;
+  readonly freeBytes: number;
+}
+
+export type GroupOffset = CommittedOffset & { readonly group: string };
+
+/** Short, because a broker may have thousands. */
+type TopicLogs = readonly [topic: string, logs: Readonly<Record<number, readonly [start: number, end: number, bytes: number]>>];
+
+type AskAll<Request, Response> = (request: Request) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
+
+export interface OverviewDeps extends Known {
+  readonly brokerCalls: BrokerCalls;
+  readonly brokerSettings: BrokerSettings;
+  readonly logs: LogDirs;
+  readonly groups: GroupHost;
+  readonly lagHistory: LagHistory;
+}
+
+export class Overview {
+  readonly #deps: OverviewDeps;
+  readonly #logs: AskAll<readonly string[], readonly TopicLogs[]>;
+  readonly #disks: AskAll<undefined, DiskUse>;
+  readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
+  readonly #offsets: AskAll<string, readonly GroupOffset[]>;
+  readonly #settings: BrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
+
+  constructor(deps: OverviewDeps) {
+    this.#deps = deps;
+    this.#logs = this.#define('logs', async (topics) => logsHere(deps, topics));
+    this.#disks = this.#define('disks', async () => diskHere(deps));
+    this.#lags = this.#define('lags', async (group) => lagsHere(deps, group));
+    this.#offsets = this.#define('offsets', (topic) => offsetsHere(deps, topic));
+    this.#settings = deps.brokerCalls.define('overview.settings', (id) => deps.brokerSettings.describe(CLUSTER, id));
+  }
+
+  /** `topics` empty: all that the caller may see. */
+  async logs(caller: Caller, topics: readonly string[] = []): Promise<Logs> {
+    const { access } = this.#deps;
+    const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
+    const isVisible = ([topic]: TopicLogs): boolean => access.allows(caller, 'listOffsets', 'topic', topic);
+    const brokers = new Map([...(await this.#logs(topics)).answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
+    return (topic, partition, broker) => {
+      const log = brokers.get(broker)?.get(topic)?.[partition];
+      return log && { startOffset: log[0], endOffset: log[1], sizeBytes: hasSizes ? log[2] : undefined };
+    };
+  }
+
+  async disks(caller: Caller): Promise<ReadonlyMap<number, DiskUse>> {
+    this.#deps.access.check(caller, 'describeCluster', 'cluster');
+    return (await this.#disks(undefined)).answers;
+  }
+
+  /** With the history for one `group`, or without it for all. The caller must see all topics of a group. */
+  async lags(caller: Caller, group?: string): Promise<ReadonlyMap<string, GroupLag>> {
+    const { access } = this.#deps;
+    const all = [...(await this.#lags(group)).answers.values()].flat();
+    const isVisible = (lag: GroupLag): boolean =>
+      access.allows(caller, 'describeGroup', 'group', lag.group) && lag.topics.every((topic) => access.allows(caller, 'describeGroup', 'topic', topic));
+    return new Map(all.filter(isVisible).map((lag) => [lag.group, lag]));
+  }
+
+  /** `broker` undefined: those of the cluster. */
+  async settings(caller: Caller, broker: number | undefined): Promise<readonly DescribedBrokerSetting[]> {
+    const { access, image, brokerSettings } = this.#deps;
+    if (broker === undefined) return brokerSettings.describe(caller, undefined);
+    access.check(caller, 'describeSettings', 'cluster');
+    const id = brokerId(broker);
+    if (image().brokers.has(id)) return this.#settings(id, id);
+    throw new ApiError('RESOURCE_NOT_FOUND', `there is no broker ${id}: use one of ${[...image().brokers.keys()].join(', ')}`);
+  }
+
+  /** For services: the offsets of all groups in a topic. */
+  async offsetsIn(topic: string): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {
+    const { answers, isComplete } = await this.#offsets(topic);
+    return { offsets: [...answers.values()].flat(), isComplete };
+  }
+
+  #define<Request, Response>(name: string, handler: (request: Request) => Promise<Response>): AskAll<Request, Response> {
+    // A missed deadline can end the stream, which must not hit other calls.
+    const call = this.#deps.brokerCalls.define(`overview.${name}`, handler, { lane: 'overview' });
+    return async (request) => {
+      const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
+      const answers = new Map<number, Response>();
+      await Promise.allSettled(live.map(async ({ id }) => answers.set(id, await call(id, request, DEADLINE_MS))));
+      return { answers, isComplete: answers.size === live.length };
+    };
+  }
+}
+
+const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[] =>
+  logs.describe(CLUSTER, topics).topics.map(({ topic, partitions }) => [
+    topic,
+    Object.fromEntries(partitions.filter(({ unavailable }) => unavailable === '').map((log) => [log.partition, [log.logStartOffset, log.logEndOffset, log.sizeBytes]])),
+  ]);
+
+function diskHere({ logs }: OverviewDeps): DiskUse {
+  const { freeBytes, topics } = logs.describe(CLUSTER, []);
+  return { freeBytes, usedBytes: topics.flatMap(({ partitions }) => partitions).reduce((sum, log) => sum + log.sizeBytes, 0) };
+}
+
+const lagsHere = ({ lagHistory: { groups } }: OverviewDeps, group: string | undefined): GroupLag[] =>
+  group === undefined ? [...groups.values()].map((lag) => ({ ...lag, history: [] })) : [groups.get(group) ?? []].flat();
+
+async function offsetsHere({ groups }: OverviewDeps, topic: string): Promise<GroupOffset[]> {
+  const listed = (await groups.listHere()).filter(({ type }) => type !== 'share');
+  const found = listed.map(async ({ group }) => {
+    const offsets = await groups.callHere('fetchOffsets', { group, topics: undefined, ...NO_MEMBER });
+    return offsets.filter((at) => at.topic === topic).map((at) => ({ group, ...at }));
+  });
+  return (await Promise.all(found)).flat();
+}

@@ -1,0 +1,130 @@
+/** Goes through the committed records of a partition in short slices. All scans of a broker share one part of its time. */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { partitionImage } from '../../metadata/partition-image.ts';
+import type { FetchedBatches, Leaders } from '../../peers/leaders.ts';
+import type { ReadEnd } from '../fetches.ts';
+import { pause } from '../patience.ts';
+import type { Produces } from '../produces.ts';
+import { BatchDecoder } from '../relay/decoded-batches.ts';
+import type { BatchDecoderDeps } from '../relay/decoded-batches.ts';
+import type { ConsumedRecord } from '../relay/records.ts';
+import type { PartitionAddress } from '../topics.ts';
+
+const READ_BYTES = 512 * 1024;
+const SLICE_MS = 10;
+/** The pause after a slice, as a multiple of its time: while producers write to this broker, and otherwise. */
+const PAUSE_FACTOR = { busy: 11, idle: 0.5 };
+const BUSY_MS = 1_000;
+const SCANS_MAX = 32;
+
+export interface Scan extends PartitionAddress {
+  readonly end: number;
+  /** The next offset, and how many bytes were read. The scan updates both, so they also hold after an error. */
+  to: number;
+  bytes: number;
+}
+
+export interface Visitor {
+  /** Monotonic. The first slice runs anyway, so that every call gets further. */
+  readonly untilMs: number;
+  /** False: stop after this record. */
+  readonly visit: (record: ConsumedRecord) => boolean;
+  /** Runs each slice. */
+  readonly guard?: ((slice: () => void) => void) | undefined;
+}
+
+export interface ScannerDeps extends BatchDecoderDeps {
+  readonly clock: Clock;
+  readonly image: () => ClusterImage;
+  readonly leaders: Leaders;
+  readonly produces: Pick<Produces, 'lastArrivalMs'>;
+}
+
+export class Scanner {
+  readonly #deps: ScannerDeps;
+  readonly #decoder: BatchDecoder;
+  #readyMs = 0;
+  #scans = 0;
+
+  constructor(deps: ScannerDeps) {
+    this.#deps = deps;
+    this.#decoder = new BatchDecoder(deps);
+  }
+
+  /** False: the visitor has had enough, or its time is over. */
+  async scan(scan: Scan, visitor: Visitor): Promise<boolean> {
+    if (this.#scans >= SCANS_MAX) throw new ApiError('THROTTLED', `this broker runs ${SCANS_MAX} searches already: try again later`);
+    this.#scans++;
+    try {
+      while (scan.to < scan.end) if (!(await this.#step(scan, visitor))) return false;
+      return true;
+    } finally {
+      this.#scans--;
+    }
+  }
+
+  /** At least the batch with this offset, if there is one. */
+  async read({ topicId, partition }: PartitionAddress, offset: number, upTo: ReadEnd, maxBytes = 1): Promise<FetchedBatches> {
+    const at = { topicId, partition, offset, maxBytes, lastEpoch: undefined, damaged: false };
+    const [fetched] = await this.#deps.leaders.fetch(this.leaderOf(at), { partitions: [at], upTo, maxBytes, maxWaitMs: 0 });
+    if (fetched?.kind === 'refused') throw new ApiError(fetched.code, fetched.message);
+    return fetched?.kind === 'records' ? fetched : { topicId, partition, kind: 'records', batches: new Uint8Array(), aborted: [] };
+  }
+
+  /** `next`: the offset after the records. Rejects if the first batch is damaged. */
+  async decode(fetched: FetchedBatches, from: number): Promise<{ readonly records: readonly ConsumedRecord[]; readonly next: number }> {
+    const { batches, damage } = await this.#decoder.decode(fetched, from);
+    if (batches.length === 0 && damage !== undefined) throw new ApiError(damage.wireCode, `the batch at offset ${from} cannot be read: ${damage.message}`);
+    return { records: batches.flatMap(({ records }) => records), next: batches.at(-1)?.nextOffset ?? from };
+  }
+
+  leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
+    const leader = partitionImage(this.#deps.image(), topicId, partition)?.leader ?? NO_BROKER;
+    if (leader !== NO_BROKER) return leader;
+    throw new ApiError('LEADER_NOT_AVAILABLE', `partition ${partition} has no leader: try again later`);
+  }
+
+  async #step(scan: Scan, { untilMs, visit, guard = (slice) => slice() }: Visitor): Promise<boolean> {
+    const { clock } = this.#deps;
+    const { records, next } = await this.#inTurn(async () => {
+      const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
+      scan.bytes += fetched.batches.length;
+      return this.decode(fetched, scan.to);
+    });
+    if (next === scan.to) throw new ApiError('LEADER_NOT_AVAILABLE', `partition ${scan.partition} has nothing at offset ${next} now: try again later`);
+    let at = 0;
+    let goesOn = true;
+    const slice = (): void => {
+      const endMs = clock.monotonicMs() + SLICE_MS;
+      for (let record = records[at]; record !== undefined && goesOn; record = records[at]) {
+        if (record.offset < scan.end) goesOn = visit(record);
+        at++;
+        if (clock.monotonicMs() >= endMs) break;
+      }
+    };
+    do {
+      await this.#inTurn(async () => guard(slice));
+      scan.to = Math.min(scan.end, records[at]?.offset ?? next);
+      goesOn &&= clock.monotonicMs() < untilMs;
+    } while (goesOn && at < records.length);
+    return goesOn;
+  }
+
+  async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+    const { clock, timers, produces } = this.#deps;
+    await pause(timers, this.#readyMs - clock.monotonicMs());
+    const startMs = clock.monotonicMs();
+    try {
+      return await work();
+    } finally {
+      const nowMs = clock.monotonicMs();
+      const factor = PAUSE_FACTOR[nowMs - produces.lastArrivalMs < BUSY_MS ? 'busy' : 'idle'];
+      // Anything much longer than a slice has mostly waited.
+      this.#readyMs = Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, 10 * SLICE_MS);
+    }
+  }
+}

@@ -1,0 +1,145 @@
+/** Searches a topic at the leaders of its partitions, within a budget. The caller keeps what is covered, and goes on from there. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import type { TopicImage } from '@relevo/controller/image';
+import { partitionForKey } from '@relevo/record/murmur2';
+import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { EARLIEST } from '../groups/log-offsets.ts';
+import type { LogOffsets } from '../groups/log-offsets.ts';
+import { copyOf } from '../relay/decoded-batches.ts';
+import { sizeOf } from '../relay/consumed-messages.ts';
+import type { ConsumedRecord } from '../relay/records.ts';
+import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
+import type { OffsetRange } from '../stateless/pages.ts';
+import { matcherOf } from './record-filter.ts';
+import type { Filter } from './record-filter.ts';
+import type { Scanner } from './scanner.ts';
+
+/** How long a leader may take beyond the budget. */
+const ANSWER_MS = 10_000;
+
+export interface Covered extends OffsetRange {
+  readonly to: number;
+  /** Why it got no further, or what it had to skip. */
+  readonly error?: string | undefined;
+}
+
+export interface SearchRequest {
+  readonly filter: Filter;
+  readonly covered: readonly Covered[];
+  readonly limit: number;
+  readonly budgetMs: number;
+}
+
+export interface Found {
+  readonly records: ConsumedRecord[];
+  readonly covered: Covered[];
+  scannedRecords: number;
+  scannedBytes: number;
+  celErrors: number;
+  celError?: string | undefined;
+}
+
+interface LeaderSearch extends SearchRequest {
+  readonly topic: string;
+  readonly topicId: string;
+}
+
+export interface SearchDeps {
+  readonly nodeId: BrokerId;
+  readonly clock: Clock;
+  readonly access: Access;
+  readonly scanner: Scanner;
+  readonly offsets: LogOffsets;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export class Search {
+  readonly #deps: SearchDeps;
+  readonly #atLeader: BrokerCall<LeaderSearch, Found>;
+
+  constructor(deps: SearchDeps) {
+    this.#deps = deps;
+    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#here(request), { lane: 'search' });
+  }
+
+  async run(caller: Caller, topic: TopicImage, request: SearchRequest): Promise<Found> {
+    this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
+    await matcherOf(request.filter);
+    const parts = await Promise.all(
+      [...this.#byLeader(topic, request)].map(([leader, covered]) =>
+        this.#atLeader(leader, { ...request, topic: topic.name, topicId: topic.id, covered }, request.budgetMs + ANSWER_MS).catch((error: unknown) => {
+          if (!(error instanceof ApiError) || !error.retriable) throw error;
+          return nothingIn(covered.map((range) => ({ ...range, error: error.message })));
+        }),
+      ),
+    );
+    const records = parts.flatMap((part) => part.records);
+    const reached = new Map([request, ...parts].flatMap(({ covered }) => covered.map((range) => [range.partition, range] as const)));
+    // Each leader may have used the whole limit. The next request finds the rest again.
+    const firstLeft = new Map(records.splice(request.limit).reverse().map(({ partition, offset }) => [partition, offset]));
+    const sum = (pick: (part: Found) => number): number => parts.reduce((total, part) => total + pick(part), 0);
+    return {
+      records,
+      covered: [...reached.values()].map((range) => ({ ...range, to: firstLeft.get(range.partition) ?? range.to })),
+      scannedRecords: sum((part) => part.scannedRecords),
+      scannedBytes: sum((part) => part.scannedBytes),
+      celErrors: sum((part) => part.celErrors),
+      celError: parts.find(({ celError }) => celError !== undefined)?.celError,
+    };
+  }
+
+  /** The partition of a key comes first, but is only a guess: clients hash in different ways. */
+  #byLeader(topic: TopicImage, { covered, filter: { key } }: SearchRequest): ReadonlyMap<BrokerId, readonly Covered[]> {
+    const likely = key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
+    const byLeader = new Map<BrokerId, Covered[]>();
+    for (const range of covered.filter(({ to, end }) => to < end)) {
+      checkPartition(topic, range.partition);
+      const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
+      const broker = leader === NO_BROKER ? this.#deps.nodeId : leader;
+      const led = byLeader.get(broker) ?? [];
+      led.splice(range.partition === likely ? 0 : led.length, 0, range);
+      byLeader.set(broker, led);
+    }
+    return byLeader;
+  }
+
+  async #here({ topic, topicId, filter, covered, limit, budgetMs }: LeaderSearch): Promise<Found> {
+    const { clock, scanner, offsets } = this.#deps;
+    const { matches, guard } = await matcherOf(filter);
+    const untilMs = clock.monotonicMs() + budgetMs;
+    const found = nothingIn([]);
+    let bytes = 0;
+    const visit = (record: ConsumedRecord): boolean => {
+      const verdict = matches(record);
+      found.scannedRecords++;
+      if (verdict === true) {
+        // A view would keep the whole read alive.
+        found.records.push(copyOf(record));
+        bytes += sizeOf(record);
+      } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
+      return found.records.length < limit && bytes < PAGE_BYTES;
+    };
+    for (const range of covered) {
+      const scan = { ...range, topicId, bytes: 0 };
+      const goesOn = await scanner.scan(scan, { untilMs, visit, guard }).catch(async (error: unknown) => {
+        if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
+        scan.error = messageOf(error);
+        // Retention was faster.
+        if (error.code === 'OFFSET_OUT_OF_RANGE') scan.to = Math.min(scan.end, Math.max(scan.to, await offsets.find(topic, range.partition, EARLIEST)));
+        return clock.monotonicMs() < untilMs;
+      });
+      found.scannedBytes += scan.bytes;
+      found.covered.push({ ...range, to: scan.to, error: scan.error });
+      if (!goesOn) break;
+    }
+    return found;
+  }
+}
+
+const nothingIn = (covered: Covered[]): Found => ({ records: [], covered, scannedRecords: 0, scannedBytes: 0, celErrors: 0 });

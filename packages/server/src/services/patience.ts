@@ -1,0 +1,21 @@
+/** Waiting, for services whose clients have no SDK that would repeat a call. */
+import { ERRORS } from '@relevo/base/errors';
+import type { ApiError } from '@relevo/base/errors';
+import type { Ports, Timers } from '@relevo/base/ports';
+import { retrying } from '../shares/retries.ts';
+
+/** Longer than any failover. */
+const PATIENCE_MS = 10_000;
+
+export type PatienceDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
+
+/** Repeats `call` after errors that a failover causes. A missing topic or a full broker is reported at once. */
+export function patiently<Result>(deps: PatienceDeps, call: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
+  const endMs = deps.clock.monotonicMs() + PATIENCE_MS;
+  const goesOn = ({ code }: ApiError): boolean =>
+    !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) && signal?.aborted !== true && deps.clock.monotonicMs() < endMs;
+  return retrying(deps, goesOn, call);
+}
+
+export const pause = (timers: Timers, ms: number): Promise<void> =>
+  new Promise((resume) => void (ms < 1 ? timers.soon(resume) : timers.after(ms, resume)));

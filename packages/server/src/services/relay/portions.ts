@@ -1,0 +1,51 @@
+/** Divides the records of a call among partitions and batches. */
+import { ApiError } from '@relevo/base/errors';
+import { partitionForKey } from '@relevo/record/murmur2';
+import { jobRecord, runsOf } from './plain-jobs.ts';
+import type { Job, JobRecord, Written } from './plain-jobs.ts';
+import type { PlainRecord, Receipt } from './records.ts';
+
+/** All that a broker decides about a call. The same records and layout give the same batches. */
+export interface Layout {
+  readonly partitions: number;
+  /** The partition for records without a key. */
+  readonly unkeyed: number;
+  readonly wallMs: number;
+  readonly batchBytes: number;
+}
+
+/** The records of one call for one batch. */
+export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & { readonly partition: number };
+
+/** Keeps the order within each partition. `advice`: what to do about a record that is too large. */
+export function portionsOf(topic: string, records: readonly PlainRecord[], layout: Layout, advice = 'see its max.message.bytes'): Portion[] {
+  const limit = { topic, bytes: layout.batchBytes, advice };
+  const byPartition = new Map<number, JobRecord[]>();
+  records.forEach((record, index) => {
+    const partition = partitionOf(topic, record, layout);
+    const own = jobRecord(record, index, layout.wallMs, limit);
+    const others = byPartition.get(partition);
+    if (others === undefined) byPartition.set(partition, [own]);
+    else others.push(own);
+  });
+  return [...byPartition].flatMap(([partition, own]) =>
+    runsOf(own, limit.bytes).map((run) => ({ partition, batchBytesMax: limit.bytes, ...run })),
+  );
+}
+
+function partitionOf(topic: string, { partition, key }: PlainRecord, { partitions, unkeyed }: Layout): number {
+  if (partition === undefined) return key === undefined ? unkeyed : partitionForKey(key, partitions);
+  if (partition >= 0 && partition < partitions) return partition;
+  const message = `${topic} has no partition ${partition}: it has 0 to ${partitions - 1}`;
+  throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+}
+
+export const receiptsOf = (
+  { partition, records }: Portion,
+  { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn, tokens }: Omit<Written, 'kind' | 'repeatedTimestampMs'>,
+): Receipt[] =>
+  records.map(({ timestampMs: own }, at): Receipt => {
+    const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : own;
+    const token = tokens?.[at];
+    return { partition, offset: baseOffset + at, leaderEpoch, timestampMs, syncedOn, token };
+  });

@@ -1,0 +1,65 @@
+/** The services for clients that keep no connection, and may ask another broker each time. */
+import { brokerId } from '@relevo/base/ids';
+import { HTTP_LEVEL } from '@relevo/controller/features';
+import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
+import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import type { Component } from '../../component.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { Coordinators } from '../../coordinators/coordinators.ts';
+import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
+import { GroupLeases } from './group-leases.ts';
+import type { GroupLeasesDeps } from './group-leases.ts';
+import { GroupTakes } from './group-takes.ts';
+import type { GroupTakesDeps } from './group-takes.ts';
+import { JobTakes } from './job-takes.ts';
+import type { JobTakesDeps } from './job-takes.ts';
+import { KeyedSends } from './keyed-sends.ts';
+import type { KeyedSendsDeps } from './keyed-sends.ts';
+import { Pages } from './pages.ts';
+import type { PagesDeps } from './pages.ts';
+
+export interface StatelessServices {
+  readonly pages: Pages;
+  readonly keyedSends: KeyedSends;
+  readonly groupTakes: GroupTakes;
+  readonly jobTakes: JobTakes;
+}
+
+type Deps = CoordinatorsDeps & GroupLeasesDeps & GroupTakesDeps & JobTakesDeps & KeyedSendsDeps & PagesDeps;
+
+export function createStateless(config: NodeConfig, deps: Omit<Deps, 'keys' | 'pages' | 'leases'>): StatelessServices & { readonly component: Component } {
+  const keys = keyCoordinators(config, deps);
+  const pages = new Pages(deps);
+  const leases = new GroupLeases(deps);
+  const jobTakes = new JobTakes(deps);
+  const stop = (): void => {
+    jobTakes.stop();
+    leases.stop();
+    keys.stop();
+  };
+  return {
+    pages,
+    jobTakes,
+    keyedSends: new KeyedSends({ ...deps, keys }),
+    groupTakes: new GroupTakes({ ...deps, pages, leases }),
+    component: { name: 'services without a connection', stop },
+  };
+}
+
+function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<KeyCalls> {
+  const replicationSetting = 'transaction.state.log.replication.factor';
+  // An unfinished request relies on the logs to remember its producer.
+  const retentionMs = Math.min(config['http.idempotency.retention.ms'], config['producer.id.expiration.ms']);
+  return new Coordinators<KeyCalls>(deps, {
+    topic: '__relevo_idempotency',
+    brokerId: brokerId(config['node.id']),
+    level: HTTP_LEVEL,
+    partitions: 3,
+    replicationFactor: config[replicationSetting],
+    segmentBytes: config['transaction.state.log.segment.bytes'],
+    // A key whose tombstone is missed only expires again.
+    topicConfig: { 'delete.retention.ms': '600000' },
+    names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
+    newShard: () => new KeyShard({ retentionMs, bytesMax: config['http.idempotency.max.bytes'] }),
+  });
+}

@@ -1,0 +1,136 @@
+/**
+ * A group for callers that are not members. Each step can go through another broker:
+ *
+ *     read the free partitions from their committed offsets ──> lease those with records ──> commit
+ */
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import type { TopicImage } from '@relevo/controller/image';
+import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import type { GroupHost } from '../../coordinators/group-host.ts';
+import type { BrokerCalls } from '../../peers/broker-calls.ts';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import { patiently, pause } from '../patience.ts';
+import type { PatienceDeps } from '../patience.ts';
+import type { ConsumedRecord } from '../relay/records.ts';
+import { NO_OFFSET } from './group-leases.ts';
+import type { GroupLeases, GroupProgress, InGroup, Taken } from './group-leases.ts';
+import type { PageRequest, Pages } from './pages.ts';
+
+/** A waiting take looks for partitions that have become free this often. */
+const LOOK_MS = 250;
+/** A take that does not wait tries this often if others are faster. */
+const ROUNDS_MIN = 10;
+
+export interface GroupTake extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal'> {
+  readonly start: 'earliest' | 'latest';
+  readonly leaseMs: number;
+}
+
+export interface TakenRecords {
+  readonly records: readonly ConsumedRecord[];
+  readonly taken: Taken;
+}
+
+export interface GroupTakesDeps extends PatienceDeps {
+  readonly access: Access;
+  readonly pages: Pages;
+  readonly leases: GroupLeases;
+  readonly groups: Pick<GroupHost, 'locate'>;
+  readonly brokerCalls: BrokerCalls;
+}
+
+export class GroupTakes {
+  readonly #deps: GroupTakesDeps;
+  readonly #progress: (where: InGroup) => Promise<GroupProgress>;
+  readonly #acquire: (taken: Taken & { readonly leaseMs: number }) => Promise<Taken['spans']>;
+  readonly #commit: (taken: Taken) => Promise<boolean>;
+
+  constructor(deps: GroupTakesDeps) {
+    const { leases } = deps;
+    this.#deps = deps;
+    this.#progress = atCoordinator(deps, 'leases.progress', (where) => leases.progress(where));
+    this.#acquire = atCoordinator(deps, 'leases.acquire', (taken) => leases.acquire(taken, taken.leaseMs));
+    this.#commit = atCoordinator(deps, 'leases.commit', (taken) => leases.commit(taken));
+  }
+
+  /** Undefined: no free partition has records. */
+  async take(caller: Caller, request: GroupTake): Promise<TakenRecords | undefined> {
+    const { clock, pages } = this.#deps;
+    const endMs = clock.monotonicMs() + request.waitMs;
+    for (let round = 1; !request.signal.aborted; round++) {
+      this.#check(caller, request);
+      const topic = await pages.open(caller, request.topic);
+      const waitMs = Math.min(LOOK_MS, Math.max(0, endMs - clock.monotonicMs()));
+      const outcome = await this.#round(caller, topic, { ...request, waitMs });
+      if (typeof outcome === 'object') return outcome;
+      if (waitMs === 0 && (outcome === 'nothing' || round >= ROUNDS_MIN)) break;
+    }
+    return undefined;
+  }
+
+  async commit(caller: Caller, taken: Taken): Promise<void> {
+    this.#check(caller, taken);
+    if (await this.#commit(taken)) return;
+    const message = 'nothing was committed: the lease has ended and another take has got these records, or the offsets of the group have moved. Take again';
+    throw new ApiError('INVALID_RECORD_STATE', message);
+  }
+
+  #check(caller: Caller, { group, topic }: InGroup): void {
+    this.#deps.access.check(caller, 'commitOffsets', 'group', group);
+    this.#deps.access.check(caller, 'commitOffsets', 'topic', topic);
+    checkGroupId(group);
+  }
+
+  async #round(caller: Caller, topic: TopicImage, request: GroupTake): Promise<TakenRecords | 'nothing' | 'again'> {
+    const { pages, random, timers } = this.#deps;
+    const take = { group: request.group, topic: topic.name, topicId: topic.id, id: uuidFromBytes(random.bytes(16)) };
+    const { offsets, leased } = await this.#progress(take);
+    const committed = new Map(offsets);
+    if (committed.size < topic.partitions.length) return this.#place(take, topic, committed, request);
+    const free = offsets.filter(([partition]) => !leased.includes(partition));
+    if (free.length === 0) await pause(timers, request.waitMs);
+    free.push(...free.splice(0, Math.floor(random.float() * free.length)));
+    const positions = new Map(free.map(([partition, offset]) => [partition, { offset, leaderEpoch: -1 }]));
+    const page = await pages.read(caller, { ...request, topic, positions, upTo: 'stable' }).catch((error: unknown) => {
+      if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+    });
+    if (page === undefined) return this.#place(take, topic, committed, request);
+    const read = free
+      .map(([partition, from]) => [partition, from, page.positions.get(partition)?.offset ?? from] as const)
+      .filter(([, from, to]) => to > from);
+    if (read.length === 0) return 'nothing';
+    const taken = { ...take, spans: await this.#acquire({ ...take, spans: read, leaseMs: request.leaseMs }) };
+    const granted = new Set(taken.spans.map(([partition]) => partition));
+    const records = page.records.filter(({ partition }) => granted.has(partition));
+    // Markers and aborted records need no caller.
+    if (records.length === 0) await this.#commit(taken);
+    else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
+    else return { records, taken };
+    return 'again';
+  }
+
+  /** Commits an offset for each partition that has none, or one that is not in its log any more. */
+  async #place(take: Omit<Taken, 'spans'>, topic: TopicImage, committed: ReadonlyMap<number, number>, { start }: GroupTake): Promise<'again'> {
+    const { pages } = this.#deps;
+    // A partition that was added later is read from its beginning.
+    const ranges = await (committed.size === 0 ? pages.ranges(topic, start) : pages.ranges(topic, 'earliest', undefined, 'committed'));
+    const spans = ranges.flatMap(({ partition, from, end }) => {
+      const offset = committed.get(partition) ?? NO_OFFSET;
+      return offset < from || offset > end ? [[partition, offset, from] as const] : [];
+    });
+    await this.#commit({ ...take, spans });
+    return 'again';
+  }
+}
+
+/** Defines a call that goes to the coordinator of its group, also across a failover. */
+export function atCoordinator<Request extends { readonly group: string }, Response>(
+  deps: PatienceDeps & Pick<GroupTakesDeps, 'groups' | 'brokerCalls'>,
+  name: string,
+  handler: (request: Request) => Promise<Response>,
+): (request: Request) => Promise<Response> {
+  const call = deps.brokerCalls.define(name, handler);
+  return (request) => patiently(deps, async () => call((await deps.groups.locate(request.group)).brokerId, request));
+}

@@ -1,0 +1,173 @@
+/**
+ * Queues for workers without a connection. Each take is a holder of its own, and its locks are at the leaders of
+ * the partitions, so any broker can acknowledge its jobs. A broker is one member of the queue for all its takes.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import type { TimerHandle } from '@relevo/base/ports';
+import type { JobAction, JobRecord } from '@relevo/client-core/work/leader-messages';
+import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
+import type { AcquireOutcome, AcquireRequest, ShareMember } from '../../shares/share-io.ts';
+import type { Admin } from '../admin.ts';
+import type { Caller } from '../caller.ts';
+import { pause } from '../patience.ts';
+import { decodeJobs } from '../queues/acquired-jobs.ts';
+import { shareAction } from '../queues/leader-stream.ts';
+import { checkReadable } from '../queues/queue-checks.ts';
+import { QueueMember } from '../queues/queue-member.ts';
+import { admitWorker, checkedAction } from '../queues/queue-stream.ts';
+import type { WorkerDeps } from '../queues/queue-stream.ts';
+import { giveBack } from '../queues/share-source.ts';
+import type { OfCaller, ShareSource } from '../queues/share-source.ts';
+import type { PartitionAddress, Refusal } from '../topics.ts';
+import type { InGroup } from './group-leases.ts';
+import { PAGE_BYTES } from './pages.ts';
+import type { PageRequest } from './pages.ts';
+
+/** A broker leaves a queue this long after its last take. */
+const IDLE_MS = 5_000;
+/** A longer wait consists of several, so that it follows new leaders and partitions. */
+const WAIT_MS = 2_000;
+const RETRY_MS = 50;
+
+export type JobTake = InGroup & Pick<PageRequest, 'limit' | 'waitMs' | 'signal'>;
+
+export interface JobLock extends PartitionAddress {
+  readonly member: string;
+  readonly offset: number;
+}
+
+export interface TakenJob {
+  readonly record: JobRecord;
+  readonly lock: JobLock;
+  readonly attempt: number;
+  readonly lockMs: number;
+}
+
+export interface JobTakesDeps extends WorkerDeps {
+  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly brokerCalls: BrokerCalls;
+  readonly sharesOfLeaders: ShareSource;
+}
+
+interface Membership {
+  readonly member: QueueMember;
+  readonly joined: Promise<void>;
+  timer?: TimerHandle;
+}
+
+export class JobTakes {
+  readonly #deps: JobTakesDeps;
+  readonly #untilMetadata: BrokerCall<number, void>;
+  /** By topic and queue. */
+  readonly #memberships = new Map<string, Membership>();
+
+  constructor(deps: JobTakesDeps) {
+    this.#deps = deps;
+    this.#untilMetadata = deps.brokerCalls.define('untilMetadata', (wanted) => deps.admin.untilImage(({ index }) => index >= wanted));
+  }
+
+  async take(caller: Caller, request: JobTake): Promise<readonly TakenJob[]> {
+    const { clock, timers, image, sharesOfLeaders } = this.#deps;
+    const { group, topic, limit: maxRecords, signal } = request;
+    const endMs = clock.monotonicMs() + request.waitMs;
+    const holder = { caller, group, member: this.#newName(caller) };
+    while (!signal.aborted) {
+      await this.#join(caller, request);
+      const topicId = checkReadable(this.#deps, caller, topic);
+      const partitions = [image().topicsById.get(topicId)?.partitions.map((_, partition) => ({ topicId, partition })) ?? []];
+      const maxWaitMs = Math.min(WAIT_MS, Math.max(0, endMs - clock.monotonicMs()));
+      const outcome = await this.#acquire({ ...holder, partitions, maxRecords, maxBytes: PAGE_BYTES, isStrict: true, maxWaitMs }, signal);
+      if (signal.aborted) {
+        giveBack(sharesOfLeaders, holder, outcome.partitions);
+        break;
+      }
+      const jobs = await this.#decode(holder, outcome);
+      if (jobs.length > 0) return jobs;
+      const refusal = outcome.partitions.find((part) => part.kind === 'refused');
+      const error = refusal && new ApiError(refusal.code, refusal.message);
+      const leftMs = endMs - clock.monotonicMs();
+      // Even a take that does not wait outlasts a failover.
+      if (error !== undefined && (!error.retriable || leftMs < -WAIT_MS)) throw error;
+      if (error !== undefined) await pause(timers, RETRY_MS);
+      else if (leftMs <= 0) break;
+    }
+    return [];
+  }
+
+  /** Resolves when the change is replicated. After REQUEST_TIMED_OUT the outcome is unknown. */
+  async acknowledge(caller: Caller, group: string, { member, offset, ...at }: JobLock, given: JobAction): Promise<void> {
+    const { access, topics, sharesOfLeaders } = this.#deps;
+    access.check(caller, 'takeJobs', 'group', group);
+    const action = topics.refusal(caller, 'takeJobs', at) ?? checkedAction(given);
+    const refusal = await new Promise<Refusal | undefined>((done) => {
+      if ('code' in action) return done(action);
+      const acknowledgements = [{ firstOffset: offset, lastOffset: offset, ...shareAction(action) }];
+      return sharesOfLeaders.acknowledge({ caller, group, member, at, acknowledgements }, done);
+    });
+    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+  }
+
+  stop(): void {
+    for (const key of this.#memberships.keys()) this.#leave(key);
+  }
+
+  #acquire(request: OfCaller<AcquireRequest>, signal: AbortSignal): Promise<AcquireOutcome> {
+    let cancel = (): void => undefined;
+    const outcome = new Promise<AcquireOutcome>((done) => (cancel = this.#deps.sharesOfLeaders.acquire(request, done)));
+    signal.addEventListener('abort', cancel);
+    return outcome.finally(() => signal.removeEventListener('abort', cancel));
+  }
+
+  async #decode(holder: OfCaller<ShareMember>, { partitions, lockDurationMs: lockMs }: AcquireOutcome): Promise<TakenJob[]> {
+    const { codecs, sharesOfLeaders } = this.#deps;
+    const jobs: TakenJob[] = [];
+    let bytesMax = PAGE_BYTES;
+    for (const part of partitions) {
+      if (part.kind !== 'acquired') continue;
+      const { runs, bytes, rest } = await decodeJobs(part, { bytesMax, receiveBytesMax: RPC_MESSAGE_BYTES_MAX }, codecs);
+      bytesMax -= bytes;
+      // If this fails, their locks expire.
+      if (rest.length > 0) sharesOfLeaders.acknowledge({ ...holder, at: part.at, acknowledgements: rest }, () => undefined);
+      for (const { attempt, records } of runs) {
+        for (const record of records) jobs.push({ record, attempt, lockMs, lock: { member: holder.member, offset: record.offset, ...part.at } });
+      }
+    }
+    return jobs;
+  }
+
+  async #join(caller: Caller, { group, topic }: InGroup): Promise<void> {
+    const wanted = { group, topics: [topic], prioritized: false, settings: new Map<string, string>(), clientId: caller.protocol };
+    const admit = (): void => admitWorker(this.#deps, caller, wanted);
+    admit();
+    const key = `${topic} ${group}`;
+    let membership = this.#memberships.get(key);
+    if (membership === undefined) {
+      const member = new QueueMember({ caller, admit }, wanted, this.#newName(caller), this.#deps);
+      membership = { member, joined: member.join().then((index) => this.#spread(index ?? 0)) };
+      this.#memberships.set(key, membership);
+      membership.joined.catch(() => this.#leave(key));
+    }
+    await membership.joined;
+    membership.timer?.cancel();
+    membership.timer = this.#deps.timers.after(IDLE_MS, () => this.#leave(key));
+  }
+
+  /** A leader that does not know the settings of a new queue would skip the jobs that are waiting. */
+  async #spread(index: number): Promise<void> {
+    const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
+    await Promise.all(live.map(({ id }) => this.#untilMetadata(id, index)));
+  }
+
+  #leave(key: string): void {
+    const membership = this.#memberships.get(key);
+    this.#memberships.delete(key);
+    membership?.timer?.cancel();
+    void membership?.member.leave();
+  }
+
+  #newName({ protocol }: Caller): string {
+    return `${protocol}-${uuidFromBytes(this.#deps.random.bytes(16))}`;
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * Sends with an idempotency key. The key's coordinator stores a plan before anything is written:
+ *
+ *     claim the key with a plan ──> write numbered batches ──> store their offsets ──> receipts
+ *
+ * The plan fixes all that a broker would choose, and a producer id and epoch that no other request has. So
+ * any broker can finish a claimed request, also several at once: the logs drop repeated batches. A producer
+ * id goes on to its next epoch only when the offsets are stored. After a failure it is never used again, so
+ * that the logs remember its batches.
+ */
+import { defined } from '@relevo/base/assert';
+import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { producerEpoch, producerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
+import type { TopicImage } from '@relevo/controller/image';
+import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
+import { tokensOf } from '@relevo/record/receipt-token';
+import type { Coordinators } from '../../coordinators/coordinators.ts';
+import type { Access } from '../access.ts';
+import { userOf } from '../caller.ts';
+import type { Caller } from '../caller.ts';
+import { patiently } from '../patience.ts';
+import type { PatienceDeps } from '../patience.ts';
+import type { NewProducer, ProducerIds } from '../producer-ids.ts';
+import type { CallNumbers } from '../relay/numbered-sends.ts';
+import { buildBatch } from '../relay/plain-jobs.ts';
+import { SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';
+import { portionsOf, receiptsOf } from '../relay/portions.ts';
+import type { Layout, Portion } from '../relay/portions.ts';
+import type { PlainRecord, Receipt, SendRequest } from '../relay/records.ts';
+import type { Relay } from '../relay/relay.ts';
+import { base64 } from '../security/passwords.ts';
+
+const DIGEST_BYTES = 18;
+
+export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'receiptTokens'> {
+  readonly key: string;
+  /** What the records were made from. It must be the same in a repeat. */
+  readonly source: readonly Uint8Array[];
+}
+
+/** The key belongs to a request with other records. */
+export class KeyReused extends ApiError {}
+
+/** Stored as JSON in `__relevo_idempotency`. */
+interface Plan extends Layout, NewProducer {
+  readonly digest: string;
+  /** For each batch, once all are written. */
+  readonly written?: readonly (readonly [baseOffset: number, leaderEpoch: number, logAppendTimeMs: number, syncedOn: readonly number[]])[];
+}
+
+interface Batch extends Portion {
+  readonly numbers: CallNumbers;
+}
+
+export interface KeyedSendsDeps extends PatienceDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
+  readonly access: Access;
+  readonly relay: Relay;
+  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly keys: Coordinators<KeyCalls>;
+}
+
+export class KeyedSends {
+  readonly #deps: KeyedSendsDeps;
+  /** Each with an unused epoch. */
+  readonly #idle: NewProducer[] = [];
+
+  constructor(deps: KeyedSendsDeps) {
+    this.#deps = deps;
+  }
+
+  /** After any error, the same request can be repeated. Each user has its own keys in each topic. */
+  async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
+    const { access, relay, producerIds } = this.#deps;
+    access.check(caller, 'produce', 'topic', request.topic);
+    const topic = await relay.producer.topic(request.topic);
+    const key = this.#digest(utf8Encode(JSON.stringify([userOf(caller.principal), topic.id, request.key])));
+    const digest = this.#digest(utf8Encode(request.source.map((part) => this.#digest(part)).join()));
+    const own = this.#idle.pop() ?? (await patiently(this.#deps, () => producerIds.take()));
+    const wanted = { digest, ...own, ...relay.producer.layoutOf(topic) };
+    // Invalid records must not use the key up.
+    let batches = batchesOf(topic, request.records, wanted);
+    let plan = await this.#swap(key, wanted);
+    const isOwn = plan.id === own.id && plan.epoch === own.epoch;
+    if (!isOwn) this.#recycle(own);
+    if (plan.digest !== digest) {
+      throw new KeyReused('INVALID_REQUEST', 'this idempotency key was used for other records: repeat that request unchanged, or use a new key');
+    }
+    if (!isOwn) batches = batchesOf(topic, request.records, plan);
+    if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
+    if (isOwn) this.#recycle(own);
+    return this.#receipts(topic, batches, plan, request);
+  }
+
+  async #carryOut(key: string, plan: Plan, topic: TopicImage, batches: readonly Batch[]): Promise<Plan> {
+    const { relay, clock } = this.#deps;
+    const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
+    try {
+      const answers = await Promise.all(batches.map((batch) => relay.producer.writeNumbered(topic, call, batch, batch.numbers)));
+      const written = answers.map((one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const);
+      return await this.#swap(key, { ...plan, written }, plan);
+    } catch (error) {
+      // Another attempt may have finished, and its producer id have gone on.
+      const latest = await this.#swap(key, plan);
+      if (latest.written === undefined) throw error;
+      return latest;
+    }
+  }
+
+  #receipts(topic: TopicImage, batches: readonly Batch[], { written }: Plan, { receiptTokens }: KeyedSend): Receipt[] {
+    const { crc32c } = this.#deps;
+    const receipts: Receipt[] = [];
+    for (const [at, batch] of batches.entries()) {
+      const [baseOffset, leaderEpoch, logAppendTimeMs, syncedOn] = defined(written?.[at], 'the offset of a written batch');
+      const answer = { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn };
+      const place = { topic: topic.name, topicId: topic.id, partition: batch.partition };
+      const tokens = receiptTokens ? tokensOf({ ...place, bytes: buildBatch([batch], batch.numbers, crc32c) }, answer, crc32c) : undefined;
+      const made = receiptsOf(batch, { tokens, ...answer });
+      batch.records.forEach(({ index }, i) => (receipts[index] = defined(made[i], 'a receipt')));
+    }
+    return receipts;
+  }
+
+  async #swap(key: string, plan: Plan, expected?: Plan): Promise<Plan> {
+    const swap = { key, value: JSON.stringify(plan), ...(expected && { expected: JSON.stringify(expected) }) };
+    // Only this class writes the values.
+    return JSON.parse(await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', swap))) as Plan;
+  }
+
+  #recycle({ id, epoch }: NewProducer): void {
+    if (epoch < PRODUCER_EPOCH_MAX) this.#idle.push({ id, epoch: epoch + 1 });
+  }
+
+  #digest(bytes: Uint8Array): string {
+    return base64(this.#deps.cryptography.hash('sha256', bytes).subarray(0, DIGEST_BYTES));
+  }
+}
+
+function batchesOf({ name }: TopicImage, records: readonly PlainRecord[], plan: Plan): Batch[] {
+  const identity = { producerId: producerId(plan.id), producerEpoch: producerEpoch(plan.epoch) };
+  const before = new Map<number, readonly [batches: number, records: number]>();
+  return portionsOf(name, records, plan).map((portion) => {
+    const { partition } = portion;
+    const [count, baseSequence] = before.get(partition) ?? [0, 0];
+    if (count === REMEMBERED_BATCHES) {
+      const message = `with an idempotency key, the records for one partition must fit into ${count} batches of ${plan.batchBytes} bytes (max.message.bytes): send fewer at a time`;
+      throw new ApiError('MESSAGE_TOO_LARGE', message);
+    }
+    before.set(partition, [count + 1, baseSequence + portion.records.length]);
+    return { numbers: { partition, baseSequence, ...identity }, ...portion };
+  });
+}

@@ -1,0 +1,160 @@
+/** Reads a topic page by page. The caller keeps the position, so each page can come from another broker. */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
+import type { TopicImage } from '@relevo/controller/image';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+import type { ReadEnd } from '../fetches.ts';
+import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
+import type { LogOffsets } from '../groups/log-offsets.ts';
+import { sizeOf } from '../relay/consumed-messages.ts';
+import type { ConsumeRequest, ConsumedRecord, NextOffset } from '../relay/records.ts';
+import type { Relay } from '../relay/relay.ts';
+
+/** An answer ends with the record that reaches this size. */
+export const PAGE_BYTES: number = 4 * 1024 * 1024;
+
+export type Start =
+  | 'earliest'
+  | 'latest'
+  /** Below 0: counted back from the end. An offset outside a log stands for its nearer end. */
+  | { readonly offset: number }
+  | { readonly timestampMs: number };
+
+export interface OffsetRange {
+  readonly partition: number;
+  readonly from: number;
+  readonly end: number;
+}
+
+/** By partition, in the order of their turns. */
+export type Positions = ReadonlyMap<number, NextOffset>;
+
+export interface PageRequest {
+  readonly topic: TopicImage;
+  readonly positions: Positions;
+  readonly upTo: ReadEnd;
+  readonly limit: number;
+  readonly waitMs: number;
+  /** Ends the wait. */
+  readonly signal: AbortSignal;
+}
+
+export interface Page {
+  readonly records: readonly ConsumedRecord[];
+  readonly positions: Positions;
+  readonly atEnd: boolean;
+}
+
+export interface PagesDeps {
+  readonly timers: Timers;
+  readonly access: Access;
+  readonly relay: Relay;
+  readonly offsets: LogOffsets;
+}
+
+export class Pages {
+  readonly #deps: PagesDeps;
+
+  constructor(deps: PagesDeps) {
+    this.#deps = deps;
+  }
+
+  /** The topic, if the caller may read it. `id`: the one that it had when the caller last did. */
+  async open(caller: Caller, name: string, id?: string): Promise<TopicImage> {
+    this.#deps.access.check(caller, 'fetch', 'topic', name);
+    const topic = await this.#deps.relay.producer.topic(name);
+    if (id === undefined || id === topic.id) return topic;
+    const message = `the position is not one in "${name}", or the topic was deleted and created again: start anew`;
+    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+
+  /** From `start` to the present end. `partitions` default: all. */
+  async ranges(topic: TopicImage, start: Start, partitions?: readonly number[], upTo: ReadEnd = 'stable'): Promise<OffsetRange[]> {
+    const wanted = [...new Set(partitions ?? topic.partitions.keys())];
+    for (const partition of wanted) checkPartition(topic, partition);
+    return Promise.all(
+      wanted.map(async (partition) => {
+        const find = (what: number): Promise<number> => this.#deps.offsets.find(topic.name, partition, what, upTo);
+        const isTime = typeof start === 'object' && 'timestampMs' in start;
+        const [first, end] = await Promise.all([find(isTime ? start.timestampMs : EARLIEST), find(LATEST)]);
+        if (start === 'latest' || first < 0) return { partition, from: end, end };
+        const offset = start === 'earliest' || isTime ? first : start.offset;
+        return { partition, from: Math.min(end, Math.max(first, offset < 0 ? end + offset : offset)), end };
+      }),
+    );
+  }
+
+  /** A partition without a leader is an error only if the others have nothing. */
+  async read(caller: Caller, request: PageRequest): Promise<Page> {
+    const { topic, positions, limit, upTo, waitMs } = request;
+    for (const partition of positions.keys()) checkPartition(topic, partition);
+    const led = [...positions.keys()].filter((partition) => topic.partitions[partition]?.leader !== NO_BROKER);
+    const ends = await Promise.all(
+      led.map(async (partition) => [partition, await this.#deps.offsets.find(topic.name, partition, LATEST, upTo)] as const),
+    );
+    const backlogs = (at: Positions): (readonly [number, number])[] =>
+      ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
+    // Only as many partitions as fill the page. The leader judges a position beyond the end.
+    const chosen: number[] = [];
+    let expected = 0;
+    for (const [partition, backlog] of backlogs(positions)) {
+      if (backlog !== 0 && expected < limit) chosen.push(partition);
+      expected += Math.max(0, backlog);
+    }
+    const isLed = led.length === positions.size;
+    const stopAtEnd = chosen.length > 0 || waitMs === 0;
+    if (positions.size === 0 || (chosen.length === 0 && stopAtEnd && isLed)) return { records: [], positions, atEnd: true };
+    const page = await this.#collect(caller, request, { partitions: chosen.length > 0 ? chosen : [...positions.keys()], stopAtEnd });
+    const isRead = stopAtEnd ? backlogs(page.positions).every(([, left]) => left <= 0) : page.records.length === 0;
+    return { ...page, atEnd: isLed && isRead };
+  }
+
+  /** Without `stopAtEnd`, it waits for the first records. */
+  #collect(
+    caller: Caller,
+    { topic, positions: from, limit, upTo, waitMs, signal }: PageRequest,
+    what: Pick<ConsumeRequest, 'partitions' | 'stopAtEnd'>,
+  ): Promise<Omit<Page, 'atEnd'>> {
+    const { relay, timers } = this.#deps;
+    const positions = new Map(from);
+    const records: ConsumedRecord[] = [];
+    let bytes = 0;
+    const advanced = ({ offset, leaderEpoch }: NextOffset, partition: number): void => {
+      positions.delete(partition);
+      positions.set(partition, { offset, leaderEpoch });
+    };
+    return new Promise((resolve, reject) => {
+      const end = (error?: ApiError): void => {
+        consumer.stop();
+        timer?.cancel();
+        signal.removeEventListener('abort', stop);
+        // The next page meets the error again.
+        if (error !== undefined && records.length === 0) reject(error);
+        else resolve({ records: records.sort((a, b) => a.partition - b.partition), positions });
+      };
+      const stop = (): void => end();
+      const isFull = (): boolean => records.length === limit || bytes >= PAGE_BYTES;
+      const take = (some: readonly ConsumedRecord[]): boolean => {
+        for (const record of some) {
+          if (isFull()) break;
+          records.push(record);
+          bytes += sizeOf(record);
+        }
+        const last = records.at(-1);
+        if (last !== undefined) advanced({ offset: last.offset + 1, leaderEpoch: last.leaderEpoch }, last.partition);
+        if (isFull() || !what.stopAtEnd) end();
+        return true;
+      };
+      const consumer = relay.consume(caller, { topic: topic.name, positions: from, upTo, ...what }, { records: take, advanced, end });
+      const timer = what.stopAtEnd ? undefined : timers.after(signal.aborted ? 0 : waitMs, stop);
+      signal.addEventListener('abort', stop);
+    });
+  }
+}
+
+export function checkPartition({ name, partitions: { length } }: TopicImage, partition: number): void {
+  if (partition >= 0 && partition < length) return;
+  throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', `${name} has no partition ${partition}: it has 0 to ${length - 1}`);
+}

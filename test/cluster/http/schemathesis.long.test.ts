@@ -1,0 +1,47 @@
+/** Schemathesis makes valid and invalid requests from the OpenAPI document. It needs Python, and is installed on first use. */
+import { execFile } from 'node:child_process';
+import { existsSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, onTestFinished, test } from 'vitest';
+import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { API, clientOf } from '../../lib/http.ts';
+
+const HOME = resolve('node_modules/.cache/schemathesis');
+const run = promisify(execFile);
+const CHECKS = 'not_a_server_error,content_type_conformance,response_schema_conformance';
+
+/** Random names alone would only get 404. Waits and topics stay small, and a stream never ends. */
+const HOOKS = `
+import zlib, schemathesis
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    is_known = case.method != "DELETE" and zlib.crc32(ascii([case.path_parameters, case.query, case.body]).encode()) % 4 > 0
+    for part in (case.path_parameters, case.query, case.body):
+        if not isinstance(part, dict): continue
+        for name, known in (("topic", "orders"), ("group", "billing"), ("queue", "mailer")):
+            if name in part and is_known: part[name] = known
+        for name, most in (("waitMs", 60000), ("partitions", 100000)):
+            if str(part.get(name)).isascii() and str(part.get(name)).isdigit() and 5 < int(part[name]) <= most: part[name] = 5
+    if case.path.endswith("/events"): case.query = {**(case.query or {}), "partitions": 99}
+`;
+
+test('no request gets a 5xx, and every answer fits the document', async () => {
+  if (!existsSync(join(HOME, 'bin/st'))) {
+    await run('python3', ['-m', 'venv', HOME]);
+    await run(join(HOME, 'bin/pip'), ['-q', 'install', 'schemathesis==4.32.5']);
+  }
+  const cluster = await TestCluster.start({ settings: { ...API, ...PATIENT } });
+  onTestFinished(() => cluster.destroy());
+  const api = clientOf(cluster);
+  await api.ok('POST /v1/topics', { name: 'orders', partitions: 3 });
+  await api.ok('POST /v1/topics/orders/records', { records: [0, 1, 2].map((n) => ({ partition: n, value: { n } })) });
+  writeFileSync(join(cluster.directory, 'hooks.py'), HOOKS);
+  const url = `http://${cluster.broker(1).httpAddress}/v1/openapi.json`;
+  const options = ['--checks', CHECKS, '--phases', 'coverage,fuzzing', '--seed', '1', '--max-examples', '25', '--request-timeout', '30', '--suppress-health-check', 'all'];
+  const env = { ...process.env, SCHEMATHESIS_HOOKS: 'hooks', no_proxy: '*' };
+  const { stdout, code = 0 } = await run(join(HOME, 'bin/st'), ['run', url, ...options], { cwd: cluster.directory, env, maxBuffer: 2 ** 26 }).catch((error) => error);
+  console.log(stdout.slice(stdout.indexOf('SUMMARY')));
+  expect(code, stdout).toBe(0);
+  expect(stdout).toMatch(/Selected: (\d\d+)\/\1\s+Tested: \1/);
+}, 900_000);
