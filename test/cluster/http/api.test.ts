@@ -215,7 +215,7 @@ describe('queues', () => {
     const redrive = (more) => api.send('POST /v1/topics/failed/dead-letters/redrive', { group: 'mailer', ...more });
     expect((await redrive({})).json).toEqual({ topics: [{ topic: 'mails', count: 3 }], isComplete: true });
     expect((await redrive({ execute: true, limit: 1 })).json.topics[0].count).toBe(1);
-    expect((await relevo.admin.queues.redrive({ group: 'mailer', dryRun: true })).redriven).toBe(2);
+    expect((await relevo.admin.queues.redrive('mailer', { dryRun: true })).redriven).toBe(2);
     await Promise.all(numbers(3).map(() => redrive({ execute: true })));
     await redrive({ execute: true });
     expect(await errors()).toEqual([]);

@@ -10,6 +10,8 @@ import {
   describeGroupSettings,
 } from '@relevo/controller/group-config';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/topic-config';
+import { ROUTES } from '@relevo/http-api/api';
+import { schemaOf } from '@relevo/http-api/openapi';
 import { startHttpServer } from '@relevo/runtime/http-server';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { CONFIG_KEYS, resolveConfig } from '@relevo/server/config/node-config';
@@ -152,5 +154,12 @@ export async function routeEntries(): Promise<string[]> {
   });
   unsubscribe('fastify.initialization', onCreated);
   await server.close();
+  for (const { method, path, input, output } of Object.values(ROUTES)) {
+    const route = `route ${method} ${path}`;
+    entries.push(route, ...fieldsOf(`${route} takes `, schemaOf(input)), ...fieldsOf(`${route} gives `, schemaOf(output)));
+  }
   return entries;
 }
+
+const fieldsOf = (prefix: string, schema): string[] =>
+  Object.entries((schema.items ?? schema).properties ?? {}).flatMap(([name, field]) => [prefix + name, ...fieldsOf(`${prefix}${name}.`, field)]);

@@ -8,7 +8,9 @@ import { celEnv, isCelError, parse, plan } from '@bufbuild/cel';
 import type { CelInput } from '@bufbuild/cel';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
+import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
 import type { ConsumedRecord } from '../relay/records.ts';
+import { Interrupted } from './scanner.ts';
 
 /** Well below the time after which other nodes miss this one. */
 const WATCHDOG_MS = 250;
@@ -27,7 +29,6 @@ const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> 
   timestamp: ({ timestampMs }) => BigInt(timestampMs),
 };
 
-const ENVIRONMENT = celEnv();
 /** `node:vm` is no sandbox here. It is only the one way to interrupt a function. */
 const CALL = new Script('work()');
 const CONTEXT = createContext();
@@ -42,7 +43,8 @@ export function compileCel(source: string): CelFilter {
   const evaluate = guard(() => {
     const tree = parse(source);
     if (additionsIn(tree.expr, 0) > ADDITIONS_MAX) throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
-    return plan(ENVIRONMENT, tree);
+    // The library would compile a pattern again for each record.
+    return plan(celEnv({ re2: new TopicPatterns() }), tree);
   });
   const matches: CelFilter['matches'] = (record) => {
     const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));
@@ -56,9 +58,10 @@ function guard<Result>(work: () => Result): Result {
   try {
     return CALL.runInContext(Object.assign(CONTEXT, { work }), { timeout: WATCHDOG_MS }) as Result;
   } catch (error) {
-    const isSlow = Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT';
-    const why = isSlow ? `it took more than ${WATCHDOG_MS} ms for one step: simplify it` : messageOf(error);
-    throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${why}`);
+    if (Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT') {
+      throw new Interrupted('INVALID_REQUEST', `the CEL expression takes more than ${WATCHDOG_MS} ms at a time: simplify it`);
+    }
+    throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${messageOf(error)}`);
   } finally {
     CONTEXT['work'] = undefined;
   }

@@ -37,6 +37,9 @@ export interface Visitor {
   readonly guard?: ((slice: () => void) => void) | undefined;
 }
 
+/** A guard has ended a slice somewhere in the middle, so its results are void. */
+export class Interrupted extends ApiError {}
+
 export interface ScannerDeps extends BatchDecoderDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
@@ -90,7 +93,7 @@ export class Scanner {
 
   async #step(scan: Scan, { untilMs, visit, guard = (slice) => slice() }: Visitor): Promise<boolean> {
     const { clock } = this.#deps;
-    const { records, next } = await this.#inTurn(async () => {
+    const { records, next } = await this.inTurn(async () => {
       const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
       scan.bytes += fetched.batches.length;
       return this.decode(fetched, scan.to);
@@ -107,14 +110,15 @@ export class Scanner {
       }
     };
     do {
-      await this.#inTurn(async () => guard(slice));
+      await this.inTurn(async () => guard(slice));
       scan.to = Math.min(scan.end, records[at]?.offset ?? next);
       goesOn &&= clock.monotonicMs() < untilMs;
     } while (goesOn && at < records.length);
     return goesOn;
   }
 
-  async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+  /** Counts `work` towards the time for scans. */
+  async inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     const { clock, timers, produces } = this.#deps;
     await pause(timers, this.#readyMs - clock.monotonicMs());
     const startMs = clock.monotonicMs();

@@ -18,10 +18,12 @@ import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
 import type { OffsetRange } from '../stateless/pages.ts';
 import { matcherOf } from './record-filter.ts';
 import type { Filter } from './record-filter.ts';
+import { Interrupted } from './scanner.ts';
 import type { Scanner } from './scanner.ts';
 
 /** How long a leader may take beyond the budget. */
 const ANSWER_MS = 10_000;
+const ATTEMPTS_MAX = 4;
 
 export interface Covered extends OffsetRange {
   readonly to: number;
@@ -65,12 +67,11 @@ export class Search {
 
   constructor(deps: SearchDeps) {
     this.#deps = deps;
-    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#here(request), { lane: 'search' });
+    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#attempt(request), { lane: 'search' });
   }
 
   async run(caller: Caller, topic: TopicImage, request: SearchRequest): Promise<Found> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
-    await matcherOf(request.filter);
     const parts = await Promise.all(
       [...this.#byLeader(topic, request)].map(([leader, covered]) =>
         this.#atLeader(leader, { ...request, topic: topic.name, topicId: topic.id, covered }, request.budgetMs + ANSWER_MS).catch((error: unknown) => {
@@ -97,7 +98,8 @@ export class Search {
   /** The partition of a key comes first, but is only a guess: clients hash in different ways. */
   #byLeader(topic: TopicImage, { covered, filter: { key } }: SearchRequest): ReadonlyMap<BrokerId, readonly Covered[]> {
     const likely = key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
-    const byLeader = new Map<BrokerId, Covered[]>();
+    // This broker checks the filter even if there is nothing to search.
+    const byLeader = new Map<BrokerId, Covered[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
       checkPartition(topic, range.partition);
       const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
@@ -109,9 +111,17 @@ export class Search {
     return byLeader;
   }
 
+  /** A stalled machine looks like a slow expression, but not each time. */
+  #attempt(request: LeaderSearch, attempt = 1): Promise<Found> {
+    return this.#here(request).catch((error: unknown) => {
+      if (!(error instanceof Interrupted) || attempt === ATTEMPTS_MAX) throw error;
+      return this.#attempt(request, attempt + 1);
+    });
+  }
+
   async #here({ topic, topicId, filter, covered, limit, budgetMs }: LeaderSearch): Promise<Found> {
     const { clock, scanner, offsets } = this.#deps;
-    const { matches, guard } = await matcherOf(filter);
+    const { matches, guard } = await scanner.inTurn(() => matcherOf(filter));
     const untilMs = clock.monotonicMs() + budgetMs;
     const found = nothingIn([]);
     let bytes = 0;
