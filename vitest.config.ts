@@ -56,6 +56,8 @@ export default defineConfig({
       project('interop', ['test/interop/**/*.test.ts'], {
         testTimeout: 180_000,
       }),
+      // These need Chromium.
+      project('console', ['test/console/*.test.ts']),
       // These need an engine and an image.
       project('containers', ['test/faults/containers/**/*.test.ts'], alone),
       project('long', [LONG], { ...alone, exclude: ['**/node_modules/**'] }),

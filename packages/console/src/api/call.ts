@@ -1,0 +1,94 @@
+import type { Input, NewRecord, Output, Problem } from '@relevo/http-api/api';
+import { brokerCount, currentLine, leave, type Line } from './brokers.ts';
+import { token, usesCertificate } from './credentials.ts';
+import { ROUTES, type Name } from './routes.ts';
+
+const HEARTBEAT_TIMEOUT_MS = 5_000;
+const TIMEOUT_MS = 60_000;
+/** POSTs that change nothing. */
+const HARMLESS: readonly Name[] = ['checkRights', 'searchRecords', 'createSession'];
+
+export class ApiError extends Error {
+  readonly code: string;
+  readonly retriable: boolean;
+
+  constructor({ code, detail, retriable }: Pick<Problem, 'code' | 'detail' | 'retriable'>) {
+    super(detail);
+    this.code = code;
+    this.retriable = retriable;
+  }
+}
+
+interface Options {
+  readonly signal?: AbortSignal;
+  readonly headers?: Readonly<Record<string, string>>;
+  /** The body of `writeRecords`. */
+  readonly records?: readonly NewRecord[];
+}
+
+/** Calls a route. If the broker does not answer, the others are tried, unless that could make a change twice. */
+export async function call<Route extends Name>(name: Route, input: Input<Route>, options: Options = {}): Promise<Output<Route>> {
+  const mayRepeat = ROUTES[name][0] === 'GET' || HARMLESS.includes(name) || options.headers?.['Idempotency-Key'] !== undefined;
+  for (let tries = mayRepeat ? brokerCount() : 1; tries > 0; tries--) {
+    const line = currentLine();
+    const late = AbortSignal.timeout(name === 'describeSession' ? HEARTBEAT_TIMEOUT_MS : TIMEOUT_MS);
+    try {
+      const response = await send(line, name, input, { ...options, signal: either(late, options.signal) });
+      return (await response.json()) as Output<Route>;
+    } catch (error) {
+      if (error instanceof ApiError || options.signal?.aborted) throw error;
+      leave(line);
+    }
+  }
+  throw new ApiError({
+    code: 'NO_ANSWER',
+    retriable: mayRepeat,
+    detail: mayRepeat
+      ? 'No broker answers. Check that the cluster runs, and that this computer can reach it.'
+      : 'The broker did not answer, so the change may or may not have been made. Check before you try again.',
+  });
+}
+
+/** One request to one broker. An `ApiError` is the broker's answer; any other error means that there was none. */
+export async function send<Route extends Name>(line: Line, name: Route, input: Input<Route>, { signal, headers, records }: Options): Promise<Response> {
+  const [method, template] = ROUTES[name];
+  const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
+  const path = template.replace(/\{(\w+)\}/g, (_, field: string) => {
+    const value = String(fields.get(field));
+    fields.delete(field);
+    return encodeURIComponent(value);
+  });
+  const url = new URL(path, line.url);
+  const hasBody = method !== 'GET' && method !== 'DELETE';
+  if (!hasBody || records !== undefined) {
+    for (const [field, value] of fields) url.searchParams.set(field, String(value));
+  }
+  const bearer = token.value;
+  const hasLogin = bearer !== '' || headers?.['Authorization'] !== undefined;
+  const response = await fetch(url, {
+    method,
+    signal: either(line.left.signal, signal),
+    // With `omit`, a 401 does not open the browser's own login box.
+    credentials: usesCertificate.value ? 'include' : hasLogin ? 'omit' : 'same-origin',
+    headers: {
+      ...(bearer !== '' && { Authorization: `Bearer ${bearer}` }),
+      ...(hasBody && { 'Content-Type': 'application/json' }),
+      ...headers,
+    },
+    ...(hasBody && { body: JSON.stringify(records ? { records } : Object.fromEntries(fields)) }),
+  });
+  if (response.ok) return response;
+  if (response.status === 401 && bearer === token.value) token.set('');
+  if (!response.headers.get('Content-Type')?.includes('problem+json')) {
+    throw new Error(`something other than a broker answered with ${response.status}`);
+  }
+  throw new ApiError((await response.json()) as Problem);
+}
+
+export const asError = (thrown: unknown): Error => (thrown instanceof Error ? thrown : new Error(String(thrown)));
+
+export const isPassing = (error: unknown): boolean => error instanceof ApiError && error.retriable;
+
+export const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
+
+const either = (first: AbortSignal, second: AbortSignal | undefined): AbortSignal => (second ? AbortSignal.any([first, second]) : first);

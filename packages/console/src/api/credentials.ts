@@ -1,0 +1,13 @@
+import { Store } from '../lib/store.ts';
+
+const STORAGE_KEY = 'relevo.token';
+
+/** The Bearer token, or nothing. It lasts as long as the tab. */
+export const token = new Store(sessionStorage.getItem(STORAGE_KEY) ?? '');
+token.subscribe(() => sessionStorage.setItem(STORAGE_KEY, token.value));
+
+/** A browser shows its certificate to another broker only if the request says so. */
+export const usesCertificate = new Store(false);
+
+export const basic = (user: string, password: string): string =>
+  `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;

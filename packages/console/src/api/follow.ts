@@ -1,0 +1,55 @@
+/** Server-sent events, read with fetch: `EventSource` can neither log in nor change its broker. */
+import type { Input, Problem } from '@relevo/http-api/api';
+import { currentLine, leave } from './brokers.ts';
+import { ApiError, pause, send } from './call.ts';
+
+const RECONNECT_MS = 500;
+
+interface Listener {
+  readonly signal: AbortSignal;
+  readonly onRecord: (json: string) => void;
+  readonly onConnected: (isConnected: boolean) => void;
+}
+
+/** Follows a topic until the signal aborts. Rejects only if a retry cannot help. */
+export async function follow(input: Input<'followRecords'>, { signal, onRecord, onConnected }: Listener): Promise<void> {
+  const headers: Record<string, string> = {};
+  while (!signal.aborted) {
+    const line = currentLine();
+    // Records count only once an id covers them, because the others come again after a reconnect.
+    const pending: string[] = [];
+    try {
+      const response = await send(line, 'followRecords', input, { signal, headers });
+      for await (const { event = 'message', id, data } of eventsOf(response)) {
+        if (event === 'problem') throw new ApiError(JSON.parse(data ?? '') as Problem);
+        if (event === 'ready') onConnected(true);
+        if (event === 'message' && data !== undefined) pending.push(data);
+        if (id === undefined) continue;
+        headers['Last-Event-ID'] = id;
+        for (const json of pending.splice(0)) onRecord(json);
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      if (!(error instanceof ApiError)) leave(line);
+      else if (!error.retriable) throw error;
+    }
+    onConnected(false);
+    await pause(RECONNECT_MS);
+  }
+}
+
+async function* eventsOf({ body }: Response): AsyncGenerator<Record<string, string>> {
+  if (body === null) return;
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const events = (rest + chunk.value).split('\n\n');
+    rest = events.pop() ?? '';
+    for (const event of events) yield Object.fromEntries(event.split('\n').map(fieldOf));
+  }
+}
+
+function fieldOf(line: string): [string, string] {
+  const colon = line.indexOf(':');
+  return [line.slice(0, colon), line.slice(colon + 1).trimStart()];
+}

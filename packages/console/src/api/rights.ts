@@ -1,0 +1,23 @@
+import { CLUSTER_NAME, type Action, type Right } from '@relevo/base/rights';
+import type { Output } from '@relevo/http-api/api';
+import { createContext } from 'preact';
+import { useContext } from 'preact/hooks';
+import { useQuery, type Query } from './use-query.ts';
+
+export type Session = NonNullable<Output<'describeSession'>['session']>;
+
+export const SessionContext = createContext<Session | undefined>(undefined);
+
+export const onCluster = (action: Action): Right => ({ action, type: 'cluster', name: CLUSTER_NAME });
+export const onTopic = (action: Action, name: string): Right => ({ action, type: 'topic', name });
+export const onGroup = (action: Action, name: string): Right => ({ action, type: 'group', name });
+
+export const describeRight = ({ action, type, name }: Right): string =>
+  `the right "${action}" on the ${type}${type === 'cluster' ? '' : ` "${name}"`}`;
+
+/** Whether the user has one of these rights, if any are given. Asking first keeps refusals out of the audit log. */
+export function useMay(...rights: Right[]): Query<boolean> {
+  const mustAsk = useContext(SessionContext)?.aclMode === 'enforce' && rights.length > 0;
+  const { data, error } = useQuery('checkRights', mustAsk ? { rights } : undefined, 0);
+  return mustAsk ? { data: data?.allowed.includes(true), error } : { data: true };
+}

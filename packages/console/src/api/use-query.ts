@@ -1,0 +1,77 @@
+import type { Input, Output } from '@relevo/http-api/api';
+import { useLayoutEffect, useState } from 'preact/hooks';
+import { Store, useStore } from '../lib/store.ts';
+import { asError, call, isPassing, pause } from './call.ts';
+import { token } from './credentials.ts';
+import type { Name } from './routes.ts';
+
+const RETRY_MS = 500;
+/** A failover is shorter than this, and is not worth an error. */
+const QUIET_MS = 4_000;
+const ANSWERS_MAX = 50;
+
+/** With both fields, the data is the last that was known. With neither, it is loading. */
+export interface Query<Data> {
+  readonly data?: Data | undefined;
+  readonly error?: Error | undefined;
+}
+
+/** A view that the user comes back to shows its last answer at once. */
+const answers = new Map<string, unknown>();
+/** Components that ask the same share one request. */
+const running = new Map<string, Promise<unknown>>();
+const generation = new Store(0);
+token.subscribe(() => answers.clear());
+
+/** Makes every query on the screen ask again. */
+export function refresh(): void {
+  running.clear();
+  generation.set(generation.value + 1);
+}
+
+/** Calls a route, and again after each `everyMs` (0: never) while the tab is visible. Without an input, it waits. */
+export function useQuery<Route extends Name>(name: Route, input: Input<Route> | undefined, everyMs = 3_000): Query<Output<Route>> {
+  const key = JSON.stringify([name, input, useStore(token)]);
+  const [state, setState] = useState<Query<unknown> & { key: string }>({ key: '' });
+
+  useLayoutEffect(() => {
+    let isWanted = true;
+    const poll = async (given: Input<Route>): Promise<void> => {
+      let failingSinceMs: number | undefined;
+      while (isWanted) {
+        const startMs = performance.now();
+        try {
+          const data = await shared(key, () => call(name, given));
+          if (isWanted) setState({ key, data });
+          failingSinceMs = undefined;
+          if (everyMs === 0) return;
+          // A cluster that answers slowly is asked less often.
+          await pause(Math.min(everyMs + 4 * (performance.now() - startMs), 4 * everyMs));
+        } catch (error) {
+          failingSinceMs ??= startMs;
+          const willPass = isPassing(error);
+          const isQuiet = willPass && performance.now() - failingSinceMs < QUIET_MS;
+          if (!willPass) answers.delete(key);
+          if (isWanted && !isQuiet) setState({ key, data: answers.get(key), error: asError(error) });
+          if (!willPass) return;
+          await pause(isQuiet ? RETRY_MS : QUIET_MS);
+        }
+        while (isWanted && document.hidden) await pause(RETRY_MS);
+      }
+    };
+    if (input !== undefined) void poll(input);
+    return () => void (isWanted = false);
+  }, [key, everyMs, useStore(generation)]);
+
+  return (state.key === key ? state : { data: answers.get(key) }) as Query<Output<Route>>;
+}
+
+async function shared(key: string, request: () => Promise<unknown>): Promise<unknown> {
+  const answer = running.get(key) ?? request().finally(() => running.delete(key));
+  running.set(key, answer);
+  const data = await answer;
+  answers.delete(key);
+  answers.set(key, data);
+  for (const old of [...answers.keys()].slice(0, -ANSWERS_MAX)) answers.delete(old);
+  return data;
+}

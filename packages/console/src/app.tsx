@@ -1,0 +1,72 @@
+import type { VNode } from 'preact';
+import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
+import { learnBrokers } from './api/brokers.ts';
+import { asError } from './api/call.ts';
+import { token, usesCertificate } from './api/credentials.ts';
+import { onCluster, onGroup, onTopic, SessionContext, useMay } from './api/rights.ts';
+import { useQuery } from './api/use-query.ts';
+import { Page } from './components/layout.tsx';
+import { Empty, Loaded, Needs } from './components/states.tsx';
+import { usePath } from './lib/router.ts';
+import { Shell } from './shell.tsx';
+import { Cluster } from './views/cluster/cluster.tsx';
+import { Group } from './views/groups/group.tsx';
+import { Groups } from './views/groups/groups.tsx';
+import { Login } from './views/login.tsx';
+import { Operations } from './views/operations/operations.tsx';
+import { Queue } from './views/queues/queue.tsx';
+import { Queues } from './views/queues/queues.tsx';
+import { Security } from './views/security/security.tsx';
+import { Fate } from './views/topics/fate.tsx';
+import { Topic } from './views/topics/topic.tsx';
+import { Topics } from './views/topics/topics.tsx';
+
+const HEARTBEAT_MS = 2_000;
+
+export function App(): VNode {
+  const heartbeat = useQuery('describeSession', {}, HEARTBEAT_MS);
+  const { session, logins = [] } = heartbeat.data ?? {};
+  const path = usePath();
+  useLayoutEffect(() => {
+    if (session) learnBrokers(session.brokers.map(({ url }) => url));
+    usesCertificate.set(session !== undefined && token.value === '' && logins.includes('certificate'));
+  }, [session]);
+
+  if (session === undefined) {
+    return <main class="entrance"><Loaded query={heartbeat}>{() => <Login logins={logins} />}</Loaded></main>;
+  }
+  return (
+    <SessionContext.Provider value={session}>
+      <Shell session={session} isConnected={heartbeat.error === undefined}>
+        <View key={path.slice(0, path[0] === 'operations' || path[0] === 'security' ? 1 : 2).join('/')} path={path} />
+      </Shell>
+    </SessionContext.Provider>
+  );
+}
+
+/** Which path shows which view. */
+function View({ path: [section, name, tab, partition, offset] }: { path: readonly string[] }): VNode {
+  const [crash] = useErrorBoundary((error) => console.error(error));
+  const seesCluster = useMay(onCluster('describe'));
+  if (crash) return <Empty title="This view has failed">Reload the page. If it fails again, please report this: {asError(crash).message}</Empty>;
+  switch (section) {
+    case undefined:
+      return <Loaded query={seesCluster}>{(may) => (may ? <Cluster /> : <Topics />)}</Loaded>;
+    case 'topics':
+      if (name === undefined) return <Topics />;
+      if (offset === undefined) return <Needs right={onTopic('describe', name)}><Topic name={name} tab={tab} /></Needs>;
+      return <Needs right={onTopic('read', name)}><Fate topic={name} partition={Number(partition)} offset={Number(offset)} /></Needs>;
+    case 'groups':
+      if (name === undefined) return <Groups />;
+      return <Needs right={onGroup('describe', name)}><Group name={name} tab={tab} /></Needs>;
+    case 'queues':
+      if (name === undefined) return <Queues />;
+      return <Needs right={onGroup('describe', name)}><Queue name={name} tab={tab} /></Needs>;
+    case 'operations':
+      return <Operations tab={name} />;
+    case 'security':
+      return <Security tab={name} />;
+    default:
+      return <Page title="Not found"><Empty title="There is no such page">Check the address, or <a href="/">go to the start</a>.</Empty></Page>;
+  }
+}

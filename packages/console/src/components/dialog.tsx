@@ -1,0 +1,111 @@
+/** Every change is made in a dialog. It lives outside of the view, so new data cannot take it away. */
+import type { Right } from '@relevo/base/rights';
+import type { ComponentChildren, VNode } from 'preact';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { describeRight, useMay } from '../api/rights.ts';
+import { refresh } from '../api/use-query.ts';
+import { usePath } from '../lib/router.ts';
+import { Store, useStore } from '../lib/store.ts';
+import { visible } from '../lib/visible.ts';
+import { Field, fieldsOf, useSubmit, type Fields } from './fields.tsx';
+import type { Parent } from './layout.tsx';
+import { Notice } from './states.tsx';
+
+const TOAST_MS = 6_000;
+const opened = new Store<ComponentChildren>(undefined);
+const toast = new Store('');
+
+export function Overlays(): VNode {
+  const message = useStore(toast);
+  useLayoutEffect(() => () => opened.set(undefined), [usePath().join('/')]);
+  useEffect(() => {
+    const timer = setTimeout(() => toast.set(''), TOAST_MS);
+    return () => clearTimeout(timer);
+  }, [message]);
+  return <>{useStore(opened)}<div role="status">{message && <p class="toast">{message}</p>}</div></>;
+}
+
+interface ActionProps extends Parent {
+  readonly label: string;
+  readonly kind?: 'primary' | 'danger';
+  /** One of them is enough. */
+  readonly rights: readonly Right[];
+  /** Why it cannot be done now. */
+  readonly obstacle?: string | false;
+}
+
+/** A button that opens its child, which is a dialog. */
+export function Action({ label, kind, rights, obstacle, children }: ActionProps): VNode {
+  const may = useMay(...rights).data;
+  const why = may === false ? `You need ${rights.map(describeRight).join(' or ')}.` : obstacle;
+  return <button type="button" class={kind} disabled={!may || Boolean(why)} title={why ? visible(why) : undefined} onClick={() => opened.set(children)}>{label}</button>;
+}
+
+interface DialogProps extends Parent {
+  readonly title: string;
+  readonly verb: string;
+  /** For a destructive change: the name that the user must type. */
+  readonly confirm?: string | undefined;
+  /** Resolves to what was done, in words. Without them, the dialog stays open. */
+  readonly run: (fields: Fields) => Promise<string | undefined>;
+  readonly onEdit?: () => void;
+}
+
+export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogProps): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [typed, setTyped] = useState('');
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => setTyped(''), [confirm]);
+  const close = (): void => {
+    if (dialog.current === null) return;
+    dialog.current.close();
+    opened.set(undefined);
+  };
+  const { onSubmit, isBusy, error } = useSubmit(async (fields) => {
+    const done = await run(fields);
+    if (done === undefined) return;
+    close();
+    toast.set(done);
+    refresh();
+  });
+  const isConfirmed = confirm === undefined || asShown(typed) === asShown(confirm);
+  return (
+    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={close}>
+      <form class="stack" onSubmit={onSubmit} onInput={(event) => setTyped(fieldsOf(event.currentTarget)('confirm'))}>
+        <h2 id="dialog-title">{title}</h2>
+        <fieldset class="stack" disabled={isBusy} onInput={onEdit}>{children}</fieldset>
+        {confirm !== undefined && <Field name="confirm" label={`Type "${confirm}" to confirm`} />}
+        {error && <Notice tone="bad">{error}</Notice>}
+        <div class="actions">
+          <button type="button" onClick={close}>Cancel</button>
+          <button class={confirm === undefined ? 'primary' : 'primary danger'} disabled={!isConfirmed} aria-busy={isBusy}>{verb}</button>
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit'> {
+  readonly run: (fields: Fields, execute: boolean) => Promise<Plan>;
+  readonly show: (plan: Plan) => VNode;
+  readonly done: (plan: Plan) => string;
+}
+
+/** First shows what would happen. An edit discards the preview. */
+export function PreviewDialog<Plan>({ title, verb, confirm, run, show, done, children }: PreviewProps<Plan>): VNode {
+  const [plan, setPlan] = useState<Plan | undefined>(undefined);
+  const step = async (fields: Fields): Promise<string | undefined> => {
+    if (plan) return done(await run(fields, true));
+    setPlan(await run(fields, false));
+    return undefined;
+  };
+  return (
+    <Dialog title={title} verb={plan ? verb : 'Preview'} confirm={plan ? confirm : undefined} run={step} onEdit={() => setPlan(undefined)}>
+      {children}
+      {plan ? show(plan) : null}
+    </Dialog>
+  );
+}
+
+/** A name with line breaks or hidden characters can be confirmed as it reads. */
+const asShown = (name: string): string => visible(name).replace(/\s+/g, ' ').trim();

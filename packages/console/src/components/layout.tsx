@@ -1,0 +1,87 @@
+/** The pieces that views are laid out with. */
+import { Fragment, type ComponentChildren, type VNode } from 'preact';
+import { useEffect } from 'preact/hooks';
+import { pathTo } from '../lib/router.ts';
+import { visible } from '../lib/visible.ts';
+
+export type Tone = 'plain' | 'info' | 'good' | 'warning' | 'bad';
+
+export interface Parent {
+  readonly children?: ComponentChildren;
+}
+
+interface PageProps extends Parent {
+  readonly title: string;
+  /** Links to the views above this one. */
+  readonly above?: readonly (readonly [label: string, path: string])[];
+  readonly status?: ComponentChildren;
+  readonly actions?: ComponentChildren;
+}
+
+export function Page({ title, above = [], status, actions, children }: PageProps): VNode {
+  useEffect(() => void (document.title = `${visible(title)} · Relevo`), [title]);
+  return (
+    <>
+      <header class="page-head">
+        {above.map(([label, path]) => <a class="crumb" href={path}>{label}</a>)}
+        <h1>{title}</h1>
+        {status}
+        <div class="actions">{actions}</div>
+      </header>
+      {children}
+    </>
+  );
+}
+
+interface TabsProps {
+  readonly base: string;
+  /** The last part of the path. Default: the first tab. */
+  readonly current: string | undefined;
+  readonly tabs: Readonly<Record<string, VNode>>;
+}
+
+export function Tabs({ base, current, tabs }: TabsProps): VNode {
+  const labels = Object.keys(tabs);
+  const slug = (label: string): string => label.toLowerCase().replaceAll(' ', '-');
+  const shown = labels.find((label) => slug(label) === current) ?? labels[0] ?? '';
+  return (
+    <>
+      <nav class="tabs" aria-label="Tabs">
+        {labels.map((label) => <a href={`${base}/${slug(label)}`} aria-current={label === shown && 'page'}>{label}</a>)}
+      </nav>
+      <Fragment key={shown}>{tabs[shown]}</Fragment>
+    </>
+  );
+}
+
+export function Card({ title, actions, children }: Parent & { title: string; actions?: ComponentChildren }): VNode {
+  return (
+    <section class="card" aria-label={title}>
+      <header><h2>{title}</h2><div class="actions">{actions}</div></header>
+      {children}
+    </section>
+  );
+}
+
+export function Stats({ of }: { of: Readonly<Record<string, ComponentChildren>> }): VNode {
+  return <dl class="stats">{Object.entries(of).map(([label, value]) => <div><dt>{label}</dt><dd>{value}</dd></div>)}</dl>;
+}
+
+export function Badge({ tone = 'plain', children }: Parent & { tone?: Tone }): VNode {
+  return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+const TONES: Readonly<Record<string, Tone>> = {
+  stable: 'good', accepted: 'good', done: 'good', committed: 'good',
+  held: 'info', delayed: 'warning', open: 'warning', failed: 'bad', aborted: 'bad',
+};
+
+/** The state of a group, queue, job or transaction. */
+export function State({ name }: { name: string }): VNode {
+  const words = name.replace(/(?<=[a-z])[A-Z]/g, ' $&').toLowerCase();
+  return <Badge tone={TONES[words] ?? 'plain'}>{words}</Badge>;
+}
+
+export function NameLink({ to, name }: { to: 'topics' | 'groups' | 'queues'; name: string }): VNode {
+  return <a class="name" href={pathTo(to, name)}>{name}</a>;
+}

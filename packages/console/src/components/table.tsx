@@ -1,0 +1,96 @@
+import type { ComponentChildren, VNode } from 'preact';
+import { count, UNKNOWN } from '../lib/format.ts';
+import { setParams, useParams } from '../lib/router.ts';
+import { Filter } from './fields.tsx';
+import { NameLink } from './layout.tsx';
+import { Empty } from './states.tsx';
+
+/** Only one page is rendered, so a long list is as fast as a short one. */
+const PAGE_ROWS = 50;
+const COLLATOR = new Intl.Collator('en', { numeric: true });
+
+export interface Column<Row> {
+  readonly title: string;
+  /** What is sorted and filtered by, and shown if there is no `cell`. */
+  readonly value?: (row: Row) => string | number | undefined;
+  readonly cell?: (row: Row) => ComponentChildren;
+  readonly kind?: 'number' | 'prose' | 'buttons';
+}
+
+export const text = <Row,>(title: string, value: (row: Row) => string | number | undefined, cell?: (row: Row) => ComponentChildren): Column<Row> => ({ title, value, ...(cell && { cell }) });
+
+/** Text that may need several lines. */
+export const prose = <Row,>(title: string, value: (row: Row) => string | undefined): Column<Row> => ({ title, value, kind: 'prose' });
+
+export const figure = <Row,>(title: string, value: (row: Row) => number | undefined, format = count): Column<Row> => ({ title, value, cell: (row) => format(value(row)), kind: 'number' });
+
+export const topicColumn = <Row extends { topic: string }>(): Column<Row> => text('Topic', (row) => row.topic, (row) => <NameLink to="topics" name={row.topic} />);
+
+export const buttons = <Row,>(cell: (row: Row) => ComponentChildren): Column<Row> => ({ title: 'Actions', cell, kind: 'buttons' });
+
+interface TableProps<Row> {
+  readonly label: string;
+  readonly rows: readonly Row[];
+  readonly columns: readonly Column<NoInfer<Row>>[];
+  readonly empty?: VNode;
+  /** Sets this table's parameters in the URL apart. Only the main table of a view has no id, and it gets a filter. */
+  readonly id?: string;
+  /** Shown next to the filter. */
+  readonly tools?: ComponentChildren;
+}
+
+export function Table<Row>({ label, rows, columns, empty, id, tools }: TableProps<Row>): VNode {
+  const param = useParams();
+  const [sortParam, pageParam] = id === undefined ? ['sort', 'page'] : [`${id}-sort`, `${id}-page`];
+  const sort = param(sortParam);
+  const found = arrange(rows, columns, { filter: id === undefined ? param('q') : '', sort });
+  const pages = Math.ceil(found.length / PAGE_ROWS);
+  const page = Math.max(1, Math.min(Number(param(pageParam)) || 1, pages));
+  const turn = (step: number) => (): void => setParams({ [pageParam]: String(page + step) });
+  const heading = ({ title, value, kind }: Column<Row>): VNode => (
+    <th class={kind} aria-sort={sort === title ? 'ascending' : sort === `-${title}` ? 'descending' : undefined}>
+      {value ? <button type="button" onClick={() => setParams({ [sortParam]: sort === title ? `-${title}` : title, [pageParam]: '' })}>{title}</button> : <span>{title}</span>}
+    </th>
+  );
+  return (
+    <div class="table">
+      {id === undefined && <div class="toolbar"><Filter label={`Filter ${label.toLowerCase()}`} />{tools}</div>}
+      {rows.length === 0 && empty}
+      {rows.length > 0 && found.length === 0 && <Empty title="Nothing matches">Change or clear the filter.</Empty>}
+      {found.length > 0 && (
+        <div class="scroll" tabIndex={0} role="group" aria-label={label}>
+          <table>
+            <thead><tr>{columns.map(heading)}</tr></thead>
+            <tbody>
+              {found.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((row) => (
+                <tr>{columns.map(({ kind, cell, value }) => <td class={kind}>{(cell ?? value)?.(row) ?? UNKNOWN}</td>)}</tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      {pages > 1 && (
+        <footer>
+          {count(found.length)} rows · page {page} of {pages}
+          <div class="actions">
+            <button type="button" disabled={page === 1} onClick={turn(-1)}>Previous</button>
+            <button type="button" disabled={page === pages} onClick={turn(1)}>Next</button>
+          </div>
+        </footer>
+      )}
+    </div>
+  );
+}
+
+/** `sort` is the title of a column, after a minus if it descends. */
+function arrange<Row>(rows: readonly Row[], columns: readonly Column<Row>[], { filter, sort }: { filter: string; sort: string }): Row[] {
+  const wanted = filter.toLowerCase();
+  const found = rows.filter((row) => columns.some(({ value, kind }) => kind !== 'number' && String(value?.(row) ?? '').toLowerCase().includes(wanted)));
+  const value = columns.find(({ title }) => title === sort.replace(/^-/, ''))?.value;
+  if (value === undefined) return found;
+  const sign = sort.startsWith('-') ? -1 : 1;
+  return found.sort((first, second) => {
+    const [a, b] = [value(first) ?? -1, value(second) ?? -1];
+    return sign * (typeof a === 'number' && typeof b === 'number' ? a - b : COLLATOR.compare(String(a), String(b)));
+  });
+}

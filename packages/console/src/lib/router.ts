@@ -1,0 +1,53 @@
+/** The URL is the state of a view: its path names the view and the tab, and its query has the filters. */
+import { Store, useStore } from './store.ts';
+
+const current = new Store(new URL(location.href));
+
+/** Plain links then change the view without loading the page, whose broker may be gone. */
+export function startRouter(): void {
+  addEventListener('popstate', () => current.set(new URL(location.href)));
+  addEventListener('click', (event) => {
+    const link = event.target instanceof Element ? event.target.closest('a') : null;
+    const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
+    if (link?.origin !== location.origin || link.hash !== '' || !isPlain) return;
+    event.preventDefault();
+    navigate(link.href);
+  });
+}
+
+export function navigate(to: string): void {
+  history.pushState(null, '', to);
+  current.set(new URL(location.href));
+  scrollTo(0, 0);
+}
+
+/** An empty value removes the parameter. */
+export function setParams(changes: Readonly<Record<string, string>>): void {
+  const url = new URL(location.href);
+  for (const [name, value] of Object.entries(changes)) {
+    if (value === '') url.searchParams.delete(name);
+    else url.searchParams.set(name, value);
+  }
+  history.replaceState(null, '', url);
+  current.set(url);
+}
+
+/** Reads the query. A missing parameter is empty. */
+export function useParams(): (name: string) => string {
+  const { searchParams } = useStore(current);
+  return (name) => searchParams.get(name) ?? '';
+}
+
+export function usePath(): string[] {
+  const parts = useStore(current).pathname.split('/').filter(Boolean);
+  try {
+    return parts.map(decodeURIComponent);
+  } catch {
+    return parts;
+  }
+}
+
+export const pathTo = (...parts: readonly (string | number)[]): string => `/${parts.map(encodeURIComponent).join('/')}`;
+
+export const recordPath = (at: { topic: string; partition: number; offset: number }): string =>
+  pathTo('topics', at.topic, 'records', at.partition, at.offset);

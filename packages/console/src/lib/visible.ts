@@ -1,0 +1,24 @@
+/** Names, records and errors come from anybody. Characters that hide or reorder text are shown by name. */
+import { options, type ComponentChildren } from 'preact';
+
+/** Tabs and line feeds stay, and so do the joiners that emoji and some scripts need. */
+const HIDDEN = /(?!\t|\n|\u200c|\u200d)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+const NAMES: Readonly<Record<string, string>> = { '\0': 'NUL', '\r': 'CR', '\x1b': 'ESC' };
+
+export const visible = (text: string): string =>
+  text.replace(HIDDEN, (character) => {
+    const code = (character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0');
+    return `‹${NAMES[character] ?? `U+${code}`}›`;
+  });
+
+/** Applies `visible` to all text that is rendered, so that no view can forget it. */
+export function revealHiddenCharacters(): void {
+  options.vnode = ({ type, props }) => {
+    if (type !== null && props.children !== undefined) props.children = reveal(props.children);
+  };
+}
+
+function reveal(children: ComponentChildren): ComponentChildren {
+  if (typeof children === 'string') return visible(children);
+  return Array.isArray(children) ? children.map(reveal) : children;
+}

@@ -1,0 +1,68 @@
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import type { VNode } from 'preact';
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import { token } from './api/credentials.ts';
+import { onCluster, onTopic, useMay, type Session } from './api/rights.ts';
+import { Overlays } from './components/dialog.tsx';
+import { Icon } from './components/icon.tsx';
+import type { Parent } from './components/layout.tsx';
+import { usePath } from './lib/router.ts';
+import { toggleTheme } from './lib/theme.ts';
+
+/** What surrounds every view. */
+export function Shell({ session, isConnected, children }: Parent & { session: Session; isConnected: boolean }): VNode {
+  const main = useRef<HTMLElement>(null);
+  useLayoutEffect(() => {
+    // The link that had the focus may have gone with its view.
+    if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
+  }, [usePath().join('/')]);
+  useEffect(() => {
+    addEventListener('keydown', focusFilter);
+    return () => removeEventListener('keydown', focusFilter);
+  }, []);
+  return (
+    <div class="shell">
+      <header class="sidebar">
+        <a class="skip" href="#main">Skip to the content</a>
+        <a class="brand" href="/"><Icon name="logo" />Relevo<small>{session.version}</small></a>
+        <Sections />
+        <div class="session">
+          <div>
+            {session.user !== ANONYMOUS_NAME && <p><b>{session.user}</b></p>}
+            <p role="status" class={`key ${isConnected ? 'good' : 'bad'}`}>{isConnected ? `Via broker ${session.broker}` : 'No connection'}</p>
+          </div>
+          <button aria-label="Switch the theme" title="Switch the theme" onClick={toggleTheme}><Icon name="theme" /></button>
+          {token.value !== '' && <button aria-label="Log out" title="Log out" onClick={() => token.set('')}><Icon name="leave" /></button>}
+        </div>
+      </header>
+      <main id="main" ref={main} tabIndex={-1}>{children}</main>
+      <Overlays />
+    </div>
+  );
+}
+
+function Sections(): VNode {
+  const seesCluster = useMay(onCluster('describe')).data;
+  const [current = seesCluster ? 'cluster' : 'topics'] = usePath();
+  const sections = [
+    ['cluster', 'Cluster', seesCluster],
+    ['topics', 'Topics', true],
+    ['groups', 'Groups', true],
+    ['queues', 'Queues', true],
+    ['operations', 'Operations', useMay(onCluster('describe'), onCluster('describeConfigs')).data],
+    ['security', 'Security', useMay(onCluster('describe'), onTopic('read', AUDIT_TOPIC)).data],
+  ] as const;
+  return (
+    <nav aria-label="Sections">
+      {sections.map(([name, label, isShown]) => isShown && <a href={name === 'cluster' ? '/' : `/${name}`} aria-current={name === current && 'page'}><Icon name={name} />{label}</a>)}
+    </nav>
+  );
+}
+
+function focusFilter(event: KeyboardEvent): void {
+  const filter = document.querySelector<HTMLElement>('input[type=search]');
+  if (event.key !== '/' || filter === null || document.activeElement?.matches('input, textarea, select')) return;
+  event.preventDefault();
+  filter.focus();
+}

@@ -1,0 +1,65 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useMemo } from 'preact/hooks';
+import { Filter, Toggle } from '../../components/fields.tsx';
+import { Badge, Card } from '../../components/layout.tsx';
+import { bytes } from '../../lib/format.ts';
+import { ROLES } from '../../lib/replicas.ts';
+import { useParams } from '../../lib/router.ts';
+import { ReplicaGrid, type Replica } from './replica-grid.tsx';
+
+interface Props {
+  readonly cluster: Output<'describeCluster'>;
+  readonly topics: Output<'listPartitions'>['topics'];
+}
+
+/** A box for each broker, with a square for each of its replicas. */
+export function LiveMap({ cluster, topics }: Props): VNode {
+  const param = useParams();
+  const [filter, showsInternal] = [param('q').toLowerCase(), param('internal') !== ''];
+  const replicas = useMemo(
+    () => byBroker(topics.filter(({ name, internal }) => (showsInternal || !internal) && name.toLowerCase().includes(filter))),
+    [topics, filter, showsInternal],
+  );
+  const most = Math.max(1, ...[...replicas.values()].map(({ length }) => length));
+  return (
+    <Card title="Brokers and partitions" actions={<><Toggle label="Internal topics" param="internal" /><Filter label="Filter topics" /></>}>
+      <div class="map">
+        {cluster.brokers.map((broker) => (
+          <section key={broker.id} class={broker.fenced ? 'broker down' : 'broker'} aria-label={`Broker ${broker.id}`}>
+            <div class="row">
+              <h3>Broker {broker.id}</h3>
+              <BrokerState {...broker} />
+              {broker.id === cluster.controllerId && <Badge tone="info">controller</Badge>}
+            </div>
+            <small>{[broker.address, broker.rack, broker.usedBytes && bytes(broker.usedBytes)].filter(Boolean).join(' · ')}</small>
+            <ReplicaGrid broker={broker.id} replicas={replicas.get(broker.id) ?? []} most={most} />
+          </section>
+        ))}
+      </div>
+      <footer>
+        {topics.every(({ internal }) => internal) && !showsInternal
+          ? <p><a href="/topics">Create a topic</a> to see its partitions here.</p>
+          : Object.entries(ROLES).map(([role, label]) => <span class={`key square ${role}`}>{label}</span>)}
+      </footer>
+    </Card>
+  );
+}
+
+export function BrokerState({ fenced, shuttingDown }: { fenced: boolean; shuttingDown: boolean }): VNode {
+  if (fenced) return <Badge tone="bad">down</Badge>;
+  return shuttingDown ? <Badge tone="warning">stopping</Badge> : <Badge tone="good">up</Badge>;
+}
+
+function byBroker(topics: Props['topics']): Map<number, Replica[]> {
+  const found = new Map<number, Replica[]>();
+  for (const { name, partitions } of topics) {
+    for (const placement of partitions) {
+      for (const broker of placement.replicas) {
+        if (!found.has(broker)) found.set(broker, []);
+        found.get(broker)?.push({ topic: name, placement });
+      }
+    }
+  }
+  return found;
+}

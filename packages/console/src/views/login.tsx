@@ -1,0 +1,48 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { call } from '../api/call.ts';
+import { basic, token } from '../api/credentials.ts';
+import { Field, useSubmit, type Fields } from '../components/fields.tsx';
+import { Icon } from '../components/icon.tsx';
+import { Empty, Notice } from '../components/states.tsx';
+
+export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VNode {
+  const ways = logins.filter((way) => way !== 'certificate');
+  const [way, setWay] = useState(ways[0]);
+  const other = ways.find((candidate) => candidate !== way);
+  const { onSubmit, isBusy, error } = useSubmit(way === 'password' ? withPassword : withToken);
+  if (way === undefined) {
+    return (
+      <Empty title="You cannot log in on this connection">
+        {logins.includes('certificate') ? 'Install your client certificate in this browser, and reload.' : <>Passwords need TLS. Add <code>http:SASL_SSL</code> to <code>listener.security.protocol.map</code>, and use https.</>}
+      </Empty>
+    );
+  }
+  return (
+    <form class="card stack" onSubmit={onSubmit}>
+      <h1 class="brand"><Icon name="logo" />Log in to Relevo</h1>
+      {way === 'password' ? (
+        <>
+          <Field label="User" name="user" autocomplete="username" required />
+          <Field label="Password" name="password" type="password" autocomplete="current-password" required />
+        </>
+      ) : <Field label="Token" name="token" rows={5} hint="A JWT from your identity provider." required />}
+      {error && <Notice tone="bad">{error}</Notice>}
+      <button class="primary" aria-busy={isBusy}>Log in</button>
+      {other && <button type="button" onClick={() => setWay(other)}>Use a {other} instead</button>}
+    </form>
+  );
+}
+
+async function withPassword(fields: Fields): Promise<void> {
+  const headers = { Authorization: basic(fields('user'), fields('password')) };
+  token.set((await call('createSession', {}, { headers })).token);
+}
+
+async function withToken(fields: Fields): Promise<void> {
+  const pasted = fields('token').replace(/^\s*Bearer\s|[^!-~]/g, '');
+  const { session } = await call('describeSession', {}, { headers: { Authorization: `Bearer ${pasted}` } });
+  if (session === undefined) throw new Error('The token was not accepted. It may have expired.');
+  token.set(pasted);
+}

@@ -1,0 +1,29 @@
+import type { VNode } from 'preact';
+import { useContext } from 'preact/hooks';
+import { call } from '../../api/call.ts';
+import { onCluster, SessionContext } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { optionalNumber, Select } from '../../components/fields.tsx';
+import { SettingsTable } from '../../components/settings-table.tsx';
+import { Loaded } from '../../components/states.tsx';
+import { setParams, useParams } from '../../lib/router.ts';
+
+export function BrokerSettings(): VNode {
+  const chosen = useParams()('broker');
+  const broker = optionalNumber(chosen);
+  const brokers = useContext(SessionContext)?.brokers ?? [];
+  const fixed: Record<string, string> = { restart: 'Needs a restart', ...(broker !== undefined && { cluster: 'For all brokers' }) };
+  return (
+    <>
+      <div class="toolbar">
+        <Select label="Settings of" name="broker" value={chosen} onChange={(id) => setParams({ broker: id })} options={[['', 'The whole cluster'], ...brokers.map(({ id }) => [String(id), `Broker ${id}`] as const)]} />
+      </div>
+      <Loaded query={useQuery('describeSettings', { broker }, 10_000)}>
+        {({ settings }) => (
+          <SettingsTable right={onCluster('alterConfigs')} alter={(changes) => call('alterSettings', { broker, ...changes })}
+            settings={settings.map((row) => ({ ...row, isDefault: row.source === 'default', note: `${row.meaning} ${row.note}`, fixed: fixed[row.scope] }))} />
+        )}
+      </Loaded>
+    </>
+  );
+}

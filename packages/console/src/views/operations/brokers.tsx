@@ -1,0 +1,55 @@
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { onCluster } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Check, type Fields } from '../../components/fields.tsx';
+import { Loaded, Notice } from '../../components/states.tsx';
+import { buttons, figure, Table, text } from '../../components/table.tsx';
+import { bytes, plural } from '../../lib/format.ts';
+import { BrokerState } from '../cluster/live-map.tsx';
+
+export function Brokers(): VNode {
+  const { decommissions = [] } = useQuery('listMoves', {}).data ?? {};
+  const rights = [onCluster('alter')];
+  return (
+    <Loaded query={useQuery('describeCluster', {})}>
+      {({ brokers }) => (
+        <>
+          {decommissions.map(({ brokerId, replicas, stalled }) => <Notice tone={stalled ? 'warning' : 'info'}>Broker {brokerId} is being emptied: {plural(replicas, 'replica')} left. {stalled}</Notice>)}
+          <Table label="Brokers" rows={brokers} columns={[
+            text('Broker', (row) => row.id, (row) => <>{row.id} <BrokerState {...row} /></>),
+            text('Address', (row) => row.address),
+            text('Rack', (row) => row.rack || undefined),
+            figure('Leaders', (row) => row.leaders),
+            figure('Replicas', (row) => row.replicas),
+            figure('In sync', (row) => row.inSync),
+            figure('Used', (row) => row.usedBytes, bytes),
+            figure('Free', (row) => row.freeBytes, bytes),
+            buttons(({ id }) => decommissions.some(({ brokerId }) => brokerId === id)
+              ? <Action label="Keep" rights={rights}><Keep broker={id} /></Action>
+              : <Action label="Decommission" kind="danger" rights={rights}><Decommission broker={id} /></Action>),
+          ]} />
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Decommission({ broker }: { broker: number }): VNode {
+  const run = async (fields: Fields): Promise<string> => {
+    const { moves, notes } = await call('decommissionBroker', { broker, force: fields('force') !== '' });
+    return [`Emptying broker ${broker} with ${plural(moves.length, 'move')}.`, ...notes].join(' ');
+  };
+  return (
+    <Dialog title={`Decommission broker ${broker}`} verb="Decommission" confirm={`broker ${broker}`} run={run}>
+      <p>Its replicas move to the other brokers. Then it stops, and leaves the cluster for good.</p>
+      <Check label="Also if partitions end on fewer racks" name="force" />
+    </Dialog>
+  );
+}
+
+function Keep({ broker }: { broker: number }): VNode {
+  const run = (): Promise<string> => call('decommissionBroker', { broker, cancel: true }).then(() => `Broker ${broker} stays.`);
+  return <Dialog title={`Keep broker ${broker}`} verb="Keep" run={run}><p>This ends the decommission. Replicas that have moved stay where they are.</p></Dialog>;
+}

@@ -1,0 +1,72 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { onCluster } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog, PreviewDialog } from '../../components/dialog.tsx';
+import { Field, type Fields } from '../../components/fields.tsx';
+import { Badge, Stats } from '../../components/layout.tsx';
+import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { buttons, figure, prose, Table, text, type Column } from '../../components/table.tsx';
+import { bytes, count, duration, plural } from '../../lib/format.ts';
+
+type Plan = Output<'rebalance'>;
+
+const MOVE_COLUMNS: readonly Column<Omit<Plan['moves'][number], 'bytes'>>[] = [
+  text('Partition', (row) => `${row.topic} / ${row.partition}`),
+  text('Brokers', (row) => `${row.from.join(', ')} → ${row.to.join(', ')}`),
+  prose('Reason', (row) => row.reason),
+];
+
+export function Moves(): VNode {
+  const rights = [onCluster('alter')];
+  return (
+    <Loaded query={useQuery('listMoves', {}, 1_000)}>
+      {({ moves, waiting, waitingBytes, remainingMs, rebalancing, balancerMode }) => (
+        <>
+          <Stats of={{ Running: count(moves.length), Waiting: waiting > 0 ? `${count(waiting)} (${bytes(waitingBytes)})` : 0, 'Time left': duration(remainingMs || undefined), Balancer: balancerMode }} />
+          <Table label="Moves" rows={moves}
+            tools={<div class="actions">{rebalancing ? <Action label="Stop the rebalance" rights={rights}><StopRebalance /></Action> : <Action label="Rebalance" kind="primary" rights={rights}><Rebalance /></Action>}</div>}
+            empty={<Empty title="Nothing is moving">Rebalance to even out the load, or move one partition from the page of its topic.</Empty>}
+            columns={[
+              ...MOVE_COLUMNS,
+              { title: 'Progress', kind: 'prose', cell: (row) => <><progress aria-label="Copied" value={row.copiedBytes / (row.totalBytes || 1)} /> <small>{bytes(row.copiedBytes)} of {bytes(row.totalBytes)}</small>{row.stalled && <p><Badge tone="warning">stalled</Badge> {row.stalled}</p>}</> },
+              figure('Time left', (row) => row.remainingMs, duration),
+              buttons((row) => <Action label="Stop" rights={rights}><StopMove {...row} /></Action>),
+            ]} />
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+export function SpeedField(): VNode {
+  return <Field label="Limit in MiB/s" name="speed" type="number" min={1} placeholder="None" hint="Moves always give way to clients." />;
+}
+
+export const speedOf = (fields: Fields): number => Number(fields('speed')) * 1024 * 1024;
+
+function Rebalance(): VNode {
+  const show = (plan: Plan): VNode => (
+    <>
+      {plan.moves.length > 0 && <Notice tone="info">This copies {bytes(plan.bytes)} in {plural(plan.moves.length, 'move')}, and takes about {duration(plan.expectedMs)}.</Notice>}
+      {plan.notes.map((note) => <p>{note}</p>)}
+      <Table id="preview" label="Preview" rows={plan.moves} columns={MOVE_COLUMNS} empty={<Empty title="Nothing needs to move" />} />
+    </>
+  );
+  return (
+    <PreviewDialog<Plan> title="Even out the load" verb="Start" show={show} run={(fields, execute) => call('rebalance', { execute, bytesPerSecond: speedOf(fields) })} done={({ moves }) => `Started ${plural(moves.length, 'move')}.`}>
+      <SpeedField />
+    </PreviewDialog>
+  );
+}
+
+function StopRebalance(): VNode {
+  const run = (): Promise<string> => call('rebalance', { cancel: true }).then(() => 'Stopped the rebalance.');
+  return <Dialog title="Stop the rebalance" verb="Stop" run={run}><p>Replicas that have moved stay where they are.</p></Dialog>;
+}
+
+function StopMove({ topic, partition }: { topic: string; partition: number }): VNode {
+  const run = (): Promise<string> => call('movePartition', { topic, partition, replicas: [] }).then(() => 'Stopped the move.');
+  return <Dialog title="Stop the move" verb="Stop" run={run}><p>Partition {partition} of {topic} stays on the brokers that had it.</p></Dialog>;
+}

@@ -1,0 +1,19 @@
+import type { VNode } from 'preact';
+import { onCluster } from '../../api/rights.ts';
+import { Page, Tabs } from '../../components/layout.tsx';
+import { Needs } from '../../components/states.tsx';
+import { BrokerSettings } from './broker-settings.tsx';
+import { Brokers } from './brokers.tsx';
+import { Moves } from './moves.tsx';
+
+export function Operations({ tab }: { tab: string | undefined }): VNode {
+  return (
+    <Page title="Operations">
+      <Tabs base="/operations" current={tab} tabs={{
+        Brokers: <Needs right={onCluster('describe')}><Brokers /></Needs>,
+        Moves: <Needs right={onCluster('describe')}><Moves /></Needs>,
+        Settings: <Needs right={onCluster('describeConfigs')}><BrokerSettings /></Needs>,
+      }} />
+    </Page>
+  );
+}

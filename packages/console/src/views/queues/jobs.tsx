@@ -1,0 +1,55 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { onTopic } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Select } from '../../components/fields.tsx';
+import { State } from '../../components/layout.tsx';
+import { Empty, Loaded, Needs } from '../../components/states.tsx';
+import { figure, prose, Table, text, type Column } from '../../components/table.tsx';
+import { count, time } from '../../lib/format.ts';
+import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
+
+type Job = Output<'peekJobs'>['jobs'][number];
+
+const JOBS_MAX = 1_000;
+
+export const JOB_COLUMNS: readonly Column<Job>[] = [
+  text('State', (row) => row.state, (row) => <State name={row.state} />),
+  figure('Attempts', (row) => row.attempts || undefined),
+  figure('Due', (row) => row.deliverAtMs, time),
+  text('Worker', (row) => row.holder || undefined),
+  prose('Last report', (row) => row.result || row.progress || row.error || undefined),
+];
+
+/** The unfinished jobs of one partition. At first it is one that has some. */
+export function Jobs({ queue, partitions }: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
+  const param = useParams();
+  const idOf = ({ topic, partition }: (typeof partitions)[number]): string => `${topic}/${partition}`;
+  const chosen = partitions.find((row) => idOf(row) === param('partition')) ?? partitions.find(({ unfinished }) => unfinished) ?? partitions[0];
+  if (chosen === undefined) return <Empty title="No jobs yet">They appear when a worker first asks for them.</Empty>;
+  return (
+    <>
+      <div class="toolbar">
+        <Select label="Partition" name="partition" value={idOf(chosen)} onChange={(partition) => setParams({ partition })} options={partitions.map((row) => [idOf(row), `${idOf(row)} (${count(row.unfinished)})`])} />
+        <Select label="State" name="state" value={param('state')} onChange={(state) => setParams({ state })} options={[['', 'All unfinished'], 'waiting', 'held', 'delayed']} />
+      </div>
+      <Needs right={onTopic('read', chosen.topic)}><JobTable queue={queue} topic={chosen.topic} partition={chosen.partition} /></Needs>
+    </>
+  );
+}
+
+function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
+  const state = useParams()('state');
+  return (
+    <Loaded query={useQuery('peekJobs', { ...at, limit: JOBS_MAX })}>
+      {({ jobs }) => (
+        <>
+          <Table id="jobs" label="Jobs" rows={jobs.filter((job) => state === '' || job.state === state)}
+            empty={<Empty title={`No ${state || 'unfinished'} jobs here`}>To find any job by its key or data, <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.</Empty>}
+            columns={[text('Offset', (row) => row.offset, ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>), ...JOB_COLUMNS]} />
+          {jobs.length === JOBS_MAX && <small>Only the first {count(JOBS_MAX)} unfinished jobs were read.</small>}
+        </>
+      )}
+    </Loaded>
+  );
+}

@@ -1,0 +1,91 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { onGroup, onTopic } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Page, Stats, Tabs } from '../../components/layout.tsx';
+import { SettingsTable } from '../../components/settings-table.tsx';
+import { Empty, Loaded, Needs, Notice } from '../../components/states.tsx';
+import { figure, prose, Table, text, topicColumn } from '../../components/table.tsx';
+import { count, sum } from '../../lib/format.ts';
+import { navigate, pathTo } from '../../lib/router.ts';
+import { DeadLetters } from '../topics/dead-letters.tsx';
+import { Jobs } from './jobs.tsx';
+import { QueueState } from './queues.tsx';
+
+type Description = Output<'describeQueue'>;
+
+const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
+
+export function Queue({ name, tab }: { name: string; tab: string | undefined }): VNode {
+  const query = useQuery('describeQueue', { queue: name }, 2_000);
+  const { data } = query;
+  const remove = data && <Action label="Delete" kind="danger" rights={[onGroup('delete', name)]} obstacle={data.workers.length > 0 && 'Stop its workers first.'}><DeleteQueue queue={name} /></Action>;
+  return (
+    <Page title={name} above={[['Queues', '/queues']]} status={data && <QueueState {...data} />} actions={remove}>
+      <Loaded query={query}>
+        {(queue) => (
+          <>
+            {queue.partitions.some(({ unfinished }) => unfinished === undefined) && <Notice tone="warning">Some leaders did not answer, so their jobs are not counted.</Notice>}
+            <Stats of={{
+              Waiting: count(sum(queue.partitions, waitingIn)),
+              Held: count(sum(queue.partitions, ({ held }) => held)),
+              Delayed: count(sum(queue.partitions, ({ delayed }) => delayed)),
+              Workers: count(queue.workers.length),
+            }} />
+            <Tabs base={pathTo('queues', name)} current={tab} tabs={{
+              Jobs: <Jobs queue={name} partitions={queue.partitions} />,
+              'Dead letters': <Failed name={name} {...queue} />,
+              Partitions: <Backlog {...queue} />,
+              Workers: <Workers {...queue} />,
+              Settings: <SettingsTable settings={queue.settings} right={onGroup('alterConfigs', name)} alter={(changes) => call('alterQueueSettings', { queue: name, ...changes })} />,
+            }} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+const waitingIn = ({ unfinished, held, delayed }: Description['partitions'][number]): number | undefined => unfinished === undefined ? undefined : Math.max(0, unfinished - held - delayed);
+
+function Failed({ name, settings }: Description & { name: string }): VNode {
+  if (settings.length === 0) return <Empty title="You may not see where the dead letters go">If you know the topic, open it under <a href="/topics">Topics</a>.</Empty>;
+  const topic = settings.find((setting) => setting.name === DEAD_LETTER_TOPIC)?.value;
+  if (!topic) return <Empty title="This queue skips jobs that fail">To keep them, set <a href={`${pathTo('queues', name, 'settings')}?q=${DEAD_LETTER_TOPIC}`}>{DEAD_LETTER_TOPIC}</a>.</Empty>;
+  return <Needs right={onTopic('read', topic)}><DeadLetters topic={topic} group={name} /></Needs>;
+}
+
+function Backlog({ partitions }: Description): VNode {
+  return (
+    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a worker asks for jobs.</Empty>} columns={[
+      topicColumn(),
+      text('Partition', (row) => row.partition),
+      figure('Finished before offset', (row) => row.startOffset),
+      figure('Waiting', waitingIn),
+      figure('Held', (row) => row.held),
+      figure('Delayed', (row) => row.delayed),
+    ]} />
+  );
+}
+
+function Workers({ workers }: Description): VNode {
+  return (
+    <Table label="Workers" rows={workers} empty={<Empty title="No worker is connected">Jobs wait until one takes them.</Empty>} columns={[
+      text('Worker', (row) => row.memberId),
+      text('Client', (row) => row.clientId),
+      text('Host', (row) => row.host),
+      prose('Topics', (row) => row.topics.join(', ')),
+    ]} />
+  );
+}
+
+function DeleteQueue({ queue }: { queue: string }): VNode {
+  const run = async (): Promise<string> => {
+    await call('deleteQueue', { queue });
+    navigate('/queues');
+    return `Deleted ${queue}.`;
+  };
+  return <Dialog title="Delete the queue" verb="Delete" confirm={queue} run={run}><p>It forgets which jobs are done. The topics and their records stay.</p></Dialog>;
+}

@@ -1,0 +1,68 @@
+import { AUDIT_TOPIC, type AuditEvent } from '@relevo/base/audit-event';
+import type { ApiRecord } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { describeRight } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Badge, type Tone } from '../../components/layout.tsx';
+import { Empty, Loaded } from '../../components/states.tsx';
+import { prose, Table, text } from '../../components/table.tsx';
+import { count, time } from '../../lib/format.ts';
+import { pathTo, recordPath } from '../../lib/router.ts';
+
+const EVENTS_MAX = 1_000;
+const DETAILS_LENGTH_MAX = 200;
+const KINDS: Readonly<Record<string, readonly [label: string, tone: Tone]>> = {
+  login: ['login', 'plain'],
+  loginFailed: ['failed login', 'bad'],
+  denied: ['denied', 'bad'],
+  wouldDeny: ['would be denied', 'warning'],
+  change: ['change', 'info'],
+  dropped: ['events lost', 'warning'],
+} satisfies Record<AuditEvent['kind'], [string, Tone]>;
+
+export function AuditLog(): VNode {
+  return (
+    <Loaded query={useQuery('listTopics', {}, 5_000)}>
+      {({ topics }) => {
+        const log = topics.find(({ name }) => name === AUDIT_TOPIC);
+        return log ? <Events partitions={log.partitions} /> : <NoEvents />;
+      }}
+    </Loaded>
+  );
+}
+
+function NoEvents(): VNode {
+  return <Empty title="The audit log is empty">With security on, it records logins, refusals and changes.</Empty>;
+}
+
+function Events({ partitions }: { partitions: number }): VNode {
+  const query = useQuery('readRecords', { topic: AUDIT_TOPIC, from: `-${Math.floor(EVENTS_MAX / partitions)}`, limit: EVENTS_MAX, values: 'text' });
+  const labelOf = ({ kind }: AuditEvent): string => KINDS[kind]?.[0] ?? kind;
+  return (
+    <Loaded query={query}>
+      {({ records }) => (
+        <Table label="Recent events" rows={eventsIn(records)} empty={<NoEvents />}
+          tools={<a class="actions" href={pathTo('topics', AUDIT_TOPIC, 'search')}>Search the whole log</a>}
+          columns={[
+            text('Time', (row) => row.timeMs, (row) => <a href={row.path}>{time(row.timeMs)}</a>),
+            text('Event', labelOf, (row) => <Badge tone={KINDS[row.kind]?.[1] ?? 'plain'}>{labelOf(row)}{row.count > 1 && ` × ${count(row.count)}`}</Badge>),
+            text('User', (row) => row.user),
+            text('Host', (row) => row.host),
+            text('Operation', (row) => row.operation),
+            prose('Details', detailsOf),
+          ]} />
+      )}
+    </Loaded>
+  );
+}
+
+/** Newest first. An event that was stored twice counts once. */
+function eventsIn(records: readonly ApiRecord[]): (AuditEvent & { path: string })[] {
+  const events = records.map((record) => ({ ...(JSON.parse(String(record.value)) as AuditEvent), path: recordPath(record) }));
+  return [...new Map(events.map((event) => [event.id, event])).values()].sort((a, b) => b.timeMs - a.timeMs);
+}
+
+function detailsOf({ error, right, details }: AuditEvent): string {
+  const all = [error, right && `lacks ${describeRight(right)}`, JSON.stringify(details)].filter(Boolean).join('; ');
+  return all.length > DETAILS_LENGTH_MAX ? `${all.slice(0, DETAILS_LENGTH_MAX)}…` : all;
+}

@@ -1,0 +1,75 @@
+import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES, type Acl } from '@relevo/base/rights';
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { call } from '../../api/call.ts';
+import { onCluster } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Check, Field, Select, type Fields } from '../../components/fields.tsx';
+import { Badge } from '../../components/layout.tsx';
+import { Empty, Loaded } from '../../components/states.tsx';
+import { buttons, prose, Table, text } from '../../components/table.tsx';
+
+export function Rules(): VNode {
+  const rights = [onCluster('alter')];
+  return (
+    <Loaded query={useQuery('describeSecurity', {})}>
+      {({ rules }) => (
+        <Table label="Rules" rows={rules}
+          tools={<div class="actions"><Action label="Add a rule" kind="primary" rights={rights}><AddRule /></Action></div>}
+          empty={<Empty title="No rules">Add one to let a user or a role work with topics, groups or the cluster.</Empty>}
+          columns={[
+            text('Who', (row) => row.principal),
+            text('Effect', effectOf, (row) => <Badge tone={row.deny ? 'bad' : 'good'}>{effectOf(row)}</Badge>),
+            text('Action', (row) => row.action),
+            prose('On', resourceOf),
+            text('From host', (row) => (row.host === '*' ? 'any' : row.host)),
+            buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRule rule={row} /></Action>),
+          ]} />
+      )}
+    </Loaded>
+  );
+}
+
+const effectOf = ({ deny }: Acl): string => (deny ? 'deny' : 'allow');
+
+function resourceOf({ type, name, prefixed }: Acl): string {
+  if (type === 'cluster') return 'the cluster';
+  if (prefixed) return `every ${type} that begins with "${name}"`;
+  return name === '*' ? `every ${type}` : `the ${type} "${name}"`;
+}
+
+function AddRule(): VNode {
+  const [type, setType] = useState('topic');
+  const [action, setAction] = useState('read');
+  const run = async (fields: Fields): Promise<string> => {
+    const rule: Acl = {
+      principal: fields('principal'),
+      action: action as Acl['action'],
+      type: type as Acl['type'],
+      name: type === 'cluster' ? CLUSTER_NAME : fields('name'),
+      host: fields('host') || '*',
+      prefixed: fields('prefixed') !== '',
+      deny: fields('effect') === 'deny',
+    };
+    await call('alterRights', { addRules: [rule] });
+    return 'Added the rule.';
+  };
+  return (
+    <Dialog title="Add a rule" verb="Add" run={run}>
+      <Field label="Who" name="principal" pattern="(User|Role):.+" hint="User:NAME, Role:NAME, or User:* for everybody." required />
+      <div class="fields">
+        <Select label="Effect" name="effect" options={['allow', 'deny']} />
+        <Select label="Action" name="action" value={action} onChange={setAction} options={ACTIONS} />
+        <Select label="On" name="type" value={type} onChange={setType} options={RESOURCE_TYPES} />
+      </div>
+      {type !== 'cluster' && <><Field label="Name" name="name" hint="* stands for all. A queue is a group." required /><Check label="Also all that begin with it" name="prefixed" /></>}
+      <Field label="From host" name="host" placeholder="Any IP address" />
+    </Dialog>
+  );
+}
+
+function RemoveRule({ rule }: { rule: Acl }): VNode {
+  const run = (): Promise<string> => call('alterRights', { removeRules: [rule] }).then(() => 'Removed the rule.');
+  return <Dialog title="Remove the rule" verb="Remove" confirm={rule.principal} run={run}><p>It {rule.deny ? 'denies' : 'allows'} "{rule.action}" on {resourceOf(rule)}.</p></Dialog>;
+}

@@ -1,0 +1,83 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useQuery } from '../../api/use-query.ts';
+import { Field, useSubmit } from '../../components/fields.tsx';
+import { Badge, Card, NameLink, Page, State } from '../../components/layout.tsx';
+import { RecordDetail } from '../../components/record-detail.tsx';
+import { Loaded, Notice } from '../../components/states.tsx';
+import { figure, prose, Table, text } from '../../components/table.tsx';
+import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
+import { JOB_COLUMNS } from '../queues/jobs.tsx';
+
+type Trace = Output<'traceRecord'>;
+
+const TRANSACTIONS = {
+  open: 'Readers of committed records wait until it ends.',
+  committed: 'All readers see the record.',
+  aborted: 'Readers of committed records never see this one.',
+  unknown: 'Its outcome could not be found.',
+};
+
+/** A record, and what became of it. */
+export function Fate(at: { topic: string; partition: number; offset: number }): VNode {
+  const deadLetterTopic = useParams()('dead-letters');
+  const query = useQuery('traceRecord', { ...at, deadLetterTopic: deadLetterTopic || undefined, values: 'text' }, 0);
+  const { onSubmit } = useSubmit((fields) => setParams({ 'dead-letters': fields('topic') }));
+  return (
+    <Page title={`Partition ${at.partition}, offset ${at.offset}`} above={[['Topics', '/topics'], [at.topic, pathTo('topics', at.topic)]]} actions={<button onClick={refresh}>Refresh</button>}>
+      <Loaded query={query}>
+        {(trace) => (
+          <>
+            {trace.notes.map((note) => <Notice tone="warning">{note}</Notice>)}
+            <div class="card"><RecordDetail record={trace.record} /></div>
+            <div class="columns"><Transaction {...trace} /><InGroups {...trace} /></div>
+            <Card title="Queues">
+              <Table id="queues" label="Jobs" rows={trace.queues} empty={<p class="strip muted">No queue works on this partition.</p>}
+                columns={[text('Queue', (row) => row.queue, (row) => <NameLink to="queues" name={row.queue} />), ...JOB_COLUMNS]} />
+            </Card>
+            <AsDeadLetter {...trace} />
+          </>
+        )}
+      </Loaded>
+      <form class="toolbar" onSubmit={onSubmit}>
+        <Field label="Dead-letter topic of a consumer" name="topic" defaultValue={deadLetterTopic} />
+        <button>Look there too</button>
+      </form>
+    </Page>
+  );
+}
+
+function Transaction({ transaction }: Trace): VNode {
+  return (
+    <Card title="Transaction" actions={transaction && <State name={transaction.state} />}>
+      <p class="strip muted">
+        {transaction ? `Written by ${transaction.transactionalId ?? `producer ${transaction.producerId}`}. ${TRANSACTIONS[transaction.state]}` : 'It was written without a transaction.'}
+      </p>
+    </Card>
+  );
+}
+
+function InGroups({ groups }: Trace): VNode {
+  return (
+    <Card title="Groups">
+      <Table id="groups" label="Offsets" rows={groups} empty={<p class="strip muted">No group has an offset in this partition.</p>} columns={[
+        text('Group', (row) => row.group, (row) => <NameLink to="groups" name={row.group} />),
+        { title: 'This record', cell: (row) => row.hasPassed ? <Badge tone="good">passed</Badge> : <Badge>not yet</Badge> },
+        figure('Committed', (row) => row.committedOffset),
+      ]} />
+    </Card>
+  );
+}
+
+function AsDeadLetter({ deadLetters }: Trace): VNode {
+  return (
+    <Card title="Dead letters">
+      <Table id="dead" label="Copies" rows={deadLetters} empty={<p class="strip muted">None was found. Brokers know only the dead-letter topics of queues.</p>} columns={[
+        { title: 'Record', cell: (row) => <a href={recordPath(row)}>{row.topic} / {row.partition} / {row.offset}</a> },
+        text('Queue or group', (row) => row.group),
+        figure('Attempts', (row) => row.attempts),
+        prose('Error', (row) => row.error),
+      ]} />
+    </Card>
+  );
+}

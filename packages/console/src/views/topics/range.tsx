@@ -1,0 +1,38 @@
+/** Where browsing and searching begin, as fields of a form and as parameters of the URL. */
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { Field, NUMBERS_PATTERN, numbersOf, Select, type Fields } from '../../components/fields.tsx';
+import { exactTime } from '../../lib/format.ts';
+import { useParams } from '../../lib/router.ts';
+
+/** `usual` names what happens without a choice. */
+export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
+  const param = useParams();
+  const from = param('from');
+  const given = kindOf(from);
+  const [kind, setKind] = useState(given);
+  const oldest = usual === 'Newest' ? [['earliest', 'Oldest'] as const] : [];
+  return (
+    <>
+      <Select label="From" name="start" value={kind} onChange={setKind} options={[['', usual], ...oldest, ['offset', 'An offset'], ['time', 'A time']]} />
+      {kind === 'offset' && <Field label="Offset" name="offset" type="number" defaultValue={given === kind ? from : ''} required />}
+      {kind === 'time' && <Field label="Local time" name="time" type="datetime-local" defaultValue={given === kind ? exactTime(Date.parse(from)).slice(0, 16) : ''} required />}
+      <Field label="Partitions" name="partitions" pattern={NUMBERS_PATTERN} placeholder="All, or 0, 3" defaultValue={param('partitions')} />
+    </>
+  );
+}
+
+export const rangeParams = (fields: Fields): Record<string, string> => ({
+  from: fields('time') ? new Date(fields('time')).toISOString() : fields('offset') || fields('start'),
+  partitions: numbersOf(fields('partitions')).join(','),
+});
+
+export const rangeOf = (param: Fields): { from: string | undefined; partitions: number[] | undefined } => ({
+  from: param('from') || undefined,
+  partitions: param('partitions') ? numbersOf(param('partitions')) : undefined,
+});
+
+function kindOf(from: string): string {
+  if (from === '' || from === 'earliest') return from;
+  return /^-?\d+$/.test(from) ? 'offset' : 'time';
+}

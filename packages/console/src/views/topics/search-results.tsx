@@ -1,0 +1,90 @@
+import type { Input, Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useLayoutEffect, useState } from 'preact/hooks';
+import { asError, call } from '../../api/call.ts';
+import { Badge } from '../../components/layout.tsx';
+import { RecordList } from '../../components/record-list.tsx';
+import { Empty, Notice } from '../../components/states.tsx';
+import { figure, prose, Table, text } from '../../components/table.tsx';
+import { bytes, plural, sum } from '../../lib/format.ts';
+
+type Found = Output<'searchRecords'>;
+
+/** A search waits for the user after this many matches, or requests. */
+const STEP_MATCHES = 100;
+const STEP_REQUESTS = 30;
+
+export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNode {
+  const { found, error, isRunning, setRunning } = useSearch(input);
+  const { records = [], covered = [], scannedRecords = 0, scannedBytes = 0, celErrors = 0 } = found ?? {};
+  const isComplete = found !== undefined && found.cursor === undefined;
+  const share = isComplete ? 1 : sum(covered, ({ from, to }) => to - from) / (sum(covered, ({ from, end }) => end - from) || 1);
+  return (
+    <>
+      {error && <Notice tone="bad">{error}</Notice>}
+      {covered.some((part) => part.error) && <Notice tone="warning">Some partitions could not be searched. The covered offsets say why.</Notice>}
+      {celErrors > 0 && <Notice tone="warning">The expression failed for {plural(celErrors, 'record')}, which do not match: {found?.celError}</Notice>}
+      <div class="card">
+        <div class="strip">
+          <b role="status" aria-busy={isRunning}>{plural(records.length, 'record')} found{!isComplete && ' so far'}</b>
+          <progress aria-label="Covered" value={share} />
+          <small>{Math.floor(share * 100)}% covered · {plural(scannedRecords, 'record')} · {bytes(scannedBytes)}</small>
+          <div class="actions">{isComplete ? <Badge tone="good">complete</Badge> : <button onClick={() => setRunning(!isRunning)}>{isRunning ? 'Stop' : 'Continue'}</button>}</div>
+        </div>
+        <details class="coverage">
+          <summary>Covered offsets</summary>
+          <Table id="covered" label="Covered offsets" rows={covered} columns={[
+            text('Partition', (row) => row.partition),
+            figure('From', (row) => row.from),
+            figure('Up to', (row) => row.to),
+            figure('Left', (row) => row.end - row.to),
+            prose('Problem', (row) => row.error),
+          ]} />
+        </details>
+        {records.length > 0 && <RecordList records={records} />}
+        {records.length === 0 && isComplete && <Empty title="No record matches">Loosen a filter, or start earlier.</Empty>}
+      </div>
+    </>
+  );
+}
+
+interface Progress {
+  /** All answers so far, added up. */
+  readonly found: Found | undefined;
+  readonly error: string;
+  readonly isRunning: boolean;
+  readonly setRunning: (isRunning: boolean) => void;
+}
+
+function useSearch(input: Input<'searchRecords'>): Progress {
+  const [found, setFound] = useState<Found | undefined>(undefined);
+  const [error, setError] = useState('');
+  const [isRunning, setRunning] = useState(true);
+  useLayoutEffect(() => {
+    if (!isRunning) return undefined;
+    const stop = new AbortController();
+    const step = async (): Promise<void> => {
+      let all = found;
+      for (let limit = STEP_MATCHES, requests = 0; limit > 0 && requests < STEP_REQUESTS; requests++) {
+        const next = await call('searchRecords', { ...input, limit, cursor: all?.cursor }, { signal: stop.signal });
+        all = all ? added(all, next) : next;
+        limit -= next.records.length;
+        setFound(all);
+        if (next.cursor === undefined) return;
+      }
+    };
+    setError('');
+    void step().catch((thrown) => stop.signal.aborted || setError(asError(thrown).message)).then(() => stop.signal.aborted || setRunning(false));
+    return () => stop.abort();
+  }, [isRunning]);
+  return { found, error, isRunning, setRunning };
+}
+
+const added = (before: Found, next: Found): Found => ({
+  ...next,
+  records: [...before.records, ...next.records],
+  scannedRecords: before.scannedRecords + next.scannedRecords,
+  scannedBytes: before.scannedBytes + next.scannedBytes,
+  celErrors: before.celErrors + next.celErrors,
+  celError: before.celError ?? next.celError,
+});

@@ -1,0 +1,48 @@
+import type { Input } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { Check, Field, useSubmit } from '../../components/fields.tsx';
+import { Empty } from '../../components/states.tsx';
+import { setParams, useParams } from '../../lib/router.ts';
+import { RangeFields } from './range.tsx';
+import { SearchResults } from './search-results.tsx';
+
+const FILTERS = ['text', 'key', 'header', 'cel'];
+
+export function Search({ topic }: { topic: string }): VNode {
+  const param = useParams();
+  const [round, setRound] = useState(0);
+  const { onSubmit } = useSubmit((fields) => {
+    setParams({ ...rangeParams(fields), ...Object.fromEntries([...FILTERS, 'case'].map((name) => [name, fields(name)])) });
+    setRound(round + 1);
+  });
+  const [headerKey = '', headerValue] = param('header').split(/=(.*)/s);
+  const input: Input<'searchRecords'> = {
+    topic,
+    ...rangeOf(param),
+    text: param('text') || undefined,
+    ignoreCase: param('case') === '',
+    key: param('key') || undefined,
+    header: headerKey ? { key: headerKey, value: headerValue } : undefined,
+    cel: param('cel') || undefined,
+    values: 'text',
+  };
+  return (
+    <>
+      <form class="card stack" role="search" onSubmit={onSubmit}>
+        <div class="fields">
+          <Field label="Text" name="text" defaultValue={param('text')} placeholder="Anywhere in a record" />
+          <Field label="Key" name="key" defaultValue={param('key')} placeholder="The whole key" />
+          <Field label="Header" name="header" defaultValue={param('header')} placeholder="name, or name=value" />
+        </div>
+        <Field label="CEL expression" name="cel" defaultValue={param('cel')} placeholder='value.total > 100 && key.startsWith("eu-")' hint="It can use key, value (parsed if it is JSON), text, headers, partition, offset and timestamp." />
+        <div class="toolbar">
+          <RangeFields usual="Oldest" />
+          <Check label="Match case" name="case" defaultChecked={param('case') !== ''} />
+          <div class="actions"><button class="primary">Search</button></div>
+        </div>
+      </form>
+      {FILTERS.some(param) ? <SearchResults key={JSON.stringify([input, round])} input={input} /> : <Empty title="Fill in at least one filter">A record must pass all of them. The brokers search, and say which offsets they have covered.</Empty>}
+    </>
+  );
+}

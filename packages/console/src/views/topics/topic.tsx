@@ -1,0 +1,68 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { onCluster, onTopic } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Page, Stats, Tabs } from '../../components/layout.tsx';
+import { SettingsTable } from '../../components/settings-table.tsx';
+import { Loaded, Needs } from '../../components/states.tsx';
+import { bytes, count, sum, UNKNOWN } from '../../lib/format.ts';
+import { navigate, pathTo } from '../../lib/router.ts';
+import { Browse } from './browse.tsx';
+import { DeadLetters } from './dead-letters.tsx';
+import { Partitions } from './partitions.tsx';
+import { Search } from './search.tsx';
+import { TopicHealth } from './topics.tsx';
+import { WriteRecord } from './write-record.tsx';
+
+export function Topic({ name, tab }: { name: string; tab: string | undefined }): VNode {
+  const query = useQuery('describeTopic', { topic: name });
+  const { partitions = [], internal = false } = query.data ?? {};
+  const obstacle = internal && 'The brokers manage this topic.';
+  const read = onTopic('read', name);
+  const actions = (
+    <>
+      <Action label="Delete" kind="danger" rights={[onTopic('delete', name), onCluster('delete')]} obstacle={obstacle}><DeleteTopic topic={name} /></Action>
+      <Action label="Write a record" kind="primary" rights={[onTopic('write', name)]} obstacle={obstacle}><WriteRecord topic={name} /></Action>
+    </>
+  );
+  const health = <TopicHealth offline={partitions.filter(({ leader }) => leader < 0).length} underReplicated={partitions.filter(({ isr, replicas }) => isr.length < replicas.length).length} />;
+  return (
+    <Page title={name} above={[['Topics', '/topics']]} status={query.data && health} actions={query.data && actions}>
+      <Loaded query={query}>
+        {({ settings }) => (
+          <>
+            <Figures partitions={partitions} />
+            <Tabs base={pathTo('topics', name)} current={tab} tabs={{
+              Records: <Needs right={read}><Browse topic={name} partitions={partitions.length} /></Needs>,
+              Search: <Needs right={read}><Search topic={name} /></Needs>,
+              Partitions: <Partitions topic={name} partitions={partitions} />,
+              'Dead letters': <Needs right={read}><DeadLetters topic={name} /></Needs>,
+              Settings: <SettingsTable settings={settings} right={onTopic('alterConfigs', name)} alter={(changes) => call('alterTopicSettings', { topic: name, ...changes })} />,
+            }} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Figures({ partitions }: Pick<Output<'describeTopic'>, 'partitions'>): VNode {
+  const hasSizes = partitions.some(({ sizeBytes }) => sizeBytes !== undefined);
+  return <Stats of={{
+    Records: count(sum(partitions, ({ startOffset = 0, endOffset = startOffset }) => endOffset - startOffset)),
+    Size: hasSizes ? bytes(sum(partitions, ({ sizeBytes }) => sizeBytes)) : UNKNOWN,
+    Partitions: count(partitions.length),
+    Replicas: count(partitions[0]?.replicas.length),
+  }} />;
+}
+
+function DeleteTopic({ topic }: { topic: string }): VNode {
+  const run = async (): Promise<string> => {
+    await call('deleteTopic', { topic });
+    navigate('/topics');
+    return `Deleted ${topic}.`;
+  };
+  return <Dialog title="Delete the topic" verb="Delete" confirm={topic} run={run}><p>All its records are deleted on every broker. This cannot be undone.</p></Dialog>;
+}

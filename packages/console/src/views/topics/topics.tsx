@@ -1,0 +1,70 @@
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { describeRight, onCluster, onTopic } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Field, optionalNumber, pairsOf, Toggle, type Fields } from '../../components/fields.tsx';
+import { Badge, NameLink, Page } from '../../components/layout.tsx';
+import { Empty, Loaded } from '../../components/states.tsx';
+import { figure, Table, text } from '../../components/table.tsx';
+import { bytes, count } from '../../lib/format.ts';
+import { navigate, pathTo, useParams } from '../../lib/router.ts';
+
+export function Topics(): VNode {
+  const query = useQuery('listTopics', {});
+  const showsInternal = useParams()('internal') !== '';
+  // The right to create a topic can depend on its name, so the dialog checks it.
+  const create = <Action label="Create topic" kind="primary" rights={[]}><CreateTopic /></Action>;
+  return (
+    <Page title="Topics" actions={create}>
+      <Loaded query={query}>
+        {({ topics }) => (
+          <Table label="Topics" rows={topics.filter(({ internal }) => showsInternal || !internal)}
+            tools={<Toggle label="Internal topics" param="internal" />}
+            empty={<Empty title="No topics to show">A topic is a log of records. Choose "Create topic" to make one.</Empty>}
+            columns={[
+              text('Topic', (row) => row.name, (row) => <NameLink to="topics" name={row.name} />),
+              text('Health', (row) => row.offline + row.underReplicated, (row) => <TopicHealth {...row} />),
+              figure('Partitions', (row) => row.partitions),
+              figure('Replicas', (row) => row.replicationFactor),
+              figure('Records', (row) => row.records),
+              figure('Size', (row) => row.sizeBytes, bytes),
+            ]} />
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+export function TopicHealth({ offline, underReplicated }: { offline: number; underReplicated: number }): VNode {
+  if (offline > 0) return <Badge tone="bad">{count(offline)} offline</Badge>;
+  if (underReplicated > 0) return <Badge tone="warning">{count(underReplicated)} under-replicated</Badge>;
+  return <Badge tone="good">in sync</Badge>;
+}
+
+function CreateTopic(): VNode {
+  const run = async (fields: Fields): Promise<string> => {
+    const name = fields('name');
+    const right = onTopic('create', name);
+    const { allowed } = await call('checkRights', { rights: [right, onCluster('create')] });
+    if (!allowed.includes(true)) throw new Error(`You need ${describeRight(right)}.`);
+    await call('createTopic', {
+      name,
+      partitions: optionalNumber(fields('partitions')),
+      replicationFactor: optionalNumber(fields('replicas')),
+      settings: Object.fromEntries(pairsOf(fields('settings'))),
+    });
+    navigate(pathTo('topics', name));
+    return `Created ${name}.`;
+  };
+  return (
+    <Dialog title="Create a topic" verb="Create" run={run}>
+      <Field label="Name" name="name" hint="Letters, digits, dots, dashes and underscores." required />
+      <div class="fields">
+        <Field label="Partitions" name="partitions" type="number" min={1} placeholder="Default" />
+        <Field label="Replicas" name="replicas" type="number" min={1} placeholder="Default" />
+      </div>
+      <Field label="Settings" name="settings" rows={3} placeholder="cleanup.policy=compact" hint="Optional. One name=value in each line." />
+    </Dialog>
+  );
+}
