@@ -1,0 +1,172 @@
+import type { Browser, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
+import { barriersIn, confirm, launchBrowser, openPage, press, see, submit, untilLoaded, visit } from './browser.ts';
+import { startSite, type Site } from './site.ts';
+
+let site: Site, browser: Browser, page: Page, errors: string[];
+
+beforeAll(async () => {
+  browser = await launchBrowser();
+  site = await startSite();
+});
+afterAll(() => Promise.all([browser?.close(), site?.stop()]));
+beforeEach(async () => void ({ page, errors } = await openPage(browser, { baseURL: site.url() })));
+afterEach(async () => {
+  await page.close();
+  expect(errors).toEqual([]);
+});
+
+const expectAccessible = async () => expect(await barriersIn(page)).toEqual([]);
+const numbered = (length: number) => Array.from({ length }, (_, n) => ({ key: `k${n}`, value: `{"n":${n}}`, headers: { third: String(n % 3) } }));
+const shownValues = () => page.locator('summary > :last-child').allTextContents();
+
+test('a topic is created, written to, changed and deleted, and numbers keep their digits', async () => {
+  await page.goto('/topics');
+  await press(page, 'Create topic');
+  await expectAccessible();
+  await submit(page, { Name: 'shop.orders', Partitions: '1' }, 'Create');
+  await see(page, 'No records here');
+  await press(page, 'Write a record');
+  await submit(page, { Key: 'k', Value: '{"id":12345678901234567890,"a":[1.10,"\\",:"],"b":{}}', Headers: 'source=a=b' }, 'Write');
+  await see(page, 'Written to partition 0 at offset 0');
+  await page.locator('summary').press('Enter');
+  expect(await page.locator('pre').textContent()).toBe('{\n  "id": 12345678901234567890,\n  "a": [\n    1.10,\n    "\\",:"\n  ],\n  "b": {}\n}');
+  await see(page, 'source: a=b');
+  await expectAccessible();
+  await press(page, 'Hex');
+  await see(page, '7b 22 69 64');
+
+  await page.goto('/topics/shop.orders/settings');
+  await untilLoaded(page);
+  await page.keyboard.type('/segment.ms');
+  await press(page, 'Edit');
+  await submit(page, { Value: '7200000' }, 'Save');
+  await see(page, '7200000 2 h');
+
+  await press(page, 'Delete');
+  expect(await page.locator('dialog button.danger').isDisabled()).toBe(true);
+  await confirm(page, 'shop.orders', 'Delete');
+  await see(page, 'No topics to show');
+});
+
+test('records are browsed and found, and a search can be continued and linked to', async () => {
+  await site.fill('numbers', numbered(330));
+  await page.goto('/topics/numbers');
+  await page.getByLabel('From').selectOption('An offset');
+  await submit(page, { Offset: '228' }, 'Show');
+  await visit(page, 'Next page');
+  await see(page, /^2 records/);
+  expect(await shownValues()).toEqual(['{"n":328}', '{"n":329}']);
+
+  await visit(page, 'Search');
+  await submit(page, { Header: 'third=0' }, 'Search');
+  await see(page, '100 records found so far');
+  await press(page, 'Continue');
+  await see(page, /^110 records found$/);
+  await submit(page, { Text: 'K3', 'CEL expression': 'value.n < 31' }, 'Search');
+  await page.reload();
+  await see(page, '100% covered');
+  expect(await shownValues()).toEqual(['{"n":3}', '{"n":30}']);
+  await submit(page, { Key: 'k30' }, 'Search');
+  await see(page, /^1 record found$/);
+  await expectAccessible();
+});
+
+test('a group is reset after a preview', async () => {
+  await site.fill('payments', numbered(10));
+  await site.commit('billing/eu', 'payments', 7);
+  await page.goto('/topics/payments/records/0/6');
+  await see(page, /^passed$/);
+  await expectAccessible();
+  await visit(page, 'billing/eu');
+  await expectAccessible();
+  await press(page, 'Reset offsets');
+  await press(page, 'Preview');
+  await see(page, 'read 7 records again, and skip 0');
+  await page.getByLabel('Move to').selectOption('Back or ahead');
+  await submit(page, { Offsets: '-2' }, 'Preview');
+  await see(page, 'read 2 records again');
+  await confirm(page, 'billing/eu', 'Reset');
+  await see(page, 'Moved 1 offset');
+  await page.getByRole('row', { name: 'payments 0 5 10 5' }).waitFor();
+});
+
+test('dead letters are grouped by error, and sent back after a preview', async () => {
+  await site.fill('emails', numbered(3));
+  await site.reject('mailer', 'emails', ['timeout after 31 ms', 'timeout after 45 ms', 'no such mailbox']);
+  await page.goto('/queues');
+  await visit(page, 'mailer');
+  await visit(page, 'Dead letters');
+  await page.getByRole('row', { name: /timeout after \d+ ms 2 emails/ }).waitFor();
+  await expectAccessible();
+  await press(page, 'Send back');
+  await press(page, 'Preview');
+  await page.getByRole('dialog').getByRole('row', { name: 'emails 3' }).waitFor();
+  await press(page, 'Send back');
+  await see(page, 'Sent 3 records back');
+  await see(page, 'No dead letters wait here');
+  await page.goto('/topics/emails');
+  await see(page, /^6 records/);
+});
+
+test('markup, scripts and escape codes appear as text', async () => {
+  const markup = '<img src=x onerror=alert(1)><script>alert(2)</script>';
+  const [nasty, shown] = [`${markup}\x1b[31m\u202e`, `${markup}‹ESC›[31m‹U+202E›`];
+  await site.fill('nasty', [{ key: `k${nasty}`, value: `v${nasty}`, headers: { [`h${nasty}`]: nasty } }]);
+  await site.commit(`g${nasty}`, 'nasty', 1);
+  await site.reject(`q${nasty}`, 'nasty', [`e${nasty}`]);
+  const views = {
+    '/topics/nasty': 'kv',
+    '/topics/nasty/records/0/0': 'kvhgqe',
+    '/topics/nasty-failed/dead-letters': 'qe',
+    [`/groups/g${encodeURIComponent(nasty)}`]: 'g',
+  };
+  for (const [path, places] of Object.entries(views)) {
+    const response = await page.goto(path);
+    expect(response?.headers()['content-security-policy']).toMatch(/^(?!.*unsafe).*default-src 'none'.*trusted-types/);
+    for (const place of places) await see(page, place + shown);
+    expect(await page.locator('body img, body script').count()).toBe(0);
+    expect(await page.locator('html').textContent()).not.toMatch(/(?!\n)[\p{Cc}\p{Cf}]/u);
+  }
+});
+
+test('the other views are accessible in the dark, and fit a narrow window', async () => {
+  await page.setViewportSize({ width: 400, height: 800 });
+  await page.goto('/');
+  await press(page, 'Switch the theme');
+  for (const link of ['Cluster', 'Topics', 'Groups', 'Queues', 'Operations', 'Moves', 'Settings', 'Security', 'Audit log']) {
+    await visit(page, link);
+    await expectAccessible();
+    expect(await page.evaluate('document.documentElement.scrollWidth'), link).toBe(400);
+  }
+});
+
+test('when its broker is killed, the page shows the failover, and follows on without a gap', async () => {
+  await site.fill('live', [], 3);
+  const write = (round: string) => Promise.all([0, 1, 2].map((partition) => site.producer.send({ topic: 'live', partition, value: round + partition })));
+  const map = await openPage(browser, {});
+  await map.page.goto(`${site.url()}/?q=live`);
+  const broker = map.page.getByRole('region', { name: 'Broker 1' });
+  await broker.getByText('Leads 1 of 3').waitFor();
+  await page.goto('/topics/live');
+  await press(page, 'Follow live');
+  await see(page, 'Live:');
+  await write('a');
+  await see(page, /^a0$/);
+  expect([...errors, ...map.errors]).toEqual([]);
+
+  await site.cluster.broker(1).kill();
+  await write('b');
+  await broker.getByText('down').waitFor();
+  await broker.getByText('Leads 0 of 3 · 3 out of sync').waitFor();
+  await map.page.getByRole('region', { name: 'Timeline' }).getByText(/broker 1 .*moved/i).first().waitFor();
+  await see(map.page, /Via broker [23]/);
+  expect(await barriersIn(map.page)).toEqual([]);
+  await press(page, 'Write a record');
+  await submit(page, { Value: 'c' }, 'Write');
+  await page.locator('summary').nth(6).waitFor();
+  expect((await shownValues()).sort()).toEqual(['a0', 'a1', 'a2', 'b0', 'b1', 'b2', 'c']);
+  await map.page.close();
+  // The browser itself reports each request that the failover breaks.
+  errors = [...errors, ...map.errors].filter((error) => !/net::ERR_(CONNECTION|INCOMPLETE|EMPTY|SOCKET)|status of 503/.test(error));
+});

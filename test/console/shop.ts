@@ -1,0 +1,51 @@
+/** A cluster with something to see in every view: real logs, and the generated traffic of a shop. */
+import { realInput } from '../lib/real-input.ts';
+import { pause } from '../lib/wait.ts';
+import type { Site } from './site.ts';
+
+const order = (n: number) => ({
+  key: `customer-${(n * 37) % 500}`,
+  value: JSON.stringify({ id: 100_000 + n, status: n % 7 === 0 ? 'refunded' : 'paid', total: ((n * 7919) % 30_000) / 100, items: [{ sku: `A-${n % 90}`, count: 1 + (n % 3) }] }),
+  headers: { source: n % 3 === 0 ? 'app' : 'web' },
+});
+
+/** The traffic goes on until the signal aborts. */
+export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
+  const { relevo, producer } = site;
+  const orders = Array.from({ length: 300 }, (_, n) => order(n));
+  await site.fill('orders', orders, 6);
+  await site.fill('clicks', [], 48);
+  await site.fill('emails', orders.slice(0, 30));
+  await site.commit('warehouse', 'orders', 20);
+  await site.commit('archive', 'emails', 20);
+  await site.reject('mailer', 'emails', Array.from({ length: 14 }, (_, n) => n % 4 === 0 ? `550 mailbox ${n} does not exist` : `SMTP timeout after ${3_000 + n} ms`));
+
+  const ended = new Promise<void>((done) => signal.addEventListener('abort', () => done()));
+  const consume = async (group: string, work: () => unknown) => {
+    for await (const _ of relevo.consumer({ group, topics: ['orders'], from: 'earliest', signal })) await work();
+  };
+  const produce = async () => {
+    for (let n = orders.length, step = 0; !signal.aborted; step++) {
+      const length = 40 + 12 * Math.sin(step / 15);
+      await Promise.all([pause(200), ...Array.from({ length }, () => producer.send({ topic: 'orders', ...order(n++) }))]);
+    }
+  };
+  Promise.all([
+    produce(),
+    consume('billing', () => undefined),
+    consume('analytics', () => pause(20)),
+    consume('analytics', () => pause(20)),
+    consume('fraud-check', () => ended),
+    relevo.queue({ group: 'mailer', topics: ['emails'], concurrency: 3 }).run(() => ended),
+  ]).catch((error) => signal.aborted || console.error(error));
+}
+
+/** Returns the name of one of the topics. */
+export async function addLogs(site: Site): Promise<string> {
+  let topic = '';
+  for (const { name, lines } of realInput()) {
+    topic = `logs.${name.replace(/_.*/, '').toLowerCase()}`;
+    await site.fill(topic, lines.map((value, n) => ({ key: `host-${n % 12}`, value })), 3);
+  }
+  return topic;
+}
