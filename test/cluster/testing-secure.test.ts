@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { startCluster, type ClusterOptions, type TestCluster } from '@relevo/testing';
 import { expect, onTestFinished, test } from 'vitest';
-import { httpsStatus } from '../lib/https-status.ts';
+import { basicLogin, httpClient } from '../lib/http.ts';
 
 const BILLING = { username: 'billing', password: 'the password of billing' };
 const ORDER = { topic: 'orders', value: 'paid' };
@@ -45,9 +45,10 @@ test('logins and rights hold through a kill, a restart, growth and a new start',
   await cluster.addBroker();
   const atAdded = await connected(cluster, { bootstrap: cluster.bootstrap[3], sasl: BILLING });
   expect(await atAdded.producer().send(ORDER)).toMatchObject({ offset: 1 });
-  const [url, ca] = [`${cluster.httpUrls[3]}/v1/topics`, cluster.credentials.ssl?.ca];
-  expect(await httpsStatus(url, ca)).toBe(401);
-  expect(await httpsStatus(url, ca, `billing:${BILLING.password}`)).toBe(200);
+  const api = httpClient([new URL(cluster.httpUrls[3]).host], cluster.credentials.ssl);
+  expect(cluster.httpUrl).toMatch(/^https:/);
+  expect(await api.send('GET /v1/topics')).toMatchObject({ status: 401 });
+  await api.ok('GET /v1/topics', undefined, basicLogin('billing', BILLING.password));
 
   await cluster.stop();
   const later = await connected(await started({ directory, brokers: 4 }), { sasl: BILLING });

@@ -3,7 +3,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { httpsStatus } from '../../lib/https-status.ts';
+import { basicLogin, httpClient } from '../../lib/http.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { assertEngine } from './lib/engine.ts';
 
@@ -35,8 +35,8 @@ test('one command starts a cluster that needs TLS and a login, and later ones ke
   const receipt = await relevo.producer().send({ topic: 'orders', value: 'paid' });
   expect(receipt).toMatchObject({ offset: 0 });
 
-  const url = 'https://localhost:19181';
-  expect(await httpsStatus(`${url}/`, ca)).toBe(200);
-  expect(await httpsStatus(`${url}/v1/topics`, ca)).toBe(401);
-  expect(await httpsStatus(`${url}/v1/topics`, ca, `admin:${sasl.password}`)).toBe(200);
+  const api = httpClient(['localhost:19181'], { ca });
+  expect((await api.send('GET /')).text).toContain('/assets/');
+  expect(await api.send('GET /v1/topics')).toMatchObject({ status: 401 });
+  await api.ok('GET /v1/topics', undefined, basicLogin('admin', sasl.password));
 }, 180_000);
