@@ -1,7 +1,6 @@
 /** The pieces that views are laid out with. */
 import { Fragment, type ComponentChildren, type VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { pathTo } from '../lib/router.ts';
 import { visible } from '../lib/visible.ts';
 
 export type Tone = 'plain' | 'info' | 'good' | 'warning' | 'bad';
@@ -82,6 +81,3 @@ export function State({ name }: { name: string }): VNode {
   return <Badge tone={TONES[words] ?? 'plain'}>{words}</Badge>;
 }
 
-export function NameLink({ to, name }: { to: 'topics' | 'groups' | 'queues'; name: string }): VNode {
-  return <a class="name" href={pathTo(to, name)}>{name}</a>;
-}

@@ -6,7 +6,7 @@ import { Action, Dialog } from './dialog.tsx';
 import { Check, Field, Toggle, type Fields } from './fields.tsx';
 import { Badge } from './layout.tsx';
 import { Empty } from './states.tsx';
-import { buttons, Table, text } from './table.tsx';
+import { Table } from './table.tsx';
 
 interface Setting {
   readonly name: string;
@@ -35,11 +35,11 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
       rows={settings.filter(({ isDefault }) => showsAll || !isDefault)}
       tools={<Toggle label="Only changed" param="changed" />}
       empty={settings.length === 0 ? <Empty title="You may not see the settings">Ask an administrator for the right "describeConfigs".</Empty> : <Empty title="All settings have their defaults" />}
-      columns={[
+      columns={(column) => [
         { title: 'Setting', kind: 'prose', value: ({ name, note = '' }) => `${name} ${note}`, cell: ({ name, note = '' }) => <><code>{name}</code><p><small>{withCode(note)}</small></p></> },
         { title: 'Value', kind: 'prose', value: ({ value }) => value, cell: (row) => <>{row.value === '' ? <i>none</i> : <code>{row.value}</code>} <small>{readable(row)}</small></> },
-        text('Source', sourceOf, (row) => <Badge tone={row.isDefault ? 'plain' : 'info'}>{sourceOf(row)}</Badge>),
-        buttons((row) => row.fixed ? <small>{row.fixed}</small> : <Action label="Edit" rights={[right]}><EditSetting setting={row} alter={alter} /></Action>),
+        column.text('Source', sourceOf, (row) => <Badge tone={row.isDefault ? 'plain' : 'info'}>{sourceOf(row)}</Badge>),
+        column.buttons((row) => row.fixed ? <small>{row.fixed}</small> : <Action label="Edit" rights={[right]}><EditSetting setting={row} alter={alter} /></Action>),
       ]}
     />
   );

@@ -1,37 +1,18 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { count, UNKNOWN } from '../lib/format.ts';
 import { setParams, useParams } from '../lib/router.ts';
+import { Columns, type Column } from './columns.tsx';
 import { Filter } from './fields.tsx';
-import { NameLink } from './layout.tsx';
 import { Empty } from './states.tsx';
 
 /** Only one page is rendered, so a long list is as fast as a short one. */
 const PAGE_ROWS = 50;
 const COLLATOR = new Intl.Collator('en', { numeric: true });
 
-export interface Column<Row> {
-  readonly title: string;
-  /** What is sorted and filtered by, and shown if there is no `cell`. */
-  readonly value?: (row: Row) => string | number | undefined;
-  readonly cell?: (row: Row) => ComponentChildren;
-  readonly kind?: 'number' | 'prose' | 'buttons';
-}
-
-export const text = <Row,>(title: string, value: (row: Row) => string | number | undefined, cell?: (row: Row) => ComponentChildren): Column<Row> => ({ title, value, ...(cell && { cell }) });
-
-/** Text that may need several lines. */
-export const prose = <Row,>(title: string, value: (row: Row) => string | undefined): Column<Row> => ({ title, value, kind: 'prose' });
-
-export const figure = <Row,>(title: string, value: (row: Row) => number | undefined, format = count): Column<Row> => ({ title, value, cell: (row) => format(value(row)), kind: 'number' });
-
-export const topicColumn = <Row extends { topic: string }>(): Column<Row> => text('Topic', (row) => row.topic, (row) => <NameLink to="topics" name={row.topic} />);
-
-export const buttons = <Row,>(cell: (row: Row) => ComponentChildren): Column<Row> => ({ title: 'Actions', cell, kind: 'buttons' });
-
 interface TableProps<Row> {
   readonly label: string;
   readonly rows: readonly Row[];
-  readonly columns: readonly Column<NoInfer<Row>>[];
+  readonly columns: (column: Columns<Row>) => readonly Column<Row>[];
   readonly empty?: VNode;
   /** Sets this table's parameters in the URL apart. Only the main table of a view has no id, and it gets a filter. */
   readonly id?: string;
@@ -39,7 +20,9 @@ interface TableProps<Row> {
   readonly tools?: ComponentChildren;
 }
 
-export function Table<Row>({ label, rows, columns, empty, id, tools }: TableProps<Row>): VNode {
+export function Table<Row>(props: TableProps<Row>): VNode {
+const { label, rows, empty, id, tools } = props;
+const columns = props.columns(new Columns());
   const param = useParams();
   const [sortParam, pageParam] = id === undefined ? ['sort', 'page'] : [`${id}-sort`, `${id}-page`];
   const sort = param(sortParam);

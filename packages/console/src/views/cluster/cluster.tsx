@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Badge, Card, Page, Stats } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
-import { figure, prose, Table, text, topicColumn } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { count, duration, plural, time } from '../../lib/format.ts';
 import { LiveMap } from './live-map.tsx';
 import { Traffic } from './traffic.tsx';
@@ -67,11 +67,11 @@ function Quorum({ voters, observers, controllerId, controllerTerm, committedInde
     <Card title="Quorum" actions={<small>Term {controllerTerm} · index {count(committedIndex)}</small>}>
       <Table id="quorum" label="Voters and observers" rows={rows}
         empty={<Empty title="No controller answers">More than half of the voters must run.</Empty>}
-        columns={[
-          text('Node', (row) => row.id),
-          text('Role', (row) => row.role),
-          figure('Entries behind', (row) => row.matchIndex > 0 ? Math.max(0, committedIndex - row.matchIndex) : undefined),
-          figure('Silent for', (row) => row.silentForMs, duration),
+        columns={(column) => [
+          column.text('Node', (row) => row.id),
+          column.text('Role', (row) => row.role),
+          column.figure('Entries behind', (row) => row.matchIndex > 0 ? Math.max(0, committedIndex - row.matchIndex) : undefined),
+          column.figure('Silent for', (row) => row.silentForMs, duration),
         ]} />
     </Card>
   );
@@ -80,11 +80,11 @@ function Quorum({ voters, observers, controllerId, controllerTerm, committedInde
 function Ailing({ ailing }: Description): VNode {
   return (
     <Card title="Partitions that need attention">
-      <Table id="ailing" label="Partitions" rows={ailing} columns={[
-        topicColumn(),
-        text('Partition', (row) => row.partition),
-        text('Offline replicas', (row) => row.offline.join(', ')),
-        prose('Why', (row) => row.why),
+      <Table id="ailing" label="Partitions" rows={ailing} columns={(column) => [
+        column.link('Topic', (row) => row.topic),
+        column.text('Partition', (row) => row.partition),
+        column.text('Offline replicas', (row) => row.offline.join(', ')),
+        column.prose('Why', (row) => row.why),
       ]} />
     </Card>
   );

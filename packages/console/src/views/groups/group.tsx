@@ -7,7 +7,7 @@ import { Chart } from '../../components/chart.tsx';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Badge, Page, State, Stats, Tabs } from '../../components/layout.tsx';
 import { Empty, Loaded, Notice } from '../../components/states.tsx';
-import { figure, prose, Table, text, topicColumn } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { count, duration, plural, short, sum, time, trend, UNKNOWN } from '../../lib/format.ts';
 import { navigate, pathTo, recordPath } from '../../lib/router.ts';
 import { ResetGroup } from './reset-group.tsx';
@@ -64,13 +64,13 @@ function Lag({ partitions, history, members, coordinator, lagPerSecond, caughtUp
 
 function Owners({ partitions }: Description): VNode {
   return (
-    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a member subscribes or commits.</Empty>} columns={[
-      topicColumn(),
-      text('Partition', (row) => row.partition, ({ stall, ...row }) => <>{row.partition} {stall && <a class="badge bad" href={recordPath({ ...row, ...stall })}>stalled at {stall.offset} since {time(stall.sinceMs)}</a>}</>),
-      figure('Committed', (row) => row.committedOffset),
-      figure('End', (row) => row.endOffset),
-      figure('Lag', (row) => row.lag),
-      figure('Lag in time', (row) => row.lagMs, duration),
+    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a member subscribes or commits.</Empty>} columns={(column) => [
+      column.link('Topic', (row) => row.topic),
+      column.text('Partition', (row) => row.partition, ({ stall, ...row }) => <>{row.partition} {stall && <a class="badge bad" href={recordPath({ ...row, ...stall })}>stalled at {stall.offset} since {time(stall.sinceMs)}</a>}</>),
+      column.figure('Committed', (row) => row.committedOffset),
+      column.figure('End', (row) => row.endOffset),
+      column.figure('Lag', (row) => row.lag),
+      column.figure('Lag in time', (row) => row.lagMs, duration),
       { title: 'Owner, and why', kind: 'prose', value: (row) => row.memberId, cell: (row) => row.memberId ? <><code>{row.memberId}</code><p><small>Since {time(row.assignedMs)}: {row.reason}</small></p></> : <i>nobody</i> },
     ]} />
   );
@@ -78,25 +78,25 @@ function Owners({ partitions }: Description): VNode {
 
 function Members({ members, partitions }: Description): VNode {
   return (
-    <Table label="Members" rows={members} empty={<Empty title="No members">A consumer that joins goes on from the committed offsets.</Empty>} columns={[
-      text('Member', (row) => row.memberId, (row) => <><code>{row.memberId}</code> {row.isDisconnected && <Badge tone="warning">disconnected</Badge>}</>),
-      text('Client', (row) => row.clientId),
-      text('Instance', (row) => row.instanceId),
-      text('Host', (row) => row.host),
-      figure('Partitions', (row) => partitions.filter(({ memberId }) => memberId === row.memberId).length),
-      figure('Joined', (row) => row.joinedMs, time),
-      figure('Silent for', (row) => row.silentMs, duration),
+    <Table label="Members" rows={members} empty={<Empty title="No members">A consumer that joins goes on from the committed offsets.</Empty>} columns={(column) => [
+      column.text('Member', (row) => row.memberId, (row) => <><code>{row.memberId}</code> {row.isDisconnected && <Badge tone="warning">disconnected</Badge>}</>),
+      column.text('Client', (row) => row.clientId),
+      column.text('Instance', (row) => row.instanceId),
+      column.text('Host', (row) => row.host),
+      column.figure('Partitions', (row) => partitions.filter(({ memberId }) => memberId === row.memberId).length),
+      column.figure('Joined', (row) => row.joinedMs, time),
+      column.figure('Silent for', (row) => row.silentMs, duration),
     ]} />
   );
 }
 
 function Rebalances({ rebalances }: Description): VNode {
   return (
-    <Table label="Rebalances" rows={rebalances.toSorted((a, b) => b.startedMs - a.startedMs)} empty={<Empty title="No rebalances">One happens when a member joins or leaves.</Empty>} columns={[
-      text('Began', (row) => row.startedMs, (row) => time(row.startedMs)),
-      prose('Reason', (row) => row.reason),
-      figure('Partitions moved', (row) => row.movedPartitions),
-      figure('Took', (row) => row.tookMs, duration),
+    <Table label="Rebalances" rows={rebalances.toSorted((a, b) => b.startedMs - a.startedMs)} empty={<Empty title="No rebalances">One happens when a member joins or leaves.</Empty>} columns={(column) => [
+      column.text('Began', (row) => row.startedMs, (row) => time(row.startedMs)),
+      column.prose('Reason', (row) => row.reason),
+      column.figure('Partitions moved', (row) => row.movedPartitions),
+      column.figure('Took', (row) => row.tookMs, duration),
     ]} />
   );
 }

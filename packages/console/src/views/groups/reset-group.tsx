@@ -5,7 +5,7 @@ import { call } from '../../api/call.ts';
 import { PreviewDialog } from '../../components/dialog.tsx';
 import { Field, NUMBERS_PATTERN, numbersOf, Select, type Fields } from '../../components/fields.tsx';
 import { Notice } from '../../components/states.tsx';
-import { figure, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { count, plural, sum } from '../../lib/format.ts';
 
 type Plan = Output<'resetGroup'>;
@@ -40,10 +40,10 @@ function Preview({ offsets }: Plan): VNode {
   return (
     <>
       <Notice tone="info">The group will read {plural(again, 'record')} again, and skip {count(skipped)}.</Notice>
-      <Table id="preview" label="Preview" rows={offsets} columns={[
-        text('Topic', (row) => row.topic),
-        text('Partition', (row) => row.partition),
-        figure('Now', (row) => row.before),
+      <Table id="preview" label="Preview" rows={offsets} columns={(column) => [
+        column.text('Topic', (row) => row.topic),
+        column.text('Partition', (row) => row.partition),
+        column.figure('Now', (row) => row.before),
         { title: 'After', kind: 'number', cell: (row) => row.error ?? count(row.after) },
       ]} />
     </>

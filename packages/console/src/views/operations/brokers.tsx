@@ -5,7 +5,7 @@ import { useQuery } from '../../api/use-query.ts';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Check, type Fields } from '../../components/fields.tsx';
 import { Loaded, Notice } from '../../components/states.tsx';
-import { buttons, figure, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { bytes, plural } from '../../lib/format.ts';
 import { BrokerState } from '../cluster/live-map.tsx';
 
@@ -17,16 +17,16 @@ export function Brokers(): VNode {
       {({ brokers }) => (
         <>
           {decommissions.map(({ brokerId, replicas, stalled }) => <Notice tone={stalled ? 'warning' : 'info'}>Broker {brokerId} is being emptied: {plural(replicas, 'replica')} left. {stalled}</Notice>)}
-          <Table label="Brokers" rows={brokers} columns={[
-            text('Broker', (row) => row.id, (row) => <>{row.id} <BrokerState {...row} /></>),
-            text('Address', (row) => row.address),
-            text('Rack', (row) => row.rack || undefined),
-            figure('Leaders', (row) => row.leaders),
-            figure('Replicas', (row) => row.replicas),
-            figure('In sync', (row) => row.inSync),
-            figure('Used', (row) => row.usedBytes, bytes),
-            figure('Free', (row) => row.freeBytes, bytes),
-            buttons(({ id }) => decommissions.some(({ brokerId }) => brokerId === id)
+          <Table label="Brokers" rows={brokers} columns={(column) => [
+            column.text('Broker', (row) => row.id, (row) => <>{row.id} <BrokerState {...row} /></>),
+            column.text('Address', (row) => row.address),
+            column.text('Rack', (row) => row.rack || undefined),
+            column.figure('Leaders', (row) => row.leaders),
+            column.figure('Replicas', (row) => row.replicas),
+            column.figure('In sync', (row) => row.inSync),
+            column.figure('Used', (row) => row.usedBytes, bytes),
+            column.figure('Free', (row) => row.freeBytes, bytes),
+            column.buttons(({ id }) => decommissions.some(({ brokerId }) => brokerId === id)
               ? <Action label="Keep" rights={rights}><Keep broker={id} /></Action>
               : <Action label="Decommission" kind="danger" rights={rights}><Decommission broker={id} /></Action>),
           ]} />

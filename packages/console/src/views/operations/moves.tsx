@@ -3,19 +3,20 @@ import type { VNode } from 'preact';
 import { call } from '../../api/call.ts';
 import { onCluster } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
+import type { Column, Columns } from '../../components/columns.tsx';
 import { Action, Dialog, PreviewDialog } from '../../components/dialog.tsx';
 import { Field, type Fields } from '../../components/fields.tsx';
 import { Badge, Stats } from '../../components/layout.tsx';
 import { Empty, Loaded, Notice } from '../../components/states.tsx';
-import { buttons, figure, prose, Table, text, type Column } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { bytes, count, duration, plural } from '../../lib/format.ts';
 
 type Plan = Output<'rebalance'>;
 
-const MOVE_COLUMNS: readonly Column<Omit<Plan['moves'][number], 'bytes'>>[] = [
-  text('Partition', (row) => `${row.topic} / ${row.partition}`),
-  text('Brokers', (row) => `${row.from.join(', ')} → ${row.to.join(', ')}`),
-  prose('Reason', (row) => row.reason),
+const moveColumns = <Row extends Omit<Plan['moves'][number], 'bytes'>>(column: Columns<Row>): Column<Row>[] => [
+  column.text('Partition', (row) => `${row.topic} / ${row.partition}`),
+  column.text('Brokers', (row) => `${row.from.join(', ')} → ${row.to.join(', ')}`),
+  column.prose('Reason', (row) => row.reason),
 ];
 
 export function Moves(): VNode {
@@ -28,11 +29,11 @@ export function Moves(): VNode {
           <Table label="Moves" rows={moves}
             tools={<div class="actions">{rebalancing ? <Action label="Stop the rebalance" rights={rights}><StopRebalance /></Action> : <Action label="Rebalance" kind="primary" rights={rights}><Rebalance /></Action>}</div>}
             empty={<Empty title="Nothing is moving">Rebalance to even out the load, or move one partition from the page of its topic.</Empty>}
-            columns={[
-              ...MOVE_COLUMNS,
+            columns={(column) => [
+              ...moveColumns(column),
               { title: 'Progress', kind: 'prose', cell: (row) => <><progress aria-label="Copied" value={row.copiedBytes / (row.totalBytes || 1)} /> <small>{bytes(row.copiedBytes)} of {bytes(row.totalBytes)}</small>{row.stalled && <p><Badge tone="warning">stalled</Badge> {row.stalled}</p>}</> },
-              figure('Time left', (row) => row.remainingMs, duration),
-              buttons((row) => <Action label="Stop" rights={rights}><StopMove {...row} /></Action>),
+              column.figure('Time left', (row) => row.remainingMs, duration),
+              column.buttons((row) => <Action label="Stop" rights={rights}><StopMove {...row} /></Action>),
             ]} />
         </>
       )}
@@ -51,7 +52,7 @@ function Rebalance(): VNode {
     <>
       {plan.moves.length > 0 && <Notice tone="info">This copies {bytes(plan.bytes)} in {plural(plan.moves.length, 'move')}, and takes about {duration(plan.expectedMs)}.</Notice>}
       {plan.notes.map((note) => <p>{note}</p>)}
-      <Table id="preview" label="Preview" rows={plan.moves} columns={MOVE_COLUMNS} empty={<Empty title="Nothing needs to move" />} />
+      <Table id="preview" label="Preview" rows={plan.moves} columns={moveColumns} empty={<Empty title="Nothing needs to move" />} />
     </>
   );
   return (

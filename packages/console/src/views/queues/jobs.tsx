@@ -2,10 +2,11 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { onTopic } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
+import type { Column, Columns } from '../../components/columns.tsx';
 import { Select } from '../../components/fields.tsx';
 import { State } from '../../components/layout.tsx';
 import { Empty, Loaded, Needs } from '../../components/states.tsx';
-import { figure, prose, Table, text, type Column } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { count, time } from '../../lib/format.ts';
 import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
 
@@ -13,12 +14,12 @@ type Job = Output<'peekJobs'>['jobs'][number];
 
 const JOBS_MAX = 1_000;
 
-export const JOB_COLUMNS: readonly Column<Job>[] = [
-  text('State', (row) => row.state, (row) => <State name={row.state} />),
-  figure('Attempts', (row) => row.attempts || undefined),
-  figure('Due', (row) => row.deliverAtMs, time),
-  text('Worker', (row) => row.holder || undefined),
-  prose('Last report', (row) => row.result || row.progress || row.error || undefined),
+export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[] => [
+  column.text('State', (row) => row.state, (row) => <State name={row.state} />),
+  column.figure('Attempts', (row) => row.attempts || undefined),
+  column.figure('Due', (row) => row.deliverAtMs, time),
+  column.text('Worker', (row) => row.holder || undefined),
+  column.prose('Last report', (row) => row.result || row.progress || row.error || undefined),
 ];
 
 /** The unfinished jobs of one partition. At first it is one that has some. */
@@ -46,7 +47,7 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
         <>
           <Table id="jobs" label="Jobs" rows={jobs.filter((job) => state === '' || job.state === state)}
             empty={<Empty title={`No ${state || 'unfinished'} jobs here`}>To find any job by its key or data, <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.</Empty>}
-            columns={[text('Offset', (row) => row.offset, ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>), ...JOB_COLUMNS]} />
+            columns={(column) => [column.text('Offset', (row) => row.offset, ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>), ...jobColumns(column)]} />
           {jobs.length === JOBS_MAX && <small>Only the first {count(JOBS_MAX)} unfinished jobs were read.</small>}
         </>
       )}

@@ -7,7 +7,7 @@ import { Action, Dialog } from '../../components/dialog.tsx';
 import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { Empty, Loaded, Needs, Notice } from '../../components/states.tsx';
-import { figure, prose, Table, text, topicColumn } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { count, sum } from '../../lib/format.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
 import { DeadLetters } from '../topics/dead-letters.tsx';
@@ -59,24 +59,24 @@ function Failed({ name, settings }: Description & { name: string }): VNode {
 
 function Backlog({ partitions }: Description): VNode {
   return (
-    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a worker asks for jobs.</Empty>} columns={[
-      topicColumn(),
-      text('Partition', (row) => row.partition),
-      figure('Finished before offset', (row) => row.startOffset),
-      figure('Waiting', waitingIn),
-      figure('Held', (row) => row.held),
-      figure('Delayed', (row) => row.delayed),
+    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a worker asks for jobs.</Empty>} columns={(column) => [
+      column.link('Topic', (row) => row.topic),
+      column.text('Partition', (row) => row.partition),
+      column.figure('Finished before offset', (row) => row.startOffset),
+      column.figure('Waiting', waitingIn),
+      column.figure('Held', (row) => row.held),
+      column.figure('Delayed', (row) => row.delayed),
     ]} />
   );
 }
 
 function Workers({ workers }: Description): VNode {
   return (
-    <Table label="Workers" rows={workers} empty={<Empty title="No worker is connected">Jobs wait until one takes them.</Empty>} columns={[
-      text('Worker', (row) => row.memberId),
-      text('Client', (row) => row.clientId),
-      text('Host', (row) => row.host),
-      prose('Topics', (row) => row.topics.join(', ')),
+    <Table label="Workers" rows={workers} empty={<Empty title="No worker is connected">Jobs wait until one takes them.</Empty>} columns={(column) => [
+      column.text('Worker', (row) => row.memberId),
+      column.text('Client', (row) => row.clientId),
+      column.text('Host', (row) => row.host),
+      column.prose('Topics', (row) => row.topics.join(', ')),
     ]} />
   );
 }

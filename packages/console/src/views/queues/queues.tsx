@@ -1,9 +1,9 @@
 import type { VNode } from 'preact';
 import { currentLine } from '../../api/brokers.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { NameLink, Page, State } from '../../components/layout.tsx';
+import { Page, State } from '../../components/layout.tsx';
 import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
-import { figure, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 
 export function Queues(): VNode {
   return (
@@ -14,10 +14,10 @@ export function Queues(): VNode {
             <MissingBrokers ids={missingBrokers} />
             <Table label="Queues" rows={queues}
               empty={<Empty title="No queues to show">A queue hands the records of a topic to workers, as jobs. The first worker creates it:<pre>{`curl ${currentLine().url}/v1/queues/NAME/take \\\n  --json '{"topic":"TOPIC"}'`}</pre></Empty>}
-              columns={[
-                text('Queue', (row) => row.queue, (row) => <NameLink to="queues" name={row.queue} />),
-                text('State', (row) => row.state, (row) => <QueueState {...row} />),
-                figure('Workers', (row) => row.workers),
+              columns={(column) => [
+                column.link('Queue', (row) => row.queue),
+                column.text('State', (row) => row.state, (row) => <QueueState {...row} />),
+                column.figure('Workers', (row) => row.workers),
               ]} />
           </>
         )}

@@ -5,7 +5,7 @@ import { describeRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { Badge, type Tone } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
-import { prose, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { count, time } from '../../lib/format.ts';
 import { pathTo, recordPath } from '../../lib/router.ts';
 
@@ -43,13 +43,13 @@ function Events({ partitions }: { partitions: number }): VNode {
       {({ records }) => (
         <Table label="Recent events" rows={eventsIn(records)} empty={<NoEvents />}
           tools={<a class="actions" href={pathTo('topics', AUDIT_TOPIC, 'search')}>Search the whole log</a>}
-          columns={[
-            text('Time', (row) => row.timeMs, (row) => <a href={row.path}>{time(row.timeMs)}</a>),
-            text('Event', labelOf, (row) => <Badge tone={KINDS[row.kind]?.[1] ?? 'plain'}>{labelOf(row)}{row.count > 1 && ` × ${count(row.count)}`}</Badge>),
-            text('User', (row) => row.user),
-            text('Host', (row) => row.host),
-            text('Operation', (row) => row.operation),
-            prose('Details', detailsOf),
+          columns={(column) => [
+            column.text('Time', (row) => row.timeMs, (row) => <a href={row.path}>{time(row.timeMs)}</a>),
+            column.text('Event', labelOf, (row) => <Badge tone={KINDS[row.kind]?.[1] ?? 'plain'}>{labelOf(row)}{row.count > 1 && ` × ${count(row.count)}`}</Badge>),
+            column.text('User', (row) => row.user),
+            column.text('Host', (row) => row.host),
+            column.text('Operation', (row) => row.operation),
+            column.prose('Details', detailsOf),
           ]} />
       )}
     </Loaded>

@@ -5,7 +5,7 @@ import { useQuery } from '../../api/use-query.ts';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Field, type Fields } from '../../components/fields.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
-import { buttons, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 
 export function Roles(): VNode {
   const rights = [onCluster('alter')];
@@ -15,10 +15,10 @@ export function Roles(): VNode {
         <Table label="Roles" rows={members}
           tools={<div class="actions"><Action label="Give a role" kind="primary" rights={rights}><GiveRole /></Action></div>}
           empty={<Empty title="Nobody has a role">Give the same role to users that need the same rights.</Empty>}
-          columns={[
-            text('Role', (row) => row.role, ({ role }) => <a class="name" href={`/security/rights?q=${encodeURIComponent(`Role:${role}`)}`}>{role}</a>),
-            text('User', (row) => row.user),
-            buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRole {...row} /></Action>),
+          columns={(column) => [
+            column.text('Role', (row) => row.role, ({ role }) => <a class="name" href={`/security/rights?q=${encodeURIComponent(`Role:${role}`)}`}>{role}</a>),
+            column.text('User', (row) => row.user),
+            column.buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRole {...row} /></Action>),
           ]} />
       )}
     </Loaded>

@@ -8,7 +8,7 @@ import { Action, Dialog } from '../../components/dialog.tsx';
 import { Check, Field, Select, type Fields } from '../../components/fields.tsx';
 import { Badge } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
-import { buttons, prose, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 
 export function Rules(): VNode {
   const rights = [onCluster('alter')];
@@ -18,13 +18,13 @@ export function Rules(): VNode {
         <Table label="Rules" rows={rules}
           tools={<div class="actions"><Action label="Add a rule" kind="primary" rights={rights}><AddRule /></Action></div>}
           empty={<Empty title="No rules">Add one to let a user or a role work with topics, groups or the cluster.</Empty>}
-          columns={[
-            text('Who', (row) => row.principal),
-            text('Effect', effectOf, (row) => <Badge tone={row.deny ? 'bad' : 'good'}>{effectOf(row)}</Badge>),
-            text('Action', (row) => row.action),
-            prose('On', resourceOf),
-            text('From host', (row) => (row.host === '*' ? 'any' : row.host)),
-            buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRule rule={row} /></Action>),
+          columns={(column) => [
+            column.text('Who', (row) => row.principal),
+            column.text('Effect', effectOf, (row) => <Badge tone={row.deny ? 'bad' : 'good'}>{effectOf(row)}</Badge>),
+            column.text('Action', (row) => row.action),
+            column.prose('On', resourceOf),
+            column.text('From host', (row) => (row.host === '*' ? 'any' : row.host)),
+            column.buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRule rule={row} /></Action>),
           ]} />
       )}
     </Loaded>

@@ -5,7 +5,7 @@ import { useQuery } from '../../api/use-query.ts';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Field, type Fields } from '../../components/fields.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
-import { buttons, figure, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 
 export function Users(): VNode {
   const rights = [onCluster('alter')];
@@ -15,11 +15,11 @@ export function Users(): VNode {
         <Table label="Users" rows={users}
           tools={<div class="actions"><Action label="Create user" kind="primary" rights={rights}><CreateUser taken={users} /></Action></div>}
           empty={<Empty title="No users with a password">Create one for each person and application.</Empty>}
-          columns={[
-            text('User', (user) => user, (user) => <b>{user}</b>),
-            text('Roles', (user) => members.filter((member) => member.user === user).map(({ role }) => role).join(', ') || undefined),
-            figure('Own rules', (user) => rules.filter(({ principal }) => principal === `User:${user}`).length),
-            buttons((user) => <><Action label="Change password" rights={rights}><ChangePassword user={user} /></Action><Action label="Delete" kind="danger" rights={rights}><DeleteUser user={user} /></Action></>),
+          columns={(column) => [
+            column.text('User', (user) => user, (user) => <b>{user}</b>),
+            column.text('Roles', (user) => members.filter((member) => member.user === user).map(({ role }) => role).join(', ') || undefined),
+            column.figure('Own rules', (user) => rules.filter(({ principal }) => principal === `User:${user}`).length),
+            column.buttons((user) => <><Action label="Change password" rights={rights}><ChangePassword user={user} /></Action><Action label="Delete" kind="danger" rights={rights}><DeleteUser user={user} /></Action></>),
           ]} />
       )}
     </Loaded>

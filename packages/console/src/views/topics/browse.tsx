@@ -8,7 +8,7 @@ import { Empty, Loaded } from '../../components/states.tsx';
 import { plural } from '../../lib/format.ts';
 import { setParams, useParams } from '../../lib/router.ts';
 import { Live } from './live.tsx';
-import { RangeFields, rangeOf } from './range.tsx';
+import { RangeFields, rangeOf, rangeParams } from './range.tsx';
 
 const PAGE_RECORDS = 100;
 

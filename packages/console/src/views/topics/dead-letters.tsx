@@ -2,12 +2,12 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { call } from '../../api/call.ts';
 import { onTopic } from '../../api/rights.ts';
-import { useQuery } from '../../api/use-query.ts';
+import { refresh, useQuery } from '../../api/use-query.ts';
 import { Action, PreviewDialog } from '../../components/dialog.tsx';
 import { Field, optionalNumber } from '../../components/fields.tsx';
 import { Card } from '../../components/layout.tsx';
 import { Empty, Loaded, Notice } from '../../components/states.tsx';
-import { figure, prose, Table, text, topicColumn } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { plural, sum, time } from '../../lib/format.ts';
 import { recordPath } from '../../lib/router.ts';
 
@@ -36,12 +36,12 @@ function Failures({ id, topic, group, failures }: { id: string; topic: string; g
   return (
     <Card title={`${plural(sum(failures, (row) => row.count), 'dead letter')} of ${group || 'consumers without a group'}`}
       actions={<Action label="Send back" kind="primary" rights={origins.map((origin) => onTopic('write', origin))}><SendBack topic={topic} group={group} /></Action>}>
-      <Table id={id} label="Errors" rows={failures} columns={[
-        prose('Error', (row) => row.error),
-        figure('Count', (row) => row.count),
-        topicColumn(),
-        figure('First', (row) => row.firstMs, time),
-        figure('Last', (row) => row.lastMs, time),
+      <Table id={id} label="Errors" rows={failures} columns={(column) => [
+        column.prose('Error', (row) => row.error),
+        column.figure('Count', (row) => row.count),
+        column.link('Topic', (row) => row.topic),
+        column.figure('First', (row) => row.firstMs, time),
+        column.figure('Last', (row) => row.lastMs, time),
         { title: 'Examples', cell: (row) => row.examples.slice(0, 3).map((at) => <a class="example" href={recordPath({ topic, ...at })}>{at.partition}/{at.offset}</a>) },
       ]} />
     </Card>
@@ -54,7 +54,7 @@ function SendBack({ topic, group }: { topic: string; group: string }): VNode {
       run={(fields, execute) => call('redriveDeadLetters', { topic, group, limit: optionalNumber(fields('limit')), execute })}
       show={({ topics, isComplete }) => (
         <>
-          <Table id="preview" label="Preview" rows={topics} empty={<Empty title="Nothing is left to send back" />} columns={[text('To topic', (row) => row.topic), figure('Records', (row) => row.count)]} />
+          <Table id="preview" label="Preview" rows={topics} empty={<Empty title="Nothing is left to send back" />} columns={(column) => [column.text('To topic', (row) => row.topic), column.figure('Records', (row) => row.count)]} />
           {!isComplete && <Notice tone="info">There may be more than these.</Notice>}
         </>
       )}

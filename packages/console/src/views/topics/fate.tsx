@@ -1,13 +1,13 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { useQuery } from '../../api/use-query.ts';
+import { refresh, useQuery } from '../../api/use-query.ts';
 import { Field, useSubmit } from '../../components/fields.tsx';
-import { Badge, Card, NameLink, Page, State } from '../../components/layout.tsx';
+import { Badge, Card, Page, State } from '../../components/layout.tsx';
 import { RecordDetail } from '../../components/record-detail.tsx';
 import { Loaded, Notice } from '../../components/states.tsx';
-import { figure, prose, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
+import { jobColumns } from '../queues/jobs.tsx';
 import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
-import { JOB_COLUMNS } from '../queues/jobs.tsx';
 
 type Trace = Output<'traceRecord'>;
 
@@ -33,7 +33,7 @@ export function Fate(at: { topic: string; partition: number; offset: number }): 
             <div class="columns"><Transaction {...trace} /><InGroups {...trace} /></div>
             <Card title="Queues">
               <Table id="queues" label="Jobs" rows={trace.queues} empty={<p class="strip muted">No queue works on this partition.</p>}
-                columns={[text('Queue', (row) => row.queue, (row) => <NameLink to="queues" name={row.queue} />), ...JOB_COLUMNS]} />
+                columns={(column) => [column.link('Queue', (row) => row.queue), ...jobColumns(column)]} />
             </Card>
             <AsDeadLetter {...trace} />
           </>
@@ -60,10 +60,10 @@ function Transaction({ transaction }: Trace): VNode {
 function InGroups({ groups }: Trace): VNode {
   return (
     <Card title="Groups">
-      <Table id="groups" label="Offsets" rows={groups} empty={<p class="strip muted">No group has an offset in this partition.</p>} columns={[
-        text('Group', (row) => row.group, (row) => <NameLink to="groups" name={row.group} />),
+      <Table id="groups" label="Offsets" rows={groups} empty={<p class="strip muted">No group has an offset in this partition.</p>} columns={(column) => [
+        column.link('Group', (row) => row.group),
         { title: 'This record', cell: (row) => row.hasPassed ? <Badge tone="good">passed</Badge> : <Badge>not yet</Badge> },
-        figure('Committed', (row) => row.committedOffset),
+        column.figure('Committed', (row) => row.committedOffset),
       ]} />
     </Card>
   );
@@ -72,11 +72,11 @@ function InGroups({ groups }: Trace): VNode {
 function AsDeadLetter({ deadLetters }: Trace): VNode {
   return (
     <Card title="Dead letters">
-      <Table id="dead" label="Copies" rows={deadLetters} empty={<p class="strip muted">None was found. Brokers know only the dead-letter topics of queues.</p>} columns={[
+      <Table id="dead" label="Copies" rows={deadLetters} empty={<p class="strip muted">None was found. Brokers know only the dead-letter topics of queues.</p>} columns={(column) => [
         { title: 'Record', cell: (row) => <a href={recordPath(row)}>{row.topic} / {row.partition} / {row.offset}</a> },
-        text('Queue or group', (row) => row.group),
-        figure('Attempts', (row) => row.attempts),
-        prose('Error', (row) => row.error),
+        column.text('Queue or group', (row) => row.group),
+        column.figure('Attempts', (row) => row.attempts),
+        column.prose('Error', (row) => row.error),
       ]} />
     </Card>
   );

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { asError } from '../../api/call.ts';
 import { follow } from '../../api/follow.ts';
-import { RecordList } from '../../components/record-list.tsx';
+import { newestFirst, RecordList } from '../../components/record-list.tsx';
 import { Empty, Notice } from '../../components/states.tsx';
 
 const KEPT_MAX = 200;

@@ -4,7 +4,7 @@ import { call } from '../../api/call.ts';
 import { onCluster, onTopic } from '../../api/rights.ts';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Field, NUMBERS_PATTERN, numbersOf, type Fields } from '../../components/fields.tsx';
-import { buttons, figure, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { bytes } from '../../lib/format.ts';
 import { describeReplica, roleOf, type Placement } from '../../lib/replicas.ts';
 import { pathTo } from '../../lib/router.ts';
@@ -14,13 +14,13 @@ export function Partitions({ topic, partitions }: { topic: string } & Pick<Outpu
   return (
     <Table label="Partitions" rows={partitions}
       tools={<div class="actions"><Action label="Add partitions" rights={[onTopic('alter', topic)]}><AddPartitions topic={topic} now={partitions.length} /></Action></div>}
-      columns={[
-        text('Partition', (row) => row.partition, (row) => <a href={`${pathTo('topics', topic)}?partitions=${row.partition}`}>{row.partition}</a>),
+      columns={(column) => [
+        column.text('Partition', (row) => row.partition, (row) => <a href={`${pathTo('topics', topic)}?partitions=${row.partition}`}>{row.partition}</a>),
         { title: 'Replicas by broker', cell: (row) => row.replicas.map((broker) => <span class={`key square replica ${roleOf(row, broker)}`}><b>{broker}</b> {describeReplica(row, broker)}</span>) },
-        figure('Start offset', (row) => row.startOffset),
-        figure('End offset', (row) => row.endOffset),
-        figure('Size', (row) => row.sizeBytes, bytes),
-        buttons((row) => <Action label="Move" rights={[onCluster('alter')]}><MovePartition topic={topic} {...row} /></Action>),
+        column.figure('Start offset', (row) => row.startOffset),
+        column.figure('End offset', (row) => row.endOffset),
+        column.figure('Size', (row) => row.sizeBytes, bytes),
+        column.buttons((row) => <Action label="Move" rights={[onCluster('alter')]}><MovePartition topic={topic} {...row} /></Action>),
       ]} />
   );
 }

@@ -5,7 +5,7 @@ import { asError, call } from '../../api/call.ts';
 import { Badge } from '../../components/layout.tsx';
 import { RecordList } from '../../components/record-list.tsx';
 import { Empty, Notice } from '../../components/states.tsx';
-import { figure, prose, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { bytes, plural, sum } from '../../lib/format.ts';
 
 type Found = Output<'searchRecords'>;
@@ -33,12 +33,12 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
         </div>
         <details class="coverage">
           <summary>Covered offsets</summary>
-          <Table id="covered" label="Covered offsets" rows={covered} columns={[
-            text('Partition', (row) => row.partition),
-            figure('From', (row) => row.from),
-            figure('Up to', (row) => row.to),
-            figure('Left', (row) => row.end - row.to),
-            prose('Problem', (row) => row.error),
+          <Table id="covered" label="Covered offsets" rows={covered} columns={(column) => [
+            column.text('Partition', (row) => row.partition),
+            column.figure('From', (row) => row.from),
+            column.figure('Up to', (row) => row.to),
+            column.figure('Left', (row) => row.end - row.to),
+            column.prose('Problem', (row) => row.error),
           ]} />
         </details>
         {records.length > 0 && <RecordList records={records} />}

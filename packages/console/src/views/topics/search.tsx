@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { Check, Field, useSubmit } from '../../components/fields.tsx';
 import { Empty } from '../../components/states.tsx';
 import { setParams, useParams } from '../../lib/router.ts';
-import { RangeFields } from './range.tsx';
+import { RangeFields, rangeOf, rangeParams } from './range.tsx';
 import { SearchResults } from './search-results.tsx';
 
 const FILTERS = ['text', 'key', 'header', 'cel'];

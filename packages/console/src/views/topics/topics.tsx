@@ -4,9 +4,9 @@ import { describeRight, onCluster, onTopic } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Field, optionalNumber, pairsOf, Toggle, type Fields } from '../../components/fields.tsx';
-import { Badge, NameLink, Page } from '../../components/layout.tsx';
+import { Badge, Page } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
-import { figure, Table, text } from '../../components/table.tsx';
+import { Table } from '../../components/table.tsx';
 import { bytes, count } from '../../lib/format.ts';
 import { navigate, pathTo, useParams } from '../../lib/router.ts';
 
@@ -22,13 +22,13 @@ export function Topics(): VNode {
           <Table label="Topics" rows={topics.filter(({ internal }) => showsInternal || !internal)}
             tools={<Toggle label="Internal topics" param="internal" />}
             empty={<Empty title="No topics to show">A topic is a log of records. Choose "Create topic" to make one.</Empty>}
-            columns={[
-              text('Topic', (row) => row.name, (row) => <NameLink to="topics" name={row.name} />),
-              text('Health', (row) => row.offline + row.underReplicated, (row) => <TopicHealth {...row} />),
-              figure('Partitions', (row) => row.partitions),
-              figure('Replicas', (row) => row.replicationFactor),
-              figure('Records', (row) => row.records),
-              figure('Size', (row) => row.sizeBytes, bytes),
+            columns={(column) => [
+              column.link('Topic', (row) => row.name),
+              column.text('Health', (row) => row.offline + row.underReplicated, (row) => <TopicHealth {...row} />),
+              column.figure('Partitions', (row) => row.partitions),
+              column.figure('Replicas', (row) => row.replicationFactor),
+              column.figure('Records', (row) => row.records),
+              column.figure('Size', (row) => row.sizeBytes, bytes),
             ]} />
         )}
       </Loaded>

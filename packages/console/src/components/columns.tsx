@@ -1,0 +1,25 @@
+import type { ComponentChildren } from 'preact';
+import { count } from '../lib/format.ts';
+import { pathTo } from '../lib/router.ts';
+
+export interface Column<Row> {
+  readonly title: string;
+  /** What is sorted and filtered by, and shown if there is no `cell`. */
+  readonly value?: (row: Row) => string | number | undefined;
+  readonly cell?: (row: Row) => ComponentChildren;
+  readonly kind?: 'number' | 'prose' | 'buttons';
+}
+
+/** The usual columns. A table hands this to its view, so that the type of the rows is inferred. */
+export class Columns<Row> {
+  text(title: string, value: (row: Row) => string | number | undefined, cell: (row: Row) => ComponentChildren = value): Column<Row> { return { title, value, cell }; }
+
+  /** Text that may need several lines. */
+  prose(title: string, value: (row: Row) => string | undefined): Column<Row> { return { title, value, kind: 'prose' }; }
+
+  figure(title: string, value: (row: Row) => number | undefined, format = count): Column<Row> { return { title, value, cell: (row) => format(value(row)), kind: 'number' }; }
+
+  link(title: 'Topic' | 'Group' | 'Queue', name: (row: Row) => string): Column<Row> { return this.text(title, name, (row) => <a class="name" href={pathTo(`${title.toLowerCase()}s`, name(row))}>{name(row)}</a>); }
+
+  buttons(cell: (row: Row) => ComponentChildren): Column<Row> { return { title: 'Actions', cell, kind: 'buttons' }; }
+}
