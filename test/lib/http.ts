@@ -11,22 +11,34 @@ export const basicLogin = (user: string, password: string) => ({
 });
 
 /** Requests go to the addresses in turn, as through a load balancer. `line`: such as `GET /v1/topics`. */
-export function httpClient(addresses: readonly string[], options: { ca?: string; headers?: object } = {}) {
+export function httpClient(
+  addresses: readonly string[],
+  options: { ca?: string; headers?: object } = {},
+) {
   let turn = 0;
   const open = (line: string, body?, headers = {}) =>
     new Promise<IncomingMessage>((resolve, reject) => {
       const [method, path] = line.split(' ');
       const [host, port] = addresses[turn++ % addresses.length].split(':');
       const isJson = typeof body === 'object' && !(body instanceof Uint8Array);
-      const all = { ...(body !== undefined && { 'content-type': 'application/json' }), ...options.headers, ...headers };
-      (options.ca ? secure : plain)({ host, port, method, path, headers: all, ca: options.ca }, resolve)
+      const all = {
+        ...(body !== undefined && { 'content-type': 'application/json' }),
+        ...options.headers,
+        ...headers,
+      };
+      (options.ca ? secure : plain)(
+        { host, port, method, path, headers: all, ca: options.ca },
+        resolve,
+      )
         .on('error', reject)
         .end(isJson ? JSON.stringify(body) : body);
     });
   const send = async (...request: Parameters<typeof open>) => {
     const response = await open(...request);
     const text = await textOf(response);
-    const json = String(response.headers['content-type']).includes('json') ? JSON.parse(text) : undefined;
+    const json = String(response.headers['content-type']).includes('json')
+      ? JSON.parse(text)
+      : undefined;
     return { status: Number(response.statusCode), headers: response.headers, text, json };
   };
   return {
@@ -44,7 +56,12 @@ export function httpClient(addresses: readonly string[], options: { ca?: string;
       try {
         for await (const line of createInterface(response)) {
           if (line !== '') fields[line.split(':')[0]] = line.slice(line.indexOf(':') + 2);
-          else if (fields.data) yield { event: fields.event ?? 'message', id: fields.id, data: JSON.parse(fields.data) };
+          else if (fields.data)
+            yield {
+              event: fields.event ?? 'message',
+              id: fields.id,
+              data: JSON.parse(fields.data),
+            };
           if (line === '') fields = {};
         }
       } catch (error) {
@@ -56,7 +73,11 @@ export function httpClient(addresses: readonly string[], options: { ca?: string;
   };
 }
 
-export const clientOf = ({ brokers }, options?) => httpClient(brokers.map(({ httpAddress }) => httpAddress), options);
+export const clientOf = ({ brokers }, options?) =>
+  httpClient(
+    brokers.map(({ httpAddress }) => httpAddress),
+    options,
+  );
 
 export async function readAll(api, topic: string, query = 'limit=10000') {
   const records = [];

@@ -8,9 +8,21 @@ import { RECORD_ROUTES } from './routes/records.ts';
 import { SECURITY_ROUTES } from './routes/security.ts';
 import { TOPIC_ROUTES } from './routes/topics.ts';
 
-export type Routes = typeof RECORD_ROUTES & typeof TOPIC_ROUTES & typeof GROUP_ROUTES & typeof QUEUE_ROUTES & typeof CLUSTER_ROUTES & typeof SECURITY_ROUTES;
+export type Routes = typeof RECORD_ROUTES &
+  typeof TOPIC_ROUTES &
+  typeof GROUP_ROUTES &
+  typeof QUEUE_ROUTES &
+  typeof CLUSTER_ROUTES &
+  typeof SECURITY_ROUTES;
 
-export const ROUTES: Routes = { ...RECORD_ROUTES, ...TOPIC_ROUTES, ...GROUP_ROUTES, ...QUEUE_ROUTES, ...CLUSTER_ROUTES, ...SECURITY_ROUTES };
+export const ROUTES: Routes = {
+  ...RECORD_ROUTES,
+  ...TOPIC_ROUTES,
+  ...GROUP_ROUTES,
+  ...QUEUE_ROUTES,
+  ...CLUSTER_ROUTES,
+  ...SECURITY_ROUTES,
+};
 
 export type RouteName = keyof Routes;
 /** What a caller sends, and the same with all defaults. */
@@ -22,4 +34,6 @@ export type Problem = z.output<typeof problem>;
 export type ApiRecord = Frozen<z.output<typeof record>>;
 export type NewRecord = z.input<typeof newRecord>;
 
-type Frozen<Value> = Value extends object ? { readonly [Key in keyof Value]: Frozen<Value[Key]> } : Value;
+type Frozen<Value> = Value extends object
+  ? { readonly [Key in keyof Value]: Frozen<Value[Key]> }
+  : Value;

@@ -20,7 +20,10 @@ export function openApiDocument(): object {
     security: [{}, { basic: [] }, { bearer: [] }],
     components: {
       responses: { problem: { description: 'The request has failed.', content } },
-      securitySchemes: { basic: { type: 'http', scheme: 'basic' }, bearer: { type: 'http', scheme: 'bearer' } },
+      securitySchemes: {
+        basic: { type: 'http', scheme: 'basic' },
+        bearer: { type: 'http', scheme: 'bearer' },
+      },
     },
   };
 }
@@ -37,9 +40,21 @@ function operationOf(operationId: string, route: Route): object {
   const { properties = {}, required = [] } = schemaOf(input);
   const fields = Object.entries(properties)
     .filter(([name]) => isInPath(name) || !hasJsonBody(route))
-    .map(([name, schema]) => ({ name, in: isInPath(name) ? 'path' : 'query', required: required.includes(name), schema }));
-  const ofHeaders = Object.entries(headers).map(([name, description]) => ({ name, in: 'header', description, schema: { type: 'string' } }));
-  const body = z.strictObject(Object.fromEntries(Object.entries(input.shape).filter(([name]) => !isInPath(name))));
+    .map(([name, schema]) => ({
+      name,
+      in: isInPath(name) ? 'path' : 'query',
+      required: required.includes(name),
+      schema,
+    }));
+  const ofHeaders = Object.entries(headers).map(([name, description]) => ({
+    name,
+    in: 'header',
+    description,
+    schema: { type: 'string' },
+  }));
+  const body = z.strictObject(
+    Object.fromEntries(Object.entries(input.shape).filter(([name]) => !isInPath(name))),
+  );
   const content = hasJsonBody(route) ? { 'application/json': body } : route.content;
   return {
     operationId,
@@ -48,11 +63,16 @@ function operationOf(operationId: string, route: Route): object {
     parameters: [...fields, ...ofHeaders],
     ...(content && { requestBody: { required: true, content: contentOf(content) } }),
     responses: {
-      200: { description: 'Done.', content: contentOf({ [isStream ? 'text/event-stream' : 'application/json']: output }) },
+      200: {
+        description: 'Done.',
+        content: contentOf({ [isStream ? 'text/event-stream' : 'application/json']: output }),
+      },
       default: { $ref: '#/components/responses/problem' },
     },
   };
 }
 
 const contentOf = (types: Readonly<Record<string, z.ZodType>>): object =>
-  Object.fromEntries(Object.entries(types).map(([name, type]) => [name, { schema: schemaOf(type) }]));
+  Object.fromEntries(
+    Object.entries(types).map(([name, type]) => [name, { schema: schemaOf(type) }]),
+  );

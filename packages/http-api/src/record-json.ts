@@ -37,12 +37,16 @@ const HEADER_FIELDS: readonly string[] = ['key', 'value', 'valueEncoding'];
 /** `source` gives the text that `parsed` came from. Throws a TypeError, in which `what` names the record. */
 export function recordIn(what: string, parsed: unknown, source: () => string): JsonRecord {
   const fields = object(what, parsed, RECORD_FIELDS);
-  if (fields['value'] === undefined) throw new TypeError('"value" is missing; use null for a tombstone');
+  if (fields['value'] === undefined)
+    throw new TypeError('"value" is missing; use null for a tombstone');
   const textOf = lazyMembers(source);
   return {
     key: bytes(fields, 'key', textOf),
     value: bytes(fields, 'value', textOf),
-    headers: headers(fields['headers'], lazyMembers(() => textOf('headers'))),
+    headers: headers(
+      fields['headers'],
+      lazyMembers(() => textOf('headers')),
+    ),
     timestamp: timestamp(fields),
     partition: wholeNumber(fields, 'partition'),
   };
@@ -92,7 +96,14 @@ function headers(value: unknown, textOf: (name: string | number) => string): rea
     const fields = object('a header', each, HEADER_FIELDS);
     const { key } = fields;
     if (typeof key !== 'string') throw new TypeError('the "key" of a header must be a string');
-    return [key, bytes(fields, 'value', lazyMembers(() => textOf(index)))];
+    return [
+      key,
+      bytes(
+        fields,
+        'value',
+        lazyMembers(() => textOf(index)),
+      ),
+    ];
   });
 }
 

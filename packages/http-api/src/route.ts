@@ -39,7 +39,12 @@ export const index = z.int32().min(0);
 export const offset = z.int().min(0);
 export const flag = boolean.default(false);
 export const execute = flag.describe('False: only show what would happen.');
-export const waitMs = z.int().min(0).max(WAIT_MAX_MS).default(0).describe('How long to wait if there is nothing yet.');
+export const waitMs = z
+  .int()
+  .min(0)
+  .max(WAIT_MAX_MS)
+  .default(0)
+  .describe('How long to wait if there is nothing yet.');
 
 export const settingValues = z.record(text, z.union([text, number, boolean])).default({});
 export const settingChanges = {
@@ -70,7 +75,9 @@ export const record = z.object({
   timestamp: number.describe('Ms since 1970.'),
   key: string.nullable(),
   keyEncoding: encoding,
-  value: z.unknown().describe('A string is text, and null a tombstone. Anything else is the stored JSON.'),
+  value: z
+    .unknown()
+    .describe('A string is text, and null a tombstone. Anything else is the stored JSON.'),
   valueEncoding: encoding,
   headers: z.array(header),
 });
@@ -78,7 +85,9 @@ export const record = z.object({
 export const newRecord = z.object({
   key: z.unknown().optional(),
   keyEncoding: encoding,
-  value: z.unknown().describe('A string is stored as text, and other JSON as it is written. null is a tombstone.'),
+  value: z
+    .unknown()
+    .describe('A string is stored as text, and other JSON as it is written. null is a tombstone.'),
   valueEncoding: encoding,
   headers: z.union([z.record(string, string.nullable()), z.array(header)]).optional(),
   partition: index.optional().describe('Default: chosen by the key.'),

@@ -50,14 +50,17 @@ export interface HttpServer {
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   const { fastify } = await import('fastify');
   const origins = new WeakMap<Socket, Origin>();
-  const originOf = (socket: Socket): Origin => origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
+  const originOf = (socket: Socket): Origin =>
+    origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
   const passOn = options.others && passingOn(options.others, originOf);
   const app = fastify({
     logger: false,
     forceCloseConnections: true,
     requestTimeout: SILENCE_MS,
     http: { maxHeaderSize: HEADER_BYTES_MAX },
-    ...(passOn && { frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply) }),
+    ...(passOn && {
+      frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply),
+    }),
   });
   app.addHook('onRequest', ({ is404 }, reply, next) => (is404 && passOn ? passOn(reply) : next()));
   const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> =>
@@ -120,14 +123,18 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   return { address: `${host}:${takenPort}`, close: () => app.close() };
 }
 
-function passingOn(create: () => Promise<Handler>, originOf: (socket: Socket) => Origin): (reply: FastifyReply) => void {
+function passingOn(
+  create: () => Promise<Handler>,
+  originOf: (socket: Socket) => Origin,
+): (reply: FastifyReply) => void {
   let handler: Promise<Handler> | undefined;
   return (reply) => {
     const { request, raw } = reply.hijack();
     request.socket.setTimeout(SILENCE_MS);
     (handler ??= create()).then(
       (handle) => handle(request.raw, raw, originOf(request.socket)),
-      (error: unknown) => raw.writeHead(500).end(`the HTTP API cannot be loaded: ${messageOf(error)}\n`),
+      (error: unknown) =>
+        raw.writeHead(500).end(`the HTTP API cannot be loaded: ${messageOf(error)}\n`),
     );
   };
 }

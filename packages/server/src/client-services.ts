@@ -115,7 +115,13 @@ export function clientServices(
   const forHttp = { ...queueDeps, ...forDoors, offsets, queues, sharesOfLeaders, lagHistory };
   const { component: statelessComponent, ...stateless } = createStateless(config, forHttp);
   const inspection = createInspection({ ...forHttp, ...stateless });
-  const http = overHttp({ ...forHttp, ...stateless, ...inspection, config, logger: limitedLogger(deps) });
+  const http = overHttp({
+    ...forHttp,
+    ...stateless,
+    ...inspection,
+    config,
+    logger: limitedLogger(deps),
+  });
   return [
     records.component,
     relay,

@@ -3,7 +3,11 @@ import type { Origin, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 
-export type HttpHandler = (request: IncomingMessage, response: ServerResponse, origin: Origin) => void;
+export type HttpHandler = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  origin: Origin,
+) => void;
 
 /** One part of a node. `node.ts` lists them in order. */
 export interface Component {

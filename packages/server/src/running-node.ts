@@ -110,8 +110,8 @@ export class RunningNode implements Node {
   }
 
   httpDoor(): Component['http'] {
- return this.#node?.components.find(({ http }) => http !== undefined)?.http;
- }
+    return this.#node?.components.find(({ http }) => http !== undefined)?.http;
+  }
 
   onFatal(listener: (reason: StartError) => void): void {
     this.#fatalListeners.push(listener);

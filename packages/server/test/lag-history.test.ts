@@ -4,7 +4,10 @@ import { expect, test } from 'vitest';
 test('the trend is that of the last minute, and a silent leader is no progress', () => {
   const history = new LagHistory();
   const at = (seconds: number, lag?: number) => {
-    history.record([{ group: 'g', partitions: [{ topic: 't', lag, log: lag && {} }] }], 1000 * seconds);
+    history.record(
+      [{ group: 'g', partitions: [{ topic: 't', lag, log: lag && {} }] }],
+      1000 * seconds,
+    );
     return history.groups.get('g');
   };
   expect(at(0, 100).lagPerSecond).toBeUndefined();

@@ -11,7 +11,12 @@ import { until } from '../../lib/wait.ts';
 let cluster: TestCluster, relevo: Relevo, api: ReturnType<typeof clientOf>;
 
 beforeAll(async () => {
-  const settings = { ...API, ...PATIENT, 'http.allowed.origins': 'https://shop.example', 'metrics.groups.interval.ms': 200 };
+  const settings = {
+    ...API,
+    ...PATIENT,
+    'http.allowed.origins': 'https://shop.example',
+    'metrics.groups.interval.ms': 200,
+  };
   cluster = await TestCluster.start({ settings });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   api = clientOf(cluster);
@@ -19,18 +24,25 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await relevo.close();
-  const failures = cluster.brokers.flatMap((broker) => broker.logLines().filter(({ level }) => level === 'error'));
+  const failures = cluster.brokers.flatMap((broker) =>
+    broker.logLines().filter(({ level }) => level === 'error'),
+  );
   await cluster.destroy();
   expect(failures).toEqual([]);
 });
 
 const numbers = (count: number) => Array.from({ length: count }, (_, n) => n);
 const sorted = (records) => records.map(({ value }) => value.n).sort((a, b) => a - b);
-const write = (topic: string, records, headers?) => api.ok(`POST /v1/topics/${topic}/records`, { records }, headers);
+const write = (topic: string, records, headers?) =>
+  api.ok(`POST /v1/topics/${topic}/records`, { records }, headers);
 
 async function filled(name: string, partitions: number, count: number, settings = {}) {
   await api.ok('POST /v1/topics', { name, partitions, settings });
-  if (count > 0) await write(name, numbers(count).map((n) => ({ key: `k${n}`, value: { n }, headers: { odd: String(n % 2) } })));
+  if (count > 0)
+    await write(
+      name,
+      numbers(count).map((n) => ({ key: `k${n}`, value: { n }, headers: { odd: String(n % 2) } })),
+    );
 }
 
 describe('records', () => {
@@ -41,7 +53,8 @@ describe('records', () => {
     const path = 'POST /v1/topics/forms/records';
     const { receipts } = await api.ok(path, `{"records":[{"key":"k","value":${json}}]}`);
     expect(receipts[0].syncedOn).toHaveLength(3);
-    const lines = '\uFEFF{"value":"\\"quoted\\""}\r\n\r\n{"key":"/w==","keyEncoding":"base64","value":null}';
+    const lines =
+      '\uFEFF{"value":"\\"quoted\\""}\r\n\r\n{"key":"/w==","keyEncoding":"base64","value":null}';
     await api.ok(path, Buffer.from(lines, 'utf16le'), { 'content-type': 'application/x-ndjson' });
     await api.ok(`${path}?key=png`, Buffer.from([0x89, 0]), { 'content-type': 'image/png' });
     await api.ok(`${path}?raw=true`, '{"half":');
@@ -69,14 +82,20 @@ describe('records', () => {
     expect(next.records).toMatchObject([{ value: 'new' }]);
     await api.ok('POST /v1/topics/paged/partitions', { partitions: 6 });
     await write('paged', [{ value: 'newer', partition: 5 }]);
-    expect((await api.ok(`GET /v1/topics/paged/records?cursor=${next.cursor}`)).records).toMatchObject([{ value: 'newer' }]);
+    expect(
+      (await api.ok(`GET /v1/topics/paged/records?cursor=${next.cursor}`)).records,
+    ).toMatchObject([{ value: 'newer' }]);
     expect((await api.send(`GET /v1/topics/forms/records?cursor=${cursor}`)).status).toBe(404);
   });
 
   test('an idempotency key stores its records once, also if the repeats overlap or the topic grows', async () => {
     await filled('once', 3, 0, { 'max.message.bytes': 2_000 });
-    const records = numbers(30).map((n) => ({ key: n % 2 ? `k${n}` : null, value: { n, pad: 'x'.repeat(200) } }));
-    const post = (body, key = 'order-1') => api.send('POST /v1/topics/once/records?tokens=true', body, { 'idempotency-key': key });
+    const records = numbers(30).map((n) => ({
+      key: n % 2 ? `k${n}` : null,
+      value: { n, pad: 'x'.repeat(200) },
+    }));
+    const post = (body, key = 'order-1') =>
+      api.send('POST /v1/topics/once/records?tokens=true', body, { 'idempotency-key': key });
     const answers = await Promise.all(numbers(9).map(() => post({ records })));
     await api.ok('POST /v1/topics/once/partitions', { partitions: 7 });
     answers.push(await post({ records }));
@@ -86,17 +105,45 @@ describe('records', () => {
     const stored = await readAll(api, 'once');
     expect(sorted(stored)).toEqual(numbers(30));
     const { receipts } = answers[0].json;
-    for (const { partition, offset, timestamp, value } of stored) expect(receipts[value.n]).toMatchObject({ partition, offset, timestamp });
-    const verify = [cluster.cli, 'verify', 'receipt', receipts[29].token, '--bootstrap', cluster.bootstrap[0]];
+    for (const { partition, offset, timestamp, value } of stored)
+      expect(receipts[value.n]).toMatchObject({ partition, offset, timestamp });
+    const verify = [
+      cluster.cli,
+      'verify',
+      'receipt',
+      receipts[29].token,
+      '--bootstrap',
+      cluster.bootstrap[0],
+    ];
     expect((await promisify(execFile)(process.execPath, verify)).stdout).toContain('identical');
   });
 
   test.each([
     ['POST /v1/topics/forms/records', '{"n":1}', 400, /\?raw=true/],
-    ['POST /v1/topics/forms/records', '{"records":[{"value":1},{"vaule":2}]}', 400, /nothing was written: records.1.*did you mean "value"/],
-    ['POST /v1/topics/forms/records', `{"records":[{"value":${'['.repeat(999)}`, 400, /nested more than 256/],
-    ['POST /v1/topics/forms/records', Buffer.from('{"records":[{"value":"é"}]}', 'latin1'), 400, /not UTF-8/],
-    ['POST /v1/topics/forms/records?raw', Buffer.alloc(17 * 2 ** 20), 413, /more than 16777216 bytes/],
+    [
+      'POST /v1/topics/forms/records',
+      '{"records":[{"value":1},{"vaule":2}]}',
+      400,
+      /nothing was written: records.1.*did you mean "value"/,
+    ],
+    [
+      'POST /v1/topics/forms/records',
+      `{"records":[{"value":${'['.repeat(999)}`,
+      400,
+      /nested more than 256/,
+    ],
+    [
+      'POST /v1/topics/forms/records',
+      Buffer.from('{"records":[{"value":"é"}]}', 'latin1'),
+      400,
+      /not UTF-8/,
+    ],
+    [
+      'POST /v1/topics/forms/records?raw',
+      Buffer.alloc(17 * 2 ** 20),
+      413,
+      /more than 16777216 bytes/,
+    ],
     ['POST /v1/topics/missing/records?raw', 'x', 404, /create it/],
     ['GET /v1/topics/forms/records?limt=1', undefined, 400, /limt.*limit/],
     ['GET /v1/topics/forms/records?from=2026-11-21T08:00', undefined, 400, /a time such as/],
@@ -106,19 +153,44 @@ describe('records', () => {
     ['GET /v1/nothing', undefined, 404, /openapi.json/],
   ])('%s is refused with advice (%#)', async (line, body, status, detail) => {
     const { json, headers } = await api.send(line, body);
-    expect(json).toMatchObject({ status, code: expect.any(String), detail: expect.stringMatching(detail) });
+    expect(json).toMatchObject({
+      status,
+      code: expect.any(String),
+      detail: expect.stringMatching(detail),
+    });
     expect(headers['content-type']).toContain('application/problem+json');
   });
 });
 
 test('foreign sites get neither the API nor the console, but still metrics', async () => {
-  const status = async (path: string, headers) => (await api.send(`GET ${path}`, undefined, headers)).status;
-  for (const headers of [{ host: 'other.example' }, { host: 'other.example@localhost' }, { origin: 'http://localhost:3000' }, { origin: 'null' }, { origin: 'http://shop.example' }]) {
-    expect([await status('/v1/topics', headers), await status('/', headers), await status('/metrics', headers)]).toEqual([403, 403, 200]);
+  const status = async (path: string, headers) =>
+    (await api.send(`GET ${path}`, undefined, headers)).status;
+  for (const headers of [
+    { host: 'other.example' },
+    { host: 'other.example@localhost' },
+    { origin: 'http://localhost:3000' },
+    { origin: 'null' },
+    { origin: 'http://shop.example' },
+  ]) {
+    expect([
+      await status('/v1/topics', headers),
+      await status('/', headers),
+      await status('/metrics', headers),
+    ]).toEqual([403, 403, 200]);
   }
   const origin = `http://${cluster.broker(2).httpAddress.replace('127.0.0.1', 'localhost')}`;
-  for (const headers of [{ host: 'shop.example' }, { origin: 'https://shop.example' }, { origin }, { origin }]) expect(await status('/v1/topics', headers)).toBe(200);
-  expect((await api.send('OPTIONS /v1/topics', undefined, { origin })).headers['access-control-allow-origin']).toBe(origin);
+  for (const headers of [
+    { host: 'shop.example' },
+    { origin: 'https://shop.example' },
+    { origin },
+    { origin },
+  ])
+    expect(await status('/v1/topics', headers)).toBe(200);
+  expect(
+    (await api.send('OPTIONS /v1/topics', undefined, { origin })).headers[
+      'access-control-allow-origin'
+    ],
+  ).toBe(origin);
 });
 
 describe('search', () => {
@@ -126,7 +198,10 @@ describe('search', () => {
 
   test.each([
     [{ key: 'k7' }, [7]],
-    [{ text: 'K99', ignoreCase: true, header: { key: 'odd', value: '0' } }, [990, 992, 994, 996, 998]],
+    [
+      { text: 'K99', ignoreCase: true, header: { key: 'odd', value: '0' } },
+      [990, 992, 994, 996, 998],
+    ],
     [{ text: '"n":500' }, [500]],
     [{ cel: 'value.n < 40 && key.matches("^k[0-9]+$") && offset >= 0', limit: 3 }, numbers(40)],
   ])('%j finds each match once, and covers all offsets', async (filter, expected) => {
@@ -137,10 +212,16 @@ describe('search', () => {
 
   test('an expression that fails or takes too long says so', async () => {
     await write('haystack', [{ key: 'long', value: numbers(50_000) }]);
-    const search = async (cel: string, key = 'long') => (await api.send('POST /v1/topics/haystack/search', { cel, key, budgetMs: 10_000 })).json;
-    expect(await search('value.m == 1', 'k1')).toMatchObject({ celErrors: 1, celError: expect.stringContaining('m') });
+    const search = async (cel: string, key = 'long') =>
+      (await api.send('POST /v1/topics/haystack/search', { cel, key, budgetMs: 10_000 })).json;
+    expect(await search('value.m == 1', 'k1')).toMatchObject({
+      celErrors: 1,
+      celError: expect.stringContaining('m'),
+    });
     expect(await search('value.n ==')).toMatchObject({ status: 400 });
-    expect((await search('[text].map(a,a+a).map(a,a+a).map(a,a+a) == []')).detail).toMatch(/at most 2 macros/);
+    expect((await search('[text].map(a,a+a).map(a,a+a).map(a,a+a) == []')).detail).toMatch(
+      /at most 2 macros/,
+    );
     expect((await search('value.all(a, value.all(b, b >= 0))')).detail).toMatch(/simplify it/);
   });
 });
@@ -150,7 +231,11 @@ describe('groups', () => {
     await filled('shared', 3, 90);
     const seen = [];
     const work = async () => {
-      const { records, token } = await api.ok('POST /v1/groups/billing/take', { topic: 'shared', limit: 7, waitMs: 100 });
+      const { records, token } = await api.ok('POST /v1/groups/billing/take', {
+        topic: 'shared',
+        limit: 7,
+        waitMs: 100,
+      });
       seen.push(...records);
       if (token) await api.ok('POST /v1/groups/billing/commit', { token });
       return seen.length >= 90;
@@ -159,61 +244,95 @@ describe('groups', () => {
     expect(sorted(seen)).toEqual(numbers(90));
     const offsets = seen.filter(({ partition }) => partition === 0).map(({ offset }) => offset);
     expect(offsets).toEqual(numbers(offsets.length));
-    const lag = async () => (await api.ok('GET /v1/groups/billing')).partitions.reduce((sum, at) => sum + at.lag, 0);
+    const lag = async () =>
+      (await api.ok('GET /v1/groups/billing')).partitions.reduce((sum, at) => sum + at.lag, 0);
     await api.ok('POST /v1/groups/billing/reset', { to: 'earliest' });
     expect(await lag()).toBe(0);
     await api.ok('POST /v1/groups/billing/reset', { to: { shiftBy: -2 }, execute: true });
     expect(await lag()).toBe(6);
-    await until('the lag in the list', async () => (await api.ok('GET /v1/groups')).groups[0].lag === 6);
+    await until(
+      'the lag in the list',
+      async () => (await api.ok('GET /v1/groups')).groups[0].lag === 6,
+    );
   });
 
   test('records come again when their lease ends, and the late commit is refused', async () => {
     await filled('leased', 1, 4);
-    const take = (more) => api.ok('POST /v1/groups/slow/take', { topic: 'leased', limit: 2, ...more });
-    const commit = async ({ token }) => (await api.send('POST /v1/groups/slow/commit', { token })).status;
+    const take = (more) =>
+      api.ok('POST /v1/groups/slow/take', { topic: 'leased', limit: 2, ...more });
+    const commit = async ({ token }) =>
+      (await api.send('POST /v1/groups/slow/commit', { token })).status;
     const late = await take({ leaseMs: 100 });
     const second = await take({ waitMs: 60_000 });
     expect(second.records).toEqual(late.records);
     expect((await take({})).records).toEqual([]);
-    expect([await commit(late), await commit(second), await commit(second)]).toEqual([409, 200, 200]);
+    expect([await commit(late), await commit(second), await commit(second)]).toEqual([
+      409, 200, 200,
+    ]);
     await relevo.admin.deleteRecords({ topic: 'leased', before: 3 });
     expect(sorted((await take({})).records)).toEqual([3]);
   });
 });
 
 describe('queues', () => {
-  const take = async (more = {}) => (await api.ok('POST /v1/queues/mailer/take', { topic: 'mails', waitMs: 60_000, ...more })).jobs;
-  const act = (action: string, { token }, more = {}) => api.send(`POST /v1/queues/mailer/${action}`, { token, ...more });
+  const take = async (more = {}) =>
+    (await api.ok('POST /v1/queues/mailer/take', { topic: 'mails', waitMs: 60_000, ...more })).jobs;
+  const act = (action: string, { token }, more = {}) =>
+    api.send(`POST /v1/queues/mailer/${action}`, { token, ...more });
 
   test("the manual's worker of curl calls does every job", async () => {
     await filled('emails', 3, 5);
     const [, script] = /```sh\n(while[^`]*)```/.exec(readFileSync('docs/http.md', 'utf8'));
-    const env = { ...process.env, no_proxy: '*', API: `http://${cluster.broker(2).httpAddress}/v1` };
-    const { stdout } = await promisify(execFile)('sh', ['-ec', script.replace('while true', 'for _ in 1 2 3 4 5')], { env });
+    const env = {
+      ...process.env,
+      no_proxy: '*',
+      API: `http://${cluster.broker(2).httpAddress}/v1`,
+    };
+    const { stdout } = await promisify(execFile)(
+      'sh',
+      ['-ec', script.replace('while true', 'for _ in 1 2 3 4 5')],
+      { env },
+    );
     expect(stdout.match(/"n":\d/g).sort()).toEqual(numbers(5).map((n) => `"n":${n}`));
-    expect((await api.ok('GET /v1/queues/sender')).partitions.map(({ unfinished }) => unfinished)).toEqual([0, 0, 0]);
+    expect(
+      (await api.ok('GET /v1/queues/sender')).partitions.map(({ unfinished }) => unfinished),
+    ).toEqual([0, 0, 0]);
   });
 
   test('a job is extended, released, rejected, traced, and sent back once', async () => {
     await filled('mails', 1, 3);
     await filled('failed', 2, 0);
-    await api.ok('PATCH /v1/queues/mailer/settings', { set: { 'errors.deadletterqueue.topic.name': 'failed' } });
+    await api.ok('PATCH /v1/queues/mailer/settings', {
+      set: { 'errors.deadletterqueue.topic.name': 'failed' },
+    });
     const [first, ...others] = await take({ limit: 3 });
     await act('extend', first, { progress: 'half' });
-    expect((await api.ok('GET /v1/queues/mailer/jobs?topic=mails&partition=0')).jobs[0]).toMatchObject({ state: 'held', progress: 'half' });
+    expect(
+      (await api.ok('GET /v1/queues/mailer/jobs?topic=mails&partition=0')).jobs[0],
+    ).toMatchObject({ state: 'held', progress: 'half' });
     await act('release', first, { delayMs: 0 });
     const [again] = await take();
     expect(again).toMatchObject({ offset: 0, attempt: 2 });
-    expect((await act('accept', first)).json).toMatchObject({ status: 409, code: 'INVALID_RECORD_STATE' });
-    for (const job of [again, ...others]) await act('reject', job, { reason: `no user ${job.offset}` });
+    expect((await act('accept', first)).json).toMatchObject({
+      status: 409,
+      code: 'INVALID_RECORD_STATE',
+    });
+    for (const job of [again, ...others])
+      await act('reject', job, { reason: `no user ${job.offset}` });
     const errors = async () => (await api.ok('GET /v1/topics/failed/dead-letters')).errors;
     await until('three dead letters with one error', async () => (await errors())[0].count === 3);
-    await expect.poll(() => api.ok('GET /v1/topics/mails/partitions/0/records/0'), { timeout: 30_000 }).toMatchObject({
-      queues: [{ queue: 'mailer', state: 'failed' }],
-      deadLetters: [{ topic: 'failed', error: 'no user 0', attempts: 2 }],
+    await expect
+      .poll(() => api.ok('GET /v1/topics/mails/partitions/0/records/0'), { timeout: 30_000 })
+      .toMatchObject({
+        queues: [{ queue: 'mailer', state: 'failed' }],
+        deadLetters: [{ topic: 'failed', error: 'no user 0', attempts: 2 }],
+      });
+    const redrive = (more) =>
+      api.send('POST /v1/topics/failed/dead-letters/redrive', { group: 'mailer', ...more });
+    expect((await redrive({})).json).toEqual({
+      topics: [{ topic: 'mails', count: 3 }],
+      isComplete: true,
     });
-    const redrive = (more) => api.send('POST /v1/topics/failed/dead-letters/redrive', { group: 'mailer', ...more });
-    expect((await redrive({})).json).toEqual({ topics: [{ topic: 'mails', count: 3 }], isComplete: true });
     expect((await redrive({ execute: true, limit: 1 })).json.topics[0].count).toBe(1);
     expect((await relevo.admin.queues.redrive('mailer', { dryRun: true })).redriven).toBe(2);
     await Promise.all(numbers(3).map(() => redrive({ execute: true })));
@@ -227,13 +346,22 @@ describe('queues', () => {
   test("the dead letters of the SDK's groups are understood too", async () => {
     await filled('payments', 1, 1);
     const group = relevo.consumer({ group: 'booker', topics: ['payments'], from: 'earliest' });
-    const running = group.run({ handler: () => Promise.reject(new Error('no account')), retry: { attempts: 1 }, deadLetterTopic: 'failed' });
-    const fate = () => api.ok('GET /v1/topics/payments/partitions/0/records/0?deadLetterTopic=failed');
+    const running = group.run({
+      handler: () => Promise.reject(new Error('no account')),
+      retry: { attempts: 1 },
+      deadLetterTopic: 'failed',
+    });
+    const fate = () =>
+      api.ok('GET /v1/topics/payments/partitions/0/records/0?deadLetterTopic=failed');
     await until('the group to pass it', async () => (await fate()).groups[0].hasPassed);
-    expect((await api.send('POST /v1/groups/booker/take', { topic: 'payments' })).json.code).toBe('NON_EMPTY_GROUP');
+    expect((await api.send('POST /v1/groups/booker/take', { topic: 'payments' })).json.code).toBe(
+      'NON_EMPTY_GROUP',
+    );
     await group.close();
     await running;
-    expect((await fate()).deadLetters).toMatchObject([{ group: 'booker', error: expect.stringContaining('no account') }]);
+    expect((await fate()).deadLetters).toMatchObject([
+      { group: 'booker', error: expect.stringContaining('no account') },
+    ]);
     await api.ok('POST /v1/topics/failed/dead-letters/redrive', { group: 'booker', execute: true });
     await until('the record to be back', async () => (await readAll(api, 'payments')).length === 2);
   });
@@ -242,7 +370,8 @@ describe('queues', () => {
 test('a record shows its transaction, and pages hide aborted ones', async () => {
   await filled('ledger', 1, 0);
   const producer = relevo.producer({ transactionalId: 'bank' });
-  const state = async (offset: number) => (await api.ok(`GET /v1/topics/ledger/partitions/0/records/${offset}`)).transaction;
+  const state = async (offset: number) =>
+    (await api.ok(`GET /v1/topics/ledger/partitions/0/records/${offset}`)).transaction;
   const aborted = producer.transaction(async (tx) => {
     await tx.send({ topic: 'ledger', value: 'wrong' });
     throw new Error(JSON.stringify(await state(0)));
@@ -256,8 +385,15 @@ test('a record shows its transaction, and pages hide aborted ones', async () => 
 });
 
 test('any broker tells the sizes, settings and traffic of all', async () => {
-  expect((await api.ok('GET /v1/topics')).topics.find(({ name }) => name === 'shared')).toMatchObject({ records: 90, replicationFactor: 3, sizeBytes: expect.any(Number) });
-  for (const _ of cluster.brokers) expect((await api.ok('GET /v1/cluster/settings?broker=2')).settings).toContainEqual(expect.objectContaining({ name: 'node.id', value: '2' }));
-  const busy = (await api.ok('GET /v1/cluster/activity')).samples.filter(({ recordsIn, p50Ms, p99Ms }) => recordsIn > 0 && p50Ms < p99Ms);
+  expect(
+    (await api.ok('GET /v1/topics')).topics.find(({ name }) => name === 'shared'),
+  ).toMatchObject({ records: 90, replicationFactor: 3, sizeBytes: expect.any(Number) });
+  for (const _ of cluster.brokers)
+    expect((await api.ok('GET /v1/cluster/settings?broker=2')).settings).toContainEqual(
+      expect.objectContaining({ name: 'node.id', value: '2' }),
+    );
+  const busy = (await api.ok('GET /v1/cluster/activity')).samples.filter(
+    ({ recordsIn, p50Ms, p99Ms }) => recordsIn > 0 && p50Ms < p99Ms,
+  );
   expect(new Set(busy.map(({ broker }) => broker))).toEqual(new Set([1, 2, 3]));
 });

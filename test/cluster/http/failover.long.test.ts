@@ -19,7 +19,9 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
   const post = (n: number) =>
     until(`key ${n}`, async () => {
       const records = [{ key: `k${n}`, value: `${n}a` }, { value: `${n}b` }];
-      const answer = await api.send('POST /v1/topics/orders/records', { records }, { 'idempotency-key': `key-${n}` }).catch(() => void failures++);
+      const answer = await api
+        .send('POST /v1/topics/orders/records', { records }, { 'idempotency-key': `key-${n}` })
+        .catch(() => void failures++);
       if (answer?.json.retriable === false) surprises.push(answer.text);
       return answer?.json.receipts;
     });
@@ -40,7 +42,10 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
   const kill = async () => {
     for (let round = 1; round <= KILLS; round++) {
       await until('more requests', () => next >= (round * KEYS) / (KILLS + 1), long);
-      await until('all replicas', async () => (await api.ok('GET /v1/cluster')).underReplicated === 0);
+      await until(
+        'all replicas',
+        async () => (await api.ok('GET /v1/cluster')).underReplicated === 0,
+      );
       const victim = cluster.broker(1 + (round % 3));
       await victim.kill();
       victim.start();
@@ -50,7 +55,9 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
   const [streamed, taken] = [[], new Set()];
   let lastId = '';
   const follow = async () => {
-    for await (const { event, id, data } of api.events('/v1/topics/orders/events?from=earliest', { 'last-event-id': lastId })) {
+    for await (const { event, id, data } of api.events('/v1/topics/orders/events?from=earliest', {
+      'last-event-id': lastId,
+    })) {
       lastId = id ?? lastId;
       if (event === 'ready') connections++;
       if (event === 'message' && streamed.push(data) === 2 * KEYS) return true;
@@ -58,15 +65,27 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
     return false;
   };
   const take = async () => {
-    const { records, token } = await api.ok('POST /v1/groups/billing/take', { topic: 'orders', limit: 1_000, leaseMs: 2_000 });
+    const { records, token } = await api.ok('POST /v1/groups/billing/take', {
+      topic: 'orders',
+      limit: 1_000,
+      leaseMs: 2_000,
+    });
     for (const { value } of records) taken.add(value);
     if (token) await api.ok('POST /v1/groups/billing/commit', { token });
     return taken.size === 2 * KEYS;
   };
-  await Promise.all([...Array.from({ length: 32 }, produce), kill(), until('the stream', follow, long), until('the group', take, long)]);
+  await Promise.all([
+    ...Array.from({ length: 32 }, produce),
+    kill(),
+    until('the stream', follow, long),
+    until('the group', take, long),
+  ]);
 
-  const places = (records) => records.map(({ partition, offset, value }) => `${value} ${partition} ${offset}`).sort();
-  const promised = places([...receipts].flatMap(([n, both]) => both.map((at, i) => ({ ...at, value: `${n}${'ab'[i]}` }))));
+  const places = (records) =>
+    records.map(({ partition, offset, value }) => `${value} ${partition} ${offset}`).sort();
+  const promised = places(
+    [...receipts].flatMap(([n, both]) => both.map((at, i) => ({ ...at, value: `${n}${'ab'[i]}` }))),
+  );
   expect(promised).toHaveLength(2 * KEYS);
   expect(places(await readAll(api, 'orders'))).toEqual(promised);
   expect(places(streamed)).toEqual(promised);
@@ -74,5 +93,7 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
   expect(failures).toBeGreaterThan(KILLS);
   expect(connections).toBeGreaterThan(1);
   const { events } = await api.ok('GET /v1/cluster/activity');
-  expect(events.map(({ text }) => text).join('\n')).toMatch(/Topic orders created.*died; \d+ leaders? moved in \d+ ms.*handed back/s);
+  expect(events.map(({ text }) => text).join('\n')).toMatch(
+    /Topic orders created.*died; \d+ leaders? moved in \d+ ms.*handed back/s,
+  );
 }, 600_000);

@@ -9,7 +9,8 @@ import { until } from '../../lib/wait.ts';
 
 const files = await secureFiles();
 let cluster: TestCluster, relevo: Relevo, admin, requests;
-const as = (headers = {}, id = 1) => httpClient([cluster.broker(id).httpAddress], { ...files.tls, headers });
+const as = (headers = {}, id = 1) =>
+  httpClient([cluster.broker(id).httpAddress], { ...files.tls, headers });
 
 /** They tell only about the caller. */
 const OWN = ['describeSession', 'createSession', 'checkRights'];
@@ -19,22 +20,37 @@ beforeAll(async () => {
   const tls = { 'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL' };
   cluster = await TestCluster.create({
     brokers: 4,
-    settings: { ...files.settings, ...PATIENT, 'offsets.topic.num.partitions': 3, 'connection.failed.authentication.delay.ms': 1 },
+    settings: {
+      ...files.settings,
+      ...PATIENT,
+      'offsets.topic.num.partitions': 3,
+      'connection.failed.authentication.delay.ms': 1,
+    },
     settingsOf: (id) => (id <= 2 ? { ...API, ...tls } : id === 3 ? API : {}),
   });
   for (const broker of cluster.brokers) broker.start();
-  await until('all brokers', async () => (await Promise.all([as(), as({}, 2), plain(3), plain(4)].map((api) => api.ok('GET /readyz')))).length > 0);
+  await until(
+    'all brokers',
+    async () =>
+      (await Promise.all([as(), as({}, 2), plain(3), plain(4)].map((api) => api.ok('GET /readyz'))))
+        .length > 0,
+  );
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, ...files.admin });
   await createSecrets(relevo);
   admin = as(basicLogin(ADMIN.username, ADMIN.password));
-  for (const user of ['nobody', 'reader']) await admin.ok(`PUT /v1/security/users/${user}`, { password: 'pä:ss' });
+  for (const user of ['nobody', 'reader'])
+    await admin.ok(`PUT /v1/security/users/${user}`, { password: 'pä:ss' });
   await admin.ok('POST /v1/queues/secret-queue/take', { topic: 'orders', waitMs: 30_000 });
   const tokens = {
     groups: (await admin.ok('POST /v1/groups/billing/take', { topic: 'orders' })).token,
-    queues: (await admin.ok('POST /v1/queues/mailer/take', { topic: 'orders', waitMs: 30_000 })).jobs[0].token,
+    queues: (await admin.ok('POST /v1/queues/mailer/take', { topic: 'orders', waitMs: 30_000 }))
+      .jobs[0].token,
   };
-  requests = Object.entries((await admin.ok('GET /v1/openapi.json')).paths).flatMap(([path, methods]) =>
-    Object.entries(methods).map(([method, operation]) => sample(method, path, operation, tokens[operation.tags[0]])),
+  requests = Object.entries((await admin.ok('GET /v1/openapi.json')).paths).flatMap(
+    ([path, methods]) =>
+      Object.entries(methods).map(([method, operation]) =>
+        sample(method, path, operation, tokens[operation.tags[0]]),
+      ),
   );
 });
 
@@ -43,19 +59,49 @@ afterAll(async () => {
   await cluster.destroy();
 });
 
-const plain = (id: number, headers = {}) => httpClient([cluster.broker(id).httpAddress], { headers });
+const plain = (id: number, headers = {}) =>
+  httpClient([cluster.broker(id).httpAddress], { headers });
 
 /** A valid request with the required fields, which does its work if it may. */
-function sample(method: string, path: string, { operationId, parameters, requestBody }, token: string) {
+function sample(
+  method: string,
+  path: string,
+  { operationId, parameters, requestBody },
+  token: string,
+) {
   const values = {
-    ...{ topic: 'orders', name: 'new', group: 'billing', queue: 'mailer', user: 'reader', password: 'other', token, execute: true },
-    ...{ broker: 1, partition: 0, offset: 0, partitions: 2, replicas: [1], to: 'latest', rights: [], records: [{ value: 1 }] },
+    ...{
+      topic: 'orders',
+      name: 'new',
+      group: 'billing',
+      queue: 'mailer',
+      user: 'reader',
+      password: 'other',
+      token,
+      execute: true,
+    },
+    ...{
+      broker: 1,
+      partition: 0,
+      offset: 0,
+      partitions: 2,
+      replicas: [1],
+      to: 'latest',
+      rights: [],
+      records: [{ value: 1 }],
+    },
   };
-  const query = parameters.filter((one) => one.in === 'query' && one.required).map(({ name }) => `${name}=${values[name]}`);
+  const query = parameters
+    .filter((one) => one.in === 'query' && one.required)
+    .map(({ name }) => `${name}=${values[name]}`);
   const schema = requestBody?.content['application/json'].schema;
   const fields = [...(schema?.required ?? []), ...(schema?.properties.execute ? ['execute'] : [])];
   const line = `${method.toUpperCase()} ${path.replaceAll(/\{(\w+)\}/g, (_, name) => values[name])}?${query.join('&')}`;
-  return { operationId, line, body: schema && Object.fromEntries(fields.map((name) => [name, values[name]])) };
+  return {
+    operationId,
+    line,
+    body: schema && Object.fromEntries(fields.map((name) => [name, values[name]])),
+  };
 }
 
 /** The routes that do not answer with `status`. None may show a secret, except records of "orders" if `reads`. */
@@ -79,10 +125,18 @@ test('without a login, only the way to log in is shown', async () => {
 });
 
 test('a user without rights sees and changes nothing', async () => {
-  const state = async () => [(await admin.ok('GET /v1/cluster')).committedIndex, (await admin.ok('GET /v1/topics/orders')).partitions];
+  const state = async () => [
+    (await admin.ok('GET /v1/cluster')).committedIndex,
+    (await admin.ok('GET /v1/topics/orders')).partitions,
+  ];
   const before = await state();
-  for (const [id, headers] of [[1, {}], [2, { 'idempotency-key': 'k' }]]) {
-    expect(await others(as(basicLogin('nobody', 'pä:ss'), id), 403, { headers })).toEqual([...OWN, ...LISTINGS].sort());
+  for (const [id, headers] of [
+    [1, {}],
+    [2, { 'idempotency-key': 'k' }],
+  ]) {
+    expect(await others(as(basicLogin('nobody', 'pä:ss'), id), 403, { headers })).toEqual(
+      [...OWN, ...LISTINGS].sort(),
+    );
   }
   expect(await state()).toEqual(before);
 });
@@ -91,8 +145,16 @@ test('a reader can only read, and its stream ends with its right', async () => {
   const rules = [{ principal: 'User:reader', action: 'read', type: 'topic', name: 'orders' }];
   await admin.ok('PATCH /v1/security', { addRules: rules });
   const reader = as(basicLogin('reader', 'pä:ss'), 2);
-  const reading = ['readRecords', 'searchRecords', 'traceRecord', 'listDeadLetters', 'describeTopic'];
-  expect(await others(reader, 403, { reads: true })).toEqual([...OWN, ...LISTINGS, ...reading].sort());
+  const reading = [
+    'readRecords',
+    'searchRecords',
+    'traceRecord',
+    'listDeadLetters',
+    'describeTopic',
+  ];
+  expect(await others(reader, 403, { reads: true })).toEqual(
+    [...OWN, ...LISTINGS, ...reading].sort(),
+  );
   const events = reader.events('/v1/topics/orders/events');
   expect((await events.next()).value.event).toBe('ready');
   await admin.ok('PATCH /v1/security', { removeRules: rules });
@@ -102,11 +164,14 @@ test('a reader can only read, and its stream ends with its right', async () => {
 
 test('a token works on another broker until the password changes, and cannot be altered or renewed', async () => {
   const { token } = await as(basicLogin('reader', 'pä:ss')).ok('POST /v1/session');
-  const status = async (given: string, line = 'GET /v1/topics') => (await as({ authorization: `Bearer ${given}` }, 2).send(line)).status;
+  const status = async (given: string, line = 'GET /v1/topics') =>
+    (await as({ authorization: `Bearer ${given}` }, 2).send(line)).status;
   expect(await status(token)).toBe(200);
   expect(await status(token, 'POST /v1/session')).toBe(400);
   expect(await status(token.replace(/\.\d/, '.9'))).toBe(401);
-  expect(await status(token.replace(/\.\w+/, `.${Buffer.from('admin').toString('base64url')}`))).toBe(401);
+  expect(
+    await status(token.replace(/\.\w+/, `.${Buffer.from('admin').toString('base64url')}`)),
+  ).toBe(401);
   await admin.ok('PUT /v1/security/users/reader', { password: 'new' });
   expect(await status(token)).toBe(401);
 });
@@ -114,12 +179,19 @@ test('a token works on another broker until the password changes, and cannot be 
 test('an open port for metrics is no way in, and without http.api it serves nothing else', async () => {
   expect((await plain(3).send('GET /metrics')).status).toBe(200);
   expect((await plain(3).send('GET /v1/topics')).status).toBe(401);
-  expect((await plain(3, basicLogin(ADMIN.username, ADMIN.password)).send('GET /v1/topics')).json.detail).toMatch(/need TLS/);
-  for (const path of ['/', '/v1/topics', '/v1/openapi.json']) expect((await plain(4).send(`GET ${path}`)).status).toBe(404);
+  expect(
+    (await plain(3, basicLogin(ADMIN.username, ADMIN.password)).send('GET /v1/topics')).json.detail,
+  ).toMatch(/need TLS/);
+  for (const path of ['/', '/v1/topics', '/v1/openapi.json'])
+    expect((await plain(4).send(`GET ${path}`)).status).toBe(404);
 });
 
 test('a writer above its quota is refused', async () => {
   await relevo.admin.security.allow({ user: 'secret-user', produce: 'orders' });
-  const write = () => as(basicLogin('secret-user', 'any')).send('POST /v1/topics/orders/records?raw', Buffer.alloc(200_000));
+  const write = () =>
+    as(basicLogin('secret-user', 'any')).send(
+      'POST /v1/topics/orders/records?raw',
+      Buffer.alloc(200_000),
+    );
   expect([(await write()).status, (await write()).status]).toEqual([200, 429]);
 });

@@ -35,12 +35,31 @@ test('no request gets a 5xx, and every answer fits the document', async () => {
   onTestFinished(() => cluster.destroy());
   const api = clientOf(cluster);
   await api.ok('POST /v1/topics', { name: 'orders', partitions: 3 });
-  await api.ok('POST /v1/topics/orders/records', { records: [0, 1, 2].map((n) => ({ partition: n, value: { n } })) });
+  await api.ok('POST /v1/topics/orders/records', {
+    records: [0, 1, 2].map((n) => ({ partition: n, value: { n } })),
+  });
   writeFileSync(join(cluster.directory, 'hooks.py'), HOOKS);
   const url = `http://${cluster.broker(1).httpAddress}/v1/openapi.json`;
-  const options = ['--checks', CHECKS, '--phases', 'coverage,fuzzing', '--seed', '1', '--max-examples', '25', '--request-timeout', '30', '--suppress-health-check', 'all'];
+  const options = [
+    '--checks',
+    CHECKS,
+    '--phases',
+    'coverage,fuzzing',
+    '--seed',
+    '1',
+    '--max-examples',
+    '25',
+    '--request-timeout',
+    '30',
+    '--suppress-health-check',
+    'all',
+  ];
   const env = { ...process.env, SCHEMATHESIS_HOOKS: 'hooks', no_proxy: '*' };
-  const { stdout, code = 0 } = await run(join(HOME, 'bin/st'), ['run', url, ...options], { cwd: cluster.directory, env, maxBuffer: 2 ** 26 }).catch((error) => error);
+  const { stdout, code = 0 } = await run(join(HOME, 'bin/st'), ['run', url, ...options], {
+    cwd: cluster.directory,
+    env,
+    maxBuffer: 2 ** 26,
+  }).catch((error) => error);
   console.log(stdout.slice(stdout.indexOf('SUMMARY')));
   expect(code, stdout).toBe(0);
   expect(stdout).toMatch(/Selected: (\d\d+)\/\1\s+Tested: \1/);

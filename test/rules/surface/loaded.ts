@@ -156,10 +156,17 @@ export async function routeEntries(): Promise<string[]> {
   await server.close();
   for (const { method, path, input, output } of Object.values(ROUTES)) {
     const route = `route ${method} ${path}`;
-    entries.push(route, ...fieldsOf(`${route} takes `, schemaOf(input)), ...fieldsOf(`${route} gives `, schemaOf(output)));
+    entries.push(
+      route,
+      ...fieldsOf(`${route} takes `, schemaOf(input)),
+      ...fieldsOf(`${route} gives `, schemaOf(output)),
+    );
   }
   return entries;
 }
 
 const fieldsOf = (prefix: string, schema): string[] =>
-  Object.entries((schema.items ?? schema).properties ?? {}).flatMap(([name, field]) => [prefix + name, ...fieldsOf(`${prefix}${name}.`, field)]);
+  Object.entries((schema.items ?? schema).properties ?? {}).flatMap(([name, field]) => [
+    prefix + name,
+    ...fieldsOf(`${prefix}${name}.`, field),
+  ]);

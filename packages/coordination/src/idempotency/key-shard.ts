@@ -4,7 +4,15 @@
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { NOTHING } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, Now, ReplayedAt, RequestOf, Shard } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  Decision,
+  Now,
+  ReplayedAt,
+  RequestOf,
+  Shard,
+} from '../shard.ts';
 
 const SWEEP_MS = 1_000;
 const EXPIRIES_PER_SWEEP = 5_000;
@@ -40,8 +48,12 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
       return { ...NOTHING, replies: [{ to, outcome: { response: present } }] };
     }
     if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
-      const message = 'there is no room for more idempotency keys: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
-      return { ...NOTHING, replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }] };
+      const message =
+        'there is no room for more idempotency keys: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
+      return {
+        ...NOTHING,
+        replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }],
+      };
     }
     const records = [{ key: utf8Encode(key), value: utf8Encode(value) }];
     return { records, replies: [{ to, outcome: { response: value } }], notices: [] };
@@ -61,7 +73,8 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
   tick({ wallMs, monotonicMs }: Now): KeyDecision {
     const records: CoordinatorRecord[] = [];
     for (const [key, { changedMs }] of this.#entries) {
-      if (changedMs + this.#options.retentionMs > wallMs || records.length === EXPIRIES_PER_SWEEP) break;
+      if (changedMs + this.#options.retentionMs > wallMs || records.length === EXPIRIES_PER_SWEEP)
+        break;
       records.push({ key: utf8Encode(key), value: null });
     }
     this.#sweepMs = monotonicMs + SWEEP_MS;

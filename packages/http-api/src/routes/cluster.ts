@@ -1,10 +1,32 @@
 import { z } from 'zod';
-import { boolean, execute, flag, ids, index, name, nothing, number, offset, settingChanges, string } from '../route.ts';
+import {
+  boolean,
+  execute,
+  flag,
+  ids,
+  index,
+  name,
+  nothing,
+  number,
+  offset,
+  settingChanges,
+  string,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
-const voter = z.object({ id: number, address: string, matchIndex: number, silentForMs: number.describe('-1: unknown.') });
+const voter = z.object({
+  id: number,
+  address: string,
+  matchIndex: number,
+  silentForMs: number.describe('-1: unknown.'),
+});
 const move = { topic: string, partition: number, from: ids, to: ids, reason: string };
-const plan = z.object({ moves: z.array(z.object({ ...move, bytes: number })), bytes: number, expectedMs: number, notes: z.array(string) });
+const plan = z.object({
+  moves: z.array(z.object({ ...move, bytes: number })),
+  bytes: number,
+  expectedMs: number,
+  notes: z.array(string),
+});
 const remainingMs = number.describe('-1: unknown.');
 const stalled = string.describe('Why there is no progress; empty: there is.');
 const bytesPerSecond = offset.default(0).describe('0: no limit. Moves always give way to clients.');
@@ -18,13 +40,27 @@ export const CLUSTER_ROUTES = {
     input: z.strictObject({}),
     output: z.object({
       clusterId: string,
-      controllerId: number.describe('-1: none answers, and the rest is as this broker last knew it.'),
+      controllerId: number.describe(
+        '-1: none answers, and the rest is as this broker last knew it.',
+      ),
       controllerTerm: number,
       committedIndex: number,
       voters: z.array(voter),
       observers: z.array(voter),
       brokers: z.array(
-        z.object({ id: number, address: string, rack: string, fenced: boolean, shuttingDown: boolean, leaders: number, preferredLeaders: number, replicas: number, inSync: number, usedBytes: number.optional(), freeBytes: number.optional() }),
+        z.object({
+          id: number,
+          address: string,
+          rack: string,
+          fenced: boolean,
+          shuttingDown: boolean,
+          leaders: number,
+          preferredLeaders: number,
+          replicas: number,
+          inSync: number,
+          usedBytes: number.optional(),
+          freeBytes: number.optional(),
+        }),
       ),
       topics: number,
       partitions: number,
@@ -49,11 +85,21 @@ export const CLUSTER_ROUTES = {
           bytesOut: number,
           recordsIn: number,
           recordsOut: number,
-          p50Ms: number.optional().describe('From the arrival of a batch to its acknowledgement, estimated from a histogram.'),
+          p50Ms: number
+            .optional()
+            .describe(
+              'From the arrival of a batch to its acknowledgement, estimated from a histogram.',
+            ),
           p99Ms: number.optional(),
         }),
       ),
-      events: z.array(z.object({ timeMs: number, level: z.enum(['info', 'good', 'warning', 'bad']), text: string })),
+      events: z.array(
+        z.object({
+          timeMs: number,
+          level: z.enum(['info', 'good', 'warning', 'bad']),
+          text: string,
+        }),
+      ),
     }),
   },
   describeSettings: {
@@ -67,7 +113,9 @@ export const CLUSTER_ROUTES = {
           name: string,
           value: string,
           source: string.describe('`broker`, `cluster`, `file` or `default`.'),
-          scope: string.describe('How it can change: `broker` (for one, or for all), `cluster` or `restart`.'),
+          scope: string.describe(
+            'How it can change: `broker` (for one, or for all), `cluster` or `restart`.',
+          ),
           meaning: string,
           note: string,
         }),
@@ -87,7 +135,9 @@ export const CLUSTER_ROUTES = {
     summary: 'The moves and decommissions that are running',
     input: z.strictObject({}),
     output: z.object({
-      moves: z.array(z.object({ ...move, copiedBytes: number, totalBytes: number, remainingMs, stalled })),
+      moves: z.array(
+        z.object({ ...move, copiedBytes: number, totalBytes: number, remainingMs, stalled }),
+      ),
       waiting: number,
       waitingBytes: number,
       remainingMs,
@@ -100,7 +150,12 @@ export const CLUSTER_ROUTES = {
     method: 'POST',
     path: '/v1/cluster/moves',
     summary: 'Move a partition to other brokers',
-    input: z.strictObject({ topic: name, partition: index, replicas: z.array(index).describe('The preferred leader first. Empty: cancel the move.'), bytesPerSecond }),
+    input: z.strictObject({
+      topic: name,
+      partition: index,
+      replicas: z.array(index).describe('The preferred leader first. Empty: cancel the move.'),
+      bytesPerSecond,
+    }),
     output: nothing,
   },
   rebalance: {
@@ -114,7 +169,11 @@ export const CLUSTER_ROUTES = {
     method: 'POST',
     path: '/v1/cluster/brokers/{broker}/decommission',
     summary: 'Empty a broker, and remove it for good',
-    input: z.strictObject({ broker: index, cancel: flag, force: flag.describe('Also if partitions end on fewer racks.') }),
+    input: z.strictObject({
+      broker: index,
+      cancel: flag,
+      force: flag.describe('Also if partitions end on fewer racks.'),
+    }),
     output: plan,
   },
 } as const satisfies Record<string, Route>;

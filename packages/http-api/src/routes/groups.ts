@@ -1,6 +1,19 @@
 import { z } from 'zod';
 import { RECORDS_MAX } from '../limits.ts';
-import { boolean, execute, ids, index, name, nothing, number, offset, record, string, values, waitMs } from '../route.ts';
+import {
+  boolean,
+  execute,
+  ids,
+  index,
+  name,
+  nothing,
+  number,
+  offset,
+  record,
+  string,
+  values,
+  waitMs,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
 const lag = {
@@ -8,7 +21,9 @@ const lag = {
   lagMs: number.optional().describe('The age of the oldest of them.'),
 };
 const trend = {
-  lagPerSecond: number.optional().describe('How the lag has changed in the last minute. Below 0, it shrinks.'),
+  lagPerSecond: number
+    .optional()
+    .describe('How the lag has changed in the last minute. Below 0, it shrinks.'),
   caughtUpInMs: number.optional().describe('At that pace.'),
 };
 const summary = { group: string, type: string, state: string, coordinator: number };
@@ -19,17 +34,24 @@ export const GROUP_ROUTES = {
   takeRecords: {
     method: 'POST',
     path: '/v1/groups/{group}/take',
-    summary: 'Take the next records of a group. Nobody else gets records of their partitions until you commit, or the lease ends',
+    summary:
+      'Take the next records of a group. Nobody else gets records of their partitions until you commit, or the lease ends',
     input: z.strictObject({
       group: name,
       topic: name,
-      start: z.enum(['earliest', 'latest']).default('earliest').describe('For a group that is new to the topic.'),
+      start: z
+        .enum(['earliest', 'latest'])
+        .default('earliest')
+        .describe('For a group that is new to the topic.'),
       limit: z.int().min(1).max(RECORDS_MAX).default(100),
       leaseMs: z.int().min(100).max(3_600_000).default(30_000),
       waitMs,
       values,
     }),
-    output: z.object({ records: z.array(record), token: string.optional().describe('Missing without records.') }),
+    output: z.object({
+      records: z.array(record),
+      token: string.optional().describe('Missing without records.'),
+    }),
   },
   commitRecords: {
     method: 'POST',
@@ -44,7 +66,16 @@ export const GROUP_ROUTES = {
     summary: 'The consumer groups that you may see, with their lag as it was last measured',
     input: z.strictObject({}),
     output: z.object({
-      groups: z.array(z.object({ ...summary, members: number, topics: z.array(string), stalls: number, ...lag, ...trend })),
+      groups: z.array(
+        z.object({
+          ...summary,
+          members: number,
+          topics: z.array(string),
+          stalls: number,
+          ...lag,
+          ...trend,
+        }),
+      ),
       missingBrokers,
     }),
   },
@@ -58,7 +89,15 @@ export const GROUP_ROUTES = {
       ...trend,
       history: z.array(z.object({ timeMs: number, lag: number, lagMs: number })),
       members: z.array(
-        z.object({ memberId: string, instanceId: string.optional(), clientId: string, host: string, joinedMs: number, silentMs: number, isDisconnected: boolean }),
+        z.object({
+          memberId: string,
+          instanceId: string.optional(),
+          clientId: string,
+          host: string,
+          joinedMs: number,
+          silentMs: number,
+          isDisconnected: boolean,
+        }),
       ),
       partitions: z.array(
         z.object({
@@ -73,7 +112,14 @@ export const GROUP_ROUTES = {
           stall: z.object({ sinceMs: number, offset: number }).optional(),
         }),
       ),
-      rebalances: z.array(z.object({ startedMs: number, tookMs: number.optional(), reason: string, movedPartitions: number })),
+      rebalances: z.array(
+        z.object({
+          startedMs: number,
+          tookMs: number.optional(),
+          reason: string,
+          movedPartitions: number,
+        }),
+      ),
     }),
   },
   resetGroup: {
@@ -82,17 +128,32 @@ export const GROUP_ROUTES = {
     summary: 'Move the offsets of a group that has no members',
     input: z.strictObject({
       group: name,
-      topics: z.array(z.strictObject({ topic: name, partitions: z.array(index).default([]) })).max(1_000).default([]).describe('Default: all that have an offset.'),
-      to: z.union([
-        z.enum(['earliest', 'latest']),
-        z.strictObject({ offset }),
-        z.strictObject({ timestamp: offset }),
-        z.strictObject({ shiftBy: z.int() }),
-      ], { error: 'must be "earliest", "latest", {"offset":N}, {"timestamp":MS} or {"shiftBy":N}' }),
+      topics: z
+        .array(z.strictObject({ topic: name, partitions: z.array(index).default([]) }))
+        .max(1_000)
+        .default([])
+        .describe('Default: all that have an offset.'),
+      to: z.union(
+        [
+          z.enum(['earliest', 'latest']),
+          z.strictObject({ offset }),
+          z.strictObject({ timestamp: offset }),
+          z.strictObject({ shiftBy: z.int() }),
+        ],
+        { error: 'must be "earliest", "latest", {"offset":N}, {"timestamp":MS} or {"shiftBy":N}' },
+      ),
       execute,
     }),
     output: z.object({
-      offsets: z.array(z.object({ topic: string, partition: number, before: number.optional(), after: number, error: string.optional() })),
+      offsets: z.array(
+        z.object({
+          topic: string,
+          partition: number,
+          before: number.optional(),
+          after: number,
+          error: string.optional(),
+        }),
+      ),
     }),
   },
   deleteGroup: {

@@ -1,6 +1,20 @@
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import { z } from 'zod';
-import { boolean, index, job, name, nothing, number, offset, record, settingChanges, string, text, values, waitMs } from '../route.ts';
+import {
+  boolean,
+  index,
+  job,
+  name,
+  nothing,
+  number,
+  offset,
+  record,
+  settingChanges,
+  string,
+  text,
+  values,
+  waitMs,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 import { missingBrokers } from './groups.ts';
 
@@ -13,7 +27,13 @@ export const QUEUE_ROUTES = {
     method: 'POST',
     path: '/v1/queues/{queue}/take',
     summary: 'Lock the next jobs of a topic. The first take creates the queue',
-    input: z.strictObject({ queue: name, topic: name, limit: z.int().min(1).max(1_000).default(1), waitMs, values }),
+    input: z.strictObject({
+      queue: name,
+      topic: name,
+      limit: z.int().min(1).max(1_000).default(1),
+      waitMs,
+      values,
+    }),
     output: z.object({ jobs: z.array(record.extend({ token: string, attempt: number, lockMs })) }),
   },
   extendJob: {
@@ -34,7 +54,11 @@ export const QUEUE_ROUTES = {
     method: 'POST',
     path: '/v1/queues/{queue}/release',
     summary: 'The attempt has failed. The job comes again if it has attempts left',
-    input: z.strictObject({ ...held, error: text.optional(), delayMs: offset.max(DELAY_MAX_MS).optional().describe('Default: the back-off of the queue.') }),
+    input: z.strictObject({
+      ...held,
+      error: text.optional(),
+      delayMs: offset.max(DELAY_MAX_MS).optional().describe('Default: the back-off of the queue.'),
+    }),
     output: nothing,
   },
   rejectJob: {
@@ -49,7 +73,10 @@ export const QUEUE_ROUTES = {
     path: '/v1/queues',
     summary: 'The queues that you may see',
     input: z.strictObject({}),
-    output: z.object({ queues: z.array(z.object({ queue: string, state: string, workers: number })), missingBrokers }),
+    output: z.object({
+      queues: z.array(z.object({ queue: string, state: string, workers: number })),
+      missingBrokers,
+    }),
   },
   describeQueue: {
     method: 'GET',
@@ -58,13 +85,17 @@ export const QUEUE_ROUTES = {
     input: z.strictObject({ queue: name }),
     output: z.object({
       state: string,
-      workers: z.array(z.object({ memberId: string, clientId: string, host: string, topics: z.array(string) })),
+      workers: z.array(
+        z.object({ memberId: string, clientId: string, host: string, topics: z.array(string) }),
+      ),
       partitions: z.array(
         z.object({
           topic: string,
           partition: number,
           startOffset: number,
-          unfinished: number.optional().describe('Waiting, held and delayed jobs. Missing: the leader did not answer.'),
+          unfinished: number
+            .optional()
+            .describe('Waiting, held and delayed jobs. Missing: the leader did not answer.'),
           held: number,
           delayed: number,
         }),
@@ -76,7 +107,12 @@ export const QUEUE_ROUTES = {
     method: 'GET',
     path: '/v1/queues/{queue}/jobs',
     summary: 'The first unfinished jobs of a partition. Nothing is locked',
-    input: z.strictObject({ queue: name, topic: name, partition: index, limit: z.int().min(1).max(1_000).default(100) }),
+    input: z.strictObject({
+      queue: name,
+      topic: name,
+      partition: index,
+      limit: z.int().min(1).max(1_000).default(100),
+    }),
     output: z.object({ jobs: z.array(job) }),
   },
   alterQueueSettings: {

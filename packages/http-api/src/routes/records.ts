@@ -1,11 +1,30 @@
 import { z } from 'zod';
 import { RECORDS_MAX, SCAN_MAX_MS } from '../limits.ts';
-import { boolean, execute, flag, ids, index, job, name, newRecord, number, offset, record, string, text, values, waitMs } from '../route.ts';
+import {
+  boolean,
+  execute,
+  flag,
+  ids,
+  index,
+  job,
+  name,
+  newRecord,
+  number,
+  offset,
+  record,
+  string,
+  text,
+  values,
+  waitMs,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
-const START = '`earliest`, `latest`, an offset, `-N` for the last N offsets of each partition, or a time with its zone.';
+const START =
+  '`earliest`, `latest`, an offset, `-N` for the last N offsets of each partition, or a time with its zone.';
 const partitions = z.array(index).optional().describe('Default: all.');
-const cursor = string.optional().describe('From an earlier answer. It replaces `from` and `partitions`.');
+const cursor = string
+  .optional()
+  .describe('From an earlier answer. It replaces `from` and `partitions`.');
 const isolation = z.enum(['read_committed', 'read_uncommitted']).default('read_committed');
 const reading = { topic: name, partitions, cursor, isolation, values };
 
@@ -15,7 +34,8 @@ export const RECORD_ROUTES = {
     path: '/v1/topics/{topic}/records',
     summary: 'Write records. The answer comes when every in-sync replica has them on disk',
     headers: {
-      'Idempotency-Key': 'Up to 255 characters. A repeat writes nothing, and gets the first receipts.',
+      'Idempotency-Key':
+        'Up to 255 characters. A repeat writes nothing, and gets the first receipts.',
     },
     input: z.strictObject({
       topic: name,
@@ -31,7 +51,14 @@ export const RECORD_ROUTES = {
     },
     output: z.object({
       receipts: z.array(
-        z.object({ partition: number, offset: number, leaderEpoch: number, timestamp: number, syncedOn: ids, token: string.optional() }),
+        z.object({
+          partition: number,
+          offset: number,
+          leaderEpoch: number,
+          timestamp: number,
+          syncedOn: ids,
+          token: string.optional(),
+        }),
       ),
     }),
   },
@@ -54,8 +81,11 @@ export const RECORD_ROUTES = {
   followRecords: {
     method: 'GET',
     path: '/v1/topics/{topic}/events',
-    summary: 'Follow a topic. Each `message` has a record; `ready` comes first, and `problem` ends the stream',
-    headers: { 'Last-Event-ID': 'Continue after this event, on any broker. An id is also a cursor.' },
+    summary:
+      'Follow a topic. Each `message` has a record; `ready` comes first, and `problem` ends the stream',
+    headers: {
+      'Last-Event-ID': 'Continue after this event, on any broker. An id is also a cursor.',
+    },
     isStream: true,
     input: z.strictObject({ ...reading, from: string.default('latest').describe(START) }),
     output: record,
@@ -63,14 +93,20 @@ export const RECORD_ROUTES = {
   searchRecords: {
     method: 'POST',
     path: '/v1/topics/{topic}/search',
-    summary: 'Find the records that pass all given filters. Repeat the request with the cursor to go on',
+    summary:
+      'Find the records that pass all given filters. Repeat the request with the cursor to go on',
     input: z.strictObject({
       topic: name,
       key: text.optional().describe('The whole key.'),
       header: z.strictObject({ key: text, value: text.optional() }).optional(),
       text: name.optional().describe('A part of the key, the value or the value of a header.'),
       ignoreCase: flag.describe('For `text`.'),
-      cel: name.max(2_000).optional().describe('A CEL expression with key, value (parsed if it is JSON), text, headers, partition, offset and timestamp.'),
+      cel: name
+        .max(2_000)
+        .optional()
+        .describe(
+          'A CEL expression with key, value (parsed if it is JSON), text, headers, partition, offset and timestamp.',
+        ),
       from: z.union([string, z.int()]).default('earliest').describe(START),
       partitions,
       cursor,
@@ -81,11 +117,23 @@ export const RECORD_ROUTES = {
     output: z.object({
       records: z.array(record),
       covered: z
-        .array(z.object({ partition: number, from: number, to: number, end: number, error: string.optional() }))
-        .describe('All matches from `from` up to `to` were returned, now or before. `end`: where the log ended when the search began.'),
+        .array(
+          z.object({
+            partition: number,
+            from: number,
+            to: number,
+            end: number,
+            error: string.optional(),
+          }),
+        )
+        .describe(
+          'All matches from `from` up to `to` were returned, now or before. `end`: where the log ended when the search began.',
+        ),
       scannedRecords: number.describe('In this request, like the next two.'),
       scannedBytes: number,
-      celErrors: number.describe('Records for which the expression failed, for example for lack of a field. They do not match.'),
+      celErrors: number.describe(
+        'Records for which the expression failed, for example for lack of a field. They do not match.',
+      ),
       celError: string.optional(),
       cursor: string.optional().describe('Missing: the search is complete.'),
     }),
@@ -98,15 +146,32 @@ export const RECORD_ROUTES = {
       topic: name,
       partition: index,
       offset,
-      deadLetterTopic: name.optional().describe('Also look here. Brokers know only the dead-letter topics of queues.'),
+      deadLetterTopic: name
+        .optional()
+        .describe('Also look here. Brokers know only the dead-letter topics of queues.'),
       values,
     }),
     output: z.object({
       record,
-      transaction: z.object({ state: z.enum(['open', 'committed', 'aborted', 'unknown']), producerId: number, transactionalId: string.optional() }).optional(),
+      transaction: z
+        .object({
+          state: z.enum(['open', 'committed', 'aborted', 'unknown']),
+          producerId: number,
+          transactionalId: string.optional(),
+        })
+        .optional(),
       groups: z.array(z.object({ group: string, committedOffset: number, hasPassed: boolean })),
       queues: z.array(job.extend({ queue: string })),
-      deadLetters: z.array(z.object({ topic: string, partition: number, offset: number, group: string, error: string, attempts: number })),
+      deadLetters: z.array(
+        z.object({
+          topic: string,
+          partition: number,
+          offset: number,
+          group: string,
+          error: string,
+          attempts: number,
+        }),
+      ),
       notes: z.array(string).describe('What could not be found out.'),
     }),
   },
@@ -114,13 +179,18 @@ export const RECORD_ROUTES = {
     method: 'GET',
     path: '/v1/topics/{topic}/dead-letters',
     summary: 'The dead letters in this topic that were not sent back yet, by their error',
-    input: z.strictObject({ topic: name, group: text.optional().describe('Only those of this queue or group.') }),
+    input: z.strictObject({
+      topic: name,
+      group: text.optional().describe('Only those of this queue or group.'),
+    }),
     output: z.object({
       errors: z.array(
         z.object({
           group: string.describe('Empty: from a consumer without a group.'),
           topic: string.describe('Where they came from.'),
-          error: string.describe('That of the first. Errors that differ only in numbers or ids count as one.'),
+          error: string.describe(
+            'That of the first. Errors that differ only in numbers or ids count as one.',
+          ),
           count: number,
           firstMs: number,
           lastMs: number,
@@ -133,11 +203,14 @@ export const RECORD_ROUTES = {
   redriveDeadLetters: {
     method: 'POST',
     path: '/v1/topics/{topic}/dead-letters/redrive',
-    summary: 'Send the dead letters of a queue or group back to where they came from, each exactly once',
+    summary:
+      'Send the dead letters of a queue or group back to where they came from, each exactly once',
     input: z.strictObject({ topic: name, group: text, limit: z.int().min(1).optional(), execute }),
     output: z.object({
       topics: z.array(z.object({ topic: string, count: number })),
-      isComplete: boolean.describe('False: the limit or the time was reached, so there may be more.'),
+      isComplete: boolean.describe(
+        'False: the limit or the time was reached, so there may be more.',
+      ),
     }),
   },
 } as const satisfies Record<string, Route>;

@@ -27,7 +27,9 @@ export const SECURITY_ROUTES = {
     isOpen: true,
     input: z.strictObject({}),
     output: z.object({
-      logins: z.array(z.enum(['password', 'token', 'certificate'])).describe('Those that work on this connection.'),
+      logins: z
+        .array(z.enum(['password', 'token', 'certificate']))
+        .describe('Those that work on this connection.'),
       session: z
         .object({
           user: string,
@@ -44,7 +46,8 @@ export const SECURITY_ROUTES = {
   createSession: {
     method: 'POST',
     path: '/v1/session',
-    summary: 'Trade a Basic login for a Bearer token of this API. It ends after 12 hours, or when the password changes',
+    summary:
+      'Trade a Basic login for a Bearer token of this API. It ends after 12 hours, or when the password changes',
     input: z.strictObject({}),
     output: z.object({ token: string, expiresMs: number }),
   },
@@ -60,13 +63,22 @@ export const SECURITY_ROUTES = {
     path: '/v1/security',
     summary: 'Users with a password, rules and roles. The audit log is the topic __relevo_audit',
     input: z.strictObject({}),
-    output: z.object({ users: z.array(string), rules: z.array(z.object(rule)), members: z.array(z.object(member)) }),
+    output: z.object({
+      users: z.array(string),
+      rules: z.array(z.object(rule)),
+      members: z.array(z.object(member)),
+    }),
   },
   alterRights: {
     method: 'PATCH',
     path: '/v1/security',
     summary: 'Change rules and the members of roles, all or none',
-    input: z.strictObject({ addRules: rules, removeRules: rules, addMembers: members, removeMembers: members }),
+    input: z.strictObject({
+      addRules: rules,
+      removeRules: rules,
+      addMembers: members,
+      removeMembers: members,
+    }),
     output: nothing,
   },
   setPassword: {

@@ -1,9 +1,20 @@
 import { z } from 'zod';
-import { boolean, ids, name, nothing, number, settingChanges, settingValues, string } from '../route.ts';
+import {
+  boolean,
+  ids,
+  name,
+  nothing,
+  number,
+  settingChanges,
+  settingValues,
+  string,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
 const count = z.int32().min(1);
-const sizeBytes = number.optional().describe('On the leaders. It needs the right to describe the cluster.');
+const sizeBytes = number
+  .optional()
+  .describe('On the leaders. It needs the right to describe the cluster.');
 
 const partition = z.object({
   partition: number,
@@ -12,7 +23,11 @@ const partition = z.object({
   isr: ids,
   adding: ids.optional().describe('Only while the partition moves, like `removing`.'),
   removing: ids.optional(),
-  lag: ids.optional().describe('Offsets behind the leader, in the order of `replicas`; -1: unknown. Only if one is out of sync.'),
+  lag: ids
+    .optional()
+    .describe(
+      'Offsets behind the leader, in the order of `replicas`; -1: unknown. Only if one is out of sync.',
+    ),
 });
 
 export const TOPIC_ROUTES = {
@@ -30,7 +45,9 @@ export const TOPIC_ROUTES = {
           replicationFactor: number,
           underReplicated: number,
           offline: number,
-          records: number.describe('Offsets in the logs, so markers and compacted records count too.'),
+          records: number.describe(
+            'Offsets in the logs, so markers and compacted records count too.',
+          ),
           sizeBytes,
         }),
       ),
@@ -41,13 +58,22 @@ export const TOPIC_ROUTES = {
     path: '/v1/partitions',
     summary: 'Where the partitions of all these topics are',
     input: z.strictObject({}),
-    output: z.object({ topics: z.array(z.object({ name: string, internal: boolean, partitions: z.array(partition) })) }),
+    output: z.object({
+      topics: z.array(
+        z.object({ name: string, internal: boolean, partitions: z.array(partition) }),
+      ),
+    }),
   },
   createTopic: {
     method: 'POST',
     path: '/v1/topics',
     summary: 'Create a topic',
-    input: z.strictObject({ name, partitions: count.optional(), replicationFactor: count.optional(), settings: settingValues }),
+    input: z.strictObject({
+      name,
+      partitions: count.optional(),
+      replicationFactor: count.optional(),
+      settings: settingValues,
+    }),
     output: z.object({ topicId: string, partitions: number, replicationFactor: number }),
   },
   describeTopic: {
@@ -59,8 +85,16 @@ export const TOPIC_ROUTES = {
       name: string,
       topicId: string,
       internal: boolean,
-      partitions: z.array(partition.extend({ startOffset: number.optional(), endOffset: number.optional(), sizeBytes })),
-      settings: z.array(z.object({ name: string, value: string, isDefault: boolean, note: string })).describe('Empty if you may not see them.'),
+      partitions: z.array(
+        partition.extend({
+          startOffset: number.optional(),
+          endOffset: number.optional(),
+          sizeBytes,
+        }),
+      ),
+      settings: z
+        .array(z.object({ name: string, value: string, isDefault: boolean, note: string }))
+        .describe('Empty if you may not see them.'),
     }),
   },
   alterTopicSettings: {

@@ -49,6 +49,7 @@ export function registeredApiAddresses(
 ): readonly ListenerAddress[] {
   const { 'advertised.http': told, 'listener.http': own } = config;
   if (!config['http.api'] || own === 'none') return [];
-  const address = told === 'auto' ? autoAddress(config['advertised.grpc'], DEFAULT_LISTENER, own) : told;
+  const address =
+    told === 'auto' ? autoAddress(config['advertised.grpc'], DEFAULT_LISTENER, own) : told;
   return [{ listener: API_LISTENER, address }];
 }

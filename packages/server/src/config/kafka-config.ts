@@ -90,7 +90,11 @@ export function registeredKafkaAddresses(
 }
 
 /** A wildcard address is replaced by the host at which clients reach the gRPC listener of that name. */
-export function autoAddress(grpc: readonly ListenerAddress[], listener: string, address: string): string {
+export function autoAddress(
+  grpc: readonly ListenerAddress[],
+  listener: string,
+  address: string,
+): string {
   if (!isWildcard(address)) return address;
   const host = sameNetwork(grpc, listener)?.address.replace(/:\d+$/, '') ?? '127.0.0.1';
   return host + address.slice(address.lastIndexOf(':'));

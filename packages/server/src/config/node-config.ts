@@ -181,7 +181,13 @@ export interface Voter {
 
 /** The settings under the keys of the file. Durations in ms, sizes in bytes. */
 export interface NodeConfig
-  extends GroupConfig, ShareCoordinatorConfig, TransactionConfig, ProtocolsConfig, SecurityConfig, HttpConfig {
+  extends
+    GroupConfig,
+    ShareCoordinatorConfig,
+    TransactionConfig,
+    ProtocolsConfig,
+    SecurityConfig,
+    HttpConfig {
   /** The name of the cluster; nodes of different clusters refuse each other. No default. */
   readonly 'cluster.id': string;
   /** The id of the node, unique in the cluster. No default. */

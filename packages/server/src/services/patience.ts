@@ -10,10 +10,16 @@ const PATIENCE_MS = 10_000;
 export type PatienceDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
 
 /** Repeats `call` after errors that a failover causes. A missing topic or a full broker is reported at once. */
-export function patiently<Result>(deps: PatienceDeps, call: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
+export function patiently<Result>(
+  deps: PatienceDeps,
+  call: () => Promise<Result>,
+  signal?: AbortSignal,
+): Promise<Result> {
   const endMs = deps.clock.monotonicMs() + PATIENCE_MS;
   const goesOn = ({ code }: ApiError): boolean =>
-    !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) && signal?.aborted !== true && deps.clock.monotonicMs() < endMs;
+    !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) &&
+    signal?.aborted !== true &&
+    deps.clock.monotonicMs() < endMs;
   return retrying(deps, goesOn, call);
 }
 

@@ -164,8 +164,8 @@ export class Produces {
 
   /** When the last batch came, on the monotonic clock. */
   get lastArrivalMs(): number {
- return this.#lastArrivalMs;
- }
+    return this.#lastArrivalMs;
+  }
 
   get inHandBytes(): number {
     return this.#inHand.bytes;

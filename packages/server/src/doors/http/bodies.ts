@@ -12,10 +12,15 @@ export class Bodies {
   /** The bytes count until the response has ended. */
   read(request: IncomingMessage, response: ServerResponse, bytesMax: number): Promise<Uint8Array> {
     const { 'content-encoding': encoding = 'identity', 'content-length': length } = request.headers;
-    const tooLarge = (): ApiError => new ApiError('MESSAGE_TOO_LARGE', `the body has more than ${bytesMax} bytes: send less at a time`);
+    const tooLarge = (): ApiError =>
+      new ApiError(
+        'MESSAGE_TOO_LARGE',
+        `the body has more than ${bytesMax} bytes: send less at a time`,
+      );
     const gone = (): ApiError => invalid('the connection has ended before the body');
     return new Promise((resolve, reject) => {
-      if (encoding !== 'identity') throw new HttpError(415, 'send the body without Content-Encoding');
+      if (encoding !== 'identity')
+        throw new HttpError(415, 'send the body without Content-Encoding');
       if (Number(length) > bytesMax) throw tooLarge();
       if (request.destroyed) throw gone();
       const chunks: Uint8Array[] = [];
@@ -27,7 +32,14 @@ export class Bodies {
         if (bytes <= bytesMax && this.#heldBytes <= BODIES_BYTES_MAX) return;
         request.off('data', take);
         chunks.length = 0;
-        reject(bytes > bytesMax ? tooLarge() : new ApiError('THROTTLED', 'this broker has too many large requests: nothing was done, try again later'));
+        reject(
+          bytes > bytesMax
+            ? tooLarge()
+            : new ApiError(
+                'THROTTLED',
+                'this broker has too many large requests: nothing was done, try again later',
+              ),
+        );
       };
       request.on('data', take).once('end', () => resolve(Buffer.concat(chunks.splice(0))));
       response.once('close', () => {
@@ -49,18 +61,25 @@ export function jsonText(body: Uint8Array): string {
     throw invalid('the body is not JSON, because it is not UTF-8 text: convert it');
   }
   const excess = excessIn(text);
-  if (excess !== undefined) throw invalid(`the JSON is too large, because ${excess}: send less at a time, or send values as strings`);
+  if (excess !== undefined)
+    throw invalid(
+      `the JSON is too large, because ${excess}: send less at a time, or send values as strings`,
+    );
   return text;
 }
 
 /** `advice`: what the body should be. */
-export function jsonObject(text: string, advice = 'send a JSON object'): Readonly<Record<string, unknown>> {
+export function jsonObject(
+  text: string,
+  advice = 'send a JSON object',
+): Readonly<Record<string, unknown>> {
   let parsed: unknown;
   try {
     parsed = text.trim() === '' ? {} : JSON.parse(text);
   } catch (error) {
     throw invalid(`the body is not JSON (${messageOf(error)}): ${advice}`);
   }
-  if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed)) return parsed as Record<string, unknown>;
+  if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed))
+    return parsed as Record<string, unknown>;
   throw invalid(`the body is not an object: ${advice}`);
 }

@@ -15,7 +15,13 @@ import type { Login } from '../../services/security/sessions.ts';
 import type { StatelessServices } from '../../services/stateless/create-stateless.ts';
 
 export interface HttpDoorDeps
-  extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'>, Omit<ClusterServices, 'component' | 'watches'>, GroupServices, InspectionServices, SecurityServices, StatelessServices {
+  extends
+    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'>,
+    Omit<ClusterServices, 'component' | 'watches'>,
+    GroupServices,
+    InspectionServices,
+    SecurityServices,
+    StatelessServices {
   readonly config: NodeConfig;
   readonly relay: Relay;
   readonly queues: QueueAdmin;
@@ -45,11 +51,15 @@ export type Handlers<Table> = {
   readonly [Name in keyof Table & RouteName]: (
     input: CheckedInput<Name>,
     call: Call,
-  ) => Routes[Name] extends { isStream: true } ? AsyncIterable<StreamEvent<Output<Name>>> : Promise<Answer<Output<Name>>>;
+  ) => Routes[Name] extends { isStream: true }
+    ? AsyncIterable<StreamEvent<Output<Name>>>
+    : Promise<Answer<Output<Name>>>;
 };
 
 /** A handler need not return an empty answer. */
 type Answer<Value> = string extends keyof Value ? unknown : Value;
 
-export const settingsIn = (values: Readonly<Record<string, string | number | boolean>>): Map<string, string> =>
+export const settingsIn = (
+  values: Readonly<Record<string, string | number | boolean>>,
+): Map<string, string> =>
   new Map(Object.entries(values).map(([name, value]) => [name, String(value)]));

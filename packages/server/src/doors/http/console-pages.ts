@@ -6,12 +6,27 @@ import type { HttpDoorDeps } from './call.ts';
 import { HttpError } from './problems.ts';
 import { brokerUrls } from './sites.ts';
 
-const TYPES: Readonly<Record<string, string>> = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
+const TYPES: Readonly<Record<string, string>> = {
+  '.html': 'text/html',
+  '.js': 'text/javascript',
+  '.css': 'text/css',
+  '.svg': 'image/svg+xml',
+};
 const POLICY = [
-  "default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "img-src 'self'",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'",
+  "require-trusted-types-for 'script'",
 ].join('; ');
 
-export function consolePages(files: ReadonlyMap<string, Uint8Array>, deps: HttpDoorDeps): (path: string, reply: FastifyReply) => FastifyReply {
+export function consolePages(
+  files: ReadonlyMap<string, Uint8Array>,
+  deps: HttpDoorDeps,
+): (path: string, reply: FastifyReply) => FastifyReply {
   const zipped = new Map<string, Uint8Array>();
   return (path, reply) => {
     // Their names change with their content.
@@ -19,7 +34,13 @@ export function consolePages(files: ReadonlyMap<string, Uint8Array>, deps: HttpD
     const name = isAsset || files.has(path) ? path : '/index.html';
     const bytes = files.get(name);
     if (bytes === undefined) {
-      throw new HttpError(404, files.size === 0 ? 'the console is not built: run npm run build' : 'the console has no such file: load the page again', 'RESOURCE_NOT_FOUND');
+      throw new HttpError(
+        404,
+        files.size === 0
+          ? 'the console is not built: run npm run build'
+          : 'the console has no such file: load the page again',
+        'RESOURCE_NOT_FOUND',
+      );
     }
     const urls = brokerUrls(deps).map(({ url }) => url);
     void reply.headers({
@@ -28,7 +49,8 @@ export function consolePages(files: ReadonlyMap<string, Uint8Array>, deps: HttpD
       'content-security-policy': `${POLICY}; connect-src 'self' ${urls.join(' ')}`,
       vary: 'origin, accept-encoding',
     });
-    if (!/\bgzip\b(?!;\s*q=0(?!\.\d*[1-9]))/.test(reply.request.headers['accept-encoding'] ?? '')) return reply.send(bytes);
+    if (!/\bgzip\b(?!;\s*q=0(?!\.\d*[1-9]))/.test(reply.request.headers['accept-encoding'] ?? ''))
+      return reply.send(bytes);
     if (!zipped.has(name)) zipped.set(name, gzipSync(bytes));
     return reply.header('content-encoding', 'gzip').send(zipped.get(name));
   };

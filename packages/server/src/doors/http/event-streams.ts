@@ -20,10 +20,18 @@ export class EventStreams {
   }
 
   /** Rejects with an error from before the first event. A later one becomes the last event. */
-  async send(events: AsyncIterable<StreamEvent<unknown>>, reply: FastifyReply, { caller, signal }: Call): Promise<void> {
+  async send(
+    events: AsyncIterable<StreamEvent<unknown>>,
+    reply: FastifyReply,
+    { caller, signal }: Call,
+  ): Promise<void> {
     const { quotas, timers, logger } = this.#deps;
     const { raw } = reply;
-    if (this.#open >= STREAMS_MAX) throw new ApiError('THROTTLED', `this broker has ${STREAMS_MAX} event streams already: use another one`);
+    if (this.#open >= STREAMS_MAX)
+      throw new ApiError(
+        'THROTTLED',
+        `this broker has ${STREAMS_MAX} event streams already: use another one`,
+      );
     this.#open++;
     try {
       for await (const event of events) {
@@ -48,7 +56,10 @@ export class EventStreams {
 }
 
 function begin(reply: FastifyReply): void {
-  const headers = reply.hijack().headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' }).getHeaders();
+  const headers = reply
+    .hijack()
+    .headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' })
+    .getHeaders();
   for (const [name, value = ''] of Object.entries(headers)) reply.raw.setHeader(name, value);
   reply.raw.write(`retry: ${RETRY_MS}\n`);
 }

@@ -30,19 +30,31 @@ const HEADERS = {
 };
 const PREFLIGHT = {
   'access-control-allow-methods': METHODS.join(', '),
-  'access-control-allow-headers': 'authorization, cache-control, client-id, content-type, idempotency-key, last-event-id',
+  'access-control-allow-headers':
+    'authorization, cache-control, client-id, content-type, idempotency-key, last-event-id',
   'access-control-max-age': 600,
 };
 
-export async function createApp(deps: HttpDoorDeps, files: ReadonlyMap<string, Uint8Array>, stopped: AbortSignal): Promise<HttpHandler> {
+export async function createApp(
+  deps: HttpDoorDeps,
+  files: ReadonlyMap<string, Uint8Array>,
+  stopped: AbortSignal,
+): Promise<HttpHandler> {
   const refuse = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
     const problem = problemOf(error, deps.logger);
     // Not `Basic`: a browser would ask for a password, and then add it to the requests of any page.
     if (problem.status === 401) void reply.header('www-authenticate', 'Bearer realm="relevo"');
     if (problem.retriable) void reply.header('retry-after', 1);
-    void reply.code(problem.status).type('application/problem+json').send(`${JSON.stringify(problem)}\n`);
+    void reply
+      .code(problem.status)
+      .type('application/problem+json')
+      .send(`${JSON.stringify(problem)}\n`);
   };
-  const app = fastify({ exposeHeadRoutes: false, frameworkErrors: refuse, routerOptions: { maxParamLength: 64 * 1024 } });
+  const app = fastify({
+    exposeHeadRoutes: false,
+    frameworkErrors: refuse,
+    routerOptions: { maxParamLength: 64 * 1024 },
+  });
   app.setErrorHandler(refuse);
   // A body is read only after the login.
   app.removeAllContentTypeParsers();
@@ -50,18 +62,30 @@ export async function createApp(deps: HttpDoorDeps, files: ReadonlyMap<string, U
   app.addHook('onRequest', async ({ headers }, reply) => {
     void reply.headers(HEADERS);
     checkSite(headers, deps);
-    if (headers.origin !== undefined) void reply.headers({ 'access-control-allow-origin': headers.origin, 'access-control-allow-credentials': 'true' });
+    if (headers.origin !== undefined)
+      void reply.headers({
+        'access-control-allow-origin': headers.origin,
+        'access-control-allow-credentials': 'true',
+      });
   });
 
   const origins = new WeakMap<IncomingMessage, Origin>();
   const requests = new Requests(deps, stopped);
-  const handlers: Handlers<Routes> = { ...recordHandlers(deps), ...topicHandlers(deps), ...groupHandlers(deps), ...queueHandlers(deps), ...clusterHandlers(deps), ...securityHandlers(deps) };
+  const handlers: Handlers<Routes> = {
+    ...recordHandlers(deps),
+    ...topicHandlers(deps),
+    ...groupHandlers(deps),
+    ...queueHandlers(deps),
+    ...clusterHandlers(deps),
+    ...securityHandlers(deps),
+  };
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
     const serve = requests.serve(route, handlers[name as RouteName]);
     app.route({
       method: route.method,
       url: route.path.replaceAll(/\{(\w+)\}/g, ':$1'),
-      handler: ({ raw }, reply) => serve(reply, defined(origins.get(raw), 'the origin of a request')).then(() => reply),
+      handler: ({ raw }, reply) =>
+        serve(reply, defined(origins.get(raw), 'the origin of a request')).then(() => reply),
     });
   }
   let document: object | undefined;
@@ -70,10 +94,19 @@ export async function createApp(deps: HttpDoorDeps, files: ReadonlyMap<string, U
   const page = consolePages(files, deps);
   app.setNotFoundHandler(({ method, url, headers }, reply) => {
     const [path = ''] = url.split('?');
-    if (method === 'OPTIONS' && headers.origin !== undefined) return reply.code(204).headers(PREFLIGHT).send();
-    if ((method === 'GET' || method === 'HEAD') && !/^\/v\d+(\/|$)/.test(path)) return page(path, reply);
-    const allowed = METHODS.filter((other) => app.findRoute({ method: other, url: path }) !== null).join(', ');
-    if (allowed === '') throw new HttpError(404, 'there is no such route: /v1/openapi.json lists all', 'RESOURCE_NOT_FOUND');
+    if (method === 'OPTIONS' && headers.origin !== undefined)
+      return reply.code(204).headers(PREFLIGHT).send();
+    if ((method === 'GET' || method === 'HEAD') && !/^\/v\d+(\/|$)/.test(path))
+      return page(path, reply);
+    const allowed = METHODS.filter(
+      (other) => app.findRoute({ method: other, url: path }) !== null,
+    ).join(', ');
+    if (allowed === '')
+      throw new HttpError(
+        404,
+        'there is no such route: /v1/openapi.json lists all',
+        'RESOURCE_NOT_FOUND',
+      );
     void reply.header('allow', allowed);
     throw new HttpError(405, `this route does not take ${method}: use ${allowed}`);
   });

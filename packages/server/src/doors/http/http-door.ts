@@ -8,6 +8,7 @@ export function overHttp(deps: HttpDoorDeps): Component {
   return {
     name: 'the HTTP API',
     http: async (files) => (await import('./http-app.ts')).createApp(deps, files, stopping.signal),
-    stop: () => stopping.abort(new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another one')),
+    stop: () =>
+      stopping.abort(new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another one')),
   };
 }

@@ -8,20 +8,37 @@ import { jsonObject, jsonText } from './bodies.ts';
 import { invalid } from './problems.ts';
 
 const ISSUES_MAX = 5;
-const SWITCH: ReadonlyMap<unknown, boolean> = new Map([['', true], ['true', true], ['false', false]]);
+const SWITCH: ReadonlyMap<unknown, boolean> = new Map([
+  ['', true],
+  ['true', true],
+  ['false', false],
+]);
 
 /** The returned function throws an ApiError that names the wrong fields. A query also works in place of a JSON body. */
 export function inputReader(route: Route): (request: FastifyRequest, body: Uint8Array) => unknown {
-  const types = new Map(Object.entries(schemaOf(route.input).properties ?? {}).map(([name, schema]) => [name, typeof schema === 'object' && schema.type]));
+  const types = new Map(
+    Object.entries(schemaOf(route.input).properties ?? {}).map(([name, schema]) => [
+      name,
+      typeof schema === 'object' && schema.type,
+    ]),
+  );
   const typed = (texts: unknown): object =>
-    Object.fromEntries(Object.entries(texts ?? {}).map(([name, text]) => [name, fromText(text, types.get(name))]));
+    Object.fromEntries(
+      Object.entries(texts ?? {}).map(([name, text]) => [name, fromText(text, types.get(name))]),
+    );
   const fields = [...types.keys()].filter((name) => !route.path.includes(`{${name}}`)).join(', ');
   const explain = ({ code, path, message }: z.core.$ZodIssue): string => {
     if (path.length > 0) return `${path.join('.')}: ${message}`;
-    return code === 'unrecognized_keys' ? `${message} (this route has ${fields || 'no fields'})` : message;
+    return code === 'unrecognized_keys'
+      ? `${message} (this route has ${fields || 'no fields'})`
+      : message;
   };
   return ({ query, params }, body) => {
-    const parsed = route.input.safeParse({ ...typed(query), ...(hasJsonBody(route) && jsonObject(jsonText(body))), ...typed(params) });
+    const parsed = route.input.safeParse({
+      ...typed(query),
+      ...(hasJsonBody(route) && jsonObject(jsonText(body))),
+      ...typed(params),
+    });
     if (parsed.success) return parsed.data;
     throw invalid(parsed.error.issues.slice(0, ISSUES_MAX).map(explain).join('; '));
   };
@@ -29,7 +46,10 @@ export function inputReader(route: Route): (request: FastifyRequest, body: Uint8
 
 /** What does not fit stays as it is, and the schema refuses it. */
 function fromText(text: unknown, type: unknown): unknown {
-  if (type === 'array') return String(text).split(',').map((part) => fromText(part, 'integer'));
+  if (type === 'array')
+    return String(text)
+      .split(',')
+      .map((part) => fromText(part, 'integer'));
   if (type === 'integer') return /^-?\d+$/.test(String(text)) ? Number(text) : text;
   return type === 'boolean' ? (SWITCH.get(text) ?? text) : text;
 }

@@ -34,7 +34,13 @@ export function problemOf(thrown: unknown, logger: Logger): Problem {
   const error = asApiError(thrown, logger);
   const status = statusOf(error);
   const detail = error.message.slice(0, DETAIL_LENGTH_MAX);
-  return { title: STATUS_CODES[status] ?? '', status, code: error.code, detail, retriable: error.retriable && status !== 404 };
+  return {
+    title: STATUS_CODES[status] ?? '',
+    status,
+    code: error.code,
+    detail,
+    retriable: error.retriable && status !== 404,
+  };
 }
 
 function statusOf(error: ApiError): number {
@@ -47,7 +53,11 @@ function statusOf(error: ApiError): number {
 function asApiError(error: unknown, logger: Logger): ApiError {
   if (error instanceof ApiError) return error;
   // Fastify's own refusals.
-  if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500) return new HttpError(Number(error.statusCode), error.message);
+  if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500)
+    return new HttpError(Number(error.statusCode), error.message);
   logger.error('an HTTP request failed', { error });
-  return new ApiError('UNKNOWN_SERVER_ERROR', `the broker failed to handle the request (${messageOf(error)}): see its log`);
+  return new ApiError(
+    'UNKNOWN_SERVER_ERROR',
+    `the broker failed to handle the request (${messageOf(error)}): see its log`,
+  );
 }

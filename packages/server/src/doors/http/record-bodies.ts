@@ -10,7 +10,8 @@ import type { ConsumedRecord, PlainRecord } from '../../services/relay/records.t
 import { jsonObject, jsonText } from './bodies.ts';
 import { invalid } from './problems.ts';
 
-const ADVICE = 'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
+const ADVICE =
+  'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
 
 export type BodyFormat = 'json' | 'lines' | 'raw';
 
@@ -20,15 +21,26 @@ export function formatOf(contentType: string | undefined, body: Uint8Array): Bod
   // The second is what curl sends unless it is told otherwise.
   if (type === 'application/json' || type === 'application/x-www-form-urlencoded') return 'json';
   // And these are what fetch and many libraries send.
-  if ((type === 'text/plain' || type === '') && /^\s*\{\s*"records"\s*:/.test(view(body).toString('utf8', 0, 100))) {
-    throw invalid('the body looks like a list of records: send the header "Content-Type: application/json", or add ?raw=true to store it as one value');
+  if (
+    (type === 'text/plain' || type === '') &&
+    /^\s*\{\s*"records"\s*:/.test(view(body).toString('utf8', 0, 100))
+  ) {
+    throw invalid(
+      'the body looks like a list of records: send the header "Content-Type: application/json", or add ?raw=true to store it as one value',
+    );
   }
   return 'raw';
 }
 
-export function recordsIn(body: Uint8Array, format: BodyFormat, { key, partition }: CheckedInput<'writeRecords'>): PlainRecord[] {
-  if (format === 'raw') return [{ key: key === undefined ? undefined : utf8Encode(key), value: body, partition }];
-  if (key !== undefined) throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
+export function recordsIn(
+  body: Uint8Array,
+  format: BodyFormat,
+  { key, partition }: CheckedInput<'writeRecords'>,
+): PlainRecord[] {
+  if (format === 'raw')
+    return [{ key: key === undefined ? undefined : utf8Encode(key), value: body, partition }];
+  if (key !== undefined)
+    throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
   return (format === 'json' ? listed : lines)(jsonText(body)).map((record) => ({
     key: record.key ?? undefined,
     value: record.value ?? undefined,
@@ -41,17 +53,25 @@ export function recordsIn(body: Uint8Array, format: BodyFormat, { key, partition
 function listed(text: string): JsonRecord[] {
   // A page can be written back as it was read.
   const { records, cursor: _, atEnd: __, ...others } = jsonObject(text, ADVICE);
-  if (!Array.isArray(records) || Object.keys(others).length > 0) throw invalid(`the body must have only a list "records": ${ADVICE}`);
+  if (!Array.isArray(records) || Object.keys(others).length > 0)
+    throw invalid(`the body must have only a list "records": ${ADVICE}`);
   checkCount(records.length);
   const textOf = lazyMembers(() => lazyMembers(() => text)('records'));
-  return records.map((record: unknown, at) => located(() => `records.${at}`, () => recordIn('a record', record, () => textOf(at))));
+  return records.map((record: unknown, at) =>
+    located(
+      () => `records.${at}`,
+      () => recordIn('a record', record, () => textOf(at)),
+    ),
+  );
 }
 
 function lines(text: string): JsonRecord[] {
   const records: JsonRecord[] = [];
   for (const { 0: line, index } of text.matchAll(/\S[^\r\n]*/g)) {
     const place = (): string => `line ${text.slice(0, index).split(/\r\n?|\n/).length}`;
-    checkCount(records.push(located(place, () => recordIn('the line', JSON.parse(line), () => line))));
+    checkCount(
+      records.push(located(place, () => recordIn('the line', JSON.parse(line), () => line))),
+    );
   }
   checkCount(records.length);
   return records;
@@ -67,26 +87,39 @@ function located(place: () => string, read: () => JsonRecord): JsonRecord {
 }
 
 function checkCount(count: number): void {
-  if (count === 0 || count > RECORDS_MAX) throw invalid(`nothing was written: send 1 to ${RECORDS_MAX} records at a time`);
+  if (count === 0 || count > RECORDS_MAX)
+    throw invalid(`nothing was written: send 1 to ${RECORDS_MAX} records at a time`);
 }
 
-export function shown(record: Omit<ConsumedRecord, 'leaderEpoch'>, { topic, values }: Pick<CheckedInput<'readRecords'>, 'topic' | 'values'>): ApiRecord {
+export function shown(
+  record: Omit<ConsumedRecord, 'leaderEpoch'>,
+  { topic, values }: Pick<CheckedInput<'readRecords'>, 'topic' | 'values'>,
+): ApiRecord {
   const { partition, offset, timestampMs: timestamp } = record;
   const { value: key, valueEncoding: keyEncoding } = asText(record.key);
   const { value: text, valueEncoding } = asText(record.value, values === 'base64');
-  const value = values === 'json' && valueEncoding === undefined && text !== null && isJson(text) ? new RawJson(text) : text;
+  const value =
+    values === 'json' && valueEncoding === undefined && text !== null && isJson(text)
+      ? new RawJson(text)
+      : text;
   const headers = record.headers.map((header) => ({ key: header.key, ...asText(header.value) }));
   return { topic, partition, offset, timestamp, key, keyEncoding, value, valueEncoding, headers };
 }
 
-function asText(bytes: Uint8Array | undefined, isBinary = false): Omit<ApiRecord['headers'][number], 'key'> {
+function asText(
+  bytes: Uint8Array | undefined,
+  isBinary = false,
+): Omit<ApiRecord['headers'][number], 'key'> {
   if (bytes === undefined) return { value: null };
-  return !isBinary && isUtf8(bytes) ? { value: view(bytes).toString() } : { value: view(bytes).toString('base64'), valueEncoding: 'base64' };
+  return !isBinary && isUtf8(bytes)
+    ? { value: view(bytes).toString() }
+    : { value: view(bytes).toString('base64'), valueEncoding: 'base64' };
 }
 
 /** A JSON string or null stays text: unquoted, it would look like text or a tombstone. */
 function isJson(text: string): boolean {
-  if (!/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) || excessIn(text) !== undefined) return false;
+  if (!/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) || excessIn(text) !== undefined)
+    return false;
   try {
     JSON.parse(text);
     return true;
@@ -95,4 +128,5 @@ function isJson(text: string): boolean {
   }
 }
 
-const view = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+const view = (bytes: Uint8Array): Buffer =>
+  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -27,7 +27,10 @@ import { invalid } from './problems.ts';
 /** A request that would have to wait longer for its quota is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
 
-export type AnyHandler = (input: never, call: Call) => Promise<unknown> | AsyncIterable<StreamEvent<unknown>>;
+export type AnyHandler = (
+  input: never,
+  call: Call,
+) => Promise<unknown> | AsyncIterable<StreamEvent<unknown>>;
 
 export class Requests {
   readonly #deps: HttpDoorDeps;
@@ -44,50 +47,90 @@ export class Requests {
     this.#stopped = stopped;
     this.#security = apiSecurity(deps.config);
     this.#streams = new EventStreams(deps);
-    stopped.addEventListener('abort', () => this.#open.forEach((request) => request.abort(stopped.reason)));
+    stopped.addEventListener('abort', () =>
+      this.#open.forEach((request) => request.abort(stopped.reason)),
+    );
   }
 
   serve(route: Route, handler: AnyHandler): (reply: FastifyReply, origin: Origin) => Promise<void> {
     const { quotas } = this.#deps;
     const readInput = inputReader(route);
     const showsRecords = 'values' in route.input.shape;
-    const quota = route.content ? 'producer_byte_rate' : showsRecords ? 'consumer_byte_rate' : undefined;
+    const quota = route.content
+      ? 'producer_byte_rate'
+      : showsRecords
+        ? 'consumer_byte_rate'
+        : undefined;
     return (reply, origin) =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
         const { caller, signal } = admitted;
-        await this.#throttle(caller, request.socket, quota === undefined ? 0 : quotas.delayMs(caller, quota, QUOTA_WAIT_MAX_MS));
-        const body = await this.#bodies.read(request.raw, reply.raw, route.content ? RECORDS_BODY_BYTES_MAX : BODY_BYTES_MAX);
+        await this.#throttle(
+          caller,
+          request.socket,
+          quota === undefined ? 0 : quotas.delayMs(caller, quota, QUOTA_WAIT_MAX_MS),
+        );
+        const body = await this.#bodies.read(
+          request.raw,
+          reply.raw,
+          route.content ? RECORDS_BODY_BYTES_MAX : BODY_BYTES_MAX,
+        );
         signal.throwIfAborted();
         if (route.content) quotas.charge(caller, 'producer_byte_rate', body.length);
         const call = { body, ...admitted };
         // `Handlers` ties the type of each handler to the schema of its route.
         const input = readInput(request, body) as never;
         const handle = async (): Promise<unknown> => handler(input, call);
-        const result = await (route.method === 'GET' ? patiently(this.#deps, handle, signal) : handle());
-        if (route.isStream) return this.#streams.send(result as AsyncIterable<StreamEvent<unknown>>, reply, call);
+        const result = await (route.method === 'GET'
+          ? patiently(this.#deps, handle, signal)
+          : handle());
+        if (route.isStream)
+          return this.#streams.send(result as AsyncIterable<StreamEvent<unknown>>, reply, call);
         if (showsRecords) signal.throwIfAborted();
-        const text = (showsRecords ? jsonWithRaw : JSON.stringify)(route.output.parse(result ?? {}));
+        const text = (showsRecords ? jsonWithRaw : JSON.stringify)(
+          route.output.parse(result ?? {}),
+        );
         if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
         return void reply.type('application/json').send(`${text}\n`);
       });
   }
 
-  async #inSession(route: Route, { request, raw }: FastifyReply, { host, tls }: Origin, work: (call: Omit<Call, 'body'>) => Promise<void>): Promise<void> {
+  async #inSession(
+    route: Route,
+    { request, raw }: FastifyReply,
+    { host, tls }: Origin,
+    work: (call: Omit<Call, 'body'>) => Promise<void>,
+  ): Promise<void> {
     const { config, sessions } = this.#deps;
     const { headers } = request;
-    const from = { listener: httpListenerName(config), address: `${host}:${request.socket.remotePort ?? 0}`, host: canonicalHost(host), clientId: headers['client-id']?.toString() ?? '', protocol: 'http' };
+    const from = {
+      listener: httpListenerName(config),
+      address: `${host}:${request.socket.remotePort ?? 0}`,
+      host: canonicalHost(host),
+      clientId: headers['client-id']?.toString() ?? '',
+      protocol: 'http',
+    };
     const applicant = { caller: { principal: ANONYMOUS, ...from }, security: this.#security, tls };
     const login = await this.#logIn(route, applicant, headers.authorization);
     this.#stopped.throwIfAborted();
-    if (this.#open.size >= config['max.calls']) throw new ApiError('THROTTLED', 'this broker has too many open requests (max.calls): try again later');
+    if (this.#open.size >= config['max.calls'])
+      throw new ApiError(
+        'THROTTLED',
+        'this broker has too many open requests (max.calls): try again later',
+      );
     const ending = new AbortController();
     const session = login && sessions.open(login, (reason) => ending.abort(reason));
     const onClose = (): void => ending.abort(invalid('the client has closed the connection'));
     raw.once('close', onClose);
     this.#open.add(ending);
     try {
-      await work({ caller: { principal: session?.principal ?? ANONYMOUS, ...from }, applicant, login, headers, signal: ending.signal });
+      await work({
+        caller: { principal: session?.principal ?? ANONYMOUS, ...from },
+        applicant,
+        login,
+        headers,
+        signal: ending.signal,
+      });
     } finally {
       raw.off('close', onClose);
       this.#open.delete(ending);
@@ -96,10 +139,16 @@ export class Requests {
   }
 
   /** Asking how to log in is no failed login. */
-  async #logIn({ isOpen }: Route, applicant: Applicant, header: string | undefined): Promise<Login | undefined> {
+  async #logIn(
+    { isOpen }: Route,
+    applicant: Applicant,
+    header: string | undefined,
+  ): Promise<Login | undefined> {
     const { security, tls } = applicant;
     const hasProof = (security.login === 'certificate' ? tls?.subject : header) !== undefined;
-    return isOpen && !hasProof && !security.isLoginOptional ? undefined : this.#deps.logins.withHeader(applicant, header);
+    return isOpen && !hasProof && !security.isLoginOptional
+      ? undefined
+      : this.#deps.logins.withHeader(applicant, header);
   }
 
   async #throttle(caller: Caller, socket: Socket, delayMs: number): Promise<void> {

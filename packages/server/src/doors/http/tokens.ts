@@ -21,13 +21,23 @@ export interface Cursor {
 }
 
 export const cursorText = ({ topicId, isWhole, positions }: Cursor): string =>
-  [topicId, isWhole ? 'all' : 'some', ...[...positions].map(([partition, at]) => `${partition}_${at.offset}_${at.leaderEpoch}`)].join('.');
+  [
+    topicId,
+    isWhole ? 'all' : 'some',
+    ...[...positions].map(([partition, at]) => `${partition}_${at.offset}_${at.leaderEpoch}`),
+  ].join('.');
 
 export function cursorIn(text: string): Cursor {
   const [topicId = '', scope, ...parts] = text.split('.');
-  if (parts.length === 0 || !parts.every((part) => /^\d{1,9}_\d{1,15}_(-1|\d{1,9})$/.test(part))) throw damaged('cursor');
+  if (parts.length === 0 || !parts.every((part) => /^\d{1,9}_\d{1,15}_(-1|\d{1,9})$/.test(part)))
+    throw damaged('cursor');
   const numbers = parts.map((part) => part.split('_').map(Number));
-  const positions = new Map(numbers.map(([partition = 0, next = 0, leaderEpoch = -1]) => [partition, { offset: next, leaderEpoch }]));
+  const positions = new Map(
+    numbers.map(([partition = 0, next = 0, leaderEpoch = -1]) => [
+      partition,
+      { offset: next, leaderEpoch },
+    ]),
+  );
   return { topicId, isWhole: scope === 'all', positions };
 }
 
@@ -36,9 +46,13 @@ export function startIn(from: string): Start {
   if (/^-?\d{1,15}$/.test(from)) return { offset: Number(from) };
   // A query turns + into a space. The broker's own time zone is no guess for the caller's.
   const time = from.replace(/(:[\d.]+) (\d\d:?\d\d)$/, '$1+$2');
-  const timestampMs = /^(@\d+|[\d-]+)$|:[\d.]+(Z|[+-][\d:]+)$/i.test(time) ? parseTime(time) : undefined;
+  const timestampMs = /^(@\d+|[\d-]+)$|:[\d.]+(Z|[+-][\d:]+)$/i.test(time)
+    ? parseTime(time)
+    : undefined;
   if (timestampMs !== undefined) return { timestampMs: Math.max(0, timestampMs) };
-  throw invalid('from: use earliest, latest, an offset, -N for the last N, or a time such as 2026-11-21T08:00:00Z');
+  throw invalid(
+    'from: use earliest, latest, an offset, -N for the last N, or a time such as 2026-11-21T08:00:00Z',
+  );
 }
 
 interface Token<Value> {
@@ -57,15 +71,34 @@ const token = <Value>(name: string, schema: z.ZodType<Value>): Token<Value> => (
   },
 });
 
-const damaged = (name: string): Error => invalid(`the ${name} is damaged, or belongs to another route: send it as you got it`);
+const damaged = (name: string): Error =>
+  invalid(`the ${name} is damaged, or belongs to another route: send it as you got it`);
 
 const short = z.string().max(1_024);
 
-export const TAKE_TOKEN: Token<Taken> = token('token', z.object({ id: short, group: short, topic: short, topicId: short, spans: z.array(z.tuple([index, offset, offset])) }));
+export const TAKE_TOKEN: Token<Taken> = token(
+  'token',
+  z.object({
+    id: short,
+    group: short,
+    topic: short,
+    topicId: short,
+    spans: z.array(z.tuple([index, offset, offset])),
+  }),
+);
 
-export const JOB_TOKEN: Token<JobLock> = token('token', z.object({ member: short, topicId: short, partition: index, offset }));
+export const JOB_TOKEN: Token<JobLock> = token(
+  'token',
+  z.object({ member: short, topicId: short, partition: index, offset }),
+);
 
-export const SEARCH_CURSOR: Token<{ readonly topicId: string; readonly covered: readonly Covered[] }> = token(
+export const SEARCH_CURSOR: Token<{
+  readonly topicId: string;
+  readonly covered: readonly Covered[];
+}> = token(
   'cursor',
-  z.object({ topicId: short, covered: z.array(z.object({ partition: index, from: offset, to: offset, end: offset })) }),
+  z.object({
+    topicId: short,
+    covered: z.array(z.object({ partition: index, from: offset, to: offset, end: offset })),
+  }),
 );

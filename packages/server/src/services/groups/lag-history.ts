@@ -45,7 +45,10 @@ export class LagHistory {
       lag,
       lagMs,
       lagPerSecond,
-      caughtUpInMs: lagPerSecond !== undefined && lagPerSecond < 0 ? Math.round((-1000 * lag) / lagPerSecond) : undefined,
+      caughtUpInMs:
+        lagPerSecond !== undefined && lagPerSecond < 0
+          ? Math.round((-1000 * lag) / lagPerSecond)
+          : undefined,
       topics: [...new Set(partitions.map(({ topic }) => topic))],
       stalls: partitions.filter(({ stall }) => stall !== undefined).length,
       history: [...earlier, { timeMs, lag, lagMs }],

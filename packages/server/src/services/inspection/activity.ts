@@ -56,19 +56,28 @@ export class Activity implements Component {
   constructor(deps: ActivityDeps) {
     this.#deps = deps;
     this.#timeline = new Timeline(() => deps.clock.wallMs());
-    this.#open = deps.brokerCalls.defineStream('activity', (_: null, stream: MessageStream<Report>) => {
-      this.#receivers.add(stream);
-      stream.send({ samples: [...this.#samples.values()], events: this.#timeline.events });
-      return { onMessage: () => undefined, onEnd: () => void this.#receivers.delete(stream) };
-    });
+    this.#open = deps.brokerCalls.defineStream(
+      'activity',
+      (_: null, stream: MessageStream<Report>) => {
+        this.#receivers.add(stream);
+        stream.send({ samples: [...this.#samples.values()], events: this.#timeline.events });
+        return { onMessage: () => undefined, onEnd: () => void this.#receivers.delete(stream) };
+      },
+    );
   }
 
-  describe(caller: Caller, sinceMs: number): { readonly samples: readonly Sample[]; readonly events: readonly ToldEvent[] } {
+  describe(
+    caller: Caller,
+    sinceMs: number,
+  ): { readonly samples: readonly Sample[]; readonly events: readonly ToldEvent[] } {
     const { access } = this.#deps;
     access.check(caller, 'describeCluster', 'cluster');
-    const isVisible = ({ topic }: ClusterEvent): boolean => topic === undefined || access.allows(caller, 'describeTopic', 'topic', topic);
+    const isVisible = ({ topic }: ClusterEvent): boolean =>
+      topic === undefined || access.allows(caller, 'describeTopic', 'topic', topic);
     return {
-      samples: [...this.#samples.values()].filter(({ timeMs }) => timeMs > sinceMs).sort((a, b) => a.timeMs - b.timeMs),
+      samples: [...this.#samples.values()]
+        .filter(({ timeMs }) => timeMs > sinceMs)
+        .sort((a, b) => a.timeMs - b.timeMs),
       events: this.#timeline.events.filter(isVisible).map(tell),
     };
   }
@@ -88,7 +97,8 @@ export class Activity implements Component {
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    for (const stream of [...this.#senders.values(), ...this.#receivers]) stream.cancel(new RpcError('UNAVAILABLE', 'the broker is stopping'));
+    for (const stream of [...this.#senders.values(), ...this.#receivers])
+      stream.cancel(new RpcError('UNAVAILABLE', 'the broker is stopping'));
   }
 
   #sampleLater(measure: () => Traffic): void {
@@ -98,7 +108,8 @@ export class Activity implements Component {
       const report = { samples: [{ broker: nodeId, timeMs, ...measure() }], events: [] };
       this.#keep(report);
       for (const stream of this.#receivers) if (stream.queuedBytes() === 0) stream.send(report);
-      for (const [key, sample] of this.#samples) if (sample.timeMs <= timeMs - KEPT_MS) this.#samples.delete(key);
+      for (const [key, sample] of this.#samples)
+        if (sample.timeMs <= timeMs - KEPT_MS) this.#samples.delete(key);
       this.#connect();
       this.#sampleLater(measure);
     });
@@ -108,7 +119,8 @@ export class Activity implements Component {
     const { image, nodeId, clock, standing } = this.#deps;
     const { lostMs } = this.#timeline;
     this.#wasInformed = standing.isInformed;
-    if (this.#timer === undefined || levelOf(image().features, METADATA_VERSION) < HTTP_LEVEL) return;
+    if (this.#timer === undefined || levelOf(image().features, METADATA_VERSION) < HTTP_LEVEL)
+      return;
     for (const { id, fenced } of image().brokers.values()) {
       if (id === nodeId || fenced || this.#senders.has(id)) continue;
       const onMessage = (report: Report): void => {
@@ -117,7 +129,8 @@ export class Activity implements Component {
       };
       const onEnd = (): void => {
         this.#senders.delete(id);
-        if (!lostMs.has(id) && image().brokers.get(id)?.fenced === false) lostMs.set(id, clock.wallMs());
+        if (!lostMs.has(id) && image().brokers.get(id)?.fenced === false)
+          lostMs.set(id, clock.wallMs());
       };
       this.#senders.set(id, this.#open(id, null, { onMessage, onEnd }));
     }

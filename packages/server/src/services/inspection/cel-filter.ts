@@ -17,7 +17,8 @@ const WATCHDOG_MS = 250;
 const MACRO_DEPTH_MAX = 2;
 const ADDITIONS_MAX = 8;
 
-const textOf = (bytes: Uint8Array | undefined): string | null => (bytes === undefined ? null : utf8Decode(bytes));
+const textOf = (bytes: Uint8Array | undefined): string | null =>
+  bytes === undefined ? null : utf8Decode(bytes);
 
 const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> = {
   key: ({ key }) => textOf(key),
@@ -42,7 +43,8 @@ export function compileCel(source: string): CelFilter {
   const used = Object.entries(VARIABLES).filter(([name]) => source.includes(name));
   const evaluate = guard(() => {
     const tree = parse(source);
-    if (additionsIn(tree.expr, 0) > ADDITIONS_MAX) throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
+    if (additionsIn(tree.expr, 0) > ADDITIONS_MAX)
+      throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
     // The library would compile a pattern again for each record.
     return plan(celEnv({ re2: new TopicPatterns() }), tree);
   });
@@ -59,7 +61,10 @@ function guard<Result>(work: () => Result): Result {
     return CALL.runInContext(Object.assign(CONTEXT, { work }), { timeout: WATCHDOG_MS }) as Result;
   } catch (error) {
     if (Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT') {
-      throw new Interrupted('INVALID_REQUEST', `the CEL expression takes more than ${WATCHDOG_MS} ms at a time: simplify it`);
+      throw new Interrupted(
+        'INVALID_REQUEST',
+        `the CEL expression takes more than ${WATCHDOG_MS} ms at a time: simplify it`,
+      );
     }
     throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${messageOf(error)}`);
   } finally {
@@ -69,7 +74,8 @@ function guard<Result>(work: () => Result): Result {
 
 /** Throws if macros are too deep. */
 function additionsIn(node: unknown, depth: number): number {
-  if (depth > MACRO_DEPTH_MAX) throw new RangeError(`nest or chain at most ${MACRO_DEPTH_MAX} macros such as exists and map`);
+  if (depth > MACRO_DEPTH_MAX)
+    throw new RangeError(`nest or chain at most ${MACRO_DEPTH_MAX} macros such as exists and map`);
   if (typeof node !== 'object' || node === null) return node === '_+_' ? 1 : 0;
   const inner = 'loopStep' in node ? depth + 1 : depth;
   return Object.values(node).reduce((sum: number, child) => sum + additionsIn(child, inner), 0);

@@ -24,7 +24,9 @@ export interface InspectionServices {
 
 type Deps = ActivityDeps & FatesDeps & OverviewDeps & RedrivesDeps & ScannerDeps & SearchDeps;
 
-export function createInspection(below: Omit<Deps, 'scanner' | keyof InspectionServices>): InspectionServices {
+export function createInspection(
+  below: Omit<Deps, 'scanner' | keyof InspectionServices>,
+): InspectionServices {
   const deps = { ...below, scanner: new Scanner(below), overview: new Overview(below) };
   const deadLetters = new DeadLetters(deps);
   return {

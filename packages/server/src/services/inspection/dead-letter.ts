@@ -27,8 +27,10 @@ export function deadLetterIn({ headers }: ConsumedRecord): DeadLetter | undefine
   const origin = headers.findLast(({ key }) => PREFIXES.some((one) => key === `${one}topic`));
   if (origin === undefined) return undefined;
   const prefix = origin.key.slice(0, -'topic'.length);
-  const read = (name: string): string => utf8Decode(headers.findLast(({ key }) => key === prefix + name)?.value ?? new Uint8Array());
-  const number = (name: string): number => (/^\d{1,15}$/.test(read(name)) ? Number(read(name)) : -1);
+  const read = (name: string): string =>
+    utf8Decode(headers.findLast(({ key }) => key === prefix + name)?.value ?? new Uint8Array());
+  const number = (name: string): number =>
+    /^\d{1,15}$/.test(read(name)) ? Number(read(name)) : -1;
   if (read('topic') === '' || number('partition') < 0) return undefined;
   return {
     group: read('group'),
@@ -42,8 +44,11 @@ export function deadLetterIn({ headers }: ConsumedRecord): DeadLetter | undefine
 }
 
 /** The group whose offsets say how far dead letters were sent back. `relevo queue redrive` uses the same. */
-export const positionGroup = (topic: TopicImage, group: string): string => redriveId(group || `${topic.name}:`);
+export const positionGroup = (topic: TopicImage, group: string): string =>
+  redriveId(group || `${topic.name}:`);
 
 /** The metadata is the id of the topic, unless an operator has set the offset. */
-export const isPositionIn = ({ name, id }: TopicImage, { topic, metadata }: CommittedOffset): boolean =>
-  topic === name && (metadata === id || metadata === '');
+export const isPositionIn = (
+  { name, id }: TopicImage,
+  { topic, metadata }: CommittedOffset,
+): boolean => topic === name && (metadata === id || metadata === '');

@@ -31,8 +31,18 @@ export interface FateRequest {
 export interface Fate {
   readonly record: ConsumedRecord;
   /** `unknown`: an earlier transaction is still open, and hides the outcome. */
-  readonly transaction: { readonly state: 'open' | 'committed' | 'aborted' | 'unknown'; readonly producerId: number; readonly transactionalId: string | undefined } | undefined;
-  readonly groups: readonly { readonly group: string; readonly committedOffset: number; readonly hasPassed: boolean }[];
+  readonly transaction:
+    | {
+        readonly state: 'open' | 'committed' | 'aborted' | 'unknown';
+        readonly producerId: number;
+        readonly transactionalId: string | undefined;
+      }
+    | undefined;
+  readonly groups: readonly {
+    readonly group: string;
+    readonly committedOffset: number;
+    readonly hasPassed: boolean;
+  }[];
   readonly queues: readonly (JobStatus & { readonly queue: string })[];
   readonly deadLetters: readonly FoundLetter[];
   /** What could not be found out. */
@@ -77,47 +87,91 @@ export class Fates {
     ]);
     if (!isComplete) notes.push('A broker did not answer, so groups and queues may be missing.');
     const groups = offsets
-      .filter((one) => one.partition === partition && access.allows(caller, 'describeGroup', 'group', one.group))
-      .map(({ group, offset: committedOffset }) => ({ group, committedOffset, hasPassed: committedOffset > offset }))
+      .filter(
+        (one) =>
+          one.partition === partition && access.allows(caller, 'describeGroup', 'group', one.group),
+      )
+      .map(({ group, offset: committedOffset }) => ({
+        group,
+        committedOffset,
+        hasPassed: committedOffset > offset,
+      }))
       .sort((a, b) => (a.group < b.group ? -1 : 1));
-    return { record, transaction, groups, queues, deadLetters: await this.#letters(caller, request, queues, notes), notes };
+    return {
+      record,
+      transaction,
+      groups,
+      queues,
+      deadLetters: await this.#letters(caller, request, queues, notes),
+      notes,
+    };
   }
 
-  async #transaction(caller: Caller, fetched: FetchedBatches, offset: number): Promise<Fate['transaction']> {
+  async #transaction(
+    caller: Caller,
+    fetched: FetchedBatches,
+    offset: number,
+  ): Promise<Fate['transaction']> {
     const { scanner, transactionAdmin } = this.#deps;
     const header = readBatchHeader(fetched.batches);
     if (!header.isTransactional) return undefined;
     const { producerId } = header;
-    const [known] = (await transactionAdmin.list(caller, { producerIds: [producerId] })).transactions;
+    const [known] = (await transactionAdmin.list(caller, { producerIds: [producerId] }))
+      .transactions;
     const { batches, aborted } = await scanner.read(fetched, offset, 'stable');
     const ended = new BatchFilter(aborted).isAborted(header) ? 'aborted' : 'committed';
     const isOpen = known?.state === 'Ongoing' && known.producerEpoch === header.producerEpoch;
-    return { state: batches.length > 0 ? ended : isOpen ? 'open' : 'unknown', producerId, transactionalId: known?.transactionalId };
+    return {
+      state: batches.length > 0 ? ended : isOpen ? 'open' : 'unknown',
+      producerId,
+      transactionalId: known?.transactionalId,
+    };
   }
 
-  async #queues(caller: Caller, at: PartitionAddress, offset: number, notes: string[]): Promise<Fate['queues']> {
+  async #queues(
+    caller: Caller,
+    at: PartitionAddress,
+    offset: number,
+    notes: string[],
+  ): Promise<Fate['queues']> {
     const { access, groupService, shares } = this.#deps;
-    const queues = (await groupService.list(caller)).groups.filter(({ type, group }) => type === 'share' && access.allows(caller, 'peekJobs', 'group', group));
+    const queues = (await groupService.list(caller)).groups.filter(
+      ({ type, group }) => type === 'share' && access.allows(caller, 'peekJobs', 'group', group),
+    );
     const found = await Promise.all(
       queues.map(async ({ group: queue }) => {
-        const status = await shares.status(queue, at, offset).catch((error: unknown) => void notes.push(`Queue "${queue}": ${messageOf(error)}`));
+        const status = await shares
+          .status(queue, at, offset)
+          .catch((error: unknown) => void notes.push(`Queue "${queue}": ${messageOf(error)}`));
         return status === undefined || status.state === 'unknown' ? [] : [{ ...status, queue }];
       }),
     );
     return found.flat();
   }
 
-  async #letters(caller: Caller, request: FateRequest, queues: Fate['queues'], notes: string[]): Promise<FoundLetter[]> {
+  async #letters(
+    caller: Caller,
+    request: FateRequest,
+    queues: Fate['queues'],
+    notes: string[],
+  ): Promise<FoundLetter[]> {
     const { access, image, deadLetters } = this.#deps;
     const ofQueues = queues
       .filter(({ state }) => state === 'failed' || state === 'done')
-      .map(({ queue }) => deadLetterTopicIn(image().groupSettings.get(queue) ?? new Map<string, string>()))
+      .map(({ queue }) =>
+        deadLetterTopicIn(image().groupSettings.get(queue) ?? new Map<string, string>()),
+      )
       .filter((name) => access.allows(caller, 'fetch', 'topic', name));
-    const names = [...new Set([...ofQueues, request.deadLetterTopic ?? ''])].filter((name) => name !== '');
+    const names = [...new Set([...ofQueues, request.deadLetterTopic ?? ''])].filter(
+      (name) => name !== '',
+    );
     const found = await Promise.all(
       names.map(async (name) => {
-        const result = await deadLetters.find(caller, name, request).catch((error: unknown) => void notes.push(`Dead letters: ${messageOf(error)}`));
-        if (result?.isComplete === false) notes.push(`Only a part of "${name}" was read: search it for the key of this record.`);
+        const result = await deadLetters
+          .find(caller, name, request)
+          .catch((error: unknown) => void notes.push(`Dead letters: ${messageOf(error)}`));
+        if (result?.isComplete === false)
+          notes.push(`Only a part of "${name}" was read: search it for the key of this record.`);
         return result?.letters ?? [];
       }),
     );

@@ -33,9 +33,14 @@ export interface DiskUse {
 export type GroupOffset = CommittedOffset & { readonly group: string };
 
 /** Short, because a broker may have thousands. */
-type TopicLogs = readonly [topic: string, logs: Readonly<Record<number, readonly [start: number, end: number, bytes: number]>>];
+type TopicLogs = readonly [
+  topic: string,
+  logs: Readonly<Record<number, readonly [start: number, end: number, bytes: number]>>,
+];
 
-type AskAll<Request, Response> = (request: Request) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
+type AskAll<Request, Response> = (
+  request: Request,
+) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
 
 export interface OverviewDeps extends Known {
   readonly brokerCalls: BrokerCalls;
@@ -59,18 +64,28 @@ export class Overview {
     this.#disks = this.#define('disks', async () => diskHere(deps));
     this.#lags = this.#define('lags', async (group) => lagsHere(deps, group));
     this.#offsets = this.#define('offsets', (topic) => offsetsHere(deps, topic));
-    this.#settings = deps.brokerCalls.define('overview.settings', (id) => deps.brokerSettings.describe(CLUSTER, id));
+    this.#settings = deps.brokerCalls.define('overview.settings', (id) =>
+      deps.brokerSettings.describe(CLUSTER, id),
+    );
   }
 
   /** `topics` empty: all that the caller may see. */
   async logs(caller: Caller, topics: readonly string[] = []): Promise<Logs> {
     const { access } = this.#deps;
     const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
-    const isVisible = ([topic]: TopicLogs): boolean => access.allows(caller, 'listOffsets', 'topic', topic);
-    const brokers = new Map([...(await this.#logs(topics)).answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
+    const isVisible = ([topic]: TopicLogs): boolean =>
+      access.allows(caller, 'listOffsets', 'topic', topic);
+    const brokers = new Map(
+      [...(await this.#logs(topics)).answers].map(([id, all]) => [
+        id,
+        new Map(all.filter(isVisible)),
+      ]),
+    );
     return (topic, partition, broker) => {
       const log = brokers.get(broker)?.get(topic)?.[partition];
-      return log && { startOffset: log[0], endOffset: log[1], sizeBytes: hasSizes ? log[2] : undefined };
+      return (
+        log && { startOffset: log[0], endOffset: log[1], sizeBytes: hasSizes ? log[2] : undefined }
+      );
     };
   }
 
@@ -84,56 +99,90 @@ export class Overview {
     const { access } = this.#deps;
     const all = [...(await this.#lags(group)).answers.values()].flat();
     const isVisible = (lag: GroupLag): boolean =>
-      access.allows(caller, 'describeGroup', 'group', lag.group) && lag.topics.every((topic) => access.allows(caller, 'describeGroup', 'topic', topic));
+      access.allows(caller, 'describeGroup', 'group', lag.group) &&
+      lag.topics.every((topic) => access.allows(caller, 'describeGroup', 'topic', topic));
     return new Map(all.filter(isVisible).map((lag) => [lag.group, lag]));
   }
 
   /** `broker` undefined: those of the cluster. */
-  async settings(caller: Caller, broker: number | undefined): Promise<readonly DescribedBrokerSetting[]> {
+  async settings(
+    caller: Caller,
+    broker: number | undefined,
+  ): Promise<readonly DescribedBrokerSetting[]> {
     const { access, image, brokerSettings } = this.#deps;
     if (broker === undefined) return brokerSettings.describe(caller, undefined);
     access.check(caller, 'describeSettings', 'cluster');
     const id = brokerId(broker);
     if (image().brokers.has(id)) return this.#settings(id, id);
-    throw new ApiError('RESOURCE_NOT_FOUND', `there is no broker ${id}: use one of ${[...image().brokers.keys()].join(', ')}`);
+    throw new ApiError(
+      'RESOURCE_NOT_FOUND',
+      `there is no broker ${id}: use one of ${[...image().brokers.keys()].join(', ')}`,
+    );
   }
 
   /** For services: the offsets of all groups in a topic. */
-  async offsetsIn(topic: string): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {
+  async offsetsIn(
+    topic: string,
+  ): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {
     const { answers, isComplete } = await this.#offsets(topic);
     return { offsets: [...answers.values()].flat(), isComplete };
   }
 
-  #define<Request, Response>(name: string, handler: (request: Request) => Promise<Response>): AskAll<Request, Response> {
+  #define<Request, Response>(
+    name: string,
+    handler: (request: Request) => Promise<Response>,
+  ): AskAll<Request, Response> {
     // A missed deadline can end the stream, which must not hit other calls.
     const call = this.#deps.brokerCalls.define(`overview.${name}`, handler, { lane: 'overview' });
     return async (request) => {
       const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
       const answers = new Map<number, Response>();
-      await Promise.allSettled(live.map(async ({ id }) => answers.set(id, await call(id, request, DEADLINE_MS))));
+      await Promise.allSettled(
+        live.map(async ({ id }) => answers.set(id, await call(id, request, DEADLINE_MS))),
+      );
       return { answers, isComplete: answers.size === live.length };
     };
   }
 }
 
 const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[] =>
-  logs.describe(CLUSTER, topics).topics.map(({ topic, partitions }) => [
-    topic,
-    Object.fromEntries(partitions.filter(({ unavailable }) => unavailable === '').map((log) => [log.partition, [log.logStartOffset, log.logEndOffset, log.sizeBytes]])),
-  ]);
+  logs
+    .describe(CLUSTER, topics)
+    .topics.map(({ topic, partitions }) => [
+      topic,
+      Object.fromEntries(
+        partitions
+          .filter(({ unavailable }) => unavailable === '')
+          .map((log) => [log.partition, [log.logStartOffset, log.logEndOffset, log.sizeBytes]]),
+      ),
+    ]);
 
 function diskHere({ logs }: OverviewDeps): DiskUse {
   const { freeBytes, topics } = logs.describe(CLUSTER, []);
-  return { freeBytes, usedBytes: topics.flatMap(({ partitions }) => partitions).reduce((sum, log) => sum + log.sizeBytes, 0) };
+  return {
+    freeBytes,
+    usedBytes: topics
+      .flatMap(({ partitions }) => partitions)
+      .reduce((sum, log) => sum + log.sizeBytes, 0),
+  };
 }
 
-const lagsHere = ({ lagHistory: { groups } }: OverviewDeps, group: string | undefined): GroupLag[] =>
-  group === undefined ? [...groups.values()].map((lag) => ({ ...lag, history: [] })) : [groups.get(group) ?? []].flat();
+const lagsHere = (
+  { lagHistory: { groups } }: OverviewDeps,
+  group: string | undefined,
+): GroupLag[] =>
+  group === undefined
+    ? [...groups.values()].map((lag) => ({ ...lag, history: [] }))
+    : [groups.get(group) ?? []].flat();
 
 async function offsetsHere({ groups }: OverviewDeps, topic: string): Promise<GroupOffset[]> {
   const listed = (await groups.listHere()).filter(({ type }) => type !== 'share');
   const found = listed.map(async ({ group }) => {
-    const offsets = await groups.callHere('fetchOffsets', { group, topics: undefined, ...NO_MEMBER });
+    const offsets = await groups.callHere('fetchOffsets', {
+      group,
+      topics: undefined,
+      ...NO_MEMBER,
+    });
     return offsets.filter((at) => at.topic === topic).map((at) => ({ group, ...at }));
   });
   return (await Promise.all(found)).flat();

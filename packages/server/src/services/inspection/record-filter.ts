@@ -22,7 +22,8 @@ type Test = (bytes: Uint8Array | undefined) => boolean;
 
 /** Rejects with INVALID_REQUEST for a wrong expression. */
 export async function matcherOf({ key, header, text, ignoreCase, cel }: Filter): Promise<Matcher> {
-  const expression = cel === undefined ? undefined : (await import('./cel-filter.ts')).compileCel(cel);
+  const expression =
+    cel === undefined ? undefined : (await import('./cel-filter.ts')).compileCel(cel);
   const isKey = equalTo(key);
   const isHeaderValue = equalTo(header?.value);
   const hasText = containing(text, ignoreCase);
@@ -30,8 +31,11 @@ export async function matcherOf({ key, header, text, ignoreCase, cel }: Filter):
     guard: expression?.guard,
     matches: (record) =>
       isKey(record.key) &&
-      (header === undefined || record.headers.some((one) => one.key === header.key && isHeaderValue(one.value))) &&
-      (hasText(record.value) || hasText(record.key) || record.headers.some(({ value }) => hasText(value))) &&
+      (header === undefined ||
+        record.headers.some((one) => one.key === header.key && isHeaderValue(one.value))) &&
+      (hasText(record.value) ||
+        hasText(record.key) ||
+        record.headers.some(({ value }) => hasText(value))) &&
       (expression?.matches(record) ?? true),
   };
 }
@@ -45,7 +49,10 @@ function equalTo(text: string | undefined): Test {
 function containing(text: string | undefined, ignoreCase: boolean): Test {
   if (text === undefined) return () => true;
   const lower = text.toLowerCase();
-  if (ignoreCase) return (bytes) => bytes !== undefined && utf8Decode(bytes).toLowerCase().includes(lower);
+  if (ignoreCase)
+    return (bytes) => bytes !== undefined && utf8Decode(bytes).toLowerCase().includes(lower);
   const wanted = Buffer.from(text);
-  return (bytes) => bytes !== undefined && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).includes(wanted);
+  return (bytes) =>
+    bytes !== undefined &&
+    Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).includes(wanted);
 }

@@ -69,7 +69,10 @@ export class Redrives {
   constructor(deps: RedrivesDeps) {
     this.#deps = deps;
     this.#commitPosition = atCoordinator(deps, 'redrive.commit', (commit) =>
-      deps.transactions.commitOffsets(CLUSTER, commit, { transactionalId: commit.group, adds: true }),
+      deps.transactions.commitOffsets(CLUSTER, commit, {
+        transactionalId: commit.group,
+        adds: true,
+      }),
     );
   }
 
@@ -83,18 +86,41 @@ export class Redrives {
     return access.audited(caller, 'redrive', request, this.#execute(caller, topic, id, request));
   }
 
-  async #execute(caller: Caller, topic: TopicImage, transactionalId: string, request: Redrive): Promise<Redriven> {
+  async #execute(
+    caller: Caller,
+    topic: TopicImage,
+    transactionalId: string,
+    request: Redrive,
+  ): Promise<Redriven> {
     const { transactions } = this.#deps;
-    const init = { transactionalId, timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs), current: undefined };
-    let producer = await patiently(this.#deps, () => transactions.initProducer(caller, init, 'any'));
+    const init = {
+      transactionalId,
+      timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs),
+      current: undefined,
+    };
+    let producer = await patiently(this.#deps, () =>
+      transactions.initProducer(caller, init, 'any'),
+    );
     const end = async (result: 'commit' | 'abort'): Promise<void> => {
-      producer = await patiently(this.#deps, () => transactions.end(caller, { ...producer, transactionalId, result, version: 2 }, 'any'));
+      producer = await patiently(this.#deps, () =>
+        transactions.end(caller, { ...producer, transactionalId, result, version: 2 }, 'any'),
+      );
     };
     const redriven = await this.#steps(topic, request, async (step, { partition, to: offset }) => {
       try {
-        for (const [name, records] of step) await this.#write(caller, { ...producer, transactionalId }, name, records);
-        const offsets = [{ topic: topic.name, partition, offset, leaderEpoch: -1, metadata: topic.id }];
-        const [refusal] = await this.#commitPosition({ ...NO_MEMBER, group: transactionalId, producer, offsets, retentionMs: Number.MAX_SAFE_INTEGER, isAnonymous: false });
+        for (const [name, records] of step)
+          await this.#write(caller, { ...producer, transactionalId }, name, records);
+        const offsets = [
+          { topic: topic.name, partition, offset, leaderEpoch: -1, metadata: topic.id },
+        ];
+        const [refusal] = await this.#commitPosition({
+          ...NO_MEMBER,
+          group: transactionalId,
+          producer,
+          offsets,
+          retentionMs: Number.MAX_SAFE_INTEGER,
+          isAnonymous: false,
+        });
         if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
       } catch (error) {
         // If that fails too, the timeout aborts it.
@@ -109,16 +135,31 @@ export class Redrives {
   }
 
   /** Stops at the present ends, so jobs that fail again wait for the next redrive. */
-  async #steps(topic: TopicImage, request: Redrive, write?: (step: Step, scan: Scan) => Promise<void>): Promise<Redriven> {
+  async #steps(
+    topic: TopicImage,
+    request: Redrive,
+    write?: (step: Step, scan: Scan) => Promise<void>,
+  ): Promise<Redriven> {
     const { clock, pages } = this.#deps;
     const positions = await this.#positions(topic, request);
-    const scans = (await pages.ranges(topic, 'earliest')).map(({ partition, from, end }) => ({ topicId: topic.id, partition, end, to: Math.max(from, positions.get(partition) ?? 0), bytes: 0 }));
+    const scans = (await pages.ranges(topic, 'earliest')).map(({ partition, from, end }) => ({
+      topicId: topic.id,
+      partition,
+      end,
+      to: Math.max(from, positions.get(partition) ?? 0),
+      bytes: 0,
+    }));
     const untilMs = clock.monotonicMs() + REQUEST_MS;
     const counts = new Map<string, number>();
     let left = request.limit ?? Infinity;
     for (const scan of scans) {
       while (scan.to < scan.end && left > 0 && clock.monotonicMs() < untilMs) {
-        const step = await this.#read(scan, request.group, Math.min(left, write ? STEP_RECORDS : Infinity), untilMs);
+        const step = await this.#read(
+          scan,
+          request.group,
+          Math.min(left, write ? STEP_RECORDS : Infinity),
+          untilMs,
+        );
         await write?.(step, scan);
         for (const [name, { length }] of step) {
           counts.set(name, (counts.get(name) ?? 0) + length);
@@ -126,7 +167,10 @@ export class Redrives {
         }
       }
     }
-    return { topics: [...counts].map(([name, count]) => ({ topic: name, count })), isComplete: scans.every(({ to, end }) => to >= end) };
+    return {
+      topics: [...counts].map(([name, count]) => ({ topic: name, count })),
+      isComplete: scans.every(({ to, end }) => to >= end),
+    };
   }
 
   async #read(scan: Scan, group: string, limit: number, untilMs: number): Promise<Step> {
@@ -146,11 +190,20 @@ export class Redrives {
     return step;
   }
 
-  async #write(caller: Caller, claim: ProducerClaim, name: string, records: readonly PlainRecord[]): Promise<void> {
+  async #write(
+    caller: Caller,
+    claim: ProducerClaim,
+    name: string,
+    records: readonly PlainRecord[],
+  ): Promise<void> {
     const { access, relay, leaders, scanner, crc32c } = this.#deps;
     access.check(caller, 'produce', 'topic', name);
     const topic = await relay.producer.topic(name);
-    const identity = { producerId: producerId(claim.producerId), producerEpoch: producerEpoch(claim.producerEpoch), isTransactional: true } as const;
+    const identity = {
+      producerId: producerId(claim.producerId),
+      producerEpoch: producerEpoch(claim.producerEpoch),
+      isTransactional: true,
+    } as const;
     const sequences = new Map<number, number>();
     for (const portion of portionsOf(name, records, relay.producer.layoutOf(topic))) {
       const at = { topicId: topic.id, partition: portion.partition };
@@ -158,7 +211,13 @@ export class Redrives {
       sequences.set(at.partition, baseSequence + portion.records.length);
       await patiently(this.#deps, async () => {
         const batch = buildBatch([portion], { ...identity, baseSequence }, crc32c);
-        const answer = await leaders.append(scanner.leaderOf(at), { ...at, batch, acks: -1, timeoutMs: REQUEST_MS, transactionalId: claim.transactionalId });
+        const answer = await leaders.append(scanner.leaderOf(at), {
+          ...at,
+          batch,
+          acks: -1,
+          timeoutMs: REQUEST_MS,
+          transactionalId: claim.transactionalId,
+        });
         if (answer.kind === 'refused') throw new ApiError(answer.code, answer.message);
       });
     }
@@ -166,11 +225,24 @@ export class Redrives {
 
   #positions(topic: TopicImage, { group, execute }: Redrive): Promise<ReadonlyMap<number, number>> {
     const topics = [{ topic: topic.name, partitions: [...topic.partitions.keys()] }];
-    const request = { ...NO_MEMBER, group: positionGroup(topic, group), topics, requireStable: execute };
+    const request = {
+      ...NO_MEMBER,
+      group: positionGroup(topic, group),
+      topics,
+      requireStable: execute,
+    };
     return patiently(this.#deps, async () => {
       const offsets = await this.#deps.groups.call('fetchOffsets', request);
-      if (offsets.some(({ isUnstable }) => isUnstable)) throw new ApiError('UNSTABLE_OFFSET_COMMIT', 'another redrive is under way: try again later');
-      return new Map(offsets.filter((at) => isPositionIn(topic, at)).map(({ partition, offset }) => [partition, offset]));
+      if (offsets.some(({ isUnstable }) => isUnstable))
+        throw new ApiError(
+          'UNSTABLE_OFFSET_COMMIT',
+          'another redrive is under way: try again later',
+        );
+      return new Map(
+        offsets
+          .filter((at) => isPositionIn(topic, at))
+          .map(({ partition, offset }) => [partition, offset]),
+      );
     });
   }
 }

@@ -60,7 +60,11 @@ export class Scanner {
 
   /** False: the visitor has had enough, or its time is over. */
   async scan(scan: Scan, visitor: Visitor): Promise<boolean> {
-    if (this.#scans >= SCANS_MAX) throw new ApiError('THROTTLED', `this broker runs ${SCANS_MAX} searches already: try again later`);
+    if (this.#scans >= SCANS_MAX)
+      throw new ApiError(
+        'THROTTLED',
+        `this broker runs ${SCANS_MAX} searches already: try again later`,
+      );
     this.#scans++;
     try {
       while (scan.to < scan.end) if (!(await this.#step(scan, visitor))) return false;
@@ -71,34 +75,66 @@ export class Scanner {
   }
 
   /** At least the batch with this offset, if there is one. */
-  async read({ topicId, partition }: PartitionAddress, offset: number, upTo: ReadEnd, maxBytes = 1): Promise<FetchedBatches> {
+  async read(
+    { topicId, partition }: PartitionAddress,
+    offset: number,
+    upTo: ReadEnd,
+    maxBytes = 1,
+  ): Promise<FetchedBatches> {
     const at = { topicId, partition, offset, maxBytes, lastEpoch: undefined, damaged: false };
-    const [fetched] = await this.#deps.leaders.fetch(this.leaderOf(at), { partitions: [at], upTo, maxBytes, maxWaitMs: 0 });
+    const [fetched] = await this.#deps.leaders.fetch(this.leaderOf(at), {
+      partitions: [at],
+      upTo,
+      maxBytes,
+      maxWaitMs: 0,
+    });
     if (fetched?.kind === 'refused') throw new ApiError(fetched.code, fetched.message);
-    return fetched?.kind === 'records' ? fetched : { topicId, partition, kind: 'records', batches: new Uint8Array(), aborted: [] };
+    return fetched?.kind === 'records'
+      ? fetched
+      : { topicId, partition, kind: 'records', batches: new Uint8Array(), aborted: [] };
   }
 
   /** `next`: the offset after the records. Rejects if the first batch is damaged. */
-  async decode(fetched: FetchedBatches, from: number): Promise<{ readonly records: readonly ConsumedRecord[]; readonly next: number }> {
+  async decode(
+    fetched: FetchedBatches,
+    from: number,
+  ): Promise<{ readonly records: readonly ConsumedRecord[]; readonly next: number }> {
     const { batches, damage } = await this.#decoder.decode(fetched, from);
-    if (batches.length === 0 && damage !== undefined) throw new ApiError(damage.wireCode, `the batch at offset ${from} cannot be read: ${damage.message}`);
-    return { records: batches.flatMap(({ records }) => records), next: batches.at(-1)?.nextOffset ?? from };
+    if (batches.length === 0 && damage !== undefined)
+      throw new ApiError(
+        damage.wireCode,
+        `the batch at offset ${from} cannot be read: ${damage.message}`,
+      );
+    return {
+      records: batches.flatMap(({ records }) => records),
+      next: batches.at(-1)?.nextOffset ?? from,
+    };
   }
 
   leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
     const leader = partitionImage(this.#deps.image(), topicId, partition)?.leader ?? NO_BROKER;
     if (leader !== NO_BROKER) return leader;
-    throw new ApiError('LEADER_NOT_AVAILABLE', `partition ${partition} has no leader: try again later`);
+    throw new ApiError(
+      'LEADER_NOT_AVAILABLE',
+      `partition ${partition} has no leader: try again later`,
+    );
   }
 
-  async #step(scan: Scan, { untilMs, visit, guard = (slice) => slice() }: Visitor): Promise<boolean> {
+  async #step(
+    scan: Scan,
+    { untilMs, visit, guard = (slice) => slice() }: Visitor,
+  ): Promise<boolean> {
     const { clock } = this.#deps;
     const { records, next } = await this.inTurn(async () => {
       const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
       scan.bytes += fetched.batches.length;
       return this.decode(fetched, scan.to);
     });
-    if (next === scan.to) throw new ApiError('LEADER_NOT_AVAILABLE', `partition ${scan.partition} has nothing at offset ${next} now: try again later`);
+    if (next === scan.to)
+      throw new ApiError(
+        'LEADER_NOT_AVAILABLE',
+        `partition ${scan.partition} has nothing at offset ${next} now: try again later`,
+      );
     let at = 0;
     let goesOn = true;
     const slice = (): void => {
@@ -128,7 +164,8 @@ export class Scanner {
       const nowMs = clock.monotonicMs();
       const factor = PAUSE_FACTOR[nowMs - produces.lastArrivalMs < BUSY_MS ? 'busy' : 'idle'];
       // Anything much longer than a slice has mostly waited.
-      this.#readyMs = Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, 10 * SLICE_MS);
+      this.#readyMs =
+        Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, 10 * SLICE_MS);
     }
   }
 }

@@ -67,27 +67,46 @@ export class Search {
 
   constructor(deps: SearchDeps) {
     this.#deps = deps;
-    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#attempt(request), { lane: 'search' });
+    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#attempt(request), {
+      lane: 'search',
+    });
   }
 
   async run(caller: Caller, topic: TopicImage, request: SearchRequest): Promise<Found> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
     const parts = await Promise.all(
       [...this.#byLeader(topic, request)].map(([leader, covered]) =>
-        this.#atLeader(leader, { ...request, topic: topic.name, topicId: topic.id, covered }, request.budgetMs + ANSWER_MS).catch((error: unknown) => {
+        this.#atLeader(
+          leader,
+          { ...request, topic: topic.name, topicId: topic.id, covered },
+          request.budgetMs + ANSWER_MS,
+        ).catch((error: unknown) => {
           if (!(error instanceof ApiError) || !error.retriable) throw error;
           return nothingIn(covered.map((range) => ({ ...range, error: error.message })));
         }),
       ),
     );
     const records = parts.flatMap((part) => part.records);
-    const reached = new Map([request, ...parts].flatMap(({ covered }) => covered.map((range) => [range.partition, range] as const)));
+    const reached = new Map(
+      [request, ...parts].flatMap(({ covered }) =>
+        covered.map((range) => [range.partition, range] as const),
+      ),
+    );
     // Each leader may have used the whole limit. The next request finds the rest again.
-    const firstLeft = new Map(records.splice(request.limit).reverse().map(({ partition, offset }) => [partition, offset]));
-    const sum = (pick: (part: Found) => number): number => parts.reduce((total, part) => total + pick(part), 0);
+    const firstLeft = new Map(
+      records
+        .splice(request.limit)
+        .reverse()
+        .map(({ partition, offset }) => [partition, offset]),
+    );
+    const sum = (pick: (part: Found) => number): number =>
+      parts.reduce((total, part) => total + pick(part), 0);
     return {
       records,
-      covered: [...reached.values()].map((range) => ({ ...range, to: firstLeft.get(range.partition) ?? range.to })),
+      covered: [...reached.values()].map((range) => ({
+        ...range,
+        to: firstLeft.get(range.partition) ?? range.to,
+      })),
       scannedRecords: sum((part) => part.scannedRecords),
       scannedBytes: sum((part) => part.scannedBytes),
       celErrors: sum((part) => part.celErrors),
@@ -96,8 +115,12 @@ export class Search {
   }
 
   /** The partition of a key comes first, but is only a guess: clients hash in different ways. */
-  #byLeader(topic: TopicImage, { covered, filter: { key } }: SearchRequest): ReadonlyMap<BrokerId, readonly Covered[]> {
-    const likely = key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
+  #byLeader(
+    topic: TopicImage,
+    { covered, filter: { key } }: SearchRequest,
+  ): ReadonlyMap<BrokerId, readonly Covered[]> {
+    const likely =
+      key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
     // This broker checks the filter even if there is nothing to search.
     const byLeader = new Map<BrokerId, Covered[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
@@ -137,13 +160,19 @@ export class Search {
     };
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
-      const goesOn = await scanner.scan(scan, { untilMs, visit, guard }).catch(async (error: unknown) => {
-        if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
-        scan.error = messageOf(error);
-        // Retention was faster.
-        if (error.code === 'OFFSET_OUT_OF_RANGE') scan.to = Math.min(scan.end, Math.max(scan.to, await offsets.find(topic, range.partition, EARLIEST)));
-        return clock.monotonicMs() < untilMs;
-      });
+      const goesOn = await scanner
+        .scan(scan, { untilMs, visit, guard })
+        .catch(async (error: unknown) => {
+          if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
+          scan.error = messageOf(error);
+          // Retention was faster.
+          if (error.code === 'OFFSET_OUT_OF_RANGE')
+            scan.to = Math.min(
+              scan.end,
+              Math.max(scan.to, await offsets.find(topic, range.partition, EARLIEST)),
+            );
+          return clock.monotonicMs() < untilMs;
+        });
       found.scannedBytes += scan.bytes;
       found.covered.push({ ...range, to: scan.to, error: scan.error });
       if (!goesOn) break;
@@ -152,4 +181,10 @@ export class Search {
   }
 }
 
-const nothingIn = (covered: Covered[]): Found => ({ records: [], covered, scannedRecords: 0, scannedBytes: 0, celErrors: 0 });
+const nothingIn = (covered: Covered[]): Found => ({
+  records: [],
+  covered,
+  scannedRecords: 0,
+  scannedBytes: 0,
+  celErrors: 0,
+});

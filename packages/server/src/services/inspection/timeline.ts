@@ -9,7 +9,19 @@ const EVENTS_MAX = 500;
 const TOGETHER_MS = 3_000;
 
 type Departure = 'died' | 'silent' | 'stopped';
-type Kind = Departure | 'up' | 'removed' | 'controller' | 'handedBack' | 'behind' | 'caughtUp' | 'offline' | 'created' | 'deleted' | 'moving' | 'moved';
+type Kind =
+  | Departure
+  | 'up'
+  | 'removed'
+  | 'controller'
+  | 'handedBack'
+  | 'behind'
+  | 'caughtUp'
+  | 'offline'
+  | 'created'
+  | 'deleted'
+  | 'moving'
+  | 'moved';
 
 export interface ClusterEvent {
   readonly kind: Kind;
@@ -28,19 +40,36 @@ export interface ToldEvent {
 }
 
 const some = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
-const topics = ({ topic, count }: ClusterEvent): string => (count === 1 && topic !== undefined ? `Topic ${topic}` : some(count, 'topic'));
-const moved = (count: number, more = ''): string => (count === 0 ? '' : `; ${some(count, 'leader')} moved${more}`);
+const topics = ({ topic, count }: ClusterEvent): string =>
+  count === 1 && topic !== undefined ? `Topic ${topic}` : some(count, 'topic');
+const moved = (count: number, more = ''): string =>
+  count === 0 ? '' : `; ${some(count, 'leader')} moved${more}`;
 
-const WORDS: Readonly<Record<Kind, readonly [ToldEvent['level'], (event: ClusterEvent) => string]>> = {
-  died: ['bad', ({ broker, count, timeMs, lastMs }) => `Broker ${broker} died${moved(count, ` in ${Math.round(lastMs - timeMs)} ms`)}`],
+const WORDS: Readonly<
+  Record<Kind, readonly [ToldEvent['level'], (event: ClusterEvent) => string]>
+> = {
+  died: [
+    'bad',
+    ({ broker, count, timeMs, lastMs }) =>
+      `Broker ${broker} died${moved(count, ` in ${Math.round(lastMs - timeMs)} ms`)}`,
+  ],
   silent: ['bad', ({ broker, count }) => `Broker ${broker} stopped answering${moved(count)}`],
   stopped: ['warning', ({ broker, count }) => `Broker ${broker} shut down${moved(count)}`],
   up: ['good', ({ broker }) => `Broker ${broker} is up`],
   removed: ['info', ({ broker }) => `Broker ${broker} was removed`],
   controller: ['info', ({ broker }) => `Node ${broker} is the active controller`],
-  handedBack: ['good', ({ broker, count }) => `${some(count, 'leader')} handed back to broker ${broker}`],
-  behind: ['warning', ({ broker, count }) => `${some(count, 'replica')} on broker ${broker} fell behind`],
-  caughtUp: ['good', ({ broker, count }) => `${some(count, 'replica')} on broker ${broker} caught up`],
+  handedBack: [
+    'good',
+    ({ broker, count }) => `${some(count, 'leader')} handed back to broker ${broker}`,
+  ],
+  behind: [
+    'warning',
+    ({ broker, count }) => `${some(count, 'replica')} on broker ${broker} fell behind`,
+  ],
+  caughtUp: [
+    'good',
+    ({ broker, count }) => `${some(count, 'replica')} on broker ${broker} caught up`,
+  ],
   offline: ['bad', ({ count }) => `${some(count, 'partition')} went offline`],
   created: ['info', (event) => `${topics(event)} created`],
   deleted: ['info', (event) => `${topics(event)} deleted`],
@@ -79,13 +108,15 @@ export class Timeline {
   }
 
   controllerChanged(id: number): void {
-    if (this.#events.findLast(({ kind }) => kind === 'controller')?.broker !== id) this.#add('controller', id);
+    if (this.#events.findLast(({ kind }) => kind === 'controller')?.broker !== id)
+      this.#add('controller', id);
   }
 
   imageChanged(delta: MetadataDelta, image: ClusterImage): void {
     for (const broker of delta.brokers) this.#brokerChanged(broker);
     for (const { id } of delta.removedBrokers) this.#add('removed', id);
-    for (const { name, internal } of delta.createdTopics) if (!internal) this.#count('created', NO_BROKER, name);
+    for (const { name, internal } of delta.createdTopics)
+      if (!internal) this.#count('created', NO_BROKER, name);
     for (const { name } of delta.removedTopics) this.#count('deleted', NO_BROKER, name);
     for (const partition of delta.partitions) this.#partitionChanged(partition, image);
   }
@@ -96,18 +127,26 @@ export class Timeline {
     const lostMs = this.lostMs.get(id);
     this.lostMs.delete(id);
     if (!wasUp) this.#add('up', id);
-    else this.#departures.set(id, this.#add(shuttingDown ? 'stopped' : lostMs === undefined ? 'silent' : 'died', id, lostMs));
+    else
+      this.#departures.set(
+        id,
+        this.#add(shuttingDown ? 'stopped' : lostMs === undefined ? 'silent' : 'died', id, lostMs),
+      );
   }
 
   #partitionChanged({ before, after }: PartitionDelta, image: ClusterImage): void {
     if (before === undefined) return;
-    if ((before.move === undefined) !== (after.move === undefined)) return this.#count(after.move ? 'moving' : 'moved', NO_BROKER);
+    if ((before.move === undefined) !== (after.move === undefined))
+      return this.#count(after.move ? 'moving' : 'moved', NO_BROKER);
     for (const replica of after.replicas) {
       const isInSync = after.isr.includes(replica);
-      if (isInSync !== before.isr.includes(replica) && isEligible(image, replica)) this.#count(isInSync ? 'caughtUp' : 'behind', replica);
+      if (isInSync !== before.isr.includes(replica) && isEligible(image, replica))
+        this.#count(isInSync ? 'caughtUp' : 'behind', replica);
     }
     if (before.leader === after.leader || before.leader === NO_BROKER) return;
-    const departure = isEligible(image, before.leader) ? undefined : this.#departures.get(before.leader);
+    const departure = isEligible(image, before.leader)
+      ? undefined
+      : this.#departures.get(before.leader);
     if (after.leader === NO_BROKER) this.#count('offline', NO_BROKER);
     else if (departure !== undefined) this.#extend(departure);
     else if (after.leader === after.replicas[0]) this.#count('handedBack', after.leader);

@@ -19,14 +19,20 @@ export function trafficMeter({ clock, metrics }: Pick<Ports, 'clock' | 'metrics'
     const before = known.get(name);
     const now = metrics.read?.(name) ?? [];
     known.set(name, new Map(now.map(({ labels, value }) => [JSON.stringify(labels), value])));
-    return now.map(({ labels = {}, value }) => ({ labels, value: Math.max(0, value - (before?.get(JSON.stringify(labels)) ?? 0)) }));
+    return now.map(({ labels = {}, value }) => ({
+      labels,
+      value: Math.max(0, value - (before?.get(JSON.stringify(labels)) ?? 0)),
+    }));
   };
   let lastMs = clock.monotonicMs();
   return () => {
     const seconds = Math.max(1, clock.monotonicMs() - lastMs) / 1000;
     lastMs = clock.monotonicMs();
-    const rate = (name: string): number => rounded(growth(name).reduce((sum, { value }) => sum + value, 0) / seconds);
-    const buckets = growth('relevo_produce_seconds').filter(({ labels }) => labels?.['le'] !== undefined);
+    const rate = (name: string): number =>
+      rounded(growth(name).reduce((sum, { value }) => sum + value, 0) / seconds);
+    const buckets = growth('relevo_produce_seconds').filter(
+      ({ labels }) => labels?.['le'] !== undefined,
+    );
     return {
       bytesIn: rate('relevo_produce_bytes_total'),
       bytesOut: rate('relevo_fetch_bytes_total'),
@@ -45,7 +51,8 @@ function quantileMs(buckets: readonly Measured[], part: number): number | undefi
   let [lowMs, below] = [0, 0];
   for (const { labels, value } of buckets.slice(0, -1)) {
     const highMs = 1000 * Number(labels?.['le']);
-    if (value >= rank) return rounded(lowMs + ((highMs - lowMs) * (rank - below)) / (value - below));
+    if (value >= rank)
+      return rounded(lowMs + ((highMs - lowMs) * (rank - below)) / (value - below));
     [lowMs, below] = [highMs, value];
   }
   return lowMs;

@@ -115,19 +115,20 @@ export class PlainConsumer {
     }
     const common = typeof from === 'object' && 'offset' in from ? from : undefined;
     this.#positions = wanted.map((partition) => {
- const at = request.positions.get(partition) ?? common;
- return {
-      partition,
-      offset: at?.offset,
-      endOffset: undefined,
-      isInLog: false,
-      lastEpoch: at === undefined || at.leaderEpoch < 0 ? undefined : at.leaderEpoch,
-      busy: false,
-      failures: 0,
-      failsSinceMs: undefined,
-      refetches: 0,
-      mustReportDamage: false,
-    };});
+      const at = request.positions.get(partition) ?? common;
+      return {
+        partition,
+        offset: at?.offset,
+        endOffset: undefined,
+        isInLog: false,
+        lastEpoch: at === undefined || at.leaderEpoch < 0 ? undefined : at.leaderEpoch,
+        busy: false,
+        failures: 0,
+        failsSinceMs: undefined,
+        refetches: 0,
+        mustReportDamage: false,
+      };
+    });
   }
 
   start(): void {
@@ -321,7 +322,9 @@ export class PlainConsumer {
     const { offset = 0, endOffset = Infinity, lastEpoch = -1 } = position;
     // The fetch may have gone past the end, but those records were not sent.
     const isPast = offset > endOffset && offset > before;
-    const next = isPast ? { offset: Math.max(endOffset, before), leaderEpoch: -1 } : { offset, leaderEpoch: lastEpoch };
+    const next = isPast
+      ? { offset: Math.max(endOffset, before), leaderEpoch: -1 }
+      : { offset, leaderEpoch: lastEpoch };
     this.#sink.advanced?.(next, position.partition);
     // The records before the damage were sent, and may be all that the client wants.
     if (damage === undefined || this.#hasEnough()) return;

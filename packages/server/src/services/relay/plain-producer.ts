@@ -124,7 +124,12 @@ export class PlainProducer {
     return receipts.map((each) => ({ ...each, timestampMs: stored }));
   }
 
-  async writeNumbered(topic: TopicImage, call: Call, portion: Portion, numbers: CallNumbers): Promise<Written> {
+  async writeNumbered(
+    topic: TopicImage,
+    call: Call,
+    portion: Portion,
+    numbers: CallNumbers,
+  ): Promise<Written> {
     const lane = this.#lane(topic, portion.partition);
     assertRoomInAll(this.#held, [portion]);
     lane.queue.assertRoomFor([portion]);
@@ -141,7 +146,12 @@ export class PlainProducer {
   layoutOf(topic: TopicImage): Layout {
     const partitions = topic.partitions.length;
     const batchBytes = this.#limitOf(topic).bytes;
-    return { partitions, unkeyed: this.#turn++ % partitions, wallMs: this.#deps.clock.wallMs(), batchBytes };
+    return {
+      partitions,
+      unkeyed: this.#turn++ % partitions,
+      wallMs: this.#deps.clock.wallMs(),
+      batchBytes,
+    };
   }
 
   #limitOf(topic: TopicImage): SizeLimit {

@@ -15,10 +15,17 @@ export interface Layout {
 }
 
 /** The records of one call for one batch. */
-export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & { readonly partition: number };
+export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & {
+  readonly partition: number;
+};
 
 /** Keeps the order within each partition. `advice`: what to do about a record that is too large. */
-export function portionsOf(topic: string, records: readonly PlainRecord[], layout: Layout, advice = 'see its max.message.bytes'): Portion[] {
+export function portionsOf(
+  topic: string,
+  records: readonly PlainRecord[],
+  layout: Layout,
+  advice = 'see its max.message.bytes',
+): Portion[] {
   const limit = { topic, bytes: layout.batchBytes, advice };
   const byPartition = new Map<number, JobRecord[]>();
   records.forEach((record, index) => {
@@ -33,8 +40,13 @@ export function portionsOf(topic: string, records: readonly PlainRecord[], layou
   );
 }
 
-function partitionOf(topic: string, { partition, key }: PlainRecord, { partitions, unkeyed }: Layout): number {
-  if (partition === undefined) return key === undefined ? unkeyed : partitionForKey(key, partitions);
+function partitionOf(
+  topic: string,
+  { partition, key }: PlainRecord,
+  { partitions, unkeyed }: Layout,
+): number {
+  if (partition === undefined)
+    return key === undefined ? unkeyed : partitionForKey(key, partitions);
   if (partition >= 0 && partition < partitions) return partition;
   const message = `${topic} has no partition ${partition}: it has 0 to ${partitions - 1}`;
   throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
@@ -42,7 +54,13 @@ function partitionOf(topic: string, { partition, key }: PlainRecord, { partition
 
 export const receiptsOf = (
   { partition, records }: Portion,
-  { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn, tokens }: Omit<Written, 'kind' | 'repeatedTimestampMs'>,
+  {
+    baseOffset,
+    leaderEpoch,
+    logAppendTimeMs,
+    syncedOn,
+    tokens,
+  }: Omit<Written, 'kind' | 'repeatedTimestampMs'>,
 ): Receipt[] =>
   records.map(({ timestampMs: own }, at): Receipt => {
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : own;

@@ -182,9 +182,15 @@ export class Logins {
   }
 
   /** A token that stands for a login with a password, so that a browser need not keep the password. */
-  newTicket({ credential, expiresMs }: Login): { readonly token: string; readonly expiresMs: number } {
+  newTicket({ credential, expiresMs }: Login): {
+    readonly token: string;
+    readonly expiresMs: number;
+  } {
     if (credential === undefined || expiresMs !== undefined) {
-      throw new ApiError('INVALID_REQUEST', 'only a login with a password gets a token: send the header "Authorization: Basic …"');
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'only a login with a password gets a token: send the header "Authorization: Basic …"',
+      );
     }
     const endMs = Math.floor(this.#deps.clock.wallMs()) + TICKET_MS;
     return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
@@ -194,7 +200,11 @@ export class Logins {
     const [, user = '', end] = ticket.split('.');
     const credential = this.credentialOf(Buffer.from(user, 'base64url').toString());
     const expiresMs = Number(end);
-    const isRight = (): boolean => this.#deps.cryptography.isEqual(Buffer.from(ticket), Buffer.from(this.#ticketOf(credential, expiresMs)));
+    const isRight = (): boolean =>
+      this.#deps.cryptography.isEqual(
+        Buffer.from(ticket),
+        Buffer.from(this.#ticketOf(credential, expiresMs)),
+      );
     const login = { ...(await this.withProof(applicant, 'PLAIN', credential, isRight)), expiresMs };
     this.#deps.sessions.check(login);
     return login;

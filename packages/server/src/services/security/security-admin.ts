@@ -102,8 +102,21 @@ export class SecurityAdmin {
     const records: SecurityRecord[] = [];
     for (const mechanism of SCRAM_MECHANISMS) {
       const salt = random.bytes(SALT_BYTES);
-      const saltedPassword = await cryptography.pbkdf2(hashOf(mechanism), password, salt, ITERATIONS_MIN);
-      records.push(passwordRecord(passwords, { user, mechanism, iterations: ITERATIONS_MIN, salt, saltedPassword }));
+      const saltedPassword = await cryptography.pbkdf2(
+        hashOf(mechanism),
+        password,
+        salt,
+        ITERATIONS_MIN,
+      );
+      records.push(
+        passwordRecord(passwords, {
+          user,
+          mechanism,
+          iterations: ITERATIONS_MIN,
+          salt,
+          saltedPassword,
+        }),
+      );
     }
     await this.alter(caller, ['credentials'], () => records);
   }

@@ -25,9 +25,17 @@ export interface StatelessServices {
   readonly jobTakes: JobTakes;
 }
 
-type Deps = CoordinatorsDeps & GroupLeasesDeps & GroupTakesDeps & JobTakesDeps & KeyedSendsDeps & PagesDeps;
+type Deps = CoordinatorsDeps &
+  GroupLeasesDeps &
+  GroupTakesDeps &
+  JobTakesDeps &
+  KeyedSendsDeps &
+  PagesDeps;
 
-export function createStateless(config: NodeConfig, deps: Omit<Deps, 'keys' | 'pages' | 'leases'>): StatelessServices & { readonly component: Component } {
+export function createStateless(
+  config: NodeConfig,
+  deps: Omit<Deps, 'keys' | 'pages' | 'leases'>,
+): StatelessServices & { readonly component: Component } {
   const keys = keyCoordinators(config, deps);
   const pages = new Pages(deps);
   const leases = new GroupLeases(deps);
@@ -49,7 +57,10 @@ export function createStateless(config: NodeConfig, deps: Omit<Deps, 'keys' | 'p
 function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<KeyCalls> {
   const replicationSetting = 'transaction.state.log.replication.factor';
   // An unfinished request relies on the logs to remember its producer.
-  const retentionMs = Math.min(config['http.idempotency.retention.ms'], config['producer.id.expiration.ms']);
+  const retentionMs = Math.min(
+    config['http.idempotency.retention.ms'],
+    config['producer.id.expiration.ms'],
+  );
   return new Coordinators<KeyCalls>(deps, {
     topic: '__relevo_idempotency',
     brokerId: brokerId(config['node.id']),

@@ -8,7 +8,11 @@ import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 
-export const NO_MEMBER: { readonly memberId: string; readonly memberEpoch: number; readonly instanceId: undefined } = { memberId: '', memberEpoch: -1, instanceId: undefined };
+export const NO_MEMBER: {
+  readonly memberId: string;
+  readonly memberEpoch: number;
+  readonly instanceId: undefined;
+} = { memberId: '', memberEpoch: -1, instanceId: undefined };
 export const NO_OFFSET = -1;
 
 export interface InGroup {
@@ -36,7 +40,10 @@ export interface GroupLeasesDeps {
 export class GroupLeases {
   readonly #deps: GroupLeasesDeps;
   /** Without a timer, its commit is under way. */
-  readonly #leases = new Map<string, { readonly id: string; readonly timer: TimerHandle | undefined }>();
+  readonly #leases = new Map<
+    string,
+    { readonly id: string; readonly timer: TimerHandle | undefined }
+  >();
 
   constructor(deps: GroupLeasesDeps) {
     this.#deps = deps;
@@ -44,7 +51,9 @@ export class GroupLeases {
 
   async progress(where: InGroup): Promise<GroupProgress> {
     const offsets = await this.#committed(where);
-    const leased = [...offsets.keys()].filter((partition) => this.#leases.has(keyOf(where, partition)));
+    const leased = [...offsets.keys()].filter((partition) =>
+      this.#leases.has(keyOf(where, partition)),
+    );
     return { offsets: [...offsets], leased };
   }
 
@@ -59,7 +68,10 @@ export class GroupLeases {
       granted = free.filter(([partition, from]) => offsets.get(partition) === from);
       return granted;
     } finally {
-      this.#release(taken, free.filter((span) => !granted.includes(span)));
+      this.#release(
+        taken,
+        free.filter((span) => !granted.includes(span)),
+      );
     }
   }
 
@@ -74,8 +86,18 @@ export class GroupLeases {
       // A repeat finds its work done.
       const open = spans.filter(([partition, , to]) => at(partition) !== to);
       if (open.some((span) => !free.includes(span) || at(span[0]) !== span[1])) return false;
-      const offsets = open.map(([partition, , offset]) => ({ topic, topicId, partition, offset, leaderEpoch: -1, metadata: '' }));
-      const [refusal] = offsets.length === 0 ? [] : await this.#deps.groups.callHere('commitOffsets', { group, offsets, ...NO_MEMBER });
+      const offsets = open.map(([partition, , offset]) => ({
+        topic,
+        topicId,
+        partition,
+        offset,
+        leaderEpoch: -1,
+        metadata: '',
+      }));
+      const [refusal] =
+        offsets.length === 0
+          ? []
+          : await this.#deps.groups.callHere('commitOffsets', { group, offsets, ...NO_MEMBER });
       if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
       return true;
     } finally {
@@ -95,7 +117,10 @@ export class GroupLeases {
     this.#release(taken, spans);
     for (const [partition] of spans) {
       const key = keyOf(taken, partition);
-      const timer = leaseMs === undefined ? undefined : this.#deps.timers.after(leaseMs, () => void this.#leases.delete(key));
+      const timer =
+        leaseMs === undefined
+          ? undefined
+          : this.#deps.timers.after(leaseMs, () => void this.#leases.delete(key));
       this.#leases.set(key, { id: taken.id, timer });
     }
   }
@@ -109,15 +134,26 @@ export class GroupLeases {
   }
 
   async #committed({ group, topic }: InGroup): Promise<ReadonlyMap<number, number>> {
-    const found = await this.#deps.groups.callHere('describeGroup', { group }).catch((error: unknown) => {
-      if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return { members: [], partitions: [] };
-      throw error;
-    });
+    const found = await this.#deps.groups
+      .callHere('describeGroup', { group })
+      .catch((error: unknown) => {
+        if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND')
+          return { members: [], partitions: [] };
+        throw error;
+      });
     if (found.members.length > 0) {
-      throw new ApiError('NON_EMPTY_GROUP', `group "${group}" has members, which own its partitions: stop them, or use another group`);
+      throw new ApiError(
+        'NON_EMPTY_GROUP',
+        `group "${group}" has members, which own its partitions: stop them, or use another group`,
+      );
     }
-    return new Map(found.partitions.flatMap((at) => (at.topic === topic && at.committed ? [[at.partition, at.committed.offset]] : [])));
+    return new Map(
+      found.partitions.flatMap((at) =>
+        at.topic === topic && at.committed ? [[at.partition, at.committed.offset]] : [],
+      ),
+    );
   }
 }
 
-const keyOf = ({ group, topic }: InGroup, partition: number): string => `${partitionName(topic, partition)} ${group}`;
+const keyOf = ({ group, topic }: InGroup, partition: number): string =>
+  `${partitionName(topic, partition)} ${group}`;

@@ -51,7 +51,9 @@ export class GroupTakes {
     const { leases } = deps;
     this.#deps = deps;
     this.#progress = atCoordinator(deps, 'leases.progress', (where) => leases.progress(where));
-    this.#acquire = atCoordinator(deps, 'leases.acquire', (taken) => leases.acquire(taken, taken.leaseMs));
+    this.#acquire = atCoordinator(deps, 'leases.acquire', (taken) =>
+      leases.acquire(taken, taken.leaseMs),
+    );
     this.#commit = atCoordinator(deps, 'leases.commit', (taken) => leases.commit(taken));
   }
 
@@ -73,7 +75,8 @@ export class GroupTakes {
   async commit(caller: Caller, taken: Taken): Promise<void> {
     this.#check(caller, taken);
     if (await this.#commit(taken)) return;
-    const message = 'nothing was committed: the lease has ended and another take has got these records, or the offsets of the group have moved. Take again';
+    const message =
+      'nothing was committed: the lease has ended and another take has got these records, or the offsets of the group have moved. Take again';
     throw new ApiError('INVALID_RECORD_STATE', message);
   }
 
@@ -83,25 +86,45 @@ export class GroupTakes {
     checkGroupId(group);
   }
 
-  async #round(caller: Caller, topic: TopicImage, request: GroupTake): Promise<TakenRecords | 'nothing' | 'again'> {
+  async #round(
+    caller: Caller,
+    topic: TopicImage,
+    request: GroupTake,
+  ): Promise<TakenRecords | 'nothing' | 'again'> {
     const { pages, random, timers } = this.#deps;
-    const take = { group: request.group, topic: topic.name, topicId: topic.id, id: uuidFromBytes(random.bytes(16)) };
+    const take = {
+      group: request.group,
+      topic: topic.name,
+      topicId: topic.id,
+      id: uuidFromBytes(random.bytes(16)),
+    };
     const { offsets, leased } = await this.#progress(take);
     const committed = new Map(offsets);
-    if (committed.size < topic.partitions.length) return this.#place(take, topic, committed, request);
+    if (committed.size < topic.partitions.length)
+      return this.#place(take, topic, committed, request);
     const free = offsets.filter(([partition]) => !leased.includes(partition));
     if (free.length === 0) await pause(timers, request.waitMs);
     free.push(...free.splice(0, Math.floor(random.float() * free.length)));
-    const positions = new Map(free.map(([partition, offset]) => [partition, { offset, leaderEpoch: -1 }]));
-    const page = await pages.read(caller, { ...request, topic, positions, upTo: 'stable' }).catch((error: unknown) => {
-      if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
-    });
+    const positions = new Map(
+      free.map(([partition, offset]) => [partition, { offset, leaderEpoch: -1 }]),
+    );
+    const page = await pages
+      .read(caller, { ...request, topic, positions, upTo: 'stable' })
+      .catch((error: unknown) => {
+        if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+      });
     if (page === undefined) return this.#place(take, topic, committed, request);
     const read = free
-      .map(([partition, from]) => [partition, from, page.positions.get(partition)?.offset ?? from] as const)
+      .map(
+        ([partition, from]) =>
+          [partition, from, page.positions.get(partition)?.offset ?? from] as const,
+      )
       .filter(([, from, to]) => to > from);
     if (read.length === 0) return 'nothing';
-    const taken = { ...take, spans: await this.#acquire({ ...take, spans: read, leaseMs: request.leaseMs }) };
+    const taken = {
+      ...take,
+      spans: await this.#acquire({ ...take, spans: read, leaseMs: request.leaseMs }),
+    };
     const granted = new Set(taken.spans.map(([partition]) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
     // Markers and aborted records need no caller.
@@ -112,10 +135,17 @@ export class GroupTakes {
   }
 
   /** Commits an offset for each partition that has none, or one that is not in its log any more. */
-  async #place(take: Omit<Taken, 'spans'>, topic: TopicImage, committed: ReadonlyMap<number, number>, { start }: GroupTake): Promise<'again'> {
+  async #place(
+    take: Omit<Taken, 'spans'>,
+    topic: TopicImage,
+    committed: ReadonlyMap<number, number>,
+    { start }: GroupTake,
+  ): Promise<'again'> {
     const { pages } = this.#deps;
     // A partition that was added later is read from its beginning.
-    const ranges = await (committed.size === 0 ? pages.ranges(topic, start) : pages.ranges(topic, 'earliest', undefined, 'committed'));
+    const ranges = await (committed.size === 0
+      ? pages.ranges(topic, start)
+      : pages.ranges(topic, 'earliest', undefined, 'committed'));
     const spans = ranges.flatMap(({ partition, from, end }) => {
       const offset = committed.get(partition) ?? NO_OFFSET;
       return offset < from || offset > end ? [[partition, offset, from] as const] : [];
@@ -132,5 +162,6 @@ export function atCoordinator<Request extends { readonly group: string }, Respon
   handler: (request: Request) => Promise<Response>,
 ): (request: Request) => Promise<Response> {
   const call = deps.brokerCalls.define(name, handler);
-  return (request) => patiently(deps, async () => call((await deps.groups.locate(request.group)).brokerId, request));
+  return (request) =>
+    patiently(deps, async () => call((await deps.groups.locate(request.group)).brokerId, request));
 }

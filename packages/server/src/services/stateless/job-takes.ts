@@ -65,7 +65,9 @@ export class JobTakes {
 
   constructor(deps: JobTakesDeps) {
     this.#deps = deps;
-    this.#untilMetadata = deps.brokerCalls.define('untilMetadata', (wanted) => deps.admin.untilImage(({ index }) => index >= wanted));
+    this.#untilMetadata = deps.brokerCalls.define('untilMetadata', (wanted) =>
+      deps.admin.untilImage(({ index }) => index >= wanted),
+    );
   }
 
   async take(caller: Caller, request: JobTake): Promise<readonly TakenJob[]> {
@@ -76,9 +78,16 @@ export class JobTakes {
     while (!signal.aborted) {
       await this.#join(caller, request);
       const topicId = checkReadable(this.#deps, caller, topic);
-      const partitions = [image().topicsById.get(topicId)?.partitions.map((_, partition) => ({ topicId, partition })) ?? []];
+      const partitions = [
+        image()
+          .topicsById.get(topicId)
+          ?.partitions.map((_, partition) => ({ topicId, partition })) ?? [],
+      ];
       const maxWaitMs = Math.min(WAIT_MS, Math.max(0, endMs - clock.monotonicMs()));
-      const outcome = await this.#acquire({ ...holder, partitions, maxRecords, maxBytes: PAGE_BYTES, isStrict: true, maxWaitMs }, signal);
+      const outcome = await this.#acquire(
+        { ...holder, partitions, maxRecords, maxBytes: PAGE_BYTES, isStrict: true, maxWaitMs },
+        signal,
+      );
       if (signal.aborted) {
         giveBack(sharesOfLeaders, holder, outcome.partitions);
         break;
@@ -97,13 +106,20 @@ export class JobTakes {
   }
 
   /** Resolves when the change is replicated. After REQUEST_TIMED_OUT the outcome is unknown. */
-  async acknowledge(caller: Caller, group: string, { member, offset, ...at }: JobLock, given: JobAction): Promise<void> {
+  async acknowledge(
+    caller: Caller,
+    group: string,
+    { member, offset, ...at }: JobLock,
+    given: JobAction,
+  ): Promise<void> {
     const { access, topics, sharesOfLeaders } = this.#deps;
     access.check(caller, 'takeJobs', 'group', group);
     const action = topics.refusal(caller, 'takeJobs', at) ?? checkedAction(given);
     const refusal = await new Promise<Refusal | undefined>((done) => {
       if ('code' in action) return done(action);
-      const acknowledgements = [{ firstOffset: offset, lastOffset: offset, ...shareAction(action) }];
+      const acknowledgements = [
+        { firstOffset: offset, lastOffset: offset, ...shareAction(action) },
+      ];
       return sharesOfLeaders.acknowledge({ caller, group, member, at, acknowledgements }, done);
     });
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
@@ -115,30 +131,55 @@ export class JobTakes {
 
   #acquire(request: OfCaller<AcquireRequest>, signal: AbortSignal): Promise<AcquireOutcome> {
     let cancel = (): void => undefined;
-    const outcome = new Promise<AcquireOutcome>((done) => (cancel = this.#deps.sharesOfLeaders.acquire(request, done)));
+    const outcome = new Promise<AcquireOutcome>(
+      (done) => (cancel = this.#deps.sharesOfLeaders.acquire(request, done)),
+    );
     signal.addEventListener('abort', cancel);
     return outcome.finally(() => signal.removeEventListener('abort', cancel));
   }
 
-  async #decode(holder: OfCaller<ShareMember>, { partitions, lockDurationMs: lockMs }: AcquireOutcome): Promise<TakenJob[]> {
+  async #decode(
+    holder: OfCaller<ShareMember>,
+    { partitions, lockDurationMs: lockMs }: AcquireOutcome,
+  ): Promise<TakenJob[]> {
     const { codecs, sharesOfLeaders } = this.#deps;
     const jobs: TakenJob[] = [];
     let bytesMax = PAGE_BYTES;
     for (const part of partitions) {
       if (part.kind !== 'acquired') continue;
-      const { runs, bytes, rest } = await decodeJobs(part, { bytesMax, receiveBytesMax: RPC_MESSAGE_BYTES_MAX }, codecs);
+      const { runs, bytes, rest } = await decodeJobs(
+        part,
+        { bytesMax, receiveBytesMax: RPC_MESSAGE_BYTES_MAX },
+        codecs,
+      );
       bytesMax -= bytes;
       // If this fails, their locks expire.
-      if (rest.length > 0) sharesOfLeaders.acknowledge({ ...holder, at: part.at, acknowledgements: rest }, () => undefined);
+      if (rest.length > 0)
+        sharesOfLeaders.acknowledge(
+          { ...holder, at: part.at, acknowledgements: rest },
+          () => undefined,
+        );
       for (const { attempt, records } of runs) {
-        for (const record of records) jobs.push({ record, attempt, lockMs, lock: { member: holder.member, offset: record.offset, ...part.at } });
+        for (const record of records)
+          jobs.push({
+            record,
+            attempt,
+            lockMs,
+            lock: { member: holder.member, offset: record.offset, ...part.at },
+          });
       }
     }
     return jobs;
   }
 
   async #join(caller: Caller, { group, topic }: InGroup): Promise<void> {
-    const wanted = { group, topics: [topic], prioritized: false, settings: new Map<string, string>(), clientId: caller.protocol };
+    const wanted = {
+      group,
+      topics: [topic],
+      prioritized: false,
+      settings: new Map<string, string>(),
+      clientId: caller.protocol,
+    };
     const admit = (): void => admitWorker(this.#deps, caller, wanted);
     admit();
     const key = `${topic} ${group}`;

@@ -49,7 +49,12 @@ export class KeyReused extends ApiError {}
 interface Plan extends Layout, NewProducer {
   readonly digest: string;
   /** For each batch, once all are written. */
-  readonly written?: readonly (readonly [baseOffset: number, leaderEpoch: number, logAppendTimeMs: number, syncedOn: readonly number[]])[];
+  readonly written?: readonly (readonly [
+    baseOffset: number,
+    leaderEpoch: number,
+    logAppendTimeMs: number,
+    syncedOn: readonly number[],
+  ])[];
 }
 
 interface Batch extends Portion {
@@ -77,8 +82,12 @@ export class KeyedSends {
     const { access, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic);
-    const key = this.#digest(utf8Encode(JSON.stringify([userOf(caller.principal), topic.id, request.key])));
-    const digest = this.#digest(utf8Encode(request.source.map((part) => this.#digest(part)).join()));
+    const key = this.#digest(
+      utf8Encode(JSON.stringify([userOf(caller.principal), topic.id, request.key])),
+    );
+    const digest = this.#digest(
+      utf8Encode(request.source.map((part) => this.#digest(part)).join()),
+    );
     const own = this.#idle.pop() ?? (await patiently(this.#deps, () => producerIds.take()));
     const wanted = { digest, ...own, ...relay.producer.layoutOf(topic) };
     // Invalid records must not use the key up.
@@ -87,7 +96,10 @@ export class KeyedSends {
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
     if (!isOwn) this.#recycle(own);
     if (plan.digest !== digest) {
-      throw new KeyReused('INVALID_REQUEST', 'this idempotency key was used for other records: repeat that request unchanged, or use a new key');
+      throw new KeyReused(
+        'INVALID_REQUEST',
+        'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
+      );
     }
     if (!isOwn) batches = batchesOf(topic, request.records, plan);
     if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
@@ -95,12 +107,21 @@ export class KeyedSends {
     return this.#receipts(topic, batches, plan, request);
   }
 
-  async #carryOut(key: string, plan: Plan, topic: TopicImage, batches: readonly Batch[]): Promise<Plan> {
+  async #carryOut(
+    key: string,
+    plan: Plan,
+    topic: TopicImage,
+    batches: readonly Batch[],
+  ): Promise<Plan> {
     const { relay, clock } = this.#deps;
     const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
     try {
-      const answers = await Promise.all(batches.map((batch) => relay.producer.writeNumbered(topic, call, batch, batch.numbers)));
-      const written = answers.map((one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const);
+      const answers = await Promise.all(
+        batches.map((batch) => relay.producer.writeNumbered(topic, call, batch, batch.numbers)),
+      );
+      const written = answers.map(
+        (one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const,
+      );
       return await this.#swap(key, { ...plan, written }, plan);
     } catch (error) {
       // Another attempt may have finished, and its producer id have gone on.
@@ -110,14 +131,24 @@ export class KeyedSends {
     }
   }
 
-  #receipts(topic: TopicImage, batches: readonly Batch[], { written }: Plan, { receiptTokens }: KeyedSend): Receipt[] {
+  #receipts(
+    topic: TopicImage,
+    batches: readonly Batch[],
+    { written }: Plan,
+    { receiptTokens }: KeyedSend,
+  ): Receipt[] {
     const { crc32c } = this.#deps;
     const receipts: Receipt[] = [];
     for (const [at, batch] of batches.entries()) {
-      const [baseOffset, leaderEpoch, logAppendTimeMs, syncedOn] = defined(written?.[at], 'the offset of a written batch');
+      const [baseOffset, leaderEpoch, logAppendTimeMs, syncedOn] = defined(
+        written?.[at],
+        'the offset of a written batch',
+      );
       const answer = { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn };
       const place = { topic: topic.name, topicId: topic.id, partition: batch.partition };
-      const tokens = receiptTokens ? tokensOf({ ...place, bytes: buildBatch([batch], batch.numbers, crc32c) }, answer, crc32c) : undefined;
+      const tokens = receiptTokens
+        ? tokensOf({ ...place, bytes: buildBatch([batch], batch.numbers, crc32c) }, answer, crc32c)
+        : undefined;
       const made = receiptsOf(batch, { tokens, ...answer });
       batch.records.forEach(({ index }, i) => (receipts[index] = defined(made[i], 'a receipt')));
     }
@@ -125,9 +156,15 @@ export class KeyedSends {
   }
 
   async #swap(key: string, plan: Plan, expected?: Plan): Promise<Plan> {
-    const swap = { key, value: JSON.stringify(plan), ...(expected && { expected: JSON.stringify(expected) }) };
+    const swap = {
+      key,
+      value: JSON.stringify(plan),
+      ...(expected && { expected: JSON.stringify(expected) }),
+    };
     // Only this class writes the values.
-    return JSON.parse(await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', swap))) as Plan;
+    return JSON.parse(
+      await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', swap)),
+    ) as Plan;
   }
 
   #recycle({ id, epoch }: NewProducer): void {

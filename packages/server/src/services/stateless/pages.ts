@@ -71,17 +71,30 @@ export class Pages {
   }
 
   /** From `start` to the present end. `partitions` default: all. */
-  async ranges(topic: TopicImage, start: Start, partitions?: readonly number[], upTo: ReadEnd = 'stable'): Promise<OffsetRange[]> {
+  async ranges(
+    topic: TopicImage,
+    start: Start,
+    partitions?: readonly number[],
+    upTo: ReadEnd = 'stable',
+  ): Promise<OffsetRange[]> {
     const wanted = [...new Set(partitions ?? topic.partitions.keys())];
     for (const partition of wanted) checkPartition(topic, partition);
     return Promise.all(
       wanted.map(async (partition) => {
-        const find = (what: number): Promise<number> => this.#deps.offsets.find(topic.name, partition, what, upTo);
+        const find = (what: number): Promise<number> =>
+          this.#deps.offsets.find(topic.name, partition, what, upTo);
         const isTime = typeof start === 'object' && 'timestampMs' in start;
-        const [first, end] = await Promise.all([find(isTime ? start.timestampMs : EARLIEST), find(LATEST)]);
+        const [first, end] = await Promise.all([
+          find(isTime ? start.timestampMs : EARLIEST),
+          find(LATEST),
+        ]);
         if (start === 'latest' || first < 0) return { partition, from: end, end };
         const offset = start === 'earliest' || isTime ? first : start.offset;
-        return { partition, from: Math.min(end, Math.max(first, offset < 0 ? end + offset : offset)), end };
+        return {
+          partition,
+          from: Math.min(end, Math.max(first, offset < 0 ? end + offset : offset)),
+          end,
+        };
       }),
     );
   }
@@ -90,9 +103,14 @@ export class Pages {
   async read(caller: Caller, request: PageRequest): Promise<Page> {
     const { topic, positions, limit, upTo, waitMs } = request;
     for (const partition of positions.keys()) checkPartition(topic, partition);
-    const led = [...positions.keys()].filter((partition) => topic.partitions[partition]?.leader !== NO_BROKER);
+    const led = [...positions.keys()].filter(
+      (partition) => topic.partitions[partition]?.leader !== NO_BROKER,
+    );
     const ends = await Promise.all(
-      led.map(async (partition) => [partition, await this.#deps.offsets.find(topic.name, partition, LATEST, upTo)] as const),
+      led.map(
+        async (partition) =>
+          [partition, await this.#deps.offsets.find(topic.name, partition, LATEST, upTo)] as const,
+      ),
     );
     const backlogs = (at: Positions): (readonly [number, number])[] =>
       ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
@@ -105,9 +123,15 @@ export class Pages {
     }
     const isLed = led.length === positions.size;
     const stopAtEnd = chosen.length > 0 || waitMs === 0;
-    if (positions.size === 0 || (chosen.length === 0 && stopAtEnd && isLed)) return { records: [], positions, atEnd: true };
-    const page = await this.#collect(caller, request, { partitions: chosen.length > 0 ? chosen : [...positions.keys()], stopAtEnd });
-    const isRead = stopAtEnd ? backlogs(page.positions).every(([, left]) => left <= 0) : page.records.length === 0;
+    if (positions.size === 0 || (chosen.length === 0 && stopAtEnd && isLed))
+      return { records: [], positions, atEnd: true };
+    const page = await this.#collect(caller, request, {
+      partitions: chosen.length > 0 ? chosen : [...positions.keys()],
+      stopAtEnd,
+    });
+    const isRead = stopAtEnd
+      ? backlogs(page.positions).every(([, left]) => left <= 0)
+      : page.records.length === 0;
     return { ...page, atEnd: isLed && isRead };
   }
 
@@ -143,18 +167,29 @@ export class Pages {
           bytes += sizeOf(record);
         }
         const last = records.at(-1);
-        if (last !== undefined) advanced({ offset: last.offset + 1, leaderEpoch: last.leaderEpoch }, last.partition);
+        if (last !== undefined)
+          advanced({ offset: last.offset + 1, leaderEpoch: last.leaderEpoch }, last.partition);
         if (isFull() || !what.stopAtEnd) end();
         return true;
       };
-      const consumer = relay.consume(caller, { topic: topic.name, positions: from, upTo, ...what }, { records: take, advanced, end });
+      const consumer = relay.consume(
+        caller,
+        { topic: topic.name, positions: from, upTo, ...what },
+        { records: take, advanced, end },
+      );
       const timer = what.stopAtEnd ? undefined : timers.after(signal.aborted ? 0 : waitMs, stop);
       signal.addEventListener('abort', stop);
     });
   }
 }
 
-export function checkPartition({ name, partitions: { length } }: TopicImage, partition: number): void {
+export function checkPartition(
+  { name, partitions: { length } }: TopicImage,
+  partition: number,
+): void {
   if (partition >= 0 && partition < length) return;
-  throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', `${name} has no partition ${partition}: it has 0 to ${length - 1}`);
+  throw new ApiError(
+    'UNKNOWN_TOPIC_OR_PARTITION',
+    `${name} has no partition ${partition}: it has 0 to ${length - 1}`,
+  );
 }

@@ -3,19 +3,43 @@ import type { CLUSTER_ROUTES } from '@relevo/http-api/routes/cluster';
 import { settingsIn } from '../call.ts';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 
-export const clusterHandlers = ({ admin, activity, balancing, brokerSettings, moves, overview }: HttpDoorDeps): Handlers<typeof CLUSTER_ROUTES> => ({
+export const clusterHandlers = ({
+  admin,
+  activity,
+  balancing,
+  brokerSettings,
+  moves,
+  overview,
+}: HttpDoorDeps): Handlers<typeof CLUSTER_ROUTES> => ({
   describeCluster: async (_, { caller }) => {
-    const [cluster, disks] = await Promise.all([admin.describeCluster(caller), overview.disks(caller)]);
-    return { ...cluster, brokers: cluster.brokers.map((broker) => ({ ...broker, ...disks.get(broker.id) })).sort((a, b) => a.id - b.id) };
+    const [cluster, disks] = await Promise.all([
+      admin.describeCluster(caller),
+      overview.disks(caller),
+    ]);
+    return {
+      ...cluster,
+      brokers: cluster.brokers
+        .map((broker) => ({ ...broker, ...disks.get(broker.id) }))
+        .sort((a, b) => a.id - b.id),
+    };
   },
   describeActivity: async ({ sinceMs }, { caller }) => activity.describe(caller, sinceMs),
-  describeSettings: async ({ broker }, { caller }) => ({ settings: await overview.settings(caller, broker) }),
-  alterSettings: ({ broker, set, unset }, { caller }) => brokerSettings.alter(caller, broker, { set: settingsIn(set), unset }, false),
+  describeSettings: async ({ broker }, { caller }) => ({
+    settings: await overview.settings(caller, broker),
+  }),
+  alterSettings: ({ broker, set, unset }, { caller }) =>
+    brokerSettings.alter(caller, broker, { set: settingsIn(set), unset }, false),
   listMoves: (_, { caller }) => moves.list(caller, []),
   movePartition: async ({ bytesPerSecond, ...move }, { caller }) => {
-    const [outcome] = await moves.alter(caller, { partitions: [move], bytesPerSecond, keepReplicationFactor: false });
-    if (outcome !== undefined && outcome.error !== 'NONE') throw new ApiError(outcome.error, outcome.message);
+    const [outcome] = await moves.alter(caller, {
+      partitions: [move],
+      bytesPerSecond,
+      keepReplicationFactor: false,
+    });
+    if (outcome !== undefined && outcome.error !== 'NONE')
+      throw new ApiError(outcome.error, outcome.message);
   },
   rebalance: (input, { caller }) => balancing.rebalance(caller, input),
-  decommissionBroker: ({ broker: brokerId, ...options }, { caller }) => balancing.decommission(caller, { brokerId, ...options }),
+  decommissionBroker: ({ broker: brokerId, ...options }, { caller }) =>
+    balancing.decommission(caller, { brokerId, ...options }),
 });

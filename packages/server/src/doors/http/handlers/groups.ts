@@ -6,20 +6,41 @@ import { invalid } from '../problems.ts';
 import { shown } from '../record-bodies.ts';
 import { TAKE_TOKEN } from '../tokens.ts';
 
-export const groupHandlers = ({ groupTakes, groupService, groupAdmin, overview }: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
+export const groupHandlers = ({
+  groupTakes,
+  groupService,
+  groupAdmin,
+  overview,
+}: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
   takeRecords: async (input, { caller, signal }) => {
     const { records = [], taken } = (await groupTakes.take(caller, { ...input, signal })) ?? {};
-    return { records: records.map((record) => shown(record, input)), token: taken && TAKE_TOKEN.write(taken) };
+    return {
+      records: records.map((record) => shown(record, input)),
+      token: taken && TAKE_TOKEN.write(taken),
+    };
   },
   commitRecords: async ({ group, token }, { caller }) => {
     const taken = TAKE_TOKEN.read(token);
-    if (taken.group !== group) throw invalid(`the token belongs to the group "${taken.group}": commit it there`);
+    if (taken.group !== group)
+      throw invalid(`the token belongs to the group "${taken.group}": commit it there`);
     await groupTakes.commit(caller, taken);
   },
   listGroups: async (_, { caller }) => {
-    const [{ groups, missingBrokers }, lags] = await Promise.all([groupService.list(caller), overview.lags(caller)]);
+    const [{ groups, missingBrokers }, lags] = await Promise.all([
+      groupService.list(caller),
+      overview.lags(caller),
+    ]);
     const listed = groups.filter(({ type }) => type !== 'share');
-    return { groups: listed.map((one) => ({ members: one.memberCount, topics: [], stalls: 0, ...one, ...lags.get(one.group) })), missingBrokers };
+    return {
+      groups: listed.map((one) => ({
+        members: one.memberCount,
+        topics: [],
+        stalls: 0,
+        ...one,
+        ...lags.get(one.group),
+      })),
+      missingBrokers,
+    };
   },
   describeGroup: async ({ group }, { caller }) => {
     const status = await groupAdmin.describe(caller, group);
@@ -28,12 +49,21 @@ export const groupHandlers = ({ groupTakes, groupService, groupAdmin, overview }
       ...(await overview.lags(caller, group)).get(group),
       ...status,
       members: status.members.map((member) => ({ ...member, ...member.caller })),
-      partitions: status.partitions.map((at) => ({ committedOffset: at.committed?.offset, endOffset: at.log?.highWatermark, ...at })),
+      partitions: status.partitions.map((at) => ({
+        committedOffset: at.committed?.offset,
+        endOffset: at.log?.highWatermark,
+        ...at,
+      })),
     };
   },
   resetGroup: async (input, { caller }) => {
     const offsets = await groupAdmin.reset(caller, { ...input, to: targetOf(input.to) });
-    return { offsets: offsets.map((at) => ({ ...at, error: at.error === 'NONE' ? undefined : at.message })) };
+    return {
+      offsets: offsets.map((at) => ({
+        ...at,
+        error: at.error === 'NONE' ? undefined : at.message,
+      })),
+    };
   },
   deleteGroup: (input, { caller }) => groupService.call(caller, 'deleteGroup', input),
 });
@@ -41,5 +71,7 @@ export const groupHandlers = ({ groupTakes, groupService, groupAdmin, overview }
 function targetOf(to: CheckedInput<'resetGroup'>['to']): ResetTarget {
   if (typeof to === 'string') return { kind: to };
   if ('offset' in to) return { kind: 'offset', offset: to.offset };
-  return 'shiftBy' in to ? { kind: 'shift', by: to.shiftBy } : { kind: 'time', timestampMs: to.timestamp };
+  return 'shiftBy' in to
+    ? { kind: 'shift', by: to.shiftBy }
+    : { kind: 'time', timestampMs: to.timestamp };
 }

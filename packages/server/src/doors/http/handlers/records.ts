@@ -1,6 +1,10 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
-import { CURSOR_PARTITIONS_MAX, IDEMPOTENCY_KEY_LENGTH_MAX, RECORDS_MAX } from '@relevo/http-api/limits';
+import {
+  CURSOR_PARTITIONS_MAX,
+  IDEMPOTENCY_KEY_LENGTH_MAX,
+  RECORDS_MAX,
+} from '@relevo/http-api/limits';
 import type { RECORD_ROUTES } from '@relevo/http-api/routes/records';
 import type { Receipt } from '../../../services/relay/records.ts';
 import type { PageRequest } from '../../../services/stateless/pages.ts';
@@ -18,12 +22,19 @@ type Reading = CheckedInput<'followRecords'>;
 
 export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTES> => ({
   writeRecords: async (input, call) => ({
-    receipts: (await write(deps, input, call)).map((receipt) => ({ timestamp: receipt.timestampMs, ...receipt })),
+    receipts: (await write(deps, input, call)).map((receipt) => ({
+      timestamp: receipt.timestampMs,
+      ...receipt,
+    })),
   }),
   readRecords: async (input, call) => {
     const at = await place(deps, input, call, input.cursor ? cursorIn(input.cursor) : undefined);
     const { records, positions, atEnd } = await deps.pages.read(call.caller, { ...input, ...at });
-    return { records: records.map((record) => shown(record, input)), cursor: cursorText({ ...at, positions }), atEnd };
+    return {
+      records: records.map((record) => shown(record, input)),
+      cursor: cursorText({ ...at, positions }),
+      atEnd,
+    };
   },
   followRecords: (input, call) => follow(deps, input, call),
   searchRecords: async (input, { caller }) => {
@@ -31,55 +42,112 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
     const { key, header, text, ignoreCase, cel, limit, budgetMs } = input;
     const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
     const topic = await pages.open(caller, input.topic, before?.topicId);
-    const covered = before?.covered ?? (await pages.ranges(topic, startIn(String(input.from)), input.partitions)).map((range) => ({ ...range, to: range.from }));
-    const found = await search.run(caller, topic, { filter: { key, header, text, ignoreCase, cel }, covered, limit, budgetMs });
+    const covered =
+      before?.covered ??
+      (await pages.ranges(topic, startIn(String(input.from)), input.partitions)).map((range) => ({
+        ...range,
+        to: range.from,
+      }));
+    const found = await search.run(caller, topic, {
+      filter: { key, header, text, ignoreCase, cel },
+      covered,
+      limit,
+      budgetMs,
+    });
     const isComplete = found.covered.every(({ to, end }) => to >= end);
-    const cursor = isComplete ? undefined : SEARCH_CURSOR.write({ topicId: topic.id, covered: found.covered });
+    const cursor = isComplete
+      ? undefined
+      : SEARCH_CURSOR.write({ topicId: topic.id, covered: found.covered });
     return { ...found, records: found.records.map((record) => shown(record, input)), cursor };
   },
   traceRecord: async (input, { caller }) => {
     const fate = await deps.fates.of(caller, input);
-    const queues = fate.queues.map((job) => ({ ...jobOf({ ...job, offset: input.offset }), queue: job.queue }));
+    const queues = fate.queues.map((job) => ({
+      ...jobOf({ ...job, offset: input.offset }),
+      queue: job.queue,
+    }));
     return { ...fate, record: shown(fate.record, input), queues };
   },
-  listDeadLetters: ({ topic, group }, { caller }) => deps.deadLetters.summarize(caller, topic, group),
+  listDeadLetters: ({ topic, group }, { caller }) =>
+    deps.deadLetters.summarize(caller, topic, group),
   redriveDeadLetters: (input, { caller }) => deps.redrives.run(caller, input),
 });
 
-function write({ relay, keyedSends }: HttpDoorDeps, input: CheckedInput<'writeRecords'>, { caller, headers, body }: Call): Promise<readonly Receipt[]> {
+function write(
+  { relay, keyedSends }: HttpDoorDeps,
+  input: CheckedInput<'writeRecords'>,
+  { caller, headers, body }: Call,
+): Promise<readonly Receipt[]> {
   const format = input.raw ? 'raw' : formatOf(headers['content-type'], body);
-  const request = { topic: input.topic, records: recordsIn(body, format, input), receiptTokens: input.tokens };
+  const request = {
+    topic: input.topic,
+    records: recordsIn(body, format, input),
+    receiptTokens: input.tokens,
+  };
   const key = headers['idempotency-key']?.toString();
   if (key === undefined) return relay.send(caller, request);
-  if (key === '' || key.length > IDEMPOTENCY_KEY_LENGTH_MAX) throw invalid(`an Idempotency-Key has 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters: use a UUID, for example`);
-  return keyedSends.send(caller, { key, source: [utf8Encode(JSON.stringify([format, input.key, input.partition])), body], ...request });
+  if (key === '' || key.length > IDEMPOTENCY_KEY_LENGTH_MAX)
+    throw invalid(
+      `an Idempotency-Key has 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters: use a UUID, for example`,
+    );
+  return keyedSends.send(caller, {
+    key,
+    source: [utf8Encode(JSON.stringify([format, input.key, input.partition])), body],
+    ...request,
+  });
 }
 
 /** Where the next page begins. A partition that is new to the cursor is read from its beginning. */
-async function place({ pages }: HttpDoorDeps, input: Reading, { caller, signal }: Call, cursor: Cursor | undefined): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
+async function place(
+  { pages }: HttpDoorDeps,
+  input: Reading,
+  { caller, signal }: Call,
+  cursor: Cursor | undefined,
+): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
   const topic = await pages.open(caller, input.topic, cursor?.topicId);
   const upTo = input.isolation === 'read_committed' ? 'stable' : 'committed';
   const isWhole = cursor?.isWhole ?? input.partitions === undefined;
   const positions = new Map(cursor?.positions);
-  const wanted = [...(isWhole ? topic.partitions.keys() : (cursor?.positions.keys() ?? input.partitions ?? []))];
-  if (wanted.length > CURSOR_PARTITIONS_MAX) throw invalid(`a cursor holds up to ${CURSOR_PARTITIONS_MAX} partitions: choose some with ?partitions=0,1,2`);
+  const wanted = [
+    ...(isWhole ? topic.partitions.keys() : (cursor?.positions.keys() ?? input.partitions ?? [])),
+  ];
+  if (wanted.length > CURSOR_PARTITIONS_MAX)
+    throw invalid(
+      `a cursor holds up to ${CURSOR_PARTITIONS_MAX} partitions: choose some with ?partitions=0,1,2`,
+    );
   const missing = wanted.filter((partition) => !positions.has(partition));
-  for (const { partition, from } of await pages.ranges(topic, cursor ? 'earliest' : startIn(input.from), missing, upTo)) {
+  for (const { partition, from } of await pages.ranges(
+    topic,
+    cursor ? 'earliest' : startIn(input.from),
+    missing,
+    upTo,
+  )) {
     positions.set(partition, { offset: from, leaderEpoch: -1 });
   }
   return { topic, topicId: topic.id, isWhole, positions, upTo, signal };
 }
 
-async function* follow(deps: HttpDoorDeps, input: Reading, call: Call): AsyncGenerator<StreamEvent<ApiRecord>> {
+async function* follow(
+  deps: HttpDoorDeps,
+  input: Reading,
+  call: Call,
+): AsyncGenerator<StreamEvent<ApiRecord>> {
   const last = call.headers['last-event-id']?.toString() || input.cursor;
   let at = await place(deps, input, call, last ? cursorIn(last) : undefined);
   // A client that reconnects before the first record must not begin at a later `latest`.
   yield { event: 'ready', id: cursorText(at), data: {} };
   while (!call.signal.aborted) {
-    const page = await deps.pages.read(call.caller, { ...at, limit: RECORDS_MAX, waitMs: QUIET_MS });
+    const page = await deps.pages.read(call.caller, {
+      ...at,
+      limit: RECORDS_MAX,
+      waitMs: QUIET_MS,
+    });
     const cursor = { ...at, positions: new Map(at.positions) };
     for (const record of page.records) {
-      cursor.positions.set(record.partition, { offset: record.offset + 1, leaderEpoch: record.leaderEpoch });
+      cursor.positions.set(record.partition, {
+        offset: record.offset + 1,
+        leaderEpoch: record.leaderEpoch,
+      });
       yield { id: cursorText(cursor), data: shown(record, input) };
     }
     if (page.records.length === 0) yield {};

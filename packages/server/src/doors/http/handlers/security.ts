@@ -4,7 +4,11 @@ import type { Output } from '@relevo/http-api/api';
 import type { SECURITY_ROUTES } from '@relevo/http-api/routes/security';
 import { userOf } from '../../../services/caller.ts';
 import type { Applicant } from '../../../services/security/logins.ts';
-import { aclRecord, checkCanMatch, memberRecord } from '../../../services/security/security-records.ts';
+import {
+  aclRecord,
+  checkCanMatch,
+  memberRecord,
+} from '../../../services/security/security-records.ts';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 import { brokerUrls } from '../sites.ts';
 
@@ -13,14 +17,30 @@ export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_R
   return {
     describeSession: async (_, { caller, applicant, login }) => ({
       logins: loginsFor(deps, applicant),
-      session: login && { user: userOf(caller.principal), aclMode: securityAdmin.mode, clusterId: config['cluster.id'], version: VERSION, broker: config['node.id'], brokers: brokerUrls(deps) },
+      session: login && {
+        user: userOf(caller.principal),
+        aclMode: securityAdmin.mode,
+        clusterId: config['cluster.id'],
+        version: VERSION,
+        broker: config['node.id'],
+        brokers: brokerUrls(deps),
+      },
     }),
-    createSession: async (_, { login }) => logins.newTicket(defined(login, 'the login of a route that is not open')),
+    createSession: async (_, { login }) =>
+      logins.newTicket(defined(login, 'the login of a route that is not open')),
     checkRights: async ({ rights }, { caller }) => ({
-      allowed: rights.map(({ action, type, name }) => topics.hasRight(caller, action, type, type === 'cluster' ? '' : name)),
+      allowed: rights.map(({ action, type, name }) =>
+        topics.hasRight(caller, action, type, type === 'cluster' ? '' : name),
+      ),
     }),
     describeSecurity: async (_, { caller }) => ({
-      users: [...new Set([...(await securityAdmin.describe(caller, 'credentials')).values()].map(({ user }) => user))].sort(),
+      users: [
+        ...new Set(
+          [...(await securityAdmin.describe(caller, 'credentials')).values()].map(
+            ({ user }) => user,
+          ),
+        ),
+      ].sort(),
       rules: [...(await securityAdmin.describe(caller, 'acls')).values()],
       members: [...(await securityAdmin.describe(caller, 'roleMembers')).values()],
     }),
@@ -34,12 +54,19 @@ export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_R
           ...addMembers.map((member) => memberRecord(member, false)),
         ];
       }),
-    setPassword: ({ user, password }, { caller }) => securityAdmin.setPassword(caller, user, password),
-    deleteUser: ({ user }, { caller }) => securityAdmin.alter(caller, ['credentials'], (state) => securityAdmin.deletionOf([user], state)),
+    setPassword: ({ user, password }, { caller }) =>
+      securityAdmin.setPassword(caller, user, password),
+    deleteUser: ({ user }, { caller }) =>
+      securityAdmin.alter(caller, ['credentials'], (state) =>
+        securityAdmin.deletionOf([user], state),
+      ),
   };
 }
 
-function loginsFor({ logins }: HttpDoorDeps, applicant: Applicant): Output<'describeSession'>['logins'] {
+function loginsFor(
+  { logins }: HttpDoorDeps,
+  applicant: Applicant,
+): Output<'describeSession'>['logins'] {
   if (applicant.security.login === 'certificate') return ['certificate'];
   const mechanisms = logins.takesSecrets(applicant) ? logins.mechanisms(applicant) : [];
   return [...new Set(mechanisms.map((name) => (name === 'OAUTHBEARER' ? 'token' : 'password')))];

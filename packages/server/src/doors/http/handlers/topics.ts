@@ -9,9 +9,16 @@ import type { Topic, TopicPartition } from '../../../services/topics.ts';
 import { settingsIn } from '../call.ts';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 
-export function topicHandlers({ admin, topics, overview }: HttpDoorDeps): Handlers<typeof TOPIC_ROUTES> {
+export function topicHandlers({
+  admin,
+  topics,
+  overview,
+}: HttpDoorDeps): Handlers<typeof TOPIC_ROUTES> {
   const visible = (caller: Caller): Topic[] =>
-    topics.known(caller).topics.filter((topic) => 'partitions' in topic).sort((a, b) => (a.name < b.name ? -1 : 1));
+    topics
+      .known(caller)
+      .topics.filter((topic) => 'partitions' in topic)
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
     listTopics: async (_, { caller }) => {
       const logs = await overview.logs(caller);
@@ -19,21 +26,44 @@ export function topicHandlers({ admin, topics, overview }: HttpDoorDeps): Handle
     },
     listPartitions: async (_, { caller }) => {
       const all = visible(caller);
-      const logs = all.some(({ partitions }) => partitions.some(isBehind)) ? await overview.logs(caller) : () => undefined;
-      return { topics: all.map((topic) => ({ name: topic.name, internal: topic.internal, partitions: partitionsOf(topic, logs) })) };
+      const logs = all.some(({ partitions }) => partitions.some(isBehind))
+        ? await overview.logs(caller)
+        : () => undefined;
+      return {
+        topics: all.map((topic) => ({
+          name: topic.name,
+          internal: topic.internal,
+          partitions: partitionsOf(topic, logs),
+        })),
+      };
     },
     describeTopic: async ({ topic: name }, { caller }) => {
-      const { topic, config } = defined((await admin.describeTopics(caller, [name]))[0], 'the described topic');
+      const { topic, config } = defined(
+        (await admin.describeTopics(caller, [name]))[0],
+        'the described topic',
+      );
       const logs = await overview.logs(caller, [name]);
-      const partitions = partitionsOf(topic, logs).map((at) => ({ ...at, ...logs(name, at.partition, at.leader) }));
+      const partitions = partitionsOf(topic, logs).map((at) => ({
+        ...at,
+        ...logs(name, at.partition, at.leader),
+      }));
       // Settings without an effect matter only to those who have set them.
       const settings = config.filter(({ note, isDefault }) => note === '' || !isDefault);
       return { name, topicId: topic.id, internal: topic.internal, partitions, settings };
     },
     createTopic: ({ name, partitions = -1, replicationFactor = -1, settings }, { caller }) =>
-      admin.createTopic(caller, { name, partitions, replicationFactor, config: settingsIn(settings), assignment: [], validateOnly: false }),
-    alterTopicSettings: ({ topic, set, unset }, { caller }) => admin.alterTopicConfig(caller, topic, { set: settingsIn(set), unset }),
-    addPartitions: (input, { caller }) => admin.createPartitions(caller, { ...input, assignment: [], validateOnly: false }),
+      admin.createTopic(caller, {
+        name,
+        partitions,
+        replicationFactor,
+        config: settingsIn(settings),
+        assignment: [],
+        validateOnly: false,
+      }),
+    alterTopicSettings: ({ topic, set, unset }, { caller }) =>
+      admin.alterTopicConfig(caller, topic, { set: settingsIn(set), unset }),
+    addPartitions: (input, { caller }) =>
+      admin.createPartitions(caller, { ...input, assignment: [], validateOnly: false }),
     deleteTopic: async ({ topic }, { caller }) => void (await admin.deleteTopic(caller, topic)),
   };
 }
@@ -51,16 +81,30 @@ function summaryOf(topic: Topic, logs: Logs): Output<'listTopics'>['topics'][num
     underReplicated: partitions.filter(isBehind).length,
     offline: partitions.filter(({ leader }) => leader < 0).length,
     records: led.reduce((sum, log) => sum + log.endOffset - log.startOffset, 0),
-    sizeBytes: led[0]?.sizeBytes === undefined ? undefined : led.reduce((sum, { sizeBytes = 0 }) => sum + sizeBytes, 0),
+    sizeBytes:
+      led[0]?.sizeBytes === undefined
+        ? undefined
+        : led.reduce((sum, { sizeBytes = 0 }) => sum + sizeBytes, 0),
   };
 }
 
-const partitionsOf = ({ name, partitions }: Topic, logs: Logs): Output<'listPartitions'>['topics'][number]['partitions'] =>
+const partitionsOf = (
+  { name, partitions }: Topic,
+  logs: Logs,
+): Output<'listPartitions'>['topics'][number]['partitions'] =>
   partitions.map((known, partition) => {
     const { leader, replicas, isr, move } = known;
     const lagOf = (replica: number): number => {
       const [ofLeader, own] = [logs(name, partition, leader), logs(name, partition, replica)];
       return ofLeader && own ? Math.max(0, ofLeader.endOffset - own.endOffset) : -1;
     };
-    return { partition, leader, replicas, isr, adding: move && addingOf(known), removing: move && removingOf(known), lag: isBehind(known) ? replicas.map(lagOf) : undefined };
+    return {
+      partition,
+      leader,
+      replicas,
+      isr,
+      adding: move && addingOf(known),
+      removing: move && removingOf(known),
+      lag: isBehind(known) ? replicas.map(lagOf) : undefined,
+    };
   });
