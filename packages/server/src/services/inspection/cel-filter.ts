@@ -8,14 +8,17 @@ import { celEnv, isCelError, parse, plan } from '@bufbuild/cel';
 import type { CelInput } from '@bufbuild/cel';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
+import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
 import type { ConsumedRecord } from '../relay/records.ts';
+import { Interrupted } from './scanner.ts';
 
 /** Well below the time after which other nodes miss this one. */
 const WATCHDOG_MS = 250;
 const MACRO_DEPTH_MAX = 2;
 const ADDITIONS_MAX = 8;
 
-const textOf = (bytes: Uint8Array | undefined): string | null => (bytes === undefined ? null : utf8Decode(bytes));
+const textOf = (bytes: Uint8Array | undefined): string | null =>
+  bytes === undefined ? null : utf8Decode(bytes);
 
 const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> = {
   key: ({ key }) => textOf(key),
@@ -27,7 +30,6 @@ const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> 
   timestamp: ({ timestampMs }) => BigInt(timestampMs),
 };
 
-const ENVIRONMENT = celEnv();
 /** `node:vm` is no sandbox here. It is only the one way to interrupt a function. */
 const CALL = new Script('work()');
 const CONTEXT = createContext();
@@ -41,8 +43,10 @@ export function compileCel(source: string): CelFilter {
   const used = Object.entries(VARIABLES).filter(([name]) => source.includes(name));
   const evaluate = guard(() => {
     const tree = parse(source);
-    if (additionsIn(tree.expr, 0) > ADDITIONS_MAX) throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
-    return plan(ENVIRONMENT, tree);
+    if (additionsIn(tree.expr, 0) > ADDITIONS_MAX)
+      throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
+    // The library would compile a pattern again for each record.
+    return plan(celEnv({ re2: new TopicPatterns() }), tree);
   });
   const matches: CelFilter['matches'] = (record) => {
     const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));
@@ -56,9 +60,13 @@ function guard<Result>(work: () => Result): Result {
   try {
     return CALL.runInContext(Object.assign(CONTEXT, { work }), { timeout: WATCHDOG_MS }) as Result;
   } catch (error) {
-    const isSlow = Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT';
-    const why = isSlow ? `it took more than ${WATCHDOG_MS} ms for one step: simplify it` : messageOf(error);
-    throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${why}`);
+    if (Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT') {
+      throw new Interrupted(
+        'INVALID_REQUEST',
+        `the CEL expression takes more than ${WATCHDOG_MS} ms at a time: simplify it`,
+      );
+    }
+    throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${messageOf(error)}`);
   } finally {
     CONTEXT['work'] = undefined;
   }
@@ -66,7 +74,8 @@ function guard<Result>(work: () => Result): Result {
 
 /** Throws if macros are too deep. */
 function additionsIn(node: unknown, depth: number): number {
-  if (depth > MACRO_DEPTH_MAX) throw new RangeError(`nest or chain at most ${MACRO_DEPTH_MAX} macros such as exists and map`);
+  if (depth > MACRO_DEPTH_MAX)
+    throw new RangeError(`nest or chain at most ${MACRO_DEPTH_MAX} macros such as exists and map`);
   if (typeof node !== 'object' || node === null) return node === '_+_' ? 1 : 0;
   const inner = 'loopStep' in node ? depth + 1 : depth;
   return Object.values(node).reduce((sum: number, child) => sum + additionsIn(child, inner), 0);

@@ -18,10 +18,12 @@ import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
 import type { OffsetRange } from '../stateless/pages.ts';
 import { matcherOf } from './record-filter.ts';
 import type { Filter } from './record-filter.ts';
+import { Interrupted } from './scanner.ts';
 import type { Scanner } from './scanner.ts';
 
 /** How long a leader may take beyond the budget. */
 const ANSWER_MS = 10_000;
+const ATTEMPTS_MAX = 4;
 
 export interface Covered extends OffsetRange {
   readonly to: number;
@@ -65,28 +67,46 @@ export class Search {
 
   constructor(deps: SearchDeps) {
     this.#deps = deps;
-    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#here(request), { lane: 'search' });
+    this.#atLeader = deps.brokerCalls.define('search', (request) => this.#attempt(request), {
+      lane: 'search',
+    });
   }
 
   async run(caller: Caller, topic: TopicImage, request: SearchRequest): Promise<Found> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
-    await matcherOf(request.filter);
     const parts = await Promise.all(
       [...this.#byLeader(topic, request)].map(([leader, covered]) =>
-        this.#atLeader(leader, { ...request, topic: topic.name, topicId: topic.id, covered }, request.budgetMs + ANSWER_MS).catch((error: unknown) => {
+        this.#atLeader(
+          leader,
+          { ...request, topic: topic.name, topicId: topic.id, covered },
+          request.budgetMs + ANSWER_MS,
+        ).catch((error: unknown) => {
           if (!(error instanceof ApiError) || !error.retriable) throw error;
           return nothingIn(covered.map((range) => ({ ...range, error: error.message })));
         }),
       ),
     );
     const records = parts.flatMap((part) => part.records);
-    const reached = new Map([request, ...parts].flatMap(({ covered }) => covered.map((range) => [range.partition, range] as const)));
+    const reached = new Map(
+      [request, ...parts].flatMap(({ covered }) =>
+        covered.map((range) => [range.partition, range] as const),
+      ),
+    );
     // Each leader may have used the whole limit. The next request finds the rest again.
-    const firstLeft = new Map(records.splice(request.limit).reverse().map(({ partition, offset }) => [partition, offset]));
-    const sum = (pick: (part: Found) => number): number => parts.reduce((total, part) => total + pick(part), 0);
+    const firstLeft = new Map(
+      records
+        .splice(request.limit)
+        .reverse()
+        .map(({ partition, offset }) => [partition, offset]),
+    );
+    const sum = (pick: (part: Found) => number): number =>
+      parts.reduce((total, part) => total + pick(part), 0);
     return {
       records,
-      covered: [...reached.values()].map((range) => ({ ...range, to: firstLeft.get(range.partition) ?? range.to })),
+      covered: [...reached.values()].map((range) => ({
+        ...range,
+        to: firstLeft.get(range.partition) ?? range.to,
+      })),
       scannedRecords: sum((part) => part.scannedRecords),
       scannedBytes: sum((part) => part.scannedBytes),
       celErrors: sum((part) => part.celErrors),
@@ -95,9 +115,14 @@ export class Search {
   }
 
   /** The partition of a key comes first, but is only a guess: clients hash in different ways. */
-  #byLeader(topic: TopicImage, { covered, filter: { key } }: SearchRequest): ReadonlyMap<BrokerId, readonly Covered[]> {
-    const likely = key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
-    const byLeader = new Map<BrokerId, Covered[]>();
+  #byLeader(
+    topic: TopicImage,
+    { covered, filter: { key } }: SearchRequest,
+  ): ReadonlyMap<BrokerId, readonly Covered[]> {
+    const likely =
+      key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
+    // This broker checks the filter even if there is nothing to search.
+    const byLeader = new Map<BrokerId, Covered[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
       checkPartition(topic, range.partition);
       const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
@@ -109,9 +134,17 @@ export class Search {
     return byLeader;
   }
 
+  /** A stalled machine looks like a slow expression, but not each time. */
+  #attempt(request: LeaderSearch, attempt = 1): Promise<Found> {
+    return this.#here(request).catch((error: unknown) => {
+      if (!(error instanceof Interrupted) || attempt === ATTEMPTS_MAX) throw error;
+      return this.#attempt(request, attempt + 1);
+    });
+  }
+
   async #here({ topic, topicId, filter, covered, limit, budgetMs }: LeaderSearch): Promise<Found> {
     const { clock, scanner, offsets } = this.#deps;
-    const { matches, guard } = await matcherOf(filter);
+    const { matches, guard } = await scanner.inTurn(() => matcherOf(filter));
     const untilMs = clock.monotonicMs() + budgetMs;
     const found = nothingIn([]);
     let bytes = 0;
@@ -127,13 +160,19 @@ export class Search {
     };
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
-      const goesOn = await scanner.scan(scan, { untilMs, visit, guard }).catch(async (error: unknown) => {
-        if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
-        scan.error = messageOf(error);
-        // Retention was faster.
-        if (error.code === 'OFFSET_OUT_OF_RANGE') scan.to = Math.min(scan.end, Math.max(scan.to, await offsets.find(topic, range.partition, EARLIEST)));
-        return clock.monotonicMs() < untilMs;
-      });
+      const goesOn = await scanner
+        .scan(scan, { untilMs, visit, guard })
+        .catch(async (error: unknown) => {
+          if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
+          scan.error = messageOf(error);
+          // Retention was faster.
+          if (error.code === 'OFFSET_OUT_OF_RANGE')
+            scan.to = Math.min(
+              scan.end,
+              Math.max(scan.to, await offsets.find(topic, range.partition, EARLIEST)),
+            );
+          return clock.monotonicMs() < untilMs;
+        });
       found.scannedBytes += scan.bytes;
       found.covered.push({ ...range, to: scan.to, error: scan.error });
       if (!goesOn) break;
@@ -142,4 +181,10 @@ export class Search {
   }
 }
 
-const nothingIn = (covered: Covered[]): Found => ({ records: [], covered, scannedRecords: 0, scannedBytes: 0, celErrors: 0 });
+const nothingIn = (covered: Covered[]): Found => ({
+  records: [],
+  covered,
+  scannedRecords: 0,
+  scannedBytes: 0,
+  celErrors: 0,
+});
