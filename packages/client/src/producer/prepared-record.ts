@@ -12,7 +12,6 @@ import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts'
 import type { NamesOf } from '../options.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
-import type { Tracing } from '../tracing/tracing.ts';
 import type { CoarseClock } from './coarse-clock.ts';
 import { namedPartition } from './partitioner.ts';
 import type { PartitionChoice } from './partitioner.ts';
@@ -39,6 +38,11 @@ type TracedSubmit = (
   handle: SendHandle | undefined,
   accumulator: { submit(record: PreparedRecord, handle: SendHandle | undefined): void },
 ) => void;
+
+export interface RecordTracing {
+  /** The record with `trace`, and with room for its context, so that checks of its size hold. */
+  prepared(record: PreparedRecord): PreparedRecord;
+}
 
 /** Approximate overhead of a record in addition to its key and value. */
 const RECORD_OVERHEAD_BYTES = 24;
@@ -78,9 +82,9 @@ export class RecordPreparer<Key, Value> {
   readonly #key: Serializer<Key, unknown>;
   readonly #value: Serializer<Value, unknown>;
   readonly #partitioner: Partitioner<Key, Value> | undefined;
-  readonly #tracing: Tracing | undefined;
+  readonly #tracing: RecordTracing | undefined;
 
-  constructor(clock: CoarseClock, options: ProducerOptions<Key, Value>, tracing?: Tracing) {
+  constructor(clock: CoarseClock, options: ProducerOptions<Key, Value>, tracing?: RecordTracing) {
     const { key, value } = serializersOf(options, 'serialize');
     this.#clock = clock;
     this.#tracing = tracing;

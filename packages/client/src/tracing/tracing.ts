@@ -1,17 +1,16 @@
 /** What the client tells a tracer. It has no types of OpenTelemetry, so applications need none. */
-import type { ConsumedRecord } from '../consumer/consumer-options.ts';
-import type { PreparedRecord } from '../producer/prepared-record.ts';
+import type { RecordTracing } from '../producer/prepared-record.ts';
+import type { TopicPartition } from '../topic-partition.ts';
 
-export type TracedRecord = Pick<
-  ConsumedRecord<unknown, unknown>,
-  'topic' | 'partition' | 'offset' | 'headers'
->;
+/** A consumed record, or a job. */
+export interface TracedRecord extends TopicPartition {
+  readonly offset: number;
+  readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
+}
 
 export type Work<Result> = () => Result | PromiseLike<Result>;
 
-export interface Tracing {
-  /** The record with `trace`, and with room for its context, so that checks of its size hold. */
-  prepared(record: PreparedRecord): PreparedRecord;
+export interface Tracing extends RecordTracing {
   /** Runs a handler that the client calls. */
   handle<Result>(
     group: string,
