@@ -5,7 +5,7 @@
  * modules if the bundle is missing or older than they are.
  */
 import { spawnSync } from 'node:child_process';
-import { statSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
@@ -25,6 +25,11 @@ const { metafile } = await build({
   outfile: PACK,
   external: OUTSIDE_THE_PACK,
 });
+
+// Every command reads the whole file, and ASCII is decoded much faster. esbuild escapes all but
+// regular expressions and licence comments.
+const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+writeFileSync(PACK, readFileSync(PACK, 'utf8').replaceAll(/[\u0080-\uffff]/g, escaped));
 
 const inputs = Object.keys(metafile.inputs)
   .filter((path) => path.startsWith('packages/'))
