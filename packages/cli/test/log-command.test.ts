@@ -141,7 +141,7 @@ describe('logs in the journal of young logs', () => {
     const { exitCode, stdout } = await relevo(['log', 'verify', data]);
     expect(exitCode).toBe(1);
     expect(stdout).toContain(
-      'orders-0: its records are only in the journal, but some are missing there',
+      'orders-0: some of its records were only in the journal, and are missing there',
     );
     expect(stdout).not.toMatch(/orders-1: /);
   });

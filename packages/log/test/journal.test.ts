@@ -1,4 +1,6 @@
 /** Small appends of logs with files of their own: the journal makes them durable. */
+import { writeFailedLogs } from '@relevo/log/directory/failed-logs';
+import { acceptLoss } from '@relevo/log/tools/accept-loss';
 import { describe, expect, test } from 'vitest';
 import { utf8Decode } from '@relevo/base/bytes';
 import { withJournal } from '@relevo/log/tools/journal-view';
@@ -181,6 +183,39 @@ describe('damage', () => {
       true,
       false,
     ]);
+  });
+
+  const flip = (life, value) => life.disk.flipBit(JOURNAL, Buffer.from(life.disk.contents(JOURNAL)).lastIndexOf(value), 1);
+
+  test.each([
+    ['first', 'abc'],
+    ['last', 'abcfirst'],
+  ])('to the only copy of a record (%s) keeps its log closed until the loss is accepted', async (value, left) => {
+    const life = await journaled();
+    for (const one of ['first', 'last']) await life.write(one);
+    cutPower(life);
+    flip(life, value);
+    expect(withJournal(life.disk.port(), '/data').damaged).toEqual(new Set(['/data/orders-1']));
+    const next = begin(life.disk);
+    expect(await valuesOf(open(next, 0, TOPIC_ID))).toHaveLength(5);
+    expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
+    cutPower(next);
+    writeFailedLogs(life.disk.port(), '/data', new Map([['orders-1', { topicId: TOPIC_ID, why: 'other' }]]));
+    acceptLoss(life.disk.port(), '/data', ['orders-1']);
+    for (let starts = 0; starts < 2; starts++) {
+      const later = begin(life.disk);
+      expect((await valuesOf(open(later, 1, TOPIC_ID))).join('')).toBe(left);
+      cutPower(later);
+      writeFailedLogs(life.disk.port(), '/data', new Map());
+    }
+  });
+
+  test('does no harm if the segment has the record', async () => {
+    const life = await journaled({ count: 1 });
+    await life.write('last');
+    die(life);
+    flip(life, 'last');
+    expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'last']);
   });
 
   test('is noticed below the recovery point if the journal is missing', async () => {

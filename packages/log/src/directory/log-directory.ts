@@ -182,8 +182,9 @@ export class LogDirectory {
     this.#durableLogs = new DurableLogs(disk, root);
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
     for (const { topicId, ...log } of this.partitions) {
-      if (topicId === undefined || this.#failedLogs.isAccepted(log.name, topicId)) continue;
-      if (stored.mayLack({ ...log, topicId })) this.#failedLogs.note(log.name, topicId, 'cut');
+      if (topicId === undefined) continue;
+      if (this.#failedLogs.isAccepted(log.name, topicId)) stored.acceptLoss(log.name);
+      else if (stored.mayLack({ ...log, topicId })) this.#failedLogs.note(log.name, topicId, 'cut');
     }
     this.lost = lostLogs(disk, root, (name) => this.#journal.youngId(name));
     // Include lost logs: an operator may restore them.

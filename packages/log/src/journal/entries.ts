@@ -131,6 +131,8 @@ export interface BadPlace {
   readonly isTorn: boolean;
   /** `crc32c` of the key of the log it belonged to. Undefined if it may be any log. */
   readonly key: number | undefined;
+  /** The entry that seems to begin there. Any part of it may be wrong. */
+  readonly remains?: { readonly log: LogKey; readonly entry: Entry } | undefined;
 }
 
 export interface EntryVisitor {
@@ -154,7 +156,10 @@ export function scanEntries(file: Uint8Array, crc32c: Crc32c, visitor: EntryVisi
     const to = next ?? file.length;
     const isOne = next !== undefined && uint32At(file, next + LENGTH_BEFORE_AT) === to - at;
     const isTorn = lacksSector(file, at, to) || (next === undefined && endsWithin(file, at));
-    visitor.bad({ isTorn, key: isOne ? uint32At(file, next + LOG_BEFORE_AT) : undefined });
+    const unchecked = entryAt(file.subarray(0, to), at);
+    const log = unchecked && decodeKey(unchecked.key);
+    const remains = unchecked && log && { log, entry: unchecked.entry };
+    visitor.bad({ isTorn, key: isOne ? uint32At(file, next + LOG_BEFORE_AT) : undefined, remains });
     at = to;
   }
 }
@@ -165,14 +170,14 @@ interface FoundEntry {
   readonly end: number;
 }
 
-function entryAt(file: Uint8Array, at: number, crc32c: Crc32c): FoundEntry | undefined {
+function entryAt(file: Uint8Array, at: number, crc32c?: Crc32c): FoundEntry | undefined {
   const end = at + uint32At(file, at + LENGTH_AT);
   const kind = KINDS[file[at + KIND_AT] ?? 0];
   if (int32At(file, at) !== MAGIC || end > file.length || kind === undefined) return undefined;
   const keyEnd = at + HEADER_BYTES + (uint32At(file, at + KEY_LENGTH_AT) >>> 16);
   const recordsAt = kind === 'append' ? keyEnd + SEGMENT_BYTES : keyEnd;
   const crc = uint32At(file, at + CRC_AT);
-  if (recordsAt >= end || crc32c(file.subarray(at + LENGTH_BEFORE_AT, end)) !== crc)
+  if (recordsAt >= end || (crc32c && crc32c(file.subarray(at + LENGTH_BEFORE_AT, end)) !== crc))
     return undefined;
   const entry = {
     kind,

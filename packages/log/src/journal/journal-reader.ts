@@ -1,9 +1,11 @@
 /** Reads the journal: which entries of each log are live, and which logs may have lost some. */
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
+import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { readFile } from '../files/checkpoint-file.ts';
 import type { DirectoryNames } from '../files/directory-names.ts';
+import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
+import { readTopicId } from '../files/partition-metadata.ts';
 import { encodeKey, scanEntries } from './entries.ts';
 import type { BadPlace, Entry, LogKey } from './entries.ts';
 
@@ -32,8 +34,10 @@ export interface FoundLog extends LogKey {
   entries: Entry[];
   /** It has no directory: its entries are all of it. */
   isYoung: boolean;
-  /** It is young, and entries are missing, not because of a power cut. */
+  /** Entries are missing, not because of a power cut, and the log's own files lack their records too. */
   isDamaged: boolean;
+  /** Where the records end that damaged entries may have had. */
+  gaps: AppendEnd[];
   /** Entries may be missing, because of a power cut or because the disk lost synced data. */
   mayLack: boolean;
   /** See `JournalAccount`. */
@@ -66,10 +70,27 @@ export function readJournal(root: string, deps: ReaderDeps): JournalReader {
       reader.read(number, path, undefined);
     }
   }
-  // A directory only gets its name when it has the whole young log.
-  for (const log of reader.logs.values())
-    if (log.isYoung && disk.exists(`${root}/${names.of(log)}`)) release(log);
+  for (const log of reader.logs.values()) {
+    const directory = (): string => `${root}/${names.of(log)}`;
+    // A directory only gets its name when it has the whole young log.
+    if (log.isYoung && disk.exists(directory())) release(log);
+    log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
+  }
   return reader;
+}
+
+/** Recovery judges a segment that is missing or cannot be read. */
+function endsBefore(disk: Disk, directory: string, { topicId }: LogKey, { segment, end }: AppendEnd): boolean {
+  let file: DiskFile | undefined;
+  try {
+    file = disk.open(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`, 'readOnly');
+    return file.size() < end && readTopicId(disk, directory) === topicId;
+  } catch (error) {
+    if (error instanceof DiskError) return false;
+    throw error;
+  } finally {
+    file?.close();
+  }
 }
 
 export class JournalReader {
@@ -94,7 +115,10 @@ export class JournalReader {
     if (bytes === undefined) return this.#bad({ isTorn: false, key: undefined }, path);
     scanEntries(bytes, this.#crc32c, {
       entry: (key, entry) => this.#entry(key, entry, number),
-      bad: (place) => this.#bad(place, path),
+      bad: (place) => {
+        this.#bad(place, path);
+        this.#remains(place, number);
+      },
     });
   }
 
@@ -103,6 +127,15 @@ export class JournalReader {
     const log = this.logs.get(key.name);
     if (log?.topicId === key.topicId && log.isYoung) return log.mayLack;
     if (log?.topicId === key.topicId && log.mayLack) return true;
+    return this.#mayBeHit(key);
+  }
+
+  acceptLoss(name: string): void {
+ const log = this.logs.get(name);
+ if (log?.isYoung === false) log.isDamaged = false;
+ }
+
+  #mayBeHit(key: LogKey): boolean {
     const damaged = this.#damaged;
     return damaged.size > 0 && (damaged.has(undefined) || damaged.has(encodeKey(key).crc));
   }
@@ -124,17 +157,33 @@ export class JournalReader {
         lastFile: file,
         lastAppend: undefined,
       };
-      log = { ...key, ...numbers, entries: [], isYoung, isDamaged, mayLack: false };
+      log = { ...key, ...numbers, entries: [], gaps: [], isYoung, isDamaged, mayLack: false };
       this.logs.set(key.name, log);
     }
     log.neededFrom = Math.min(log.neededFrom, file);
     log.lastFile = file;
     if (segment !== undefined) log.lastAppend = { segment, end: position + records.length };
-    if (isYoung && position > endOf(log.entries.at(-1))) {
+    const last = log.entries.at(-1);
+    if (segment !== undefined && !this.#isTorn && this.#mayBeHit(key) && (last?.segment !== segment || endOf(last) < position))
+      log.gaps.push({ segment, end: position });
+    if (isYoung && position > endOf(last)) {
       // If a power cut caused the gap, the entries after it were not synced either.
       log.mayLack = true;
       log.isDamaged ||= !this.#isTorn;
     } else replaceFrom(log.entries, entry);
+  }
+
+  /** No later entry may show the gap that a damaged one leaves, so an empty one marks its end. It must replace nothing. */
+  #remains({ isTorn, remains }: BadPlace, file: number): void {
+    if (isTorn || remains === undefined) return;
+    const { log: key, entry } = remains;
+    const { kind, segment = -1 } = entry;
+    if (kind !== 'append' || segment < 0 || !Number.isSafeInteger(segment) || parsePartitionName(key.name) === undefined) return;
+    const known = this.logs.get(key.name);
+    const last = known?.entries.at(-1);
+    const isSameLog = (known?.topicId ?? key.topicId) === key.topicId && this.#mayBeHit(key);
+    const isLater = last === undefined || (segment - (last.segment ?? 0) || entry.position - endOf(last)) >= 0;
+    if (isSameLog && isLater) this.#entry(key, { ...entry, position: endOf(entry), records: new Uint8Array(0) }, file);
   }
 
   #bad({ isTorn, key }: BadPlace, path: string): void {
@@ -159,6 +208,7 @@ export const endOf = (entry: Entry | undefined): number =>
 
 function release(log: FoundLog): void {
   log.entries = [];
+  log.gaps = [];
   log.neededFrom = Infinity;
   log.isYoung = log.isDamaged = log.mayLack = false;
 }

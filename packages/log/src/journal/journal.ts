@@ -74,8 +74,8 @@ export class Journal {
     if (log.isDamaged) {
       throw new LogError(
         'corrupt',
-        `the log of ${name} is damaged: its records are only in the journal in ${this.#deps.root}, but ` +
-          'some synced ones are missing there. If there is another in-sync replica, the log is copied ' +
+        `the log of ${name} is damaged: some of its synced records were only in the journal in ${this.#deps.root}, and ` +
+          'are missing there. If there is another in-sync replica, the log is copied ' +
           'again from there',
       );
     }

@@ -10,7 +10,7 @@ import { OverlayDisk } from './overlay-disk.ts';
 
 export interface JournalView {
   readonly disk: Disk;
-  /** Paths of young logs that lack synced records. */
+  /** Paths of logs that lack synced records. */
   readonly damaged: ReadonlySet<string>;
 }
 

@@ -186,7 +186,7 @@ export interface VerifyOptions {
   /** From `recordedFailure`. Default: none. */
   readonly failure?: FailedLog['why'] | undefined;
   /**
-   * The log is only in the journal, and some of its synced records are missing there.
+   * Some synced records were only in the journal, and are missing there.
    * Default: false.
    */
   readonly lacksEntries?: boolean;
@@ -300,7 +300,7 @@ class Verification {
       this.#damage(directory, message);
     }
     if (this.#lacksEntries) {
-      const message = 'its records are only in the journal, but some are missing there';
+      const message = 'some of its records were only in the journal, and are missing there';
       this.#damage(directory, message);
     }
     if (this.#gaps.below === ANYWHERE) {
