@@ -46,8 +46,9 @@ export function lazyMembers(json: () => string): (name: string | number) => stri
 /** Why parsing this text would cost too much; undefined: it would not. */
 export function excessIn(json: string): string | undefined {
   let [values, deepest] = [0, 0];
-  scan(json, (character, _, depth) => {
-    if (character === ',' || character === '[' || character === '{') values++;
+  scan(json, (character, at, depth) => {
+    if (character === ',' || ('[{'.includes(character) && !']}'.includes(json.charAt(at + 1))))
+      values++;
     deepest = Math.max(deepest, depth);
   });
   if (deepest > NESTING_MAX) return `it is nested more than ${NESTING_MAX} deep`;

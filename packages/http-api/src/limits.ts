@@ -11,6 +11,9 @@ export const IDEMPOTENCY_KEY_LENGTH_MAX = 255;
 /** Objects and arrays within each other. */
 export const NESTING_MAX = 256;
 export const RECORDS_MAX = 10_000;
+/** The headers of one record, and of all in a request. */
+export const RECORD_HEADERS_MAX = 1_000;
+export const HEADERS_MAX = 100_000;
 export const WAIT_MAX_MS = 60_000;
 /** A cursor must fit into a header. */
 export const CURSOR_PARTITIONS_MAX = 2_000;

@@ -65,12 +65,26 @@ function operationOf(operationId: string, route: Route): object {
     responses: {
       200: {
         description: 'Done.',
-        content: contentOf({ [isStream ? 'text/event-stream' : 'application/json']: output }),
+        content: contentOf(
+          isStream ? { 'text/event-stream': eventOf(output) } : { 'application/json': output },
+        ),
       },
       default: { $ref: '#/components/responses/problem' },
     },
   };
 }
+
+const eventOf = (message: z.ZodType): z.ZodType =>
+  z.object({
+    event: z.enum(['message', 'ready', 'problem']).optional(),
+    id: z.string().optional(),
+    data: z
+      .string()
+      .meta({
+        contentMediaType: 'application/json',
+        contentSchema: schemaOf(z.union([message, z.strictObject({}), problem])),
+      }),
+  });
 
 const contentOf = (types: Readonly<Record<string, z.ZodType>>): object =>
   Object.fromEntries(

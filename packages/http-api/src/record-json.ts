@@ -41,8 +41,8 @@ export function recordIn(what: string, parsed: unknown, source: () => string): J
     throw new TypeError('"value" is missing; use null for a tombstone');
   const textOf = lazyMembers(source);
   return {
-    key: bytes(fields, 'key', textOf),
-    value: bytes(fields, 'value', textOf),
+    key: bytes('key', fields['key'], fields['keyEncoding'], textOf),
+    value: bytes('value', fields['value'], fields['valueEncoding'], textOf),
     headers: headers(
       fields['headers'],
       lazyMembers(() => textOf('headers')),
@@ -64,17 +64,21 @@ function object(what: string, value: unknown, names: readonly string[]): Fields 
 }
 
 /** `textOf` gives the JSON text of a field. */
-function bytes(fields: Fields, name: string, textOf: (name: string) => string): Uint8Array | null {
-  const given = fields[name] ?? null;
-  const encoding = fields[`${name}Encoding`] ?? undefined;
-  if (given === null) return null;
+function bytes(
+  name: string,
+  given: unknown,
+  encoding: unknown,
+  textOf: (name: string) => string,
+): Uint8Array | null {
+  if (given === null || given === undefined) return null;
   const value = typeof given === 'string' ? given : textOf(name);
   if (encoding === 'base64') {
     const decoded = Buffer.from(value, 'base64');
     if (decoded.toString('base64') === value) return decoded;
     throw new TypeError(`"${name}" is not valid base64`);
   }
-  if (encoding !== undefined) throw new TypeError(`"${name}Encoding" can only be "base64"`);
+  if (encoding !== undefined && encoding !== null)
+    throw new TypeError(`"${name}Encoding" can only be "base64"`);
   if (/\p{Surrogate}/u.test(value)) {
     throw new TypeError(`"${name}" has half of a surrogate pair, which has no UTF-8 bytes`);
   }
@@ -89,7 +93,7 @@ function headers(value: unknown, textOf: (name: string | number) => string): rea
   if (!Array.isArray(value)) {
     return Object.entries(value).map(([key, one]: [string, unknown]) => [
       key,
-      bytes({ [key]: one }, key, textOf),
+      bytes(key, one, undefined, textOf),
     ]);
   }
   return value.map((each: unknown, index): Header => {
@@ -99,8 +103,9 @@ function headers(value: unknown, textOf: (name: string | number) => string): rea
     return [
       key,
       bytes(
-        fields,
         'value',
+        fields['value'],
+        fields['valueEncoding'],
         lazyMembers(() => textOf(index)),
       ),
     ];

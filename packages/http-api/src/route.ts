@@ -34,7 +34,9 @@ export const nothing = z.object({});
 export const text = string
   .max(32_767)
   .refine((given) => !/\p{Surrogate}/u.test(given), 'has half of a surrogate pair');
-export const name = text.min(1);
+/** It fits into a URL. */
+export const short = text.max(1_024);
+export const name = short.min(1);
 export const index = z.int32().min(0);
 export const offset = z.int().min(0);
 export const flag = boolean.default(false);

@@ -185,30 +185,38 @@ describe('damage', () => {
     ]);
   });
 
-  const flip = (life, value) => life.disk.flipBit(JOURNAL, Buffer.from(life.disk.contents(JOURNAL)).lastIndexOf(value), 1);
+  const flip = (life, value) =>
+    life.disk.flipBit(JOURNAL, Buffer.from(life.disk.contents(JOURNAL)).lastIndexOf(value), 1);
 
   test.each([
     ['first', 'abc'],
     ['last', 'abcfirst'],
-  ])('to the only copy of a record (%s) keeps its log closed until the loss is accepted', async (value, left) => {
-    const life = await journaled();
-    for (const one of ['first', 'last']) await life.write(one);
-    cutPower(life);
-    flip(life, value);
-    expect(withJournal(life.disk.port(), '/data').damaged).toEqual(new Set(['/data/orders-1']));
-    const next = begin(life.disk);
-    expect(await valuesOf(open(next, 0, TOPIC_ID))).toHaveLength(5);
-    expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
-    cutPower(next);
-    writeFailedLogs(life.disk.port(), '/data', new Map([['orders-1', { topicId: TOPIC_ID, why: 'other' }]]));
-    acceptLoss(life.disk.port(), '/data', ['orders-1']);
-    for (let starts = 0; starts < 2; starts++) {
-      const later = begin(life.disk);
-      expect((await valuesOf(open(later, 1, TOPIC_ID))).join('')).toBe(left);
-      cutPower(later);
-      writeFailedLogs(life.disk.port(), '/data', new Map());
-    }
-  });
+  ])(
+    'to the only copy of a record (%s) keeps its log closed until the loss is accepted',
+    async (value, left) => {
+      const life = await journaled();
+      for (const one of ['first', 'last']) await life.write(one);
+      cutPower(life);
+      flip(life, value);
+      expect(withJournal(life.disk.port(), '/data').damaged).toEqual(new Set(['/data/orders-1']));
+      const next = begin(life.disk);
+      expect(await valuesOf(open(next, 0, TOPIC_ID))).toHaveLength(5);
+      expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
+      cutPower(next);
+      writeFailedLogs(
+        life.disk.port(),
+        '/data',
+        new Map([['orders-1', { topicId: TOPIC_ID, why: 'other' }]]),
+      );
+      acceptLoss(life.disk.port(), '/data', ['orders-1']);
+      for (let starts = 0; starts < 2; starts++) {
+        const later = begin(life.disk);
+        expect((await valuesOf(open(later, 1, TOPIC_ID))).join('')).toBe(left);
+        cutPower(later);
+        writeFailedLogs(life.disk.port(), '/data', new Map());
+      }
+    },
+  );
 
   test('does no harm if the segment has the record', async () => {
     const life = await journaled({ count: 1 });

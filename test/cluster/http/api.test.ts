@@ -149,6 +149,13 @@ describe('records', () => {
     ['GET /v1/topics/forms/records?from=2026-11-21T08:00', undefined, 400, /a time such as/],
     ['GET /v1/topics/forms/events?cursor=x', undefined, 400, /cursor is damaged/],
     ['GET /v1/topics/%ff', undefined, 400, /not a valid url/],
+    ['GET /v1/topics/forms/partitions/0/records/99', undefined, 404, /not written yet/],
+    [
+      'POST /v1/topics/forms/records',
+      { records: [{ value: 1, headers: numbers(1_001) }] },
+      400,
+      /at most 1000 headers/,
+    ],
     ['PUT /v1/topics', '{}', 405, /use GET, POST/],
     ['GET /v1/nothing', undefined, 404, /openapi.json/],
   ])('%s is refused with advice (%#)', async (line, body, status, detail) => {
@@ -269,6 +276,14 @@ describe('groups', () => {
     expect([await commit(late), await commit(second), await commit(second)]).toEqual([
       409, 200, 200,
     ]);
+    expect(await commit(late)).toBe(409);
+    // A reset ends leases, and an old commit cannot undo it.
+    for (const _ of numbers(2)) {
+      await api.ok('POST /v1/groups/slow/reset', { to: 'earliest', execute: true });
+      expect(await commit(second)).toBe(409);
+      expect(sorted((await take({})).records)).toEqual([0, 1]);
+    }
+    await api.ok('POST /v1/groups/slow/reset', { to: 'earliest', execute: true });
     await relevo.admin.deleteRecords({ topic: 'leased', before: 3 });
     expect(sorted((await take({})).records)).toEqual([3]);
   });
@@ -333,6 +348,8 @@ describe('queues', () => {
       topics: [{ topic: 'mails', count: 3 }],
       isComplete: true,
     });
+    await redrive({ group: 'typo', execute: true });
+    expect((await api.send('GET /v1/groups/typo.redrive')).status).toBe(404);
     expect((await redrive({ execute: true, limit: 1 })).json.topics[0].count).toBe(1);
     expect((await relevo.admin.queues.redrive('mailer', { dryRun: true })).redriven).toBe(2);
     await Promise.all(numbers(3).map(() => redrive({ execute: true })));

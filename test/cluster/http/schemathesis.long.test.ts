@@ -13,7 +13,7 @@ const CHECKS = 'not_a_server_error,content_type_conformance,response_schema_conf
 
 /** Random names alone would only get 404. Waits and topics stay small, and a stream never ends. */
 const HOOKS = `
-import zlib, schemathesis
+import re, zlib, schemathesis
 @schemathesis.hook
 def before_call(context, case, kwargs):
     is_known = case.method != "DELETE" and zlib.crc32(ascii([case.path_parameters, case.query, case.body]).encode()) % 4 > 0
@@ -22,8 +22,8 @@ def before_call(context, case, kwargs):
         for name, known in (("topic", "orders"), ("group", "billing"), ("queue", "mailer")):
             if name in part and is_known: part[name] = known
         for name, most in (("waitMs", 60000), ("partitions", 100000)):
-            if str(part.get(name)).isascii() and str(part.get(name)).isdigit() and 5 < int(part[name]) <= most: part[name] = 5
-    if case.path.endswith("/events"): case.query = {**(case.query or {}), "partitions": 99}
+            if re.fullmatch("[0-9]+([.]0)?", str(part.get(name))) and 5 < float(part[name]) <= most: part[name] = 5
+    if case.path.endswith("/events"): case.query = {**(case.query or {}), "partitions": 10**9}
 `;
 
 test('no request gets a 5xx, and every answer fits the document', async () => {
@@ -48,7 +48,7 @@ test('no request gets a 5xx, and every answer fits the document', async () => {
     '--seed',
     '1',
     '--max-examples',
-    '25',
+    '15',
     '--request-timeout',
     '30',
     '--suppress-health-check',

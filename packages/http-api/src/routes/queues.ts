@@ -1,4 +1,4 @@
-import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
+import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/base/queue-headers';
 import { z } from 'zod';
 import {
   boolean,
@@ -19,6 +19,7 @@ import type { Route } from '../route.ts';
 import { missingBrokers } from './groups.ts';
 
 const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
+const stored = text.max(JOB_RESULT_BYTES_MAX).optional().describe('Up to 16 KiB as UTF-8.');
 const lockMs = number.describe('Finish or extend the job within this time.');
 const settings = z.array(z.object({ name: string, value: string, isDefault: boolean }));
 
@@ -40,14 +41,14 @@ export const QUEUE_ROUTES = {
     method: 'POST',
     path: '/v1/queues/{queue}/extend',
     summary: 'Start the lock of a job again',
-    input: z.strictObject({ ...held, progress: text.optional() }),
+    input: z.strictObject({ ...held, progress: stored }),
     output: nothing,
   },
   acceptJob: {
     method: 'POST',
     path: '/v1/queues/{queue}/accept',
     summary: 'The job is done',
-    input: z.strictObject({ ...held, result: text.optional() }),
+    input: z.strictObject({ ...held, result: stored }),
     output: nothing,
   },
   releaseJob: {

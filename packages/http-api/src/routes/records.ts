@@ -12,6 +12,7 @@ import {
   number,
   offset,
   record,
+  short,
   string,
   text,
   values,
@@ -40,7 +41,7 @@ export const RECORD_ROUTES = {
     input: z.strictObject({
       topic: name,
       raw: flag.describe('The body is one value, whatever its type.'),
-      key: text.optional().describe('For a raw body.'),
+      key: short.optional().describe('For a raw body.'),
       partition: index.optional().describe('For records that name none.'),
       tokens: flag.describe('Add a token for `relevo verify receipt` to each receipt.'),
     }),
@@ -101,7 +102,8 @@ export const RECORD_ROUTES = {
       header: z.strictObject({ key: text, value: text.optional() }).optional(),
       text: name.optional().describe('A part of the key, the value or the value of a header.'),
       ignoreCase: flag.describe('For `text`.'),
-      cel: name
+      cel: text
+        .min(1)
         .max(2_000)
         .optional()
         .describe(
@@ -181,7 +183,7 @@ export const RECORD_ROUTES = {
     summary: 'The dead letters in this topic that were not sent back yet, by their error',
     input: z.strictObject({
       topic: name,
-      group: text.optional().describe('Only those of this queue or group.'),
+      group: short.optional().describe('Only those of this queue or group.'),
     }),
     output: z.object({
       errors: z.array(
@@ -205,7 +207,7 @@ export const RECORD_ROUTES = {
     path: '/v1/topics/{topic}/dead-letters/redrive',
     summary:
       'Send the dead letters of a queue or group back to where they came from, each exactly once',
-    input: z.strictObject({ topic: name, group: text, limit: z.int().min(1).optional(), execute }),
+    input: z.strictObject({ topic: name, group: short, limit: z.int().min(1).optional(), execute }),
     output: z.object({
       topics: z.array(z.object({ topic: string, count: number })),
       isComplete: boolean.describe(

@@ -85,7 +85,7 @@ export const SECURITY_ROUTES = {
     method: 'PUT',
     path: '/v1/security/users/{user}',
     summary: 'Create a user, or change its password',
-    input: z.strictObject({ user: name, password: name.max(1_024) }),
+    input: z.strictObject({ user: name, password: name }),
     output: nothing,
   },
   deleteUser: {

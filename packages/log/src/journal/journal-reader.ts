@@ -80,7 +80,12 @@ export function readJournal(root: string, deps: ReaderDeps): JournalReader {
 }
 
 /** Recovery judges a segment that is missing or cannot be read. */
-function endsBefore(disk: Disk, directory: string, { topicId }: LogKey, { segment, end }: AppendEnd): boolean {
+function endsBefore(
+  disk: Disk,
+  directory: string,
+  { topicId }: LogKey,
+  { segment, end }: AppendEnd,
+): boolean {
   let file: DiskFile | undefined;
   try {
     file = disk.open(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`, 'readOnly');
@@ -131,9 +136,9 @@ export class JournalReader {
   }
 
   acceptLoss(name: string): void {
- const log = this.logs.get(name);
- if (log?.isYoung === false) log.isDamaged = false;
- }
+    const log = this.logs.get(name);
+    if (log?.isYoung === false) log.isDamaged = false;
+  }
 
   #mayBeHit(key: LogKey): boolean {
     const damaged = this.#damaged;
@@ -164,7 +169,12 @@ export class JournalReader {
     log.lastFile = file;
     if (segment !== undefined) log.lastAppend = { segment, end: position + records.length };
     const last = log.entries.at(-1);
-    if (segment !== undefined && !this.#isTorn && this.#mayBeHit(key) && (last?.segment !== segment || endOf(last) < position))
+    if (
+      segment !== undefined &&
+      !this.#isTorn &&
+      this.#mayBeHit(key) &&
+      (last?.segment !== segment || endOf(last) < position)
+    )
       log.gaps.push({ segment, end: position });
     if (isYoung && position > endOf(last)) {
       // If a power cut caused the gap, the entries after it were not synced either.
@@ -178,12 +188,20 @@ export class JournalReader {
     if (isTorn || remains === undefined) return;
     const { log: key, entry } = remains;
     const { kind, segment = -1 } = entry;
-    if (kind !== 'append' || segment < 0 || !Number.isSafeInteger(segment) || parsePartitionName(key.name) === undefined) return;
+    if (
+      kind !== 'append' ||
+      segment < 0 ||
+      !Number.isSafeInteger(segment) ||
+      parsePartitionName(key.name) === undefined
+    )
+      return;
     const known = this.logs.get(key.name);
     const last = known?.entries.at(-1);
     const isSameLog = (known?.topicId ?? key.topicId) === key.topicId && this.#mayBeHit(key);
-    const isLater = last === undefined || (segment - (last.segment ?? 0) || entry.position - endOf(last)) >= 0;
-    if (isSameLog && isLater) this.#entry(key, { ...entry, position: endOf(entry), records: new Uint8Array(0) }, file);
+    const isLater =
+      last === undefined || (segment - (last.segment ?? 0) || entry.position - endOf(last)) >= 0;
+    if (isSameLog && isLater)
+      this.#entry(key, { ...entry, position: endOf(entry), records: new Uint8Array(0) }, file);
   }
 
   #bad({ isTorn, key }: BadPlace, path: string): void {

@@ -68,7 +68,9 @@ function* completeSegments(log: FoundLog, { disk, root, names }: Target): Steps<
     if (!disk.exists(path)) continue;
     const file = disk.open(path, 'existing');
     try {
-      for (const run of runsOf(log.entries.filter(({ segment, records }) => segment === base && records.length > 0))) {
+      for (const run of runsOf(
+        log.entries.filter(({ segment, records }) => segment === base && records.length > 0),
+      )) {
         fillIn(file, run);
         yield PAUSE;
       }

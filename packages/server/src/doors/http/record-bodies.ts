@@ -1,15 +1,19 @@
 /** Records in the bodies of requests and answers. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { utf8Encode } from '@relevo/base/bytes';
+import type { Timers } from '@relevo/base/ports';
 import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
 import { RawJson, excessIn, lazyMembers } from '@relevo/http-api/json-text';
-import { RECORDS_MAX } from '@relevo/http-api/limits';
+import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
 import { recordIn } from '@relevo/http-api/record-json';
 import type { JsonRecord } from '@relevo/http-api/record-json';
+import { pause } from '../../services/patience.ts';
 import type { ConsumedRecord, PlainRecord } from '../../services/relay/records.ts';
 import { jsonObject, jsonText } from './bodies.ts';
 import { invalid } from './problems.ts';
 
+/** Records and headers. */
+const PARTS_PER_TURN = 2_000;
 const ADVICE =
   'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
 
@@ -32,54 +36,82 @@ export function formatOf(contentType: string | undefined, body: Uint8Array): Bod
   return 'raw';
 }
 
-export function recordsIn(
+/** One record of a body, not converted yet. */
+interface Item {
+  readonly place: () => string;
+  readonly text: () => string;
+  readonly parsed: () => unknown;
+}
+
+/** A large body takes several turns of the event loop. */
+export async function recordsIn(
   body: Uint8Array,
   format: BodyFormat,
   { key, partition }: CheckedInput<'writeRecords'>,
-): PlainRecord[] {
+  timers: Timers,
+): Promise<PlainRecord[]> {
   if (format === 'raw')
     return [{ key: key === undefined ? undefined : utf8Encode(key), value: body, partition }];
   if (key !== undefined)
     throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
-  return (format === 'json' ? listed : lines)(jsonText(body)).map((record) => ({
-    key: record.key ?? undefined,
-    value: record.value ?? undefined,
-    headers: record.headers.map(([name, value]) => ({ key: name, value: value ?? undefined })),
-    timestampMs: record.timestamp,
-    partition: record.partition ?? partition,
-  }));
+  const records: PlainRecord[] = [];
+  let [headers, turnEnd] = [0, PARTS_PER_TURN];
+  for (const item of (format === 'json' ? listed : lines)(jsonText(body))) {
+    const record = converted(item, HEADERS_MAX - headers);
+    headers += record.headers.length;
+    records.push({
+      key: record.key ?? undefined,
+      value: record.value ?? undefined,
+      headers: record.headers.map(([name, value]) => ({ key: name, value: value ?? undefined })),
+      timestampMs: record.timestamp,
+      partition: record.partition ?? partition,
+    });
+    if (records.length + headers < turnEnd) continue;
+    turnEnd += PARTS_PER_TURN;
+    await pause(timers, 0);
+  }
+  return records;
 }
 
-function listed(text: string): JsonRecord[] {
+function listed(text: string): Item[] {
   // A page can be written back as it was read.
   const { records, cursor: _, atEnd: __, ...others } = jsonObject(text, ADVICE);
   if (!Array.isArray(records) || Object.keys(others).length > 0)
     throw invalid(`the body must have only a list "records": ${ADVICE}`);
   checkCount(records.length);
   const textOf = lazyMembers(() => lazyMembers(() => text)('records'));
-  return records.map((record: unknown, at) =>
-    located(
-      () => `records.${at}`,
-      () => recordIn('a record', record, () => textOf(at)),
-    ),
-  );
+  return records.map((record: unknown, at) => ({
+    place: () => `records.${at}`,
+    text: () => textOf(at),
+    parsed: () => record,
+  }));
 }
 
-function lines(text: string): JsonRecord[] {
-  const records: JsonRecord[] = [];
+function lines(text: string): Item[] {
+  if (/^\s*(\[|\{\s*[\r\n])/.test(text))
+    throw invalid('JSON lines have one whole object per line: jq -c converts the file');
+  const items: Item[] = [];
   for (const { 0: line, index } of text.matchAll(/\S[^\r\n]*/g)) {
     const place = (): string => `line ${text.slice(0, index).split(/\r\n?|\n/).length}`;
-    checkCount(
-      records.push(located(place, () => recordIn('the line', JSON.parse(line), () => line))),
-    );
+    checkCount(items.push({ place, text: () => line, parsed: (): unknown => JSON.parse(line) }));
   }
-  checkCount(records.length);
-  return records;
+  checkCount(items.length);
+  return items;
 }
 
-function located(place: () => string, read: () => JsonRecord): JsonRecord {
+function converted({ place, text, parsed }: Item, headersLeft: number): JsonRecord {
   try {
-    return read();
+    const record = parsed();
+    const headers: unknown = Reflect.get(Object(record), 'headers');
+    if (
+      headers instanceof Object &&
+      Object.keys(headers).length > Math.min(RECORD_HEADERS_MAX, headersLeft)
+    ) {
+      throw new TypeError(
+        `send at most ${RECORD_HEADERS_MAX} headers in a record, and ${HEADERS_MAX} in a request`,
+      );
+    }
+    return recordIn('a record', record, text);
   } catch (error) {
     if (!(error instanceof TypeError || error instanceof SyntaxError)) throw error;
     throw invalid(`nothing was written: ${place()}: ${error.message}`);

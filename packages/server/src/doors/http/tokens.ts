@@ -5,7 +5,7 @@
  *     others   JSON in base64url
  */
 import { Buffer } from 'node:buffer';
-import { index, offset } from '@relevo/http-api/route';
+import { index, offset, short } from '@relevo/http-api/route';
 import { parseTime } from '@relevo/http-api/time';
 import { z } from 'zod';
 import type { Covered } from '../../services/inspection/search.ts';
@@ -74,8 +74,6 @@ const token = <Value>(name: string, schema: z.ZodType<Value>): Token<Value> => (
 const damaged = (name: string): Error =>
   invalid(`the ${name} is damaged, or belongs to another route: send it as you got it`);
 
-const short = z.string().max(1_024);
-
 export const TAKE_TOKEN: Token<Taken> = token(
   'token',
   z.object({
@@ -83,7 +81,7 @@ export const TAKE_TOKEN: Token<Taken> = token(
     group: short,
     topic: short,
     topicId: short,
-    spans: z.array(z.tuple([index, offset, offset])),
+    spans: z.array(z.object({ partition: index, from: offset, to: offset, committedMs: z.int() })),
   }),
 );
 

@@ -30,6 +30,7 @@ const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> 
   timestamp: ({ timestampMs }) => BigInt(timestampMs),
 };
 
+const UNKNOWN_NAME = `unknown name: use ${Object.keys(VARIABLES).join(', ')}`;
 /** `node:vm` is no sandbox here. It is only the one way to interrupt a function. */
 const CALL = new Script('work()');
 const CONTEXT = createContext();
@@ -51,7 +52,8 @@ export function compileCel(source: string): CelFilter {
   const matches: CelFilter['matches'] = (record) => {
     const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));
     if (typeof result === 'boolean') return result;
-    return isCelError(result) ? result.message : 'the result is neither true nor false';
+    if (!isCelError(result)) return 'the result is neither true nor false';
+    return result.message.replace('unresolved attribute', UNKNOWN_NAME);
   };
   return { matches, guard };
 }

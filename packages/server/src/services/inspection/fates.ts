@@ -6,11 +6,9 @@ import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { FetchedBatches } from '../../peers/leaders.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
-import type { Access, Known } from '../access.ts';
+import type { Known } from '../access.ts';
 import type { Caller } from '../caller.ts';
 import type { GroupService } from '../groups/group-service.ts';
-import { patiently } from '../patience.ts';
-import type { PatienceDeps } from '../patience.ts';
 import { deadLetterTopicIn } from '../queues/queue-checks.ts';
 import type { ConsumedRecord } from '../relay/records.ts';
 import { checkPartition } from '../stateless/pages.ts';
@@ -49,8 +47,7 @@ export interface Fate {
   readonly notes: readonly string[];
 }
 
-export interface FatesDeps extends PatienceDeps, Known {
-  readonly access: Access;
+export interface FatesDeps extends Known {
   readonly pages: Pages;
   readonly scanner: Scanner;
   readonly overview: Overview;
@@ -73,10 +70,13 @@ export class Fates {
     const topic = await pages.open(caller, request.topic);
     checkPartition(topic, partition);
     const at = { topicId: topic.id, partition };
-    const fetched = await patiently(this.#deps, () => scanner.read(at, offset, 'committed'));
-    const [record] = (await scanner.decode(fetched, offset)).records;
-    if (record?.offset !== offset) {
-      const message = `${partitionName(topic.name, partition)} has no record at offset ${offset}: it is not written yet, was compacted, or is the marker of a transaction`;
+    const fetched = await scanner.read(at, offset, 'committed').catch((error: unknown) => {
+      if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+    });
+    const record =
+      fetched === undefined ? undefined : (await scanner.decode(fetched, offset)).records[0];
+    if (fetched === undefined || record?.offset !== offset) {
+      const message = `${partitionName(topic.name, partition)} has no record at offset ${offset}: it is not written yet, was deleted or compacted, or is the marker of a transaction`;
       throw new ApiError('RESOURCE_NOT_FOUND', message);
     }
     const notes: string[] = [];
@@ -86,6 +86,10 @@ export class Fates {
       this.#queues(caller, at, offset, notes),
     ]);
     if (!isComplete) notes.push('A broker did not answer, so groups and queues may be missing.');
+    if (queues.some(({ state }) => state === 'done'))
+      notes.push(
+        'A queue keeps the attempts of a finished job only with its result or its error, and for a limited time.',
+      );
     const groups = offsets
       .filter(
         (one) =>

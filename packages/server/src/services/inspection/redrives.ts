@@ -83,7 +83,12 @@ export class Redrives {
     const id = positionGroup(topic, request.group);
     access.check(caller, 'commitOffsets', 'transactionalId', id);
     access.check(caller, 'commitOffsets', 'group', id);
-    return access.audited(caller, 'redrive', request, this.#execute(caller, topic, id, request));
+    return access.audited(
+      caller,
+      'redrive',
+      request,
+      this.#execute(caller, topic, id, request).catch(explainFence),
+    );
   }
 
   async #execute(
@@ -160,7 +165,8 @@ export class Redrives {
           Math.min(left, write ? STEP_RECORDS : Infinity),
           untilMs,
         );
-        await write?.(step, scan);
+        // A mistyped group must not get a position.
+        if (step.size > 0 || scan.to < scan.end) await write?.(step, scan);
         for (const [name, { length }] of step) {
           counts.set(name, (counts.get(name) ?? 0) + length);
           left -= length;
@@ -245,4 +251,17 @@ export class Redrives {
       );
     });
   }
+}
+
+function explainFence(cause: unknown): never {
+  if (
+    !(cause instanceof ApiError) ||
+    !['PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH'].includes(cause.code)
+  )
+    throw cause;
+  throw new ApiError(
+    cause.code,
+    'another redrive has begun, and goes on with the rest: wait for that one',
+    { cause },
+  );
 }

@@ -100,11 +100,16 @@ export class Logins {
       return this.implicit(applicant);
     const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
     if (!this.takesSecrets(applicant)) {
+      const { protocol, listener } = applicant.caller;
+      const remedy =
+        protocol === 'http'
+          ? `add ${listener}:SASL_SSL to listener.security.protocol.map`
+          : 'turn it on, use SCRAM';
       throw this.refused(
         applicant,
         'header',
         loginRefusal(
-          'passwords and tokens need TLS: turn it on, use SCRAM, or set sasl.plaintext.secrets.allowed',
+          `passwords and tokens need TLS: ${remedy}, or set sasl.plaintext.secrets.allowed`,
         ),
       );
     }

@@ -13,7 +13,17 @@ export const NO_MEMBER: {
   readonly memberEpoch: number;
   readonly instanceId: undefined;
 } = { memberId: '', memberEpoch: -1, instanceId: undefined };
-export const NO_OFFSET = -1;
+
+/** A committed offset. Its time tells it from the same offset after a reset. Both are -1 if there is none. */
+export interface Committed {
+  readonly partition: number;
+  readonly from: number;
+  readonly committedMs: number;
+}
+
+export interface Span extends Committed {
+  readonly to: number;
+}
 
 export interface InGroup {
   readonly group: string;
@@ -24,22 +34,21 @@ export interface InGroup {
 export interface Taken extends InGroup {
   readonly id: string;
   readonly topicId: string;
-  readonly spans: readonly (readonly [partition: number, from: number, to: number])[];
+  readonly spans: readonly Span[];
 }
 
-export interface GroupProgress {
-  readonly offsets: readonly (readonly [partition: number, offset: number])[];
-  readonly leased: readonly number[];
-}
+export type GroupProgress = readonly (Committed & { readonly isLeased: boolean })[];
 
 export interface GroupLeasesDeps {
   readonly timers: Timers;
   readonly groups: Pick<GroupHost, 'callHere'>;
 }
 
+type Offsets = ReadonlyMap<number, Committed & { readonly metadata: string }>;
+
 export class GroupLeases {
   readonly #deps: GroupLeasesDeps;
-  /** Without a timer, its commit is under way. */
+  /** By committed offset, so a reset ends them. Without a timer, its commit is under way. */
   readonly #leases = new Map<
     string,
     { readonly id: string; readonly timer: TimerHandle | undefined }
@@ -51,57 +60,57 @@ export class GroupLeases {
 
   async progress(where: InGroup): Promise<GroupProgress> {
     const offsets = await this.#committed(where);
-    const leased = [...offsets.keys()].filter((partition) =>
-      this.#leases.has(keyOf(where, partition)),
-    );
-    return { offsets: [...offsets], leased };
+    return [...offsets.values()].map((at) => ({
+      isLeased: this.#leases.has(keyOf(where, at)),
+      ...at,
+    }));
   }
 
   /** Returns the spans that are granted. With `leaseMs` 0, it gives them back. */
-  async acquire(taken: Taken, leaseMs: number): Promise<Taken['spans']> {
-    const free = taken.spans.filter(([partition]) => this.#isFree(taken, partition));
-    let granted: Taken['spans'] = [];
-    this.#hold(taken, free, leaseMs);
+  async acquire(taken: Taken, leaseMs: number): Promise<readonly Span[]> {
+    const free = this.#hold(taken, leaseMs);
+    let granted: readonly Span[] = [];
     try {
       // Only now can no commit get in between.
       const offsets = await this.#committed(taken);
-      granted = free.filter(([partition, from]) => offsets.get(partition) === from);
+      granted = free.filter((span) => isCurrent(span, offsets));
       return granted;
     } finally {
-      this.#release(
-        taken,
-        free.filter((span) => !granted.includes(span)),
-      );
+      for (const span of free) if (!granted.includes(span)) this.#release(taken, span);
     }
   }
 
   /** All or nothing. False: another caller has some of the records, or the group has moved on. */
   async commit(taken: Taken): Promise<boolean> {
-    const { group, topic, topicId, spans } = taken;
-    const free = spans.filter(([partition]) => this.#isFree(taken, partition));
-    this.#hold(taken, free);
+    const { id, group, topic, topicId, spans } = taken;
+    const free = this.#hold(taken);
     try {
       const committed = await this.#committed(taken);
-      const at = (partition: number): number => committed.get(partition) ?? NO_OFFSET;
       // A repeat finds its work done.
-      const open = spans.filter(([partition, , to]) => at(partition) !== to);
-      if (open.some((span) => !free.includes(span) || at(span[0]) !== span[1])) return false;
-      const offsets = open.map(([partition, , offset]) => ({
+      if (
+        spans.length === 0 ||
+        spans.some(({ partition }) => committed.get(partition)?.metadata === id)
+      )
+        return true;
+      if (free.length < spans.length || !spans.every((span) => isCurrent(span, committed)))
+        return false;
+      const offsets = spans.map(({ partition, to }) => ({
         topic,
         topicId,
         partition,
-        offset,
+        offset: to,
         leaderEpoch: -1,
-        metadata: '',
+        metadata: id,
       }));
-      const [refusal] =
-        offsets.length === 0
-          ? []
-          : await this.#deps.groups.callHere('commitOffsets', { group, offsets, ...NO_MEMBER });
+      const [refusal] = await this.#deps.groups.callHere('commitOffsets', {
+        group,
+        offsets,
+        ...NO_MEMBER,
+      });
       if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
       return true;
     } finally {
-      this.#release(taken, free);
+      for (const span of free) this.#release(taken, span);
     }
   }
 
@@ -109,31 +118,29 @@ export class GroupLeases {
     for (const { timer } of this.#leases.values()) timer?.cancel();
   }
 
-  #isFree(taken: Taken, partition: number): boolean {
-    return (this.#leases.get(keyOf(taken, partition))?.id ?? taken.id) === taken.id;
-  }
-
-  #hold(taken: Taken, spans: Taken['spans'], leaseMs?: number): void {
-    this.#release(taken, spans);
-    for (const [partition] of spans) {
-      const key = keyOf(taken, partition);
+  /** Returns the spans that nobody else has. */
+  #hold(taken: Taken, leaseMs?: number): Span[] {
+    return taken.spans.filter((span) => {
+      const key = keyOf(taken, span);
+      this.#release(taken, span);
+      if (this.#leases.has(key)) return false;
       const timer =
         leaseMs === undefined
           ? undefined
           : this.#deps.timers.after(leaseMs, () => void this.#leases.delete(key));
       this.#leases.set(key, { id: taken.id, timer });
-    }
+      return true;
+    });
   }
 
-  #release(taken: Taken, spans: Taken['spans']): void {
-    for (const [partition] of spans) {
-      if (!this.#isFree(taken, partition)) continue;
-      this.#leases.get(keyOf(taken, partition))?.timer?.cancel();
-      this.#leases.delete(keyOf(taken, partition));
-    }
+  #release(taken: Taken, span: Span): void {
+    const lease = this.#leases.get(keyOf(taken, span));
+    if (lease?.id !== taken.id) return;
+    lease.timer?.cancel();
+    this.#leases.delete(keyOf(taken, span));
   }
 
-  async #committed({ group, topic }: InGroup): Promise<ReadonlyMap<number, number>> {
+  async #committed({ group, topic }: InGroup): Promise<Offsets> {
     const found = await this.#deps.groups
       .callHere('describeGroup', { group })
       .catch((error: unknown) => {
@@ -147,13 +154,32 @@ export class GroupLeases {
         `group "${group}" has members, which own its partitions: stop them, or use another group`,
       );
     }
-    return new Map(
-      found.partitions.flatMap((at) =>
-        at.topic === topic && at.committed ? [[at.partition, at.committed.offset]] : [],
-      ),
+    const offsets = found.partitions.flatMap(({ topic: name, partition, committed: at }) =>
+      name === topic && at
+        ? [
+            {
+              partition,
+              from: at.offset,
+              committedMs: Math.floor(at.committedMs),
+              metadata: at.metadata,
+            },
+          ]
+        : [],
     );
+    return new Map(offsets.map((at) => [at.partition, at]));
   }
 }
 
-const keyOf = ({ group, topic }: InGroup, partition: number): string =>
-  `${partitionName(topic, partition)} ${group}`;
+export const uncommitted = (partition: number): Committed => ({
+  partition,
+  from: -1,
+  committedMs: -1,
+});
+
+function isCurrent({ partition, from, committedMs }: Committed, offsets: Offsets): boolean {
+  const present = offsets.get(partition) ?? uncommitted(partition);
+  return present.from === from && present.committedMs === committedMs;
+}
+
+const keyOf = ({ group, topic }: InGroup, { partition, from, committedMs }: Committed): string =>
+  `${partitionName(topic, partition)} ${from} ${committedMs} ${group}`;

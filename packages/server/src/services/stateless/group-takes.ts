@@ -14,8 +14,8 @@ import type { Caller } from '../caller.ts';
 import { patiently, pause } from '../patience.ts';
 import type { PatienceDeps } from '../patience.ts';
 import type { ConsumedRecord } from '../relay/records.ts';
-import { NO_OFFSET } from './group-leases.ts';
-import type { GroupLeases, GroupProgress, InGroup, Taken } from './group-leases.ts';
+import { uncommitted } from './group-leases.ts';
+import type { Committed, GroupLeases, GroupProgress, InGroup, Taken } from './group-leases.ts';
 import type { PageRequest, Pages } from './pages.ts';
 
 /** A waiting take looks for partitions that have become free this often. */
@@ -76,7 +76,7 @@ export class GroupTakes {
     this.#check(caller, taken);
     if (await this.#commit(taken)) return;
     const message =
-      'nothing was committed: the lease has ended and another take has got these records, or the offsets of the group have moved. Take again';
+      'the group has moved on since this take, or another take has its records now: take again';
     throw new ApiError('INVALID_RECORD_STATE', message);
   }
 
@@ -98,15 +98,15 @@ export class GroupTakes {
       topicId: topic.id,
       id: uuidFromBytes(random.bytes(16)),
     };
-    const { offsets, leased } = await this.#progress(take);
-    const committed = new Map(offsets);
+    const offsets = await this.#progress(take);
+    const committed = new Map(offsets.map((at) => [at.partition, at]));
     if (committed.size < topic.partitions.length)
       return this.#place(take, topic, committed, request);
-    const free = offsets.filter(([partition]) => !leased.includes(partition));
+    const free = offsets.filter(({ isLeased }) => !isLeased);
     if (free.length === 0) await pause(timers, request.waitMs);
     free.push(...free.splice(0, Math.floor(random.float() * free.length)));
     const positions = new Map(
-      free.map(([partition, offset]) => [partition, { offset, leaderEpoch: -1 }]),
+      free.map(({ partition, from }) => [partition, { offset: from, leaderEpoch: -1 }]),
     );
     const page = await pages
       .read(caller, { ...request, topic, positions, upTo: 'stable' })
@@ -115,17 +115,14 @@ export class GroupTakes {
       });
     if (page === undefined) return this.#place(take, topic, committed, request);
     const read = free
-      .map(
-        ([partition, from]) =>
-          [partition, from, page.positions.get(partition)?.offset ?? from] as const,
-      )
-      .filter(([, from, to]) => to > from);
+      .map((at) => ({ to: page.positions.get(at.partition)?.offset ?? at.from, ...at }))
+      .filter(({ from, to }) => to > from);
     if (read.length === 0) return 'nothing';
     const taken = {
       ...take,
       spans: await this.#acquire({ ...take, spans: read, leaseMs: request.leaseMs }),
     };
-    const granted = new Set(taken.spans.map(([partition]) => partition));
+    const granted = new Set(taken.spans.map(({ partition }) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
     // Markers and aborted records need no caller.
     if (records.length === 0) await this.#commit(taken);
@@ -138,7 +135,7 @@ export class GroupTakes {
   async #place(
     take: Omit<Taken, 'spans'>,
     topic: TopicImage,
-    committed: ReadonlyMap<number, number>,
+    committed: ReadonlyMap<number, Committed>,
     { start }: GroupTake,
   ): Promise<'again'> {
     const { pages } = this.#deps;
@@ -147,8 +144,8 @@ export class GroupTakes {
       ? pages.ranges(topic, start)
       : pages.ranges(topic, 'earliest', undefined, 'committed'));
     const spans = ranges.flatMap(({ partition, from, end }) => {
-      const offset = committed.get(partition) ?? NO_OFFSET;
-      return offset < from || offset > end ? [[partition, offset, from] as const] : [];
+      const at = committed.get(partition) ?? uncommitted(partition);
+      return at.from < from || at.from > end ? [{ to: from, ...at }] : [];
     });
     await this.#commit({ ...take, spans });
     return 'again';

@@ -73,15 +73,15 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
   redriveDeadLetters: (input, { caller }) => deps.redrives.run(caller, input),
 });
 
-function write(
-  { relay, keyedSends }: HttpDoorDeps,
+async function write(
+  { relay, keyedSends, timers }: HttpDoorDeps,
   input: CheckedInput<'writeRecords'>,
   { caller, headers, body }: Call,
 ): Promise<readonly Receipt[]> {
   const format = input.raw ? 'raw' : formatOf(headers['content-type'], body);
   const request = {
     topic: input.topic,
-    records: recordsIn(body, format, input),
+    records: await recordsIn(body, format, input, timers),
     receiptTokens: input.tokens,
   };
   const key = headers['idempotency-key']?.toString();
