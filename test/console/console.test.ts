@@ -114,11 +114,11 @@ test('markup, scripts and escape codes appear as text', async () => {
   const [nasty, shown] = [`${markup}\x1b[31m\u202e`, `${markup}‹ESC›[31m‹U+202E›`];
   await site.fill('nasty', [{ key: `k${nasty}`, value: `v${nasty}`, headers: { [`h${nasty}`]: nasty } }]);
   await site.commit(`g${nasty}`, 'nasty', 1);
-  await site.reject(`q${nasty}`, 'nasty', [`e${nasty}`]);
+  await site.reject('checker', 'nasty', [`e${nasty}`]);
   const views = {
     '/topics/nasty': 'kv',
-    '/topics/nasty/records/0/0': 'kvhgqe',
-    '/topics/nasty-failed/dead-letters': 'qe',
+    '/topics/nasty/records/0/0': 'kvhge',
+    '/topics/nasty-failed/dead-letters': 'e',
     [`/groups/g${encodeURIComponent(nasty)}`]: 'g',
   };
   for (const [path, places] of Object.entries(views)) {

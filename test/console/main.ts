@@ -1,7 +1,7 @@
 /**
  * `node scripts/bootstrap.mjs run test/console/main.ts COMMAND`
  *
- *     screenshots [FOLDER]  every view, in both themes and at two widths, and the picture of docs/console.md
+ *     screenshots [REGEXP]  all or some views, in both themes and at two widths; `failover` is docs/console.png
  *     scale                 how soon each view of a large cluster is usable, and the size of the first load
  */
 import { tmpdir } from 'node:os';
@@ -10,12 +10,13 @@ import { launchBrowser } from './browser.ts';
 import { measureScale } from './scale.ts';
 import { takeScreenshots } from './screenshots.ts';
 
-const [command, folder = join(tmpdir(), 'relevo-screenshots')] = process.argv.slice(2);
+const folder = join(tmpdir(), 'relevo-screenshots');
+const [command, only = ''] = process.argv.slice(2);
 if (command !== 'screenshots' && command !== 'scale') {
-  console.error('give one of these commands: screenshots [FOLDER], scale');
+  console.error('give one of these commands: screenshots [REGEXP], scale');
   process.exit(2);
 }
 const browser = await launchBrowser();
-const problems = await (command === 'scale' ? measureScale(browser) : takeScreenshots(browser, folder)).finally(() => browser.close());
+const problems = await (command === 'scale' ? measureScale(browser) : takeScreenshots(browser, folder, new RegExp(only))).finally(() => browser.close());
 for (const problem of problems) console.error(problem);
 process.exit(problems.length === 0 ? 0 : 1);

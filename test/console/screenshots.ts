@@ -41,19 +41,20 @@ const viewsOf = (logs: string): Record<string, string[]> => ({
 const tabs = (name: string, path: string, all: string[]) => Object.fromEntries(all.map((tab) => [`${name}-${tab}`, [`${path}/${tab}`]]));
 
 /** Returns the views that are wider than their window. */
-export async function takeScreenshots(browser: Browser, folder: string): Promise<string[]> {
+export async function takeScreenshots(browser: Browser, folder: string, only: RegExp): Promise<string[]> {
   const site = await startSite({ isSecure: true, settings: { 'cluster.id': 'shop', 'group.stall.ms': 10_000, 'leader.handback.delay.ms': 1_000 } });
   const closing = new AbortController();
   try {
     await openShop(site, closing.signal);
     const { page } = await openPage(browser, { baseURL: site.url() });
     await page.goto('/');
-    const problems = await shoot(page, join(folder, 'login'));
+    const problems = only.test('login') ? await shoot(page, join(folder, 'login')) : [];
     await logIn(page, ADMIN);
-    await addRights(page);
     // This picture is published, so it is taken before there are real logs.
-    await shootFailover(page, site, join(folder, 'console.png'));
+    if (only.test('failover')) await shootFailover(page, site, join(folder, 'failover.png'));
     for (const [name, [path, ...buttons]] of Object.entries(viewsOf(await addLogs(site)))) {
+      if (!only.test(name)) continue;
+if (name === 'security-roles') await addRights(page);
       await page.goto(path);
       for (const button of buttons) await press(page, button);
       problems.push(...(await shoot(page, join(folder, name))));

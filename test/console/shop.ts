@@ -1,4 +1,5 @@
 /** A cluster with something to see in every view: real logs, and the generated traffic of a shop. */
+import { randomBytes } from 'node:crypto';
 import { realInput } from '../lib/real-input.ts';
 import { pause } from '../lib/wait.ts';
 import type { Site } from './site.ts';
@@ -26,8 +27,8 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   };
   const produce = async () => {
     for (let n = orders.length, step = 0; !signal.aborted; step++) {
-      const length = 40 + 12 * Math.sin(step / 15);
-      await Promise.all([pause(200), ...Array.from({ length }, () => producer.send({ topic: 'orders', ...order(n++) }))]);
+      const length = 90 + 20 * Math.sin(step / 5);
+      await Promise.all([pause(700), ...Array.from({ length }, () => producer.send({ topic: 'orders', ...order(n++) }))]);
     }
   };
   Promise.all([
@@ -40,12 +41,20 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   ]).catch((error) => signal.aborted || console.error(error));
 }
 
-/** Returns the name of one of the topics. */
+/** Also starts a slow move. Returns the name of one of the topics. */
 export async function addLogs(site: Site): Promise<string> {
   let topic = '';
   for (const { name, lines } of realInput()) {
     topic = `logs.${name.replace(/_.*/, '').toLowerCase()}`;
     await site.fill(topic, lines.map((value, n) => ({ key: `host-${n % 12}`, value })), 3);
   }
+  await startMove(site);
   return topic;
+}
+
+async function startMove({ relevo: { admin }, producer }: Site): Promise<void> {
+  const topic = 'images';
+  await admin.createTopic({ topic, partitions: 1, replicationFactor: 1 });
+  await Promise.all(Array.from({ length: 20 }, () => producer.send({ topic, value: randomBytes(200_000) })));
+  await admin.moves.start({ partitions: [{ topic, partition: 0, replicas: [1, 2] }], bytesPerSecond: 10_000 });
 }

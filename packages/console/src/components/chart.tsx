@@ -66,7 +66,7 @@ function optionsOf({ lines, format, steps }: ChartProps, width: number): uPlot.O
     scales: { y: { range: (_, _min, max) => [0, Math.max(max * 1.1, 4)] } },
     series: [{}, ...series],
     axes: [
-      { ...axis, size: 28, space: 80, grid: { show: false }, values: (_, ticks) => ticks.map((ms) => (ms % 1_000 === 0 ? clock(ms) : '')) },
+      { ...axis, size: 30, gap: 10, space: 80, grid: { show: false }, values: (_, ticks) => ticks.map((ms) => (ms % 1_000 === 0 ? clock(ms) : '')) },
       { ...axis, size: 62, space: 24, grid: { stroke: colorOf('border'), width: 1 }, values: (_, ticks) => ticks.map(format), ...(steps && { incrs: steps }) },
     ],
   };

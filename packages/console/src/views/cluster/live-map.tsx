@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { Filter, Toggle } from '../../components/fields.tsx';
 import { Badge, Card } from '../../components/layout.tsx';
-import { bytes } from '../../lib/format.ts';
+import { bytes, plural, sum } from '../../lib/format.ts';
 import { ROLES } from '../../lib/replicas.ts';
 import { useParams } from '../../lib/router.ts';
 import { ReplicaGrid, type Replica } from './replica-grid.tsx';
@@ -21,6 +21,7 @@ export function LiveMap({ cluster, topics }: Props): VNode {
     () => byBroker(topics.filter(({ name, internal }) => (showsInternal || !internal) && name.toLowerCase().includes(filter))),
     [topics, filter, showsInternal],
   );
+  const hidden = showsInternal ? 0 : sum(topics, ({ internal, partitions }) => (internal ? partitions.length : 0));
   const most = Math.max(1, ...[...replicas.values()].map(({ length }) => length));
   return (
     <Card title="Brokers and partitions" actions={<><Toggle label="Internal topics" param="internal" /><Filter label="Filter topics" /></>}>
@@ -41,6 +42,7 @@ export function LiveMap({ cluster, topics }: Props): VNode {
         {topics.every(({ internal }) => internal) && !showsInternal
           ? <p><a href="/topics">Create a topic</a> to see its partitions here.</p>
           : Object.entries(ROLES).map(([role, label]) => <span class={`key square ${role}`}>{label}</span>)}
+{hidden > 0 && <span class="actions">{plural(hidden, 'internal partition')} not shown</span>}
       </footer>
     </Card>
   );
