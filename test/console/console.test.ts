@@ -1,6 +1,16 @@
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { barriersIn, confirm, launchBrowser, openPage, press, see, submit, untilLoaded, visit } from './browser.ts';
+import {
+  barriersIn,
+  confirm,
+  launchBrowser,
+  openPage,
+  press,
+  see,
+  submit,
+  untilLoaded,
+  visit,
+} from './browser.ts';
 import { startSite, type Site } from './site.ts';
 
 let site: Site, browser: Browser, page: Page, errors: string[];
@@ -17,7 +27,12 @@ afterEach(async () => {
 });
 
 const expectAccessible = async () => expect(await barriersIn(page)).toEqual([]);
-const numbered = (length: number) => Array.from({ length }, (_, n) => ({ key: `k${n}`, value: `{"n":${n}}`, headers: { third: String(n % 3) } }));
+const numbered = (length: number) =>
+  Array.from({ length }, (_, n) => ({
+    key: `k${n}`,
+    value: `{"n":${n}}`,
+    headers: { third: String(n % 3) },
+  }));
 const shownValues = () => page.locator('summary > :last-child').allTextContents();
 
 test('a topic is created, written to, changed and deleted, and numbers keep their digits', async () => {
@@ -27,10 +42,20 @@ test('a topic is created, written to, changed and deleted, and numbers keep thei
   await submit(page, { Name: 'shop.orders', Partitions: '1' }, 'Create');
   await see(page, 'No records here');
   await press(page, 'Write a record');
-  await submit(page, { Key: 'k', Value: '{"id":12345678901234567890,"a":[1.10,"\\",:"],"b":{}}', Headers: 'source=a=b' }, 'Write');
+  await submit(
+    page,
+    {
+      Key: 'k',
+      Value: '{"id":12345678901234567890,"a":[1.10,"\\",:"],"b":{}}',
+      Headers: 'source=a=b',
+    },
+    'Write',
+  );
   await see(page, 'Written to partition 0 at offset 0');
   await page.locator('summary').press('Enter');
-  expect(await page.locator('pre').textContent()).toBe('{\n  "id": 12345678901234567890,\n  "a": [\n    1.10,\n    "\\",:"\n  ],\n  "b": {}\n}');
+  expect(await page.locator('pre').textContent()).toBe(
+    '{\n  "id": 12345678901234567890,\n  "a": [\n    1.10,\n    "\\",:"\n  ],\n  "b": {}\n}',
+  );
   await see(page, 'source: a=b');
   await expectAccessible();
   await press(page, 'Hex');
@@ -93,7 +118,11 @@ test('a group is reset after a preview', async () => {
 
 test('dead letters are grouped by error, and sent back after a preview', async () => {
   await site.fill('emails', numbered(3));
-  await site.reject('mailer', 'emails', ['timeout after 31 ms', 'timeout after 45 ms', 'no such mailbox']);
+  await site.reject('mailer', 'emails', [
+    'timeout after 31 ms',
+    'timeout after 45 ms',
+    'no such mailbox',
+  ]);
   await page.goto('/queues');
   await visit(page, 'mailer');
   await visit(page, 'Dead letters');
@@ -112,7 +141,9 @@ test('dead letters are grouped by error, and sent back after a preview', async (
 test('markup, scripts and escape codes appear as text', async () => {
   const markup = '<img src=x onerror=alert(1)><script>alert(2)</script>';
   const [nasty, shown] = [`${markup}\x1b[31m\u202e`, `${markup}‹ESC›[31m‹U+202E›`];
-  await site.fill('nasty', [{ key: `k${nasty}`, value: `v${nasty}`, headers: { [`h${nasty}`]: nasty } }]);
+  await site.fill('nasty', [
+    { key: `k${nasty}`, value: `v${nasty}`, headers: { [`h${nasty}`]: nasty } },
+  ]);
   await site.commit(`g${nasty}`, 'nasty', 1);
   await site.reject('checker', 'nasty', [`e${nasty}`]);
   const views = {
@@ -123,7 +154,9 @@ test('markup, scripts and escape codes appear as text', async () => {
   };
   for (const [path, places] of Object.entries(views)) {
     const response = await page.goto(path);
-    expect(response?.headers()['content-security-policy']).toMatch(/^(?!.*unsafe).*default-src 'none'.*trusted-types/);
+    expect(response?.headers()['content-security-policy']).toMatch(
+      /^(?!.*unsafe).*default-src 'none'.*trusted-types/,
+    );
     for (const place of places) await see(page, place + shown);
     expect(await page.locator('body img, body script').count()).toBe(0);
     expect(await page.locator('html').textContent()).not.toMatch(/(?!\n)[\p{Cc}\p{Cf}]/u);
@@ -134,7 +167,17 @@ test('the other views are accessible in the dark, and fit a narrow window', asyn
   await page.setViewportSize({ width: 400, height: 800 });
   await page.goto('/');
   await press(page, 'Switch the theme');
-  for (const link of ['Cluster', 'Topics', 'Groups', 'Queues', 'Operations', 'Moves', 'Settings', 'Security', 'Audit log']) {
+  for (const link of [
+    'Cluster',
+    'Topics',
+    'Groups',
+    'Queues',
+    'Operations',
+    'Moves',
+    'Settings',
+    'Security',
+    'Audit log',
+  ]) {
     await visit(page, link);
     await expectAccessible();
     expect(await page.evaluate('document.documentElement.scrollWidth'), link).toBe(400);
@@ -143,7 +186,12 @@ test('the other views are accessible in the dark, and fit a narrow window', asyn
 
 test('when its broker is killed, the page shows the failover, and follows on without a gap', async () => {
   await site.fill('live', [], 3);
-  const write = (round: string) => Promise.all([0, 1, 2].map((partition) => site.producer.send({ topic: 'live', partition, value: round + partition })));
+  const write = (round: string) =>
+    Promise.all(
+      [0, 1, 2].map((partition) =>
+        site.producer.send({ topic: 'live', partition, value: round + partition }),
+      ),
+    );
   const map = await openPage(browser, {});
   await map.page.goto(`${site.url()}/?q=live`);
   const broker = map.page.getByRole('region', { name: 'Broker 1' });
@@ -159,7 +207,11 @@ test('when its broker is killed, the page shows the failover, and follows on wit
   await write('b');
   await broker.getByText('down').waitFor();
   await broker.getByText('Leads 0 of 3 · 3 out of sync').waitFor();
-  await map.page.getByRole('region', { name: 'Timeline' }).getByText(/broker 1 .*moved/i).first().waitFor();
+  await map.page
+    .getByRole('region', { name: 'Timeline' })
+    .getByText(/broker 1 .*moved/i)
+    .first()
+    .waitFor();
   await see(map.page, /Via broker [23]/);
   expect(await barriersIn(map.page)).toEqual([]);
   await press(page, 'Write a record');
@@ -168,5 +220,7 @@ test('when its broker is killed, the page shows the failover, and follows on wit
   expect((await shownValues()).sort()).toEqual(['a0', 'a1', 'a2', 'b0', 'b1', 'b2', 'c']);
   await map.page.close();
   // The browser itself reports each request that the failover breaks.
-  errors = [...errors, ...map.errors].filter((error) => !/net::ERR_(CONNECTION|INCOMPLETE|EMPTY|SOCKET)|status of 503/.test(error));
+  errors = [...errors, ...map.errors].filter(
+    (error) => !/net::ERR_(CONNECTION|INCOMPLETE|EMPTY|SOCKET)|status of 503/.test(error),
+  );
 });

@@ -17,6 +17,8 @@ if (command !== 'screenshots' && command !== 'scale') {
   process.exit(2);
 }
 const browser = await launchBrowser();
-const problems = await (command === 'scale' ? measureScale(browser) : takeScreenshots(browser, folder, new RegExp(only))).finally(() => browser.close());
+const problems = await (
+  command === 'scale' ? measureScale(browser) : takeScreenshots(browser, folder, new RegExp(only))
+).finally(() => browser.close());
 for (const problem of problems) console.error(problem);
 process.exit(problems.length === 0 ? 0 : 1);

@@ -38,11 +38,19 @@ const viewsOf = (logs: string): Record<string, string[]> => ({
   failed: ['/topics/order'],
 });
 
-const tabs = (name: string, path: string, all: string[]) => Object.fromEntries(all.map((tab) => [`${name}-${tab}`, [`${path}/${tab}`]]));
+const tabs = (name: string, path: string, all: string[]) =>
+  Object.fromEntries(all.map((tab) => [`${name}-${tab}`, [`${path}/${tab}`]]));
 
 /** Returns the views that are wider than their window. */
-export async function takeScreenshots(browser: Browser, folder: string, only: RegExp): Promise<string[]> {
-  const site = await startSite({ isSecure: true, settings: { 'cluster.id': 'shop', 'group.stall.ms': 10_000, 'leader.handback.delay.ms': 1_000 } });
+export async function takeScreenshots(
+  browser: Browser,
+  folder: string,
+  only: RegExp,
+): Promise<string[]> {
+  const site = await startSite({
+    isSecure: true,
+    settings: { 'cluster.id': 'shop', 'group.stall.ms': 10_000, 'leader.handback.delay.ms': 1_000 },
+  });
   const closing = new AbortController();
   try {
     await openShop(site, closing.signal);
@@ -54,7 +62,7 @@ export async function takeScreenshots(browser: Browser, folder: string, only: Re
     if (only.test('failover')) await shootFailover(page, site, join(folder, 'failover.png'));
     for (const [name, [path, ...buttons]] of Object.entries(viewsOf(await addLogs(site)))) {
       if (!only.test(name)) continue;
-if (name === 'security-roles') await addRights(page);
+      if (name === 'security-roles') await addRights(page);
       await page.goto(path);
       for (const button of buttons) await press(page, button);
       problems.push(...(await shoot(page, join(folder, name))));
@@ -77,7 +85,8 @@ async function shoot(page: Page, name: string): Promise<string[]> {
       await page.locator(`[data-theme=${colorScheme}]`).waitFor();
       await page.screenshot({ path: `${name}-${colorScheme}-${size.width}.png`, caret: 'initial' });
     }
-    if (await page.evaluate('document.documentElement.scrollWidth > innerWidth')) problems.push(`${name} is wider than ${size.width} px`);
+    if (await page.evaluate('document.documentElement.scrollWidth > innerWidth'))
+      problems.push(`${name} is wider than ${size.width} px`);
   }
   return problems;
 }

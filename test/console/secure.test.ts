@@ -2,7 +2,17 @@ import { OAuth2Server } from 'oauth2-mock-server';
 import type { Browser } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ADMIN } from '../lib/secure-files.ts';
-import { barriersIn, launchBrowser, logIn, openPage, press, see, submit, untilLoaded, visit } from './browser.ts';
+import {
+  barriersIn,
+  launchBrowser,
+  logIn,
+  openPage,
+  press,
+  see,
+  submit,
+  untilLoaded,
+  visit,
+} from './browser.ts';
 import { startSite, type Site } from './site.ts';
 
 const READER = { username: 'reader', password: 'the pässword: of the reader' };
@@ -44,15 +54,34 @@ test('a user who may only read one topic sees it, and causes no refusals', async
 
   await logIn(page, READER);
   await see(page, 'You may not see this');
-  expect(await page.evaluate('JSON.stringify([sessionStorage, localStorage])')).not.toContain(READER.password);
+  expect(await page.evaluate('JSON.stringify([sessionStorage, localStorage])')).not.toContain(
+    READER.password,
+  );
   await page.goto('/');
   await untilLoaded(page);
-  expect(await page.locator('nav a, tbody a').allTextContents()).toEqual(['Topics', 'Groups', 'Queues', 'orders']);
-  for (const link of ['Groups', 'Queues', 'Topics', 'orders', 'Partitions', 'Dead letters', 'Settings', 'Records']) {
+  expect(await page.locator('nav a, tbody a').allTextContents()).toEqual([
+    'Topics',
+    'Groups',
+    'Queues',
+    'orders',
+  ]);
+  for (const link of [
+    'Groups',
+    'Queues',
+    'Topics',
+    'orders',
+    'Partitions',
+    'Dead letters',
+    'Settings',
+    'Records',
+  ]) {
     await visit(page, link);
     await untilLoaded(page);
   }
-  expect(await page.locator('button:disabled').allTextContents()).toEqual(['Delete', 'Write a record']);
+  expect(await page.locator('button:disabled').allTextContents()).toEqual([
+    'Delete',
+    'Write a record',
+  ]);
   await page.getByText('the first order').click();
   await visit(page, 'What became of this record?');
   await see(page, 'without a transaction');
@@ -68,7 +97,10 @@ test('a wrong password is refused, and a pasted token logs in', async () => {
   await submit(page, { User: 'nobody', Password: 'wrong' }, 'Log in');
   await page.getByRole('alert').waitFor();
   await press(page, 'Use a token instead');
-  const Token = await provider.issuer.buildToken({ scopesOrTransform: (_, claims) => Object.assign(claims, { sub: 'from-the-provider', aud: 'relevo' }) });
+  const Token = await provider.issuer.buildToken({
+    scopesOrTransform: (_, claims) =>
+      Object.assign(claims, { sub: 'from-the-provider', aud: 'relevo' }),
+  });
   await submit(page, { Token }, 'Log in');
   await see(page, 'from-the-provider');
   await page.close();

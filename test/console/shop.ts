@@ -6,7 +6,12 @@ import type { Site } from './site.ts';
 
 const order = (n: number) => ({
   key: `customer-${(n * 37) % 500}`,
-  value: JSON.stringify({ id: 100_000 + n, status: n % 7 === 0 ? 'refunded' : 'paid', total: ((n * 7919) % 30_000) / 100, items: [{ sku: `A-${n % 90}`, count: 1 + (n % 3) }] }),
+  value: JSON.stringify({
+    id: 100_000 + n,
+    status: n % 7 === 0 ? 'refunded' : 'paid',
+    total: ((n * 7919) % 30_000) / 100,
+    items: [{ sku: `A-${n % 90}`, count: 1 + (n % 3) }],
+  }),
   headers: { source: n % 3 === 0 ? 'app' : 'web' },
 });
 
@@ -19,16 +24,26 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   await site.fill('emails', orders.slice(0, 30));
   await site.commit('warehouse', 'orders', 20);
   await site.commit('archive', 'emails', 20);
-  await site.reject('mailer', 'emails', Array.from({ length: 14 }, (_, n) => n % 4 === 0 ? `550 mailbox ${n} does not exist` : `SMTP timeout after ${3_000 + n} ms`));
+  await site.reject(
+    'mailer',
+    'emails',
+    Array.from({ length: 14 }, (_, n) =>
+      n % 4 === 0 ? `550 mailbox ${n} does not exist` : `SMTP timeout after ${3_000 + n} ms`,
+    ),
+  );
 
   const ended = new Promise<void>((done) => signal.addEventListener('abort', () => done()));
   const consume = async (group: string, work: () => unknown) => {
-    for await (const _ of relevo.consumer({ group, topics: ['orders'], from: 'earliest', signal })) await work();
+    for await (const _ of relevo.consumer({ group, topics: ['orders'], from: 'earliest', signal }))
+      await work();
   };
   const produce = async () => {
     for (let n = orders.length, step = 0; !signal.aborted; step++) {
       const length = 90 + 20 * Math.sin(step / 5);
-      await Promise.all([pause(700), ...Array.from({ length }, () => producer.send({ topic: 'orders', ...order(n++) }))]);
+      await Promise.all([
+        pause(700),
+        ...Array.from({ length }, () => producer.send({ topic: 'orders', ...order(n++) })),
+      ]);
     }
   };
   Promise.all([
@@ -46,7 +61,11 @@ export async function addLogs(site: Site): Promise<string> {
   let topic = '';
   for (const { name, lines } of realInput()) {
     topic = `logs.${name.replace(/_.*/, '').toLowerCase()}`;
-    await site.fill(topic, lines.map((value, n) => ({ key: `host-${n % 12}`, value })), 3);
+    await site.fill(
+      topic,
+      lines.map((value, n) => ({ key: `host-${n % 12}`, value })),
+      3,
+    );
   }
   await startMove(site);
   return topic;
@@ -55,6 +74,11 @@ export async function addLogs(site: Site): Promise<string> {
 async function startMove({ relevo: { admin }, producer }: Site): Promise<void> {
   const topic = 'images';
   await admin.createTopic({ topic, partitions: 1, replicationFactor: 1 });
-  await Promise.all(Array.from({ length: 20 }, () => producer.send({ topic, value: randomBytes(200_000) })));
-  await admin.moves.start({ partitions: [{ topic, partition: 0, replicas: [1, 2] }], bytesPerSecond: 10_000 });
+  await Promise.all(
+    Array.from({ length: 20 }, () => producer.send({ topic, value: randomBytes(200_000) })),
+  );
+  await admin.moves.start({
+    partitions: [{ topic, partition: 0, replicas: [1, 2] }],
+    bytesPerSecond: 10_000,
+  });
 }

@@ -6,13 +6,27 @@ import { until } from '../lib/wait.ts';
 
 export type Site = Awaited<ReturnType<typeof startSite>>;
 
-export async function startSite({ isSecure = false, settings }: { isSecure?: boolean; settings?: ClusterOptions['settings'] } = {}) {
+export async function startSite({
+  isSecure = false,
+  settings,
+}: { isSecure?: boolean; settings?: ClusterOptions['settings'] } = {}) {
   const files = isSecure ? await secureFiles() : undefined;
-  const security = files && { ...files.settings, 'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL' };
-  const cluster = await TestCluster.create({ settings: { ...PATIENT, 'http.api': true, ...security, ...settings } });
+  const security = files && {
+    ...files.settings,
+    'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
+  };
+  const cluster = await TestCluster.create({
+    settings: { ...PATIENT, 'http.api': true, ...security, ...settings },
+  });
   for (const broker of cluster.brokers) broker.start();
-  const relevo = await until('a connection', () => Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent', ...files?.admin }));
-  await until('three brokers', async () => (await relevo.admin.describeCluster()).brokers.filter(({ fenced }) => !fenced).length === 3);
+  const relevo = await until('a connection', () =>
+    Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent', ...files?.admin }),
+  );
+  await until(
+    'three brokers',
+    async () =>
+      (await relevo.admin.describeCluster()).brokers.filter(({ fenced }) => !fenced).length === 3,
+  );
   const producer = relevo.producer();
   return {
     cluster,
@@ -26,7 +40,8 @@ export async function startSite({ isSecure = false, settings }: { isSecure?: boo
     },
 
     /** Gives a group without members an offset in each partition. */
-    commit: (group: string, topic: string, offset: number) => relevo.admin.resetGroupOffsets({ group, topics: [{ topic }], to: { offset }, execute: true }),
+    commit: (group: string, topic: string, offset: number) =>
+      relevo.admin.resetGroupOffsets({ group, topics: [{ topic }], to: { offset }, execute: true }),
 
     /** Rejects one job for each error, into the topic TOPIC-failed. */
     async reject(group: string, topic: string, errors: readonly string[]) {
@@ -37,7 +52,11 @@ export async function startSite({ isSecure = false, settings }: { isSecure?: boo
         await job.reject(left.shift());
         if (left.length === 0) break;
       }
-      await until('the dead letters', async () => (await relevo.admin.listOffsets({ topic: deadLetterTopic }))[0].offset >= errors.length);
+      await until(
+        'the dead letters',
+        async () =>
+          (await relevo.admin.listOffsets({ topic: deadLetterTopic }))[0].offset >= errors.length,
+      );
     },
 
     async stop() {

@@ -29,44 +29,85 @@ export function App(): VNode {
   const path = usePath();
   useLayoutEffect(() => {
     if (session) learnBrokers(session.brokers.map(({ url }) => url));
-    usesCertificate.set(session !== undefined && token.value === '' && logins.includes('certificate'));
+    usesCertificate.set(
+      session !== undefined && token.value === '' && logins.includes('certificate'),
+    );
   }, [session]);
 
   if (session === undefined) {
-    return <main class="entrance"><Loaded query={heartbeat}>{() => <Login logins={logins} />}</Loaded></main>;
+    return (
+      <main class="entrance">
+        <Loaded query={heartbeat}>{() => <Login logins={logins} />}</Loaded>
+      </main>
+    );
   }
   return (
     <SessionContext.Provider value={session}>
       <Shell session={session} isConnected={heartbeat.error === undefined}>
-        <View key={path.slice(0, path[0] === 'operations' || path[0] === 'security' ? 1 : 2).join('/')} path={path} />
+        <View
+          key={path.slice(0, path[0] === 'operations' || path[0] === 'security' ? 1 : 2).join('/')}
+          path={path}
+        />
       </Shell>
     </SessionContext.Provider>
   );
 }
 
 /** Which path shows which view. */
-function View({ path: [section, name, tab, partition, offset] }: { path: readonly string[] }): VNode {
+function View({
+  path: [section, name, tab, partition, offset],
+}: {
+  path: readonly string[];
+}): VNode {
   const [crash] = useErrorBoundary((error) => console.error(error));
   const seesCluster = useMay(onCluster('describe'));
-  if (crash) return <Empty title="This view has failed">Reload the page. If it fails again, please report this: {asError(crash).message}</Empty>;
+  if (crash)
+    return (
+      <Empty title="This view has failed">
+        Reload the page. If it fails again, please report this: {asError(crash).message}
+      </Empty>
+    );
   switch (section) {
     case undefined:
       return <Loaded query={seesCluster}>{(may) => (may ? <Cluster /> : <Topics />)}</Loaded>;
     case 'topics':
       if (name === undefined) return <Topics />;
-      if (offset === undefined) return <Needs right={onTopic('describe', name)}><Topic name={name} tab={tab} /></Needs>;
-      return <Needs right={onTopic('read', name)}><Fate topic={name} partition={Number(partition)} offset={Number(offset)} /></Needs>;
+      if (offset === undefined)
+        return (
+          <Needs right={onTopic('describe', name)}>
+            <Topic name={name} tab={tab} />
+          </Needs>
+        );
+      return (
+        <Needs right={onTopic('read', name)}>
+          <Fate topic={name} partition={Number(partition)} offset={Number(offset)} />
+        </Needs>
+      );
     case 'groups':
       if (name === undefined) return <Groups />;
-      return <Needs right={onGroup('describe', name)}><Group name={name} tab={tab} /></Needs>;
+      return (
+        <Needs right={onGroup('describe', name)}>
+          <Group name={name} tab={tab} />
+        </Needs>
+      );
     case 'queues':
       if (name === undefined) return <Queues />;
-      return <Needs right={onGroup('describe', name)}><Queue name={name} tab={tab} /></Needs>;
+      return (
+        <Needs right={onGroup('describe', name)}>
+          <Queue name={name} tab={tab} />
+        </Needs>
+      );
     case 'operations':
       return <Operations tab={name} />;
     case 'security':
       return <Security tab={name} />;
     default:
-      return <Page title="Not found"><Empty title="There is no such page">Check the address, or <a href="/">go to the start</a>.</Empty></Page>;
+      return (
+        <Page title="Not found">
+          <Empty title="There is no such page">
+            Check the address, or <a href="/">go to the start</a>.
+          </Empty>
+        </Page>
+      );
   }
 }

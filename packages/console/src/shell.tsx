@@ -11,7 +11,11 @@ import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
 
 /** What surrounds every view. */
-export function Shell({ session, isConnected, children }: Parent & { session: Session; isConnected: boolean }): VNode {
+export function Shell({
+  session,
+  isConnected,
+  children,
+}: Parent & { session: Session; isConnected: boolean }): VNode {
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
     // The link that had the focus may have gone with its view.
@@ -24,19 +28,38 @@ export function Shell({ session, isConnected, children }: Parent & { session: Se
   return (
     <div class="shell">
       <header class="sidebar">
-        <a class="skip" href="#main">Skip to the content</a>
-        <a class="brand" href="/"><Icon name="logo" />Relevo<small>{session.version}</small></a>
+        <a class="skip" href="#main">
+          Skip to the content
+        </a>
+        <a class="brand" href="/">
+          <Icon name="logo" />
+          Relevo<small>{session.version}</small>
+        </a>
         <Sections />
         <div class="session">
           <div>
-            {session.user !== ANONYMOUS_NAME && <p><b>{session.user}</b></p>}
-            <p role="status" class={`key ${isConnected ? 'good' : 'bad'}`}>{isConnected ? `Via broker ${session.broker}` : 'No connection'}</p>
+            {session.user !== ANONYMOUS_NAME && (
+              <p>
+                <b>{session.user}</b>
+              </p>
+            )}
+            <p role="status" class={`key ${isConnected ? 'good' : 'bad'}`}>
+              {isConnected ? `Via broker ${session.broker}` : 'No connection'}
+            </p>
           </div>
-          <button aria-label="Switch the theme" title="Switch the theme" onClick={toggleTheme}><Icon name="theme" /></button>
-          {token.value !== '' && <button aria-label="Log out" title="Log out" onClick={() => token.set('')}><Icon name="leave" /></button>}
+          <button aria-label="Switch the theme" title="Switch the theme" onClick={toggleTheme}>
+            <Icon name="theme" />
+          </button>
+          {token.value !== '' && (
+            <button aria-label="Log out" title="Log out" onClick={() => token.set('')}>
+              <Icon name="leave" />
+            </button>
+          )}
         </div>
       </header>
-      <main id="main" ref={main} tabIndex={-1}>{children}</main>
+      <main id="main" ref={main} tabIndex={-1}>
+        {children}
+      </main>
       <Overlays />
     </div>
   );
@@ -55,14 +78,30 @@ function Sections(): VNode {
   ] as const;
   return (
     <nav aria-label="Sections">
-      {sections.map(([name, label, isShown]) => isShown && <a href={name === 'cluster' ? '/' : `/${name}`} aria-current={name === current && 'page'}><Icon name={name} />{label}</a>)}
+      {sections.map(
+        ([name, label, isShown]) =>
+          isShown && (
+            <a
+              href={name === 'cluster' ? '/' : `/${name}`}
+              aria-current={name === current && 'page'}
+            >
+              <Icon name={name} />
+              {label}
+            </a>
+          ),
+      )}
     </nav>
   );
 }
 
 function focusFilter(event: KeyboardEvent): void {
   const filter = document.querySelector<HTMLElement>('input[type=search]');
-  if (event.key !== '/' || filter === null || document.activeElement?.matches('input, textarea, select')) return;
+  if (
+    event.key !== '/' ||
+    filter === null ||
+    document.activeElement?.matches('input, textarea, select')
+  )
+    return;
   event.preventDefault();
   filter.focus();
 }

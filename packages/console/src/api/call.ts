@@ -27,13 +27,25 @@ interface Options {
 }
 
 /** Calls a route. If the broker does not answer, the others are tried, unless that could make a change twice. */
-export async function call<Route extends Name>(name: Route, input: Input<Route>, options: Options = {}): Promise<Output<Route>> {
-  const mayRepeat = ROUTES[name][0] === 'GET' || HARMLESS.includes(name) || options.headers?.['Idempotency-Key'] !== undefined;
+export async function call<Route extends Name>(
+  name: Route,
+  input: Input<Route>,
+  options: Options = {},
+): Promise<Output<Route>> {
+  const mayRepeat =
+    ROUTES[name][0] === 'GET' ||
+    HARMLESS.includes(name) ||
+    options.headers?.['Idempotency-Key'] !== undefined;
   for (let tries = mayRepeat ? brokerCount() : 1; tries > 0; tries--) {
     const line = currentLine();
-    const late = AbortSignal.timeout(name === 'describeSession' ? HEARTBEAT_TIMEOUT_MS : TIMEOUT_MS);
+    const late = AbortSignal.timeout(
+      name === 'describeSession' ? HEARTBEAT_TIMEOUT_MS : TIMEOUT_MS,
+    );
     try {
-      const response = await send(line, name, input, { ...options, signal: either(late, options.signal) });
+      const response = await send(line, name, input, {
+        ...options,
+        signal: either(late, options.signal),
+      });
       return (await response.json()) as Output<Route>;
     } catch (error) {
       if (error instanceof ApiError || options.signal?.aborted) throw error;
@@ -50,7 +62,12 @@ export async function call<Route extends Name>(name: Route, input: Input<Route>,
 }
 
 /** One request to one broker. An `ApiError` is the broker's answer; any other error means that there was none. */
-export async function send<Route extends Name>(line: Line, name: Route, input: Input<Route>, { signal, headers, records }: Options): Promise<Response> {
+export async function send<Route extends Name>(
+  line: Line,
+  name: Route,
+  input: Input<Route>,
+  { signal, headers, records }: Options,
+): Promise<Response> {
   const [method, template] = ROUTES[name];
   const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = template.replace(/\{(\w+)\}/g, (_, field: string) => {
@@ -85,10 +102,12 @@ export async function send<Route extends Name>(line: Line, name: Route, input: I
   throw new ApiError((await response.json()) as Problem);
 }
 
-export const asError = (thrown: unknown): Error => (thrown instanceof Error ? thrown : new Error(String(thrown)));
+export const asError = (thrown: unknown): Error =>
+  thrown instanceof Error ? thrown : new Error(String(thrown));
 
 export const isPassing = (error: unknown): boolean => error instanceof ApiError && error.retriable;
 
 export const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
 
-const either = (first: AbortSignal, second: AbortSignal | undefined): AbortSignal => (second ? AbortSignal.any([first, second]) : first);
+const either = (first: AbortSignal, second: AbortSignal | undefined): AbortSignal =>
+  second ? AbortSignal.any([first, second]) : first;

@@ -12,7 +12,10 @@ interface Listener {
 }
 
 /** Follows a topic until the signal aborts. Rejects only if a retry cannot help. */
-export async function follow(input: Input<'followRecords'>, { signal, onRecord, onConnected }: Listener): Promise<void> {
+export async function follow(
+  input: Input<'followRecords'>,
+  { signal, onRecord, onConnected }: Listener,
+): Promise<void> {
   const headers: Record<string, string> = {};
   while (!signal.aborted) {
     const line = currentLine();

@@ -8,7 +8,11 @@ export type Session = NonNullable<Output<'describeSession'>['session']>;
 
 export const SessionContext = createContext<Session | undefined>(undefined);
 
-export const onCluster = (action: Action): Right => ({ action, type: 'cluster', name: CLUSTER_NAME });
+export const onCluster = (action: Action): Right => ({
+  action,
+  type: 'cluster',
+  name: CLUSTER_NAME,
+});
 export const onTopic = (action: Action, name: string): Right => ({ action, type: 'topic', name });
 export const onGroup = (action: Action, name: string): Right => ({ action, type: 'group', name });
 

@@ -42,4 +42,6 @@ export const ROUTES = {
   alterTopicSettings: ['PATCH', '/v1/topics/{topic}/settings'],
   addPartitions: ['POST', '/v1/topics/{topic}/partitions'],
   deleteTopic: ['DELETE', '/v1/topics/{topic}'],
-} as const satisfies { [Route in RouteName]?: readonly [Routes[Route]['method'], Routes[Route]['path']] };
+} as const satisfies {
+  [Route in RouteName]?: readonly [Routes[Route]['method'], Routes[Route]['path']];
+};

@@ -30,7 +30,11 @@ export function refresh(): void {
 }
 
 /** Calls a route, and again after each `everyMs` (0: never) while the tab is visible. Without an input, it waits. */
-export function useQuery<Route extends Name>(name: Route, input: Input<Route> | undefined, everyMs = 3_000): Query<Output<Route>> {
+export function useQuery<Route extends Name>(
+  name: Route,
+  input: Input<Route> | undefined,
+  everyMs = 3_000,
+): Query<Output<Route>> {
   const key = JSON.stringify([name, input, useStore(token)]);
   const [state, setState] = useState<Query<unknown> & { key: string }>({ key: '' });
 
@@ -52,7 +56,8 @@ export function useQuery<Route extends Name>(name: Route, input: Input<Route> | 
           const willPass = isPassing(error);
           const isQuiet = willPass && performance.now() - failingSinceMs < QUIET_MS;
           if (!willPass) answers.delete(key);
-          if (isWanted && !isQuiet) setState({ key, data: answers.get(key), error: asError(error) });
+          if (isWanted && !isQuiet)
+            setState({ key, data: answers.get(key), error: asError(error) });
           if (!willPass) return;
           await pause(isQuiet ? RETRY_MS : QUIET_MS);
         }

@@ -41,17 +41,27 @@ export function Chart(props: ChartProps): VNode {
 
   const legend = Object.entries(lines).map(([label, values], index) => {
     const value = values.at(pointed ?? -1);
-    return <span class={`key line-${index}`}>{label} <b>{value == null ? UNKNOWN : format(value)}</b></span>;
+    return (
+      <span class={`key line-${index}`}>
+        {label} <b>{value == null ? UNKNOWN : format(value)}</b>
+      </span>
+    );
   });
   return (
     <Card title={title} actions={legend}>
-      <div class="chart" ref={box} role="img" aria-label={`${title} over time`}>{!hasData && <p>Waiting for measurements…</p>}</div>
+      <div class="chart" ref={box} role="img" aria-label={`${title} over time`}>
+        {!hasData && <p>Waiting for measurements…</p>}
+      </div>
     </Card>
   );
 }
 
 function optionsOf({ lines, format, steps }: ChartProps, width: number): uPlot.Options {
-  const axis = { stroke: colorOf('muted'), font: `11px ${getComputedStyle(document.body).fontFamily}`, ticks: { show: false } };
+  const axis = {
+    stroke: colorOf('muted'),
+    font: `11px ${getComputedStyle(document.body).fontFamily}`,
+    ticks: { show: false },
+  };
   const series = Object.keys(lines).map((_, index): uPlot.Series => {
     const stroke = colorOf(`line-${index}`);
     return { stroke, fill: `${stroke}14`, width: 1.5, points: { show: false } };
@@ -66,8 +76,22 @@ function optionsOf({ lines, format, steps }: ChartProps, width: number): uPlot.O
     scales: { y: { range: (_, _min, max) => [0, Math.max(max * 1.1, 4)] } },
     series: [{}, ...series],
     axes: [
-      { ...axis, size: 30, gap: 10, space: 80, grid: { show: false }, values: (_, ticks) => ticks.map((ms) => (ms % 1_000 === 0 ? clock(ms) : '')) },
-      { ...axis, size: 62, space: 24, grid: { stroke: colorOf('border'), width: 1 }, values: (_, ticks) => ticks.map(format), ...(steps && { incrs: steps }) },
+      {
+        ...axis,
+        size: 30,
+        gap: 10,
+        space: 80,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map((ms) => (ms % 1_000 === 0 ? clock(ms) : '')),
+      },
+      {
+        ...axis,
+        size: 62,
+        space: 24,
+        grid: { stroke: colorOf('border'), width: 1 },
+        values: (_, ticks) => ticks.map(format),
+        ...(steps && { incrs: steps }),
+      },
     ],
   };
 }

@@ -12,14 +12,32 @@ export interface Column<Row> {
 
 /** The usual columns. A table hands this to its view, so that the type of the rows is inferred. */
 export class Columns<Row> {
-  text(title: string, value: (row: Row) => string | number | undefined, cell: (row: Row) => ComponentChildren = value): Column<Row> { return { title, value, cell }; }
+  text(
+    title: string,
+    value: (row: Row) => string | number | undefined,
+    cell: (row: Row) => ComponentChildren = value,
+  ): Column<Row> {
+    return { title, value, cell };
+  }
 
   /** Text that may need several lines. */
-  prose(title: string, value: (row: Row) => string | undefined): Column<Row> { return { title, value, kind: 'prose' }; }
+  prose(title: string, value: (row: Row) => string | undefined): Column<Row> {
+    return { title, value, kind: 'prose' };
+  }
 
-  figure(title: string, value: (row: Row) => number | undefined, format = count): Column<Row> { return { title, value, cell: (row) => format(value(row)), kind: 'number' }; }
+  figure(title: string, value: (row: Row) => number | undefined, format = count): Column<Row> {
+    return { title, value, cell: (row) => format(value(row)), kind: 'number' };
+  }
 
-  link(title: 'Topic' | 'Group' | 'Queue', name: (row: Row) => string): Column<Row> { return this.text(title, name, (row) => <a class="name" href={pathTo(`${title.toLowerCase()}s`, name(row))}>{name(row)}</a>); }
+  link(title: 'Topic' | 'Group' | 'Queue', name: (row: Row) => string): Column<Row> {
+    return this.text(title, name, (row) => (
+      <a class="name" href={pathTo(`${title.toLowerCase()}s`, name(row))}>
+        {name(row)}
+      </a>
+    ));
+  }
 
-  buttons(cell: (row: Row) => ComponentChildren): Column<Row> { return { title: 'Actions', cell, kind: 'buttons' }; }
+  buttons(cell: (row: Row) => ComponentChildren): Column<Row> {
+    return { title: 'Actions', cell, kind: 'buttons' };
+  }
 }

@@ -22,7 +22,12 @@ export function Overlays(): VNode {
     const timer = setTimeout(() => toast.set(''), TOAST_MS);
     return () => clearTimeout(timer);
   }, [message]);
-  return <>{useStore(opened)}<div role="status">{message && <p class="toast">{message}</p>}</div></>;
+  return (
+    <>
+      {useStore(opened)}
+      <div role="status">{message && <p class="toast">{message}</p>}</div>
+    </>
+  );
 }
 
 interface ActionProps extends Parent {
@@ -38,7 +43,17 @@ interface ActionProps extends Parent {
 export function Action({ label, kind, rights, obstacle, children }: ActionProps): VNode {
   const may = useMay(...rights).data;
   const why = may === false ? `You need ${rights.map(describeRight).join(' or ')}.` : obstacle;
-  return <button type="button" class={kind} disabled={!may || Boolean(why)} title={why ? visible(why) : undefined} onClick={() => opened.set(children)}>{label}</button>;
+  return (
+    <button
+      type="button"
+      class={kind}
+      disabled={!may || Boolean(why)}
+      title={why ? visible(why) : undefined}
+      onClick={() => opened.set(children)}
+    >
+      {label}
+    </button>
+  );
 }
 
 interface DialogProps extends Parent {
@@ -71,14 +86,28 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   const isConfirmed = confirm === undefined || asShown(typed) === asShown(confirm);
   return (
     <dialog ref={dialog} aria-labelledby="dialog-title" onClose={close}>
-      <form class="stack" onSubmit={onSubmit} onInput={(event) => setTyped(fieldsOf(event.currentTarget)('confirm'))}>
+      <form
+        class="stack"
+        onSubmit={onSubmit}
+        onInput={(event) => setTyped(fieldsOf(event.currentTarget)('confirm'))}
+      >
         <h2 id="dialog-title">{title}</h2>
-        <fieldset class="stack" disabled={isBusy} onInput={onEdit}>{children}</fieldset>
+        <fieldset class="stack" disabled={isBusy} onInput={onEdit}>
+          {children}
+        </fieldset>
         {confirm !== undefined && <Field name="confirm" label={`Type "${confirm}" to confirm`} />}
         {error && <Notice tone="bad">{error}</Notice>}
         <div class="actions">
-          <button type="button" onClick={close}>Cancel</button>
-          <button class={confirm === undefined ? 'primary' : 'primary danger'} disabled={!isConfirmed} aria-busy={isBusy}>{verb}</button>
+          <button type="button" onClick={close}>
+            Cancel
+          </button>
+          <button
+            class={confirm === undefined ? 'primary' : 'primary danger'}
+            disabled={!isConfirmed}
+            aria-busy={isBusy}
+          >
+            {verb}
+          </button>
         </div>
       </form>
     </dialog>
@@ -92,7 +121,15 @@ interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit'> {
 }
 
 /** First shows what would happen. An edit discards the preview. */
-export function PreviewDialog<Plan>({ title, verb, confirm, run, show, done, children }: PreviewProps<Plan>): VNode {
+export function PreviewDialog<Plan>({
+  title,
+  verb,
+  confirm,
+  run,
+  show,
+  done,
+  children,
+}: PreviewProps<Plan>): VNode {
   const [plan, setPlan] = useState<Plan | undefined>(undefined);
   const step = async (fields: Fields): Promise<string | undefined> => {
     if (plan) return done(await run(fields, true));
@@ -100,7 +137,13 @@ export function PreviewDialog<Plan>({ title, verb, confirm, run, show, done, chi
     return undefined;
   };
   return (
-    <Dialog title={title} verb={plan ? verb : 'Preview'} confirm={plan ? confirm : undefined} run={step} onEdit={() => setPlan(undefined)}>
+    <Dialog
+      title={title}
+      verb={plan ? verb : 'Preview'}
+      confirm={plan ? confirm : undefined}
+      run={step}
+      onEdit={() => setPlan(undefined)}
+    >
       {children}
       {plan ? show(plan) : null}
     </Dialog>

@@ -25,7 +25,13 @@ interface FieldProps {
 
 export function Field({ label, hint, rows, ...rest }: FieldProps): VNode {
   const id = useId();
-  const attributes: object = { id, autocomplete: 'off', spellcheck: false, 'aria-describedby': hint && `${id}-hint`, ...rest };
+  const attributes: object = {
+    id,
+    autocomplete: 'off',
+    spellcheck: false,
+    'aria-describedby': hint && `${id}-hint`,
+    ...rest,
+  };
   return (
     <div class="field">
       <label for={id}>{label}</label>
@@ -49,26 +55,63 @@ export function Select({ label, name, options, value, onChange }: SelectProps): 
   return (
     <div class="field">
       <label for={id}>{label}</label>
-      <select id={id} name={name} value={value} onInput={(event) => onChange?.(event.currentTarget.value)}>
-        {pairs.map(([choice, text]) => <option value={choice}>{text}</option>)}
+      <select
+        id={id}
+        name={name}
+        value={value}
+        onInput={(event) => onChange?.(event.currentTarget.value)}
+      >
+        {pairs.map(([choice, text]) => (
+          <option value={choice}>{text}</option>
+        ))}
       </select>
     </div>
   );
 }
 
-export function Check({ label, ...rest }: { label: string; name: string; defaultChecked?: boolean }): VNode {
-  return <label class="check"><input type="checkbox" {...rest} />{label}</label>;
+export function Check({
+  label,
+  ...rest
+}: {
+  label: string;
+  name: string;
+  defaultChecked?: boolean;
+}): VNode {
+  return (
+    <label class="check">
+      <input type="checkbox" {...rest} />
+      {label}
+    </label>
+  );
 }
 
 /** A checkbox for a parameter of the URL. */
 export function Toggle({ label, param }: { label: string; param: string }): VNode {
   const isOn = useParams()(param) !== '';
-  return <label class="check"><input type="checkbox" checked={isOn} onChange={() => setParams({ [param]: isOn ? '' : 'on' })} />{label}</label>;
+  return (
+    <label class="check">
+      <input
+        type="checkbox"
+        checked={isOn}
+        onChange={() => setParams({ [param]: isOn ? '' : 'on' })}
+      />
+      {label}
+    </label>
+  );
 }
 
 /** A search box for the parameter `q`. The key / leads to it. */
 export function Filter({ label }: { label: string }): VNode {
-  return <input type="search" aria-label={label} placeholder={label} aria-keyshortcuts="/" value={useParams()('q')} onInput={(event) => setParams({ q: event.currentTarget.value, page: '' })} />;
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      aria-keyshortcuts="/"
+      value={useParams()('q')}
+      onInput={(event) => setParams({ q: event.currentTarget.value, page: '' })}
+    />
+  );
 }
 
 interface Submission {
@@ -105,7 +148,8 @@ export function fieldsOf(form: HTMLFormElement): Fields {
   };
 }
 
-export const optionalNumber = (text: string): number | undefined => (text === '' ? undefined : Number(text));
+export const optionalNumber = (text: string): number | undefined =>
+  text === '' ? undefined : Number(text);
 
 /** "1, 2 3" */
 export const NUMBERS_PATTERN = '[0-9, ]*';
@@ -113,8 +157,11 @@ export const numbersOf = (text: string): number[] => (text.match(/\d+/g) ?? []).
 
 /** Lines of name=value. */
 export const pairsOf = (text: string): [string, string][] =>
-  text.split('\n').filter((line) => line.trim() !== '').map((line) => {
-    const at = line.indexOf('=');
-    if (at < 1) throw new Error(`Write "${line}" as name=value.`);
-    return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
-  });
+  text
+    .split('\n')
+    .filter((line) => line.trim() !== '')
+    .map((line) => {
+      const at = line.indexOf('=');
+      if (at < 1) throw new Error(`Write "${line}" as name=value.`);
+      return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
+    });

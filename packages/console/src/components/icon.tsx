@@ -13,5 +13,9 @@ const PATHS = {
 };
 
 export function Icon({ name }: { name: keyof typeof PATHS }): VNode {
-  return <svg class={`icon icon-${name}`} viewBox="0 0 24 24" aria-hidden="true"><path d={PATHS[name]} /></svg>;
+  return (
+    <svg class={`icon icon-${name}`} viewBox="0 0 24 24" aria-hidden="true">
+      <path d={PATHS[name]} />
+    </svg>
+  );
 }

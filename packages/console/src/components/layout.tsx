@@ -22,7 +22,11 @@ export function Page({ title, above = [], status, actions, children }: PageProps
   return (
     <>
       <header class="page-head">
-        {above.map(([label, path]) => <a class="crumb" href={path}>{label}</a>)}
+        {above.map(([label, path]) => (
+          <a class="crumb" href={path}>
+            {label}
+          </a>
+        ))}
         <h1>{title}</h1>
         {status}
         <div class="actions">{actions}</div>
@@ -46,24 +50,44 @@ export function Tabs({ base, current, tabs }: TabsProps): VNode {
   return (
     <>
       <nav class="tabs" aria-label="Tabs">
-        {labels.map((label) => <a href={`${base}/${slug(label)}`} aria-current={label === shown && 'page'}>{label}</a>)}
+        {labels.map((label) => (
+          <a href={`${base}/${slug(label)}`} aria-current={label === shown && 'page'}>
+            {label}
+          </a>
+        ))}
       </nav>
       <Fragment key={shown}>{tabs[shown]}</Fragment>
     </>
   );
 }
 
-export function Card({ title, actions, children }: Parent & { title: string; actions?: ComponentChildren }): VNode {
+export function Card({
+  title,
+  actions,
+  children,
+}: Parent & { title: string; actions?: ComponentChildren }): VNode {
   return (
     <section class="card" aria-label={title}>
-      <header><h2>{title}</h2><div class="actions">{actions}</div></header>
+      <header>
+        <h2>{title}</h2>
+        <div class="actions">{actions}</div>
+      </header>
       {children}
     </section>
   );
 }
 
 export function Stats({ of }: { of: Readonly<Record<string, ComponentChildren>> }): VNode {
-  return <dl class="stats">{Object.entries(of).map(([label, value]) => <div><dt>{label}</dt><dd>{value}</dd></div>)}</dl>;
+  return (
+    <dl class="stats">
+      {Object.entries(of).map(([label, value]) => (
+        <div>
+          <dt>{label}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
 }
 
 export function Badge({ tone = 'plain', children }: Parent & { tone?: Tone }): VNode {
@@ -71,8 +95,15 @@ export function Badge({ tone = 'plain', children }: Parent & { tone?: Tone }): V
 }
 
 const TONES: Readonly<Record<string, Tone>> = {
-  stable: 'good', accepted: 'good', done: 'good', committed: 'good',
-  held: 'info', delayed: 'warning', open: 'warning', failed: 'bad', aborted: 'bad',
+  stable: 'good',
+  accepted: 'good',
+  done: 'good',
+  committed: 'good',
+  held: 'info',
+  delayed: 'warning',
+  open: 'warning',
+  failed: 'bad',
+  aborted: 'bad',
 };
 
 /** The state of a group, queue, job or transaction. */
@@ -80,4 +111,3 @@ export function State({ name }: { name: string }): VNode {
   const words = name.replace(/(?<=[a-z])[A-Z]/g, ' $&').toLowerCase();
   return <Badge tone={TONES[words] ?? 'plain'}>{words}</Badge>;
 }
-

@@ -11,15 +11,28 @@ const SHOWN_BYTES_MAX = 64 * 1024;
 export function RecordDetail({ record, children }: Parent & { record: ApiRecord }): VNode {
   return (
     <div class="record-detail">
-      {typeof record.value === 'string' ? <Value record={record} value={record.value} /> : <p>No value. This tombstone deletes its key from a compacted topic.</p>}
+      {typeof record.value === 'string' ? (
+        <Value record={record} value={record.value} />
+      ) : (
+        <p>No value. This tombstone deletes its key from a compacted topic.</p>
+      )}
       <div class="stack">
         <dl class="facts">
-          <dt>Key</dt><dd><Inline value={record.key} encoding={record.keyEncoding} /></dd>
-          <dt>Time</dt><dd>{exactTime(record.timestamp)}</dd>
+          <dt>Key</dt>
+          <dd>
+            <Inline value={record.key} encoding={record.keyEncoding} />
+          </dd>
+          <dt>Time</dt>
+          <dd>{exactTime(record.timestamp)}</dd>
           <dt>Headers</dt>
           <dd>
             {record.headers.length === 0 && <i>none</i>}
-            {record.headers.map(({ key, value, valueEncoding }) => <div><code class="json-name">{key}: </code><Inline value={value} encoding={valueEncoding} /></div>)}
+            {record.headers.map(({ key, value, valueEncoding }) => (
+              <div>
+                <code class="json-name">{key}: </code>
+                <Inline value={value} encoding={valueEncoding} />
+              </div>
+            ))}
           </dd>
         </dl>
         {children}
@@ -40,26 +53,59 @@ export function Inline({ value, encoding, lengthMax = 4_096 }: InlineProps): VNo
   if (typeof value !== 'string') return <i>null</i>;
   if (value === '') return <i>empty</i>;
   const start = value.slice(0, lengthMax);
-  return <code>{encoding ? <><i>hex </i>{hex(bytesOf(start, encoding))}</> : start}{start !== value && '…'}</code>;
+  return (
+    <code>
+      {encoding ? (
+        <>
+          <i>hex </i>
+          {hex(bytesOf(start, encoding))}
+        </>
+      ) : (
+        start
+      )}
+      {start !== value && '…'}
+    </code>
+  );
 }
 
 function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
   const { valueEncoding, topic, partition, offset } = record;
   const content = useMemo(() => bytesOf(value, valueEncoding), [value, valueEncoding]);
-  const formats = valueEncoding ? ['Hex', 'Text'] : [...(isJson(value) ? ['JSON'] : []), 'Text', 'Hex'];
+  const formats = valueEncoding
+    ? ['Hex', 'Text']
+    : [...(isJson(value) ? ['JSON'] : []), 'Text', 'Hex'];
   const wanted = useParams()('format');
   const format = formats.find((name) => name.toLowerCase() === wanted) ?? formats[0];
-  const shown = useMemo(() => formatted(content.subarray(0, SHOWN_BYTES_MAX), format), [content, format]);
+  const shown = useMemo(
+    () => formatted(content.subarray(0, SHOWN_BYTES_MAX), format),
+    [content, format],
+  );
   return (
     <div class="value">
       <div class="row">
         <div class="segments" role="group" aria-label="Format">
-          {formats.map((name) => <button aria-pressed={name === format} onClick={() => setParams({ format: name.toLowerCase() })}>{name}</button>)}
+          {formats.map((name) => (
+            <button
+              aria-pressed={name === format}
+              onClick={() => setParams({ format: name.toLowerCase() })}
+            >
+              {name}
+            </button>
+          ))}
         </div>
-        <small>{content.length > SHOWN_BYTES_MAX && `The first ${bytes(SHOWN_BYTES_MAX)} of `}{bytes(content.length)}</small>
-        <div class="actions"><button onClick={() => download(`${topic}-${partition}-${offset}.bin`, content)}>Download</button></div>
+        <small>
+          {content.length > SHOWN_BYTES_MAX && `The first ${bytes(SHOWN_BYTES_MAX)} of `}
+          {bytes(content.length)}
+        </small>
+        <div class="actions">
+          <button onClick={() => download(`${topic}-${partition}-${offset}.bin`, content)}>
+            Download
+          </button>
+        </div>
       </div>
-      <pre tabIndex={0} class={format === 'Hex' ? 'hex' : ''}>{shown}</pre>
+      <pre tabIndex={0} class={format === 'Hex' ? 'hex' : ''}>
+        {shown}
+      </pre>
     </div>
   );
 }
@@ -67,11 +113,15 @@ function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
 function formatted(content: Uint8Array, format: string | undefined): ComponentChildren {
   if (format === 'Hex') return hexDump(content);
   const decoded = new TextDecoder('utf-8', { ignoreBOM: true }).decode(content);
-  return format === 'JSON' ? indentJson(decoded).map(({ kind, text }) => <span class={`json-${kind}`}>{text}</span>) : decoded;
+  return format === 'JSON'
+    ? indentJson(decoded).map(({ kind, text }) => <span class={`json-${kind}`}>{text}</span>)
+    : decoded;
 }
 
 function download(name: string, content: Uint8Array): void {
-  const href = URL.createObjectURL(new Blob([content.slice()], { type: 'application/octet-stream' }));
+  const href = URL.createObjectURL(
+    new Blob([content.slice()], { type: 'application/octet-stream' }),
+  );
   Object.assign(document.createElement('a'), { href, download: name }).click();
   URL.revokeObjectURL(href);
 }

@@ -34,18 +34,64 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
       label="Settings"
       rows={settings.filter(({ isDefault }) => showsAll || !isDefault)}
       tools={<Toggle label="Only changed" param="changed" />}
-      empty={settings.length === 0 ? <Empty title="You may not see the settings">Ask an administrator for the right "describeConfigs".</Empty> : <Empty title="All settings have their defaults" />}
+      empty={
+        settings.length === 0 ? (
+          <Empty title="You may not see the settings">
+            Ask an administrator for the right "describeConfigs".
+          </Empty>
+        ) : (
+          <Empty title="All settings have their defaults" />
+        )
+      }
       columns={(column) => [
-        { title: 'Setting', kind: 'prose', value: ({ name, note = '' }) => `${name} ${note}`, cell: ({ name, note = '' }) => <><code>{name}</code><p><small>{withCode(note)}</small></p></> },
-        { title: 'Value', kind: 'prose', value: ({ value }) => value, cell: (row) => <>{row.value === '' ? <i>none</i> : <code>{row.value}</code>} <small>{readable(row)}</small></> },
-        column.text('Source', sourceOf, (row) => <Badge tone={row.isDefault ? 'plain' : 'info'}>{sourceOf(row)}</Badge>),
-        column.buttons((row) => row.fixed ? <small>{row.fixed}</small> : <Action label="Edit" rights={[right]}><EditSetting setting={row} alter={alter} /></Action>),
+        {
+          title: 'Setting',
+          kind: 'prose',
+          value: ({ name, note = '' }) => `${name} ${note}`,
+          cell: ({ name, note = '' }) => (
+            <>
+              <code>{name}</code>
+              <p>
+                <small>{withCode(note)}</small>
+              </p>
+            </>
+          ),
+        },
+        {
+          title: 'Value',
+          kind: 'prose',
+          value: ({ value }) => value,
+          cell: (row) => (
+            <>
+              {row.value === '' ? <i>none</i> : <code>{row.value}</code>}{' '}
+              <small>{readable(row)}</small>
+            </>
+          ),
+        },
+        column.text('Source', sourceOf, (row) => (
+          <Badge tone={row.isDefault ? 'plain' : 'info'}>{sourceOf(row)}</Badge>
+        )),
+        column.buttons((row) =>
+          row.fixed ? (
+            <small>{row.fixed}</small>
+          ) : (
+            <Action label="Edit" rights={[right]}>
+              <EditSetting setting={row} alter={alter} />
+            </Action>
+          ),
+        ),
       ]}
     />
   );
 }
 
-function EditSetting({ setting: { name, value, isDefault, note }, alter }: { setting: Setting; alter: Alter }): VNode {
+function EditSetting({
+  setting: { name, value, isDefault, note },
+  alter,
+}: {
+  setting: Setting;
+  alter: Alter;
+}): VNode {
   const run = async (fields: Fields): Promise<string> => {
     await alter(fields('unset') ? { unset: [name] } : { set: { [name]: fields('value') } });
     return `Changed ${name}.`;
@@ -62,9 +108,11 @@ function EditSetting({ setting: { name, value, isDefault, note }, alter }: { set
   );
 }
 
-const sourceOf = ({ source, isDefault }: Setting): string => source ?? (isDefault ? 'default' : 'changed');
+const sourceOf = ({ source, isDefault }: Setting): string =>
+  source ?? (isDefault ? 'default' : 'changed');
 
-const withCode = (note: string): ComponentChildren => note.split('`').map((part, index) => (index % 2 === 0 ? part : <code>{part}</code>));
+const withCode = (note: string): ComponentChildren =>
+  note.split('`').map((part, index) => (index % 2 === 0 ? part : <code>{part}</code>));
 
 function readable({ name, value }: Setting): string {
   const number = Number(value);

@@ -6,34 +6,67 @@ import { refresh, type Query } from '../api/use-query.ts';
 import type { Parent, Tone } from './layout.tsx';
 
 export function Empty({ title, children }: Parent & { title: string }): VNode {
-  return <div class="empty"><strong>{title}</strong><div>{children}</div></div>;
+  return (
+    <div class="empty">
+      <strong>{title}</strong>
+      <div>{children}</div>
+    </div>
+  );
 }
 
 export function Notice({ tone, children }: Parent & { tone: Tone }): VNode {
-  return <p class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>{children}</p>;
+  return (
+    <p class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
+      {children}
+    </p>
+  );
 }
 
-export function Loaded<Data>({ query: { data, error }, children }: { query: Query<Data>; children: (data: Data) => ComponentChildren }): VNode {
+export function Loaded<Data>({
+  query: { data, error },
+  children,
+}: {
+  query: Query<Data>;
+  children: (data: Data) => ComponentChildren;
+}): VNode {
   if (data !== undefined) {
-    return <>{error && <Notice tone="warning">This is the last known state. {error.message}</Notice>}{children(data)}</>;
+    return (
+      <>
+        {error && <Notice tone="warning">This is the last known state. {error.message}</Notice>}
+        {children(data)}
+      </>
+    );
   }
-  if (error === undefined) return <div class="empty loading" role="status" aria-busy="true">Loading…</div>;
+  if (error === undefined)
+    return (
+      <div class="empty loading" role="status" aria-busy="true">
+        Loading…
+      </div>
+    );
   return (
     <div class="empty" role="alert">
       <strong>This could not be loaded</strong>
       <div>{error.message}</div>
-      <button type="button" onClick={refresh}>Try again</button>
+      <button type="button" onClick={refresh}>
+        Try again
+      </button>
     </div>
   );
 }
 
 /** The children, and so their requests, exist only for a user with the right. */
 export function Needs({ right, children }: Parent & { right: Right }): VNode {
-  const refusal = <Empty title="You may not see this">Ask an administrator for {describeRight(right)}.</Empty>;
+  const refusal = (
+    <Empty title="You may not see this">Ask an administrator for {describeRight(right)}.</Empty>
+  );
   return <Loaded query={useMay(right)}>{(may) => (may ? children : refusal)}</Loaded>;
 }
 
 export function MissingBrokers({ ids }: { ids: readonly number[] }): VNode | null {
   if (ids.length === 0) return null;
-  return <Notice tone="warning">This list may be incomplete: no answer from broker {ids.join(', ')}.</Notice>;
+  return (
+    <Notice tone="warning">
+      This list may be incomplete: no answer from broker {ids.join(', ')}.
+    </Notice>
+  );
 }

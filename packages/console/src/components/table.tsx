@@ -21,8 +21,8 @@ interface TableProps<Row> {
 }
 
 export function Table<Row>(props: TableProps<Row>): VNode {
-const { label, rows, empty, id, tools } = props;
-const columns = props.columns(new Columns());
+  const { label, rows, empty, id, tools } = props;
+  const columns = props.columns(new Columns());
   const param = useParams();
   const [sortParam, pageParam] = id === undefined ? ['sort', 'page'] : [`${id}-sort`, `${id}-page`];
   const sort = param(sortParam);
@@ -31,22 +31,49 @@ const columns = props.columns(new Columns());
   const page = Math.max(1, Math.min(Number(param(pageParam)) || 1, pages));
   const turn = (step: number) => (): void => setParams({ [pageParam]: String(page + step) });
   const heading = ({ title, value, kind }: Column<Row>): VNode => (
-    <th class={kind} aria-sort={sort === title ? 'ascending' : sort === `-${title}` ? 'descending' : undefined}>
-      {value ? <button type="button" onClick={() => setParams({ [sortParam]: sort === title ? `-${title}` : title, [pageParam]: '' })}>{title}</button> : <span>{title}</span>}
+    <th
+      class={kind}
+      aria-sort={sort === title ? 'ascending' : sort === `-${title}` ? 'descending' : undefined}
+    >
+      {value ? (
+        <button
+          type="button"
+          onClick={() =>
+            setParams({ [sortParam]: sort === title ? `-${title}` : title, [pageParam]: '' })
+          }
+        >
+          {title}
+        </button>
+      ) : (
+        <span>{title}</span>
+      )}
     </th>
   );
   return (
     <div class="table">
-      {id === undefined && <div class="toolbar"><Filter label={`Filter ${label.toLowerCase()}`} />{tools}</div>}
+      {id === undefined && (
+        <div class="toolbar">
+          <Filter label={`Filter ${label.toLowerCase()}`} />
+          {tools}
+        </div>
+      )}
       {rows.length === 0 && empty}
-      {rows.length > 0 && found.length === 0 && <Empty title="Nothing matches">Change or clear the filter.</Empty>}
+      {rows.length > 0 && found.length === 0 && (
+        <Empty title="Nothing matches">Change or clear the filter.</Empty>
+      )}
       {found.length > 0 && (
         <div class="scroll" tabIndex={0} role="group" aria-label={label}>
           <table>
-            <thead><tr>{columns.map(heading)}</tr></thead>
+            <thead>
+              <tr>{columns.map(heading)}</tr>
+            </thead>
             <tbody>
               {found.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((row) => (
-                <tr>{columns.map(({ kind, cell, value }) => <td class={kind}>{(cell ?? value)?.(row) ?? UNKNOWN}</td>)}</tr>
+                <tr>
+                  {columns.map(({ kind, cell, value }) => (
+                    <td class={kind}>{(cell ?? value)?.(row) ?? UNKNOWN}</td>
+                  ))}
+                </tr>
               ))}
             </tbody>
           </table>
@@ -56,8 +83,12 @@ const columns = props.columns(new Columns());
         <footer>
           {count(found.length)} rows · page {page} of {pages}
           <div class="actions">
-            <button type="button" disabled={page === 1} onClick={turn(-1)}>Previous</button>
-            <button type="button" disabled={page === pages} onClick={turn(1)}>Next</button>
+            <button type="button" disabled={page === 1} onClick={turn(-1)}>
+              Previous
+            </button>
+            <button type="button" disabled={page === pages} onClick={turn(1)}>
+              Next
+            </button>
           </div>
         </footer>
       )}
@@ -66,14 +97,31 @@ const columns = props.columns(new Columns());
 }
 
 /** `sort` is the title of a column, after a minus if it descends. */
-function arrange<Row>(rows: readonly Row[], columns: readonly Column<Row>[], { filter, sort }: { filter: string; sort: string }): Row[] {
+function arrange<Row>(
+  rows: readonly Row[],
+  columns: readonly Column<Row>[],
+  { filter, sort }: { filter: string; sort: string },
+): Row[] {
   const wanted = filter.toLowerCase();
-  const found = rows.filter((row) => columns.some(({ value, kind }) => kind !== 'number' && String(value?.(row) ?? '').toLowerCase().includes(wanted)));
+  const found = rows.filter((row) =>
+    columns.some(
+      ({ value, kind }) =>
+        kind !== 'number' &&
+        String(value?.(row) ?? '')
+          .toLowerCase()
+          .includes(wanted),
+    ),
+  );
   const value = columns.find(({ title }) => title === sort.replace(/^-/, ''))?.value;
   if (value === undefined) return found;
   const sign = sort.startsWith('-') ? -1 : 1;
   return found.sort((first, second) => {
     const [a, b] = [value(first) ?? -1, value(second) ?? -1];
-    return sign * (typeof a === 'number' && typeof b === 'number' ? a - b : COLLATOR.compare(String(a), String(b)));
+    return (
+      sign *
+      (typeof a === 'number' && typeof b === 'number'
+        ? a - b
+        : COLLATOR.compare(String(a), String(b)))
+    );
   });
 }

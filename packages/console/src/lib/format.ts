@@ -4,13 +4,20 @@ export const UNKNOWN = '–';
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
-const TIME_UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000]] as const;
+const TIME_UNITS = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['min', 60_000],
+  ['s', 1_000],
+] as const;
 
-export const count = (value: number | undefined): string => (value === undefined ? UNKNOWN : WHOLE.format(value));
+export const count = (value: number | undefined): string =>
+  value === undefined ? UNKNOWN : WHOLE.format(value);
 
 export const short = (value: number): string => SHORT.format(value);
 
-export const plural = (value: number, noun: string): string => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+export const plural = (value: number, noun: string): string =>
+  `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
 
 export function bytes(value: number | undefined): string {
   if (value === undefined) return UNKNOWN;
@@ -26,13 +33,17 @@ export function duration(ms: number | undefined): string {
 
 export function trend(perSecond: number | undefined): string {
   if (perSecond === undefined) return UNKNOWN;
-  return Math.abs(perSecond) < 0.05 ? 'steady' : `${perSecond > 0 ? '↑' : '↓'} ${short(rounded(Math.abs(perSecond)))}/s`;
+  return Math.abs(perSecond) < 0.05
+    ? 'steady'
+    : `${perSecond > 0 ? '↑' : '↓'} ${short(rounded(Math.abs(perSecond)))}/s`;
 }
 
 /** 2030-01-31 23:59:59.999 */
 export function exactTime(ms: number): string {
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-  return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace('T', ' ').slice(0, -1);
+  return Number.isNaN(local.getTime())
+    ? String(ms)
+    : local.toISOString().replace('T', ' ').slice(0, -1);
 }
 
 export const clock = (ms: number): string => exactTime(ms).slice(11, 19);
@@ -44,7 +55,9 @@ export function time(ms: number | undefined): string {
   return isToday ? clock(ms) : exactTime(ms).slice(0, 19);
 }
 
-export const sum = <Item>(items: readonly Item[], valueOf: (item: Item) => number | undefined): number =>
-  items.reduce((total, item) => total + (valueOf(item) ?? 0), 0);
+export const sum = <Item>(
+  items: readonly Item[],
+  valueOf: (item: Item) => number | undefined,
+): number => items.reduce((total, item) => total + (valueOf(item) ?? 0), 0);
 
 const rounded = (value: number): number => Number(value.toFixed(value < 10 ? 1 : 0));

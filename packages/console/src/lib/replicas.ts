@@ -4,9 +4,18 @@ import { count } from './format.ts';
 export type Placement = Output<'listPartitions'>['topics'][number]['partitions'][number];
 
 /** Each is also the name of a color. */
-export const ROLES = { leader: 'leader', follower: 'in sync', lagging: 'out of sync', moving: 'moving', offline: 'no leader' };
+export const ROLES = {
+  leader: 'leader',
+  follower: 'in sync',
+  lagging: 'out of sync',
+  moving: 'moving',
+  offline: 'no leader',
+};
 
-export function roleOf({ leader, isr, adding, removing }: Placement, broker: number): keyof typeof ROLES {
+export function roleOf(
+  { leader, isr, adding, removing }: Placement,
+  broker: number,
+): keyof typeof ROLES {
   if (leader < 0) return 'offline';
   if (leader === broker) return 'leader';
   if (adding?.includes(broker) || removing?.includes(broker)) return 'moving';

@@ -47,7 +47,8 @@ export function usePath(): string[] {
   }
 }
 
-export const pathTo = (...parts: readonly (string | number)[]): string => `/${parts.map(encodeURIComponent).join('/')}`;
+export const pathTo = (...parts: readonly (string | number)[]): string =>
+  `/${parts.map(encodeURIComponent).join('/')}`;
 
 export const recordPath = (at: { topic: string; partition: number; offset: number }): string =>
   pathTo('topics', at.topic, 'records', at.partition, at.offset);

@@ -17,7 +17,8 @@ export function toggleTheme(): void {
 }
 
 /** A color of styles/base.css, for drawing on a canvas. */
-export const colorOf = (name: string): string => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`);
+export const colorOf = (name: string): string =>
+  getComputedStyle(document.documentElement).getPropertyValue(`--${name}`);
 
 function apply(): void {
   const name = localStorage.getItem(STORAGE_KEY) ?? (prefersDark.matches ? 'dark' : 'light');

@@ -20,7 +20,8 @@ export function isJson(text: string): boolean {
 /** Indents JSON, or its beginning. Only white space changes, so numbers keep all their digits. */
 export function indentJson(json: string): Token[] {
   let depth = 0;
-  const newLine = (step: number): string => `\n${'  '.repeat(Math.max(0, Math.min((depth += step), INDENTS_MAX)))}`;
+  const newLine = (step: number): string =>
+    `\n${'  '.repeat(Math.max(0, Math.min((depth += step), INDENTS_MAX)))}`;
   return (json.match(TOKEN) ?? []).map((text, index, all): Token => {
     if (text === '{' || text === '[') return { kind: 'mark', text: text + newLine(1) };
     if (text === '}' || text === ']') return { kind: 'mark', text: newLine(-1) + text };
@@ -32,9 +33,12 @@ export function indentJson(json: string): Token[] {
 }
 
 export const bytesOf = (text: string, encoding: 'base64' | undefined): Uint8Array =>
-  encoding === 'base64' ? Uint8Array.from(atob(text), (character) => character.charCodeAt(0)) : new TextEncoder().encode(text);
+  encoding === 'base64'
+    ? Uint8Array.from(atob(text), (character) => character.charCodeAt(0))
+    : new TextEncoder().encode(text);
 
-export const hex = (bytes: Uint8Array): string => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
+export const hex = (bytes: Uint8Array): string =>
+  Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
 
 export function hexDump(bytes: Uint8Array): string {
   const lines: string[] = [];

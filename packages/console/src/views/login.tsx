@@ -15,22 +15,52 @@ export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VN
   if (way === undefined) {
     return (
       <Empty title="You cannot log in on this connection">
-        {logins.includes('certificate') ? 'Install your client certificate in this browser, and reload.' : <>Passwords need TLS. Add <code>http:SASL_SSL</code> to <code>listener.security.protocol.map</code>, and use https.</>}
+        {logins.includes('certificate') ? (
+          'Install your client certificate in this browser, and reload.'
+        ) : (
+          <>
+            Passwords need TLS. Add <code>http:SASL_SSL</code> to{' '}
+            <code>listener.security.protocol.map</code>, and use https.
+          </>
+        )}
       </Empty>
     );
   }
   return (
     <form class="card stack" onSubmit={onSubmit}>
-      <h1 class="brand"><Icon name="logo" />Log in to Relevo</h1>
+      <h1 class="brand">
+        <Icon name="logo" />
+        Log in to Relevo
+      </h1>
       {way === 'password' ? (
         <>
           <Field label="User" name="user" autocomplete="username" required />
-          <Field label="Password" name="password" type="password" autocomplete="current-password" required />
+          <Field
+            label="Password"
+            name="password"
+            type="password"
+            autocomplete="current-password"
+            required
+          />
         </>
-      ) : <Field label="Token" name="token" rows={5} hint="A JWT from your identity provider." required />}
+      ) : (
+        <Field
+          label="Token"
+          name="token"
+          rows={5}
+          hint="A JWT from your identity provider."
+          required
+        />
+      )}
       {error && <Notice tone="bad">{error}</Notice>}
-      <button class="primary" aria-busy={isBusy}>Log in</button>
-      {other && <button type="button" onClick={() => setWay(other)}>Use a {other} instead</button>}
+      <button class="primary" aria-busy={isBusy}>
+        Log in
+      </button>
+      {other && (
+        <button type="button" onClick={() => setWay(other)}>
+          Use a {other} instead
+        </button>
+      )}
     </form>
   );
 }
@@ -42,7 +72,11 @@ async function withPassword(fields: Fields): Promise<void> {
 
 async function withToken(fields: Fields): Promise<void> {
   const pasted = fields('token').replace(/^\s*Bearer\s|[^!-~]/g, '');
-  const { session } = await call('describeSession', {}, { headers: { Authorization: `Bearer ${pasted}` } });
+  const { session } = await call(
+    'describeSession',
+    {},
+    { headers: { Authorization: `Bearer ${pasted}` } },
+  );
   if (session === undefined) throw new Error('The token was not accepted. It may have expired.');
   token.set(pasted);
 }

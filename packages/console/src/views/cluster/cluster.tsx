@@ -15,23 +15,33 @@ export function Cluster(): VNode {
   const placement = useQuery('listPartitions', {}, 1_000);
   const activity = useQuery('describeActivity', {}, 2_000);
   return (
-    <Page title="Cluster" status={cluster.data && <Health {...cluster.data} />} actions={<small>{cluster.data?.clusterId}</small>}>
+    <Page
+      title="Cluster"
+      status={cluster.data && <Health {...cluster.data} />}
+      actions={<small>{cluster.data?.clusterId}</small>}
+    >
       <Loaded query={cluster}>
         {(data) => (
           <>
-            <Stats of={{
-              'Brokers up': `${data.brokers.filter(({ fenced }) => !fenced).length} of ${data.brokers.length}`,
-              Topics: count(data.topics),
-              Partitions: count(data.partitions),
-              'Under-replicated': count(data.underReplicated),
-              Offline: count(data.offline),
-              'To hand back': count(data.notPreferred),
-            }} />
-            <Loaded query={placement}>{({ topics }) => <LiveMap cluster={data} topics={topics} />}</Loaded>
+            <Stats
+              of={{
+                'Brokers up': `${data.brokers.filter(({ fenced }) => !fenced).length} of ${data.brokers.length}`,
+                Topics: count(data.topics),
+                Partitions: count(data.partitions),
+                'Under-replicated': count(data.underReplicated),
+                Offline: count(data.offline),
+                'To hand back': count(data.notPreferred),
+              }}
+            />
+            <Loaded query={placement}>
+              {({ topics }) => <LiveMap cluster={data} topics={topics} />}
+            </Loaded>
             {data.ailing.length > 0 && <Ailing {...data} />}
             <Traffic samples={activity.data?.samples ?? []} />
             <div class="columns">
-              <Card title="Timeline"><Loaded query={activity}>{({ events }) => <Timeline events={events} />}</Loaded></Card>
+              <Card title="Timeline">
+                <Loaded query={activity}>{({ events }) => <Timeline events={events} />}</Loaded>
+              </Card>
               <Quorum {...data} />
             </div>
           </>
@@ -41,38 +51,80 @@ export function Cluster(): VNode {
   );
 }
 
-function Health({ controllerId, offline, underMinIsr, underReplicated, brokers, ailing }: Description): VNode {
+function Health({
+  controllerId,
+  offline,
+  underMinIsr,
+  underReplicated,
+  brokers,
+  ailing,
+}: Description): VNode {
   if (controllerId < 0) return <Badge tone="bad">No controller: last known state</Badge>;
   if (offline > 0) return <Badge tone="bad">{plural(offline, 'partition')} offline</Badge>;
-  if (underMinIsr > 0) return <Badge tone="bad">Too few replicas to write to {plural(underMinIsr, 'partition')}</Badge>;
-  const isDegraded = underReplicated > 0 || ailing.length > 0 || brokers.some(({ fenced }) => fenced);
-  return isDegraded ? <Badge tone="warning">Degraded, but available</Badge> : <Badge tone="good">Healthy</Badge>;
+  if (underMinIsr > 0)
+    return (
+      <Badge tone="bad">Too few replicas to write to {plural(underMinIsr, 'partition')}</Badge>
+    );
+  const isDegraded =
+    underReplicated > 0 || ailing.length > 0 || brokers.some(({ fenced }) => fenced);
+  return isDegraded ? (
+    <Badge tone="warning">Degraded, but available</Badge>
+  ) : (
+    <Badge tone="good">Healthy</Badge>
+  );
 }
 
 function Timeline({ events }: Pick<Output<'describeActivity'>, 'events'>): VNode {
-  if (events.length === 0) return <Empty title="Nothing has happened yet">Failovers, moves and new brokers appear here.</Empty>;
+  if (events.length === 0)
+    return (
+      <Empty title="Nothing has happened yet">Failovers, moves and new brokers appear here.</Empty>
+    );
   return (
     <ol class="timeline" tabIndex={0}>
-      {events.toReversed().map((event) => <li><time>{time(event.timeMs)}</time><span class={`key ${event.level}`}>{event.text}</span></li>)}
+      {events.toReversed().map((event) => (
+        <li>
+          <time>{time(event.timeMs)}</time>
+          <span class={`key ${event.level}`}>{event.text}</span>
+        </li>
+      ))}
     </ol>
   );
 }
 
-function Quorum({ voters, observers, controllerId, controllerTerm, committedIndex }: Description): VNode {
+function Quorum({
+  voters,
+  observers,
+  controllerId,
+  controllerTerm,
+  committedIndex,
+}: Description): VNode {
   const rows = [
     ...voters.map((node) => ({ ...node, role: node.id === controllerId ? 'controller' : 'voter' })),
     ...observers.map((node) => ({ ...node, role: 'observer' })),
   ];
   return (
-    <Card title="Quorum" actions={<small>Term {controllerTerm} · index {count(committedIndex)}</small>}>
-      <Table id="quorum" label="Voters and observers" rows={rows}
+    <Card
+      title="Quorum"
+      actions={
+        <small>
+          Term {controllerTerm} · index {count(committedIndex)}
+        </small>
+      }
+    >
+      <Table
+        id="quorum"
+        label="Voters and observers"
+        rows={rows}
         empty={<Empty title="No controller answers">More than half of the voters must run.</Empty>}
         columns={(column) => [
           column.text('Node', (row) => row.id),
           column.text('Role', (row) => row.role),
-          column.figure('Entries behind', (row) => row.matchIndex > 0 ? Math.max(0, committedIndex - row.matchIndex) : undefined),
+          column.figure('Entries behind', (row) =>
+            row.matchIndex > 0 ? Math.max(0, committedIndex - row.matchIndex) : undefined,
+          ),
           column.figure('Silent for', (row) => row.silentForMs, duration),
-        ]} />
+        ]}
+      />
     </Card>
   );
 }
@@ -80,12 +132,17 @@ function Quorum({ voters, observers, controllerId, controllerTerm, committedInde
 function Ailing({ ailing }: Description): VNode {
   return (
     <Card title="Partitions that need attention">
-      <Table id="ailing" label="Partitions" rows={ailing} columns={(column) => [
-        column.link('Topic', (row) => row.topic),
-        column.text('Partition', (row) => row.partition),
-        column.text('Offline replicas', (row) => row.offline.join(', ')),
-        column.prose('Why', (row) => row.why),
-      ]} />
+      <Table
+        id="ailing"
+        label="Partitions"
+        rows={ailing}
+        columns={(column) => [
+          column.link('Topic', (row) => row.topic),
+          column.text('Partition', (row) => row.partition),
+          column.text('Offline replicas', (row) => row.offline.join(', ')),
+          column.prose('Why', (row) => row.why),
+        ]}
+      />
     </Card>
   );
 }

@@ -18,37 +18,75 @@ export function LiveMap({ cluster, topics }: Props): VNode {
   const param = useParams();
   const [filter, showsInternal] = [param('q').toLowerCase(), param('internal') !== ''];
   const replicas = useMemo(
-    () => byBroker(topics.filter(({ name, internal }) => (showsInternal || !internal) && name.toLowerCase().includes(filter))),
+    () =>
+      byBroker(
+        topics.filter(
+          ({ name, internal }) =>
+            (showsInternal || !internal) && name.toLowerCase().includes(filter),
+        ),
+      ),
     [topics, filter, showsInternal],
   );
-  const hidden = showsInternal ? 0 : sum(topics, ({ internal, partitions }) => (internal ? partitions.length : 0));
+  const hidden = showsInternal
+    ? 0
+    : sum(topics, ({ internal, partitions }) => (internal ? partitions.length : 0));
   const most = Math.max(1, ...[...replicas.values()].map(({ length }) => length));
   return (
-    <Card title="Brokers and partitions" actions={<><Toggle label="Internal topics" param="internal" /><Filter label="Filter topics" /></>}>
+    <Card
+      title="Brokers and partitions"
+      actions={
+        <>
+          <Toggle label="Internal topics" param="internal" />
+          <Filter label="Filter topics" />
+        </>
+      }
+    >
       <div class="map">
         {cluster.brokers.map((broker) => (
-          <section key={broker.id} class={broker.fenced ? 'broker down' : 'broker'} aria-label={`Broker ${broker.id}`}>
+          <section
+            key={broker.id}
+            class={broker.fenced ? 'broker down' : 'broker'}
+            aria-label={`Broker ${broker.id}`}
+          >
             <div class="row">
               <h3>Broker {broker.id}</h3>
               <BrokerState {...broker} />
               {broker.id === cluster.controllerId && <Badge tone="info">controller</Badge>}
             </div>
-            <small>{[broker.address, broker.rack, broker.usedBytes && bytes(broker.usedBytes)].filter(Boolean).join(' · ')}</small>
+            <small>
+              {[broker.address, broker.rack, broker.usedBytes && bytes(broker.usedBytes)]
+                .filter(Boolean)
+                .join(' · ')}
+            </small>
             <ReplicaGrid broker={broker.id} replicas={replicas.get(broker.id) ?? []} most={most} />
           </section>
         ))}
       </div>
       <footer>
-        {topics.every(({ internal }) => internal) && !showsInternal
-          ? <p><a href="/topics">Create a topic</a> to see its partitions here.</p>
-          : Object.entries(ROLES).map(([role, label]) => <span class={`key square ${role}`}>{label}</span>)}
-{hidden > 0 && <span class="actions">{plural(hidden, 'internal partition')} not shown</span>}
+        {topics.every(({ internal }) => internal) && !showsInternal ? (
+          <p>
+            <a href="/topics">Create a topic</a> to see its partitions here.
+          </p>
+        ) : (
+          Object.entries(ROLES).map(([role, label]) => (
+            <span class={`key square ${role}`}>{label}</span>
+          ))
+        )}
+        {hidden > 0 && (
+          <span class="actions">{plural(hidden, 'internal partition')} not shown</span>
+        )}
       </footer>
     </Card>
   );
 }
 
-export function BrokerState({ fenced, shuttingDown }: { fenced: boolean; shuttingDown: boolean }): VNode {
+export function BrokerState({
+  fenced,
+  shuttingDown,
+}: {
+  fenced: boolean;
+  shuttingDown: boolean;
+}): VNode {
   if (fenced) return <Badge tone="bad">down</Badge>;
   return shuttingDown ? <Badge tone="warning">stopping</Badge> : <Badge tone="good">up</Badge>;
 }

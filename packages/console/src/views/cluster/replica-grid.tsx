@@ -28,10 +28,14 @@ export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
   const [box, width] = useWidth();
   const canvas = useRef<HTMLCanvasElement>(null);
   const [pointedAt, setPointedAt] = useState(-1);
-  const pitch = Math.max(PITCH_MIN, Math.min(PITCH_MAX, Math.floor(Math.sqrt((width * WANTED_HEIGHT) / most))));
+  const pitch = Math.max(
+    PITCH_MIN,
+    Math.min(PITCH_MAX, Math.floor(Math.sqrt((width * WANTED_HEIGHT) / most))),
+  );
   const columns = Math.floor(width / pitch);
   useEffect(() => {
-    if (canvas.current !== null && columns > 0) draw(canvas.current, { broker, replicas, most }, { pitch, columns });
+    if (canvas.current !== null && columns > 0)
+      draw(canvas.current, { broker, replicas, most }, { pitch, columns });
   }, [replicas, pitch, columns, useStore(theme)]);
 
   const pointed = replicas[pointedAt];
@@ -40,16 +44,32 @@ export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
   const summary = `Leads ${count(leaders)} of ${count(replicas.length)}${behind > 0 ? ` · ${count(behind)} out of sync` : ''}`;
   return (
     <div ref={box}>
-      <canvas ref={canvas} height={0} role="img" aria-label={summary} class={pointed && 'pointing'}
-        onMouseMove={({ offsetX, offsetY }) => setPointedAt(Math.floor(offsetY / pitch) * columns + Math.floor(offsetX / pitch))}
+      <canvas
+        ref={canvas}
+        height={0}
+        role="img"
+        aria-label={summary}
+        class={pointed && 'pointing'}
+        onMouseMove={({ offsetX, offsetY }) =>
+          setPointedAt(Math.floor(offsetY / pitch) * columns + Math.floor(offsetX / pitch))
+        }
         onMouseLeave={() => setPointedAt(-1)}
-        onClick={() => pointed && navigate(pathTo('topics', pointed.topic, 'partitions'))} />
-      <p class="caption">{pointed ? `${pointed.topic} / ${pointed.placement.partition}: ${describeReplica(pointed.placement, broker)}` : summary}</p>
+        onClick={() => pointed && navigate(pathTo('topics', pointed.topic, 'partitions'))}
+      />
+      <p class="caption">
+        {pointed
+          ? `${pointed.topic} / ${pointed.placement.partition}: ${describeReplica(pointed.placement, broker)}`
+          : summary}
+      </p>
     </div>
   );
 }
 
-function draw(canvas: HTMLCanvasElement, { broker, replicas, most }: Props, { pitch, columns }: { pitch: number; columns: number }): void {
+function draw(
+  canvas: HTMLCanvasElement,
+  { broker, replicas, most }: Props,
+  { pitch, columns }: { pitch: number; columns: number },
+): void {
   canvas.width = columns * pitch * devicePixelRatio;
   canvas.height = Math.ceil(most / columns) * pitch * devicePixelRatio;
   canvas.style.width = `${columns * pitch}px`;

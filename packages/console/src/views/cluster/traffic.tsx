@@ -10,19 +10,38 @@ const POWERS_OF_TWO = Array.from({ length: 40 }, (_, power) => 2 ** power);
 /** Rates are the sum of all brokers. The latency is that of the slowest. */
 export function Traffic({ samples }: { samples: readonly Sample[] }): VNode {
   const byTime = new Map<number, Sample[]>();
-  for (const sample of samples) byTime.set(sample.timeMs, [...(byTime.get(sample.timeMs) ?? []), sample]);
+  for (const sample of samples)
+    byTime.set(sample.timeMs, [...(byTime.get(sample.timeMs) ?? []), sample]);
   const moments = [...byTime].sort(([a], [b]) => a - b);
   // A moment that some brokers have not reported yet would look like a drop.
   if ((moments.at(-1)?.[1].length ?? 0) < (moments.at(-2)?.[1].length ?? 0)) moments.pop();
 
   const timesMs = moments.map(([timeMs]) => timeMs);
-  const total = (field: keyof Sample): number[] => moments.map(([, all]) => sum(all, (sample) => sample[field]));
-  const worst = (field: keyof Sample): (number | null)[] => moments.map(([, all]) => Math.max(...all.map((sample) => sample[field] ?? 0)) || null);
+  const total = (field: keyof Sample): number[] =>
+    moments.map(([, all]) => sum(all, (sample) => sample[field]));
+  const worst = (field: keyof Sample): (number | null)[] =>
+    moments.map(([, all]) => Math.max(...all.map((sample) => sample[field] ?? 0)) || null);
   return (
     <div class="columns">
-      <Chart title="Records/s" timesMs={timesMs} format={short} lines={{ in: total('recordsIn'), out: total('recordsOut') }} />
-      <Chart title="Bytes/s" timesMs={timesMs} format={bytes} steps={POWERS_OF_TWO} lines={{ in: total('bytesIn'), out: total('bytesOut') }} />
-      <Chart title="Write latency" timesMs={timesMs} format={duration} lines={{ p50: worst('p50Ms'), p99: worst('p99Ms') }} />
+      <Chart
+        title="Records/s"
+        timesMs={timesMs}
+        format={short}
+        lines={{ in: total('recordsIn'), out: total('recordsOut') }}
+      />
+      <Chart
+        title="Bytes/s"
+        timesMs={timesMs}
+        format={bytes}
+        steps={POWERS_OF_TWO}
+        lines={{ in: total('bytesIn'), out: total('bytesOut') }}
+      />
+      <Chart
+        title="Write latency"
+        timesMs={timesMs}
+        format={duration}
+        lines={{ p50: worst('p50Ms'), p99: worst('p99Ms') }}
+      />
     </div>
   );
 }

@@ -21,17 +21,39 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
   const topics = [...new Set(data?.partitions.map(({ topic }) => topic))];
   const actions = (
     <>
-      <Action label="Delete" kind="danger" rights={[onGroup('delete', name)]} obstacle={hasMembers && 'Stop its members first.'}><DeleteGroup group={name} /></Action>
-      <Action label="Reset offsets" rights={[onGroup('read', name)]}><ResetGroup group={name} topics={topics} hasMembers={hasMembers} /></Action>
+      <Action
+        label="Delete"
+        kind="danger"
+        rights={[onGroup('delete', name)]}
+        obstacle={hasMembers && 'Stop its members first.'}
+      >
+        <DeleteGroup group={name} />
+      </Action>
+      <Action label="Reset offsets" rights={[onGroup('read', name)]}>
+        <ResetGroup group={name} topics={topics} hasMembers={hasMembers} />
+      </Action>
     </>
   );
   return (
-    <Page title={name} above={[['Groups', '/groups']]} status={data && <State name={data.state} />} actions={data && actions}>
+    <Page
+      title={name}
+      above={[['Groups', '/groups']]}
+      status={data && <State name={data.state} />}
+      actions={data && actions}
+    >
       <Loaded query={query}>
         {(group) => (
           <>
             <Lag {...group} />
-            <Tabs base={pathTo('groups', name)} current={tab} tabs={{ Partitions: <Owners {...group} />, Members: <Members {...group} />, Rebalances: <Rebalances {...group} /> }} />
+            <Tabs
+              base={pathTo('groups', name)}
+              current={tab}
+              tabs={{
+                Partitions: <Owners {...group} />,
+                Members: <Members {...group} />,
+                Rebalances: <Rebalances {...group} />,
+              }}
+            />
           </>
         )}
       </Loaded>
@@ -39,24 +61,50 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
   );
 }
 
-function Lag({ partitions, history, members, coordinator, lagPerSecond, caughtUpInMs }: Description): VNode {
+function Lag({
+  partitions,
+  history,
+  members,
+  coordinator,
+  lagPerSecond,
+  caughtUpInMs,
+}: Description): VNode {
   const timesMs = history.map(({ timeMs }) => timeMs);
   const stalls = partitions.filter(({ stall }) => stall).length;
   const isKnown = partitions.some(({ lag }) => lag !== undefined);
   return (
     <>
-      {stalls > 0 && <Notice tone="warning">No progress in {plural(stalls, 'partition')}, although records wait. The table links to the record at which each has stopped.</Notice>}
-      <Stats of={{
-        Lag: isKnown ? count(sum(partitions, ({ lag }) => lag)) : UNKNOWN,
-        'Lag in time': isKnown ? duration(Math.max(...partitions.map(({ lagMs = 0 }) => lagMs))) : UNKNOWN,
-        Trend: trend(lagPerSecond),
-        'Caught up in': duration(caughtUpInMs),
-        Members: count(members.length),
-        Coordinator: `Broker ${coordinator}`,
-      }} />
+      {stalls > 0 && (
+        <Notice tone="warning">
+          No progress in {plural(stalls, 'partition')}, although records wait. The table links to
+          the record at which each has stopped.
+        </Notice>
+      )}
+      <Stats
+        of={{
+          Lag: isKnown ? count(sum(partitions, ({ lag }) => lag)) : UNKNOWN,
+          'Lag in time': isKnown
+            ? duration(Math.max(...partitions.map(({ lagMs = 0 }) => lagMs)))
+            : UNKNOWN,
+          Trend: trend(lagPerSecond),
+          'Caught up in': duration(caughtUpInMs),
+          Members: count(members.length),
+          Coordinator: `Broker ${coordinator}`,
+        }}
+      />
       <div class="columns">
-        <Chart title="Lag" timesMs={timesMs} format={short} lines={{ records: history.map(({ lag }) => lag) }} />
-        <Chart title="Lag in time" timesMs={timesMs} format={duration} lines={{ 'oldest unread': history.map(({ lagMs }) => lagMs) }} />
+        <Chart
+          title="Lag"
+          timesMs={timesMs}
+          format={short}
+          lines={{ records: history.map(({ lag }) => lag) }}
+        />
+        <Chart
+          title="Lag in time"
+          timesMs={timesMs}
+          format={duration}
+          lines={{ 'oldest unread': history.map(({ lagMs }) => lagMs) }}
+        />
       </div>
     </>
   );
@@ -64,40 +112,103 @@ function Lag({ partitions, history, members, coordinator, lagPerSecond, caughtUp
 
 function Owners({ partitions }: Description): VNode {
   return (
-    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a member subscribes or commits.</Empty>} columns={(column) => [
-      column.link('Topic', (row) => row.topic),
-      column.text('Partition', (row) => row.partition, ({ stall, ...row }) => <>{row.partition} {stall && <a class="badge bad" href={recordPath({ ...row, ...stall })}>stalled at {stall.offset} since {time(stall.sinceMs)}</a>}</>),
-      column.figure('Committed', (row) => row.committedOffset),
-      column.figure('End', (row) => row.endOffset),
-      column.figure('Lag', (row) => row.lag),
-      column.figure('Lag in time', (row) => row.lagMs, duration),
-      { title: 'Owner, and why', kind: 'prose', value: (row) => row.memberId, cell: (row) => row.memberId ? <><code>{row.memberId}</code><p><small>Since {time(row.assignedMs)}: {row.reason}</small></p></> : <i>nobody</i> },
-    ]} />
+    <Table
+      label="Partitions"
+      rows={partitions}
+      empty={<Empty title="No partitions">They appear when a member subscribes or commits.</Empty>}
+      columns={(column) => [
+        column.link('Topic', (row) => row.topic),
+        column.text(
+          'Partition',
+          (row) => row.partition,
+          ({ stall, ...row }) => (
+            <>
+              {row.partition}{' '}
+              {stall && (
+                <a class="badge bad" href={recordPath({ ...row, ...stall })}>
+                  stalled at {stall.offset} since {time(stall.sinceMs)}
+                </a>
+              )}
+            </>
+          ),
+        ),
+        column.figure('Committed', (row) => row.committedOffset),
+        column.figure('End', (row) => row.endOffset),
+        column.figure('Lag', (row) => row.lag),
+        column.figure('Lag in time', (row) => row.lagMs, duration),
+        {
+          title: 'Owner, and why',
+          kind: 'prose',
+          value: (row) => row.memberId,
+          cell: (row) =>
+            row.memberId ? (
+              <>
+                <code>{row.memberId}</code>
+                <p>
+                  <small>
+                    Since {time(row.assignedMs)}: {row.reason}
+                  </small>
+                </p>
+              </>
+            ) : (
+              <i>nobody</i>
+            ),
+        },
+      ]}
+    />
   );
 }
 
 function Members({ members, partitions }: Description): VNode {
   return (
-    <Table label="Members" rows={members} empty={<Empty title="No members">A consumer that joins goes on from the committed offsets.</Empty>} columns={(column) => [
-      column.text('Member', (row) => row.memberId, (row) => <><code>{row.memberId}</code> {row.isDisconnected && <Badge tone="warning">disconnected</Badge>}</>),
-      column.text('Client', (row) => row.clientId),
-      column.text('Instance', (row) => row.instanceId),
-      column.text('Host', (row) => row.host),
-      column.figure('Partitions', (row) => partitions.filter(({ memberId }) => memberId === row.memberId).length),
-      column.figure('Joined', (row) => row.joinedMs, time),
-      column.figure('Silent for', (row) => row.silentMs, duration),
-    ]} />
+    <Table
+      label="Members"
+      rows={members}
+      empty={
+        <Empty title="No members">A consumer that joins goes on from the committed offsets.</Empty>
+      }
+      columns={(column) => [
+        column.text(
+          'Member',
+          (row) => row.memberId,
+          (row) => (
+            <>
+              <code>{row.memberId}</code>{' '}
+              {row.isDisconnected && <Badge tone="warning">disconnected</Badge>}
+            </>
+          ),
+        ),
+        column.text('Client', (row) => row.clientId),
+        column.text('Instance', (row) => row.instanceId),
+        column.text('Host', (row) => row.host),
+        column.figure(
+          'Partitions',
+          (row) => partitions.filter(({ memberId }) => memberId === row.memberId).length,
+        ),
+        column.figure('Joined', (row) => row.joinedMs, time),
+        column.figure('Silent for', (row) => row.silentMs, duration),
+      ]}
+    />
   );
 }
 
 function Rebalances({ rebalances }: Description): VNode {
   return (
-    <Table label="Rebalances" rows={rebalances.toSorted((a, b) => b.startedMs - a.startedMs)} empty={<Empty title="No rebalances">One happens when a member joins or leaves.</Empty>} columns={(column) => [
-      column.text('Began', (row) => row.startedMs, (row) => time(row.startedMs)),
-      column.prose('Reason', (row) => row.reason),
-      column.figure('Partitions moved', (row) => row.movedPartitions),
-      column.figure('Took', (row) => row.tookMs, duration),
-    ]} />
+    <Table
+      label="Rebalances"
+      rows={rebalances.toSorted((a, b) => b.startedMs - a.startedMs)}
+      empty={<Empty title="No rebalances">One happens when a member joins or leaves.</Empty>}
+      columns={(column) => [
+        column.text(
+          'Began',
+          (row) => row.startedMs,
+          (row) => time(row.startedMs),
+        ),
+        column.prose('Reason', (row) => row.reason),
+        column.figure('Partitions moved', (row) => row.movedPartitions),
+        column.figure('Took', (row) => row.tookMs, duration),
+      ]}
+    />
   );
 }
 
@@ -107,5 +218,9 @@ function DeleteGroup({ group }: { group: string }): VNode {
     navigate('/groups');
     return `Deleted ${group}.`;
   };
-  return <Dialog title="Delete the group" verb="Delete" confirm={group} run={run}><p>Its offsets are lost. The topics and their records stay.</p></Dialog>;
+  return (
+    <Dialog title="Delete the group" verb="Delete" confirm={group} run={run}>
+      <p>Its offsets are lost. The topics and their records stay.</p>
+    </Dialog>
+  );
 }

@@ -14,18 +14,42 @@ export function Groups(): VNode {
         {({ groups, missingBrokers }) => (
           <>
             <MissingBrokers ids={missingBrokers} />
-            <Table label="Groups" rows={groups}
-              empty={<Empty title="No groups to show">A group appears when its first consumer joins: <code>relevo consume TOPIC --group NAME</code></Empty>}
+            <Table
+              label="Groups"
+              rows={groups}
+              empty={
+                <Empty title="No groups to show">
+                  A group appears when its first consumer joins:{' '}
+                  <code>relevo consume TOPIC --group NAME</code>
+                </Empty>
+              }
               columns={(column) => [
                 column.link('Group', (row) => row.group),
-                column.text('State', (row) => (row.stalls > 0 ? 'stalled' : row.state), (row) => row.stalls > 0 ? <Badge tone="bad">{row.stalls} stalled</Badge> : <State name={row.state} />),
-                column.text('Topics', (row) => row.topics.join(' '), ({ topics }) => topics.length > TOPICS_SHOWN ? plural(topics.length, 'topic') : topics.join(', ')),
+                column.text(
+                  'State',
+                  (row) => (row.stalls > 0 ? 'stalled' : row.state),
+                  (row) =>
+                    row.stalls > 0 ? (
+                      <Badge tone="bad">{row.stalls} stalled</Badge>
+                    ) : (
+                      <State name={row.state} />
+                    ),
+                ),
+                column.text(
+                  'Topics',
+                  (row) => row.topics.join(' '),
+                  ({ topics }) =>
+                    topics.length > TOPICS_SHOWN
+                      ? plural(topics.length, 'topic')
+                      : topics.join(', '),
+                ),
                 column.figure('Members', (row) => row.members),
                 column.figure('Lag', (row) => row.lag),
                 column.figure('Lag in time', (row) => row.lagMs, duration),
                 column.figure('Trend', (row) => row.lagPerSecond, trend),
                 column.figure('Caught up in', (row) => row.caughtUpInMs, duration),
-              ]} />
+              ]}
+            />
           </>
         )}
       </Loaded>

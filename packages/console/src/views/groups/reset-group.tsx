@@ -3,32 +3,91 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../../api/call.ts';
 import { PreviewDialog } from '../../components/dialog.tsx';
-import { Field, NUMBERS_PATTERN, numbersOf, Select, type Fields } from '../../components/fields.tsx';
+import {
+  Field,
+  NUMBERS_PATTERN,
+  numbersOf,
+  Select,
+  type Fields,
+} from '../../components/fields.tsx';
 import { Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { count, plural, sum } from '../../lib/format.ts';
 
 type Plan = Output<'resetGroup'>;
 
-const TARGETS = [['earliest', 'The oldest record'], ['latest', 'The end'], ['timestamp', 'A time'], ['offset', 'An offset'], ['shiftBy', 'Back or ahead']] as const;
+const TARGETS = [
+  ['earliest', 'The oldest record'],
+  ['latest', 'The end'],
+  ['timestamp', 'A time'],
+  ['offset', 'An offset'],
+  ['shiftBy', 'Back or ahead'],
+] as const;
 
-export function ResetGroup({ group, topics, hasMembers }: { group: string; topics: readonly string[]; hasMembers: boolean }): VNode {
+export function ResetGroup({
+  group,
+  topics,
+  hasMembers,
+}: {
+  group: string;
+  topics: readonly string[];
+  hasMembers: boolean;
+}): VNode {
   const [target, setTarget] = useState('earliest');
   const [topic, setTopic] = useState('');
   const run = (fields: Fields, execute: boolean): Promise<Plan> =>
-    call('resetGroup', { group, topics: topic ? [{ topic, partitions: numbersOf(fields('partitions')) }] : [], to: targetOf(fields), execute });
+    call('resetGroup', {
+      group,
+      topics: topic ? [{ topic, partitions: numbersOf(fields('partitions')) }] : [],
+      to: targetOf(fields),
+      execute,
+    });
   return (
-    <PreviewDialog title="Reset offsets" verb="Reset" confirm={group} run={run} show={(plan) => <Preview {...plan} />} done={outcome}>
-      {hasMembers && <Notice tone="warning">Stop the members of the group before you reset it.</Notice>}
+    <PreviewDialog
+      title="Reset offsets"
+      verb="Reset"
+      confirm={group}
+      run={run}
+      show={(plan) => <Preview {...plan} />}
+      done={outcome}
+    >
+      {hasMembers && (
+        <Notice tone="warning">Stop the members of the group before you reset it.</Notice>
+      )}
       <div class="fields">
-        <Select label="Topic" name="topic" value={topic} onChange={setTopic} options={[['', 'All topics'], ...topics]} />
-        {topic && <Field label="Partitions" name="partitions" pattern={NUMBERS_PATTERN} placeholder="All, or 0, 3" />}
+        <Select
+          label="Topic"
+          name="topic"
+          value={topic}
+          onChange={setTopic}
+          options={[['', 'All topics'], ...topics]}
+        />
+        {topic && (
+          <Field
+            label="Partitions"
+            name="partitions"
+            pattern={NUMBERS_PATTERN}
+            placeholder="All, or 0, 3"
+          />
+        )}
       </div>
       <div class="fields">
-        <Select label="Move to" name="target" value={target} onChange={setTarget} options={TARGETS} />
-        {target === 'timestamp' && <Field label="Local time" name="value" type="datetime-local" required />}
-        {target === 'offset' && <Field label="Offset" name="value" type="number" min={0} required />}
-        {target === 'shiftBy' && <Field label="Offsets" name="value" type="number" placeholder="-100 goes back" required />}
+        <Select
+          label="Move to"
+          name="target"
+          value={target}
+          onChange={setTarget}
+          options={TARGETS}
+        />
+        {target === 'timestamp' && (
+          <Field label="Local time" name="value" type="datetime-local" required />
+        )}
+        {target === 'offset' && (
+          <Field label="Offset" name="value" type="number" min={0} required />
+        )}
+        {target === 'shiftBy' && (
+          <Field label="Offsets" name="value" type="number" placeholder="-100 goes back" required />
+        )}
       </div>
     </PreviewDialog>
   );
@@ -39,13 +98,20 @@ function Preview({ offsets }: Plan): VNode {
   const skipped = sum(offsets, ({ after, before = after }) => Math.max(0, after - before));
   return (
     <>
-      <Notice tone="info">The group will read {plural(again, 'record')} again, and skip {count(skipped)}.</Notice>
-      <Table id="preview" label="Preview" rows={offsets} columns={(column) => [
-        column.text('Topic', (row) => row.topic),
-        column.text('Partition', (row) => row.partition),
-        column.figure('Now', (row) => row.before),
-        { title: 'After', kind: 'number', cell: (row) => row.error ?? count(row.after) },
-      ]} />
+      <Notice tone="info">
+        The group will read {plural(again, 'record')} again, and skip {count(skipped)}.
+      </Notice>
+      <Table
+        id="preview"
+        label="Preview"
+        rows={offsets}
+        columns={(column) => [
+          column.text('Topic', (row) => row.topic),
+          column.text('Partition', (row) => row.partition),
+          column.figure('Now', (row) => row.before),
+          { title: 'After', kind: 'number', cell: (row) => row.error ?? count(row.after) },
+        ]}
+      />
     </>
   );
 }
@@ -59,6 +125,7 @@ function targetOf(fields: Fields): Input<'resetGroup'>['to'] {
 
 function outcome({ offsets }: Plan): string {
   const errors = offsets.flatMap(({ error }) => error ?? []);
-  if (errors.length > 0) throw new Error(`${errors.length} of ${offsets.length} offsets were not moved: ${errors[0]}`);
+  if (errors.length > 0)
+    throw new Error(`${errors.length} of ${offsets.length} offsets were not moved: ${errors[0]}`);
   return `Moved ${plural(offsets.length, 'offset')}.`;
 }

@@ -12,16 +12,36 @@ export function BrokerSettings(): VNode {
   const chosen = useParams()('broker');
   const broker = optionalNumber(chosen);
   const brokers = useContext(SessionContext)?.brokers ?? [];
-  const fixed: Record<string, string> = { restart: 'Needs a restart', ...(broker !== undefined && { cluster: 'For all brokers' }) };
+  const fixed: Record<string, string> = {
+    restart: 'Needs a restart',
+    ...(broker !== undefined && { cluster: 'For all brokers' }),
+  };
   return (
     <>
       <div class="toolbar">
-        <Select label="Settings of" name="broker" value={chosen} onChange={(id) => setParams({ broker: id })} options={[['', 'The whole cluster'], ...brokers.map(({ id }) => [String(id), `Broker ${id}`] as const)]} />
+        <Select
+          label="Settings of"
+          name="broker"
+          value={chosen}
+          onChange={(id) => setParams({ broker: id })}
+          options={[
+            ['', 'The whole cluster'],
+            ...brokers.map(({ id }) => [String(id), `Broker ${id}`] as const),
+          ]}
+        />
       </div>
       <Loaded query={useQuery('describeSettings', { broker }, 10_000)}>
         {({ settings }) => (
-          <SettingsTable right={onCluster('alterConfigs')} alter={(changes) => call('alterSettings', { broker, ...changes })}
-            settings={settings.map((row) => ({ ...row, isDefault: row.source === 'default', note: `${row.meaning} ${row.note}`, fixed: fixed[row.scope] }))} />
+          <SettingsTable
+            right={onCluster('alterConfigs')}
+            alter={(changes) => call('alterSettings', { broker, ...changes })}
+            settings={settings.map((row) => ({
+              ...row,
+              isDefault: row.source === 'default',
+              note: `${row.meaning} ${row.note}`,
+              fixed: fixed[row.scope],
+            }))}
+          />
         )}
       </Loaded>
     </>

@@ -16,20 +16,44 @@ export function Brokers(): VNode {
     <Loaded query={useQuery('describeCluster', {})}>
       {({ brokers }) => (
         <>
-          {decommissions.map(({ brokerId, replicas, stalled }) => <Notice tone={stalled ? 'warning' : 'info'}>Broker {brokerId} is being emptied: {plural(replicas, 'replica')} left. {stalled}</Notice>)}
-          <Table label="Brokers" rows={brokers} columns={(column) => [
-            column.text('Broker', (row) => row.id, (row) => <>{row.id} <BrokerState {...row} /></>),
-            column.text('Address', (row) => row.address),
-            column.text('Rack', (row) => row.rack || undefined),
-            column.figure('Leaders', (row) => row.leaders),
-            column.figure('Replicas', (row) => row.replicas),
-            column.figure('In sync', (row) => row.inSync),
-            column.figure('Used', (row) => row.usedBytes, bytes),
-            column.figure('Free', (row) => row.freeBytes, bytes),
-            column.buttons(({ id }) => decommissions.some(({ brokerId }) => brokerId === id)
-              ? <Action label="Keep" rights={rights}><Keep broker={id} /></Action>
-              : <Action label="Decommission" kind="danger" rights={rights}><Decommission broker={id} /></Action>),
-          ]} />
+          {decommissions.map(({ brokerId, replicas, stalled }) => (
+            <Notice tone={stalled ? 'warning' : 'info'}>
+              Broker {brokerId} is being emptied: {plural(replicas, 'replica')} left. {stalled}
+            </Notice>
+          ))}
+          <Table
+            label="Brokers"
+            rows={brokers}
+            columns={(column) => [
+              column.text(
+                'Broker',
+                (row) => row.id,
+                (row) => (
+                  <>
+                    {row.id} <BrokerState {...row} />
+                  </>
+                ),
+              ),
+              column.text('Address', (row) => row.address),
+              column.text('Rack', (row) => row.rack || undefined),
+              column.figure('Leaders', (row) => row.leaders),
+              column.figure('Replicas', (row) => row.replicas),
+              column.figure('In sync', (row) => row.inSync),
+              column.figure('Used', (row) => row.usedBytes, bytes),
+              column.figure('Free', (row) => row.freeBytes, bytes),
+              column.buttons(({ id }) =>
+                decommissions.some(({ brokerId }) => brokerId === id) ? (
+                  <Action label="Keep" rights={rights}>
+                    <Keep broker={id} />
+                  </Action>
+                ) : (
+                  <Action label="Decommission" kind="danger" rights={rights}>
+                    <Decommission broker={id} />
+                  </Action>
+                ),
+              ),
+            ]}
+          />
         </>
       )}
     </Loaded>
@@ -38,11 +62,19 @@ export function Brokers(): VNode {
 
 function Decommission({ broker }: { broker: number }): VNode {
   const run = async (fields: Fields): Promise<string> => {
-    const { moves, notes } = await call('decommissionBroker', { broker, force: fields('force') !== '' });
+    const { moves, notes } = await call('decommissionBroker', {
+      broker,
+      force: fields('force') !== '',
+    });
     return [`Emptying broker ${broker} with ${plural(moves.length, 'move')}.`, ...notes].join(' ');
   };
   return (
-    <Dialog title={`Decommission broker ${broker}`} verb="Decommission" confirm={`broker ${broker}`} run={run}>
+    <Dialog
+      title={`Decommission broker ${broker}`}
+      verb="Decommission"
+      confirm={`broker ${broker}`}
+      run={run}
+    >
       <p>Its replicas move to the other brokers. Then it stops, and leaves the cluster for good.</p>
       <Check label="Also if partitions end on fewer racks" name="force" />
     </Dialog>
@@ -50,6 +82,11 @@ function Decommission({ broker }: { broker: number }): VNode {
 }
 
 function Keep({ broker }: { broker: number }): VNode {
-  const run = (): Promise<string> => call('decommissionBroker', { broker, cancel: true }).then(() => `Broker ${broker} stays.`);
-  return <Dialog title={`Keep broker ${broker}`} verb="Keep" run={run}><p>This ends the decommission. Replicas that have moved stay where they are.</p></Dialog>;
+  const run = (): Promise<string> =>
+    call('decommissionBroker', { broker, cancel: true }).then(() => `Broker ${broker} stays.`);
+  return (
+    <Dialog title={`Keep broker ${broker}`} verb="Keep" run={run}>
+      <p>This ends the decommission. Replicas that have moved stay where they are.</p>
+    </Dialog>
+  );
 }

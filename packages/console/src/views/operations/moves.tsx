@@ -13,7 +13,9 @@ import { bytes, count, duration, plural } from '../../lib/format.ts';
 
 type Plan = Output<'rebalance'>;
 
-const moveColumns = <Row extends Omit<Plan['moves'][number], 'bytes'>>(column: Columns<Row>): Column<Row>[] => [
+const moveColumns = <Row extends Omit<Plan['moves'][number], 'bytes'>>(
+  column: Columns<Row>,
+): Column<Row>[] => [
   column.text('Partition', (row) => `${row.topic} / ${row.partition}`),
   column.text('Brokers', (row) => `${row.from.join(', ')} → ${row.to.join(', ')}`),
   column.prose('Reason', (row) => row.reason),
@@ -25,16 +27,62 @@ export function Moves(): VNode {
     <Loaded query={useQuery('listMoves', {}, 1_000)}>
       {({ moves, waiting, waitingBytes, remainingMs, rebalancing, balancerMode }) => (
         <>
-          <Stats of={{ Running: count(moves.length), Waiting: waiting > 0 ? `${count(waiting)} (${bytes(waitingBytes)})` : 0, 'Time left': duration(remainingMs || undefined), Balancer: balancerMode }} />
-          <Table label="Moves" rows={moves}
-            tools={<div class="actions">{rebalancing ? <Action label="Stop the rebalance" rights={rights}><StopRebalance /></Action> : <Action label="Rebalance" kind="primary" rights={rights}><Rebalance /></Action>}</div>}
-            empty={<Empty title="Nothing is moving">Rebalance to even out the load, or move one partition from the page of its topic.</Empty>}
+          <Stats
+            of={{
+              Running: count(moves.length),
+              Waiting: waiting > 0 ? `${count(waiting)} (${bytes(waitingBytes)})` : 0,
+              'Time left': duration(remainingMs || undefined),
+              Balancer: balancerMode,
+            }}
+          />
+          <Table
+            label="Moves"
+            rows={moves}
+            tools={
+              <div class="actions">
+                {rebalancing ? (
+                  <Action label="Stop the rebalance" rights={rights}>
+                    <StopRebalance />
+                  </Action>
+                ) : (
+                  <Action label="Rebalance" kind="primary" rights={rights}>
+                    <Rebalance />
+                  </Action>
+                )}
+              </div>
+            }
+            empty={
+              <Empty title="Nothing is moving">
+                Rebalance to even out the load, or move one partition from the page of its topic.
+              </Empty>
+            }
             columns={(column) => [
               ...moveColumns(column),
-              { title: 'Progress', kind: 'prose', cell: (row) => <><progress aria-label="Copied" value={row.copiedBytes / (row.totalBytes || 1)} /> <small>{bytes(row.copiedBytes)} of {bytes(row.totalBytes)}</small>{row.stalled && <p><Badge tone="warning">stalled</Badge> {row.stalled}</p>}</> },
+              {
+                title: 'Progress',
+                kind: 'prose',
+                cell: (row) => (
+                  <>
+                    <progress aria-label="Copied" value={row.copiedBytes / (row.totalBytes || 1)} />{' '}
+                    <small>
+                      {bytes(row.copiedBytes)} of {bytes(row.totalBytes)}
+                    </small>
+                    {row.stalled && (
+                      <p>
+                        <Badge tone="warning">stalled</Badge> {row.stalled}
+                      </p>
+                    )}
+                  </>
+                ),
+              },
               column.figure('Time left', (row) => row.remainingMs, duration),
-              column.buttons((row) => <Action label="Stop" rights={rights}><StopMove {...row} /></Action>),
-            ]} />
+              column.buttons((row) => (
+                <Action label="Stop" rights={rights}>
+                  <StopMove {...row} />
+                </Action>
+              )),
+            ]}
+          />
         </>
       )}
     </Loaded>
@@ -42,7 +90,16 @@ export function Moves(): VNode {
 }
 
 export function SpeedField(): VNode {
-  return <Field label="Limit in MiB/s" name="speed" type="number" min={1} placeholder="None" hint="Moves always give way to clients." />;
+  return (
+    <Field
+      label="Limit in MiB/s"
+      name="speed"
+      type="number"
+      min={1}
+      placeholder="None"
+      hint="Moves always give way to clients."
+    />
+  );
 }
 
 export const speedOf = (fields: Fields): number => Number(fields('speed')) * 1024 * 1024;
@@ -50,24 +107,55 @@ export const speedOf = (fields: Fields): number => Number(fields('speed')) * 102
 function Rebalance(): VNode {
   const show = (plan: Plan): VNode => (
     <>
-      {plan.moves.length > 0 && <Notice tone="info">This copies {bytes(plan.bytes)} in {plural(plan.moves.length, 'move')}, and takes about {duration(plan.expectedMs)}.</Notice>}
-      {plan.notes.map((note) => <p>{note}</p>)}
-      <Table id="preview" label="Preview" rows={plan.moves} columns={moveColumns} empty={<Empty title="Nothing needs to move" />} />
+      {plan.moves.length > 0 && (
+        <Notice tone="info">
+          This copies {bytes(plan.bytes)} in {plural(plan.moves.length, 'move')}, and takes about{' '}
+          {duration(plan.expectedMs)}.
+        </Notice>
+      )}
+      {plan.notes.map((note) => (
+        <p>{note}</p>
+      ))}
+      <Table
+        id="preview"
+        label="Preview"
+        rows={plan.moves}
+        columns={moveColumns}
+        empty={<Empty title="Nothing needs to move" />}
+      />
     </>
   );
   return (
-    <PreviewDialog<Plan> title="Even out the load" verb="Start" show={show} run={(fields, execute) => call('rebalance', { execute, bytesPerSecond: speedOf(fields) })} done={({ moves }) => `Started ${plural(moves.length, 'move')}.`}>
+    <PreviewDialog<Plan>
+      title="Even out the load"
+      verb="Start"
+      show={show}
+      run={(fields, execute) => call('rebalance', { execute, bytesPerSecond: speedOf(fields) })}
+      done={({ moves }) => `Started ${plural(moves.length, 'move')}.`}
+    >
       <SpeedField />
     </PreviewDialog>
   );
 }
 
 function StopRebalance(): VNode {
-  const run = (): Promise<string> => call('rebalance', { cancel: true }).then(() => 'Stopped the rebalance.');
-  return <Dialog title="Stop the rebalance" verb="Stop" run={run}><p>Replicas that have moved stay where they are.</p></Dialog>;
+  const run = (): Promise<string> =>
+    call('rebalance', { cancel: true }).then(() => 'Stopped the rebalance.');
+  return (
+    <Dialog title="Stop the rebalance" verb="Stop" run={run}>
+      <p>Replicas that have moved stay where they are.</p>
+    </Dialog>
+  );
 }
 
 function StopMove({ topic, partition }: { topic: string; partition: number }): VNode {
-  const run = (): Promise<string> => call('movePartition', { topic, partition, replicas: [] }).then(() => 'Stopped the move.');
-  return <Dialog title="Stop the move" verb="Stop" run={run}><p>Partition {partition} of {topic} stays on the brokers that had it.</p></Dialog>;
+  const run = (): Promise<string> =>
+    call('movePartition', { topic, partition, replicas: [] }).then(() => 'Stopped the move.');
+  return (
+    <Dialog title="Stop the move" verb="Stop" run={run}>
+      <p>
+        Partition {partition} of {topic} stays on the brokers that had it.
+      </p>
+    </Dialog>
+  );
 }

@@ -9,11 +9,27 @@ import { Moves } from './moves.tsx';
 export function Operations({ tab }: { tab: string | undefined }): VNode {
   return (
     <Page title="Operations">
-      <Tabs base="/operations" current={tab} tabs={{
-        Brokers: <Needs right={onCluster('describe')}><Brokers /></Needs>,
-        Moves: <Needs right={onCluster('describe')}><Moves /></Needs>,
-        Settings: <Needs right={onCluster('describeConfigs')}><BrokerSettings /></Needs>,
-      }} />
+      <Tabs
+        base="/operations"
+        current={tab}
+        tabs={{
+          Brokers: (
+            <Needs right={onCluster('describe')}>
+              <Brokers />
+            </Needs>
+          ),
+          Moves: (
+            <Needs right={onCluster('describe')}>
+              <Moves />
+            </Needs>
+          ),
+          Settings: (
+            <Needs right={onCluster('describeConfigs')}>
+              <BrokerSettings />
+            </Needs>
+          ),
+        }}
+      />
     </Page>
   );
 }

@@ -15,7 +15,11 @@ type Job = Output<'peekJobs'>['jobs'][number];
 const JOBS_MAX = 1_000;
 
 export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[] => [
-  column.text('State', (row) => row.state, (row) => <State name={row.state} />),
+  column.text(
+    'State',
+    (row) => row.state,
+    (row) => <State name={row.state} />,
+  ),
   column.figure('Attempts', (row) => row.attempts || undefined),
   column.figure('Due', (row) => row.deliverAtMs, time),
   column.text('Worker', (row) => row.holder || undefined),
@@ -23,18 +27,40 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
 ];
 
 /** The unfinished jobs of one partition. At first it is one that has some. */
-export function Jobs({ queue, partitions }: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
+export function Jobs({
+  queue,
+  partitions,
+}: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
   const param = useParams();
-  const idOf = ({ topic, partition }: (typeof partitions)[number]): string => `${topic}/${partition}`;
-  const chosen = partitions.find((row) => idOf(row) === param('partition')) ?? partitions.find(({ unfinished }) => unfinished) ?? partitions[0];
-  if (chosen === undefined) return <Empty title="No jobs yet">They appear when a worker first asks for them.</Empty>;
+  const idOf = ({ topic, partition }: (typeof partitions)[number]): string =>
+    `${topic}/${partition}`;
+  const chosen =
+    partitions.find((row) => idOf(row) === param('partition')) ??
+    partitions.find(({ unfinished }) => unfinished) ??
+    partitions[0];
+  if (chosen === undefined)
+    return <Empty title="No jobs yet">They appear when a worker first asks for them.</Empty>;
   return (
     <>
       <div class="toolbar">
-        <Select label="Partition" name="partition" value={idOf(chosen)} onChange={(partition) => setParams({ partition })} options={partitions.map((row) => [idOf(row), `${idOf(row)} (${count(row.unfinished)})`])} />
-        <Select label="State" name="state" value={param('state')} onChange={(state) => setParams({ state })} options={[['', 'All unfinished'], 'waiting', 'held', 'delayed']} />
+        <Select
+          label="Partition"
+          name="partition"
+          value={idOf(chosen)}
+          onChange={(partition) => setParams({ partition })}
+          options={partitions.map((row) => [idOf(row), `${idOf(row)} (${count(row.unfinished)})`])}
+        />
+        <Select
+          label="State"
+          name="state"
+          value={param('state')}
+          onChange={(state) => setParams({ state })}
+          options={[['', 'All unfinished'], 'waiting', 'held', 'delayed']}
+        />
       </div>
-      <Needs right={onTopic('read', chosen.topic)}><JobTable queue={queue} topic={chosen.topic} partition={chosen.partition} /></Needs>
+      <Needs right={onTopic('read', chosen.topic)}>
+        <JobTable queue={queue} topic={chosen.topic} partition={chosen.partition} />
+      </Needs>
     </>
   );
 }
@@ -45,10 +71,28 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
     <Loaded query={useQuery('peekJobs', { ...at, limit: JOBS_MAX })}>
       {({ jobs }) => (
         <>
-          <Table id="jobs" label="Jobs" rows={jobs.filter((job) => state === '' || job.state === state)}
-            empty={<Empty title={`No ${state || 'unfinished'} jobs here`}>To find any job by its key or data, <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.</Empty>}
-            columns={(column) => [column.text('Offset', (row) => row.offset, ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>), ...jobColumns(column)]} />
-          {jobs.length === JOBS_MAX && <small>Only the first {count(JOBS_MAX)} unfinished jobs were read.</small>}
+          <Table
+            id="jobs"
+            label="Jobs"
+            rows={jobs.filter((job) => state === '' || job.state === state)}
+            empty={
+              <Empty title={`No ${state || 'unfinished'} jobs here`}>
+                To find any job by its key or data,{' '}
+                <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.
+              </Empty>
+            }
+            columns={(column) => [
+              column.text(
+                'Offset',
+                (row) => row.offset,
+                ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>,
+              ),
+              ...jobColumns(column),
+            ]}
+          />
+          {jobs.length === JOBS_MAX && (
+            <small>Only the first {count(JOBS_MAX)} unfinished jobs were read.</small>
+          )}
         </>
       )}
     </Loaded>

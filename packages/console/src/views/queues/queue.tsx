@@ -21,26 +21,56 @@ const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 export function Queue({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeQueue', { queue: name }, 2_000);
   const { data } = query;
-  const remove = data && <Action label="Delete" kind="danger" rights={[onGroup('delete', name)]} obstacle={data.workers.length > 0 && 'Stop its workers first.'}><DeleteQueue queue={name} /></Action>;
+  const remove = data && (
+    <Action
+      label="Delete"
+      kind="danger"
+      rights={[onGroup('delete', name)]}
+      obstacle={data.workers.length > 0 && 'Stop its workers first.'}
+    >
+      <DeleteQueue queue={name} />
+    </Action>
+  );
   return (
-    <Page title={name} above={[['Queues', '/queues']]} status={data && <QueueState {...data} />} actions={remove}>
+    <Page
+      title={name}
+      above={[['Queues', '/queues']]}
+      status={data && <QueueState {...data} />}
+      actions={remove}
+    >
       <Loaded query={query}>
         {(queue) => (
           <>
-            {queue.partitions.some(({ unfinished }) => unfinished === undefined) && <Notice tone="warning">Some leaders did not answer, so their jobs are not counted.</Notice>}
-            <Stats of={{
-              Waiting: count(sum(queue.partitions, waitingIn)),
-              Held: count(sum(queue.partitions, ({ held }) => held)),
-              Delayed: count(sum(queue.partitions, ({ delayed }) => delayed)),
-              Workers: count(queue.workers.length),
-            }} />
-            <Tabs base={pathTo('queues', name)} current={tab} tabs={{
-              Jobs: <Jobs queue={name} partitions={queue.partitions} />,
-              'Dead letters': <Failed name={name} {...queue} />,
-              Partitions: <Backlog {...queue} />,
-              Workers: <Workers {...queue} />,
-              Settings: <SettingsTable settings={queue.settings} right={onGroup('alterConfigs', name)} alter={(changes) => call('alterQueueSettings', { queue: name, ...changes })} />,
-            }} />
+            {queue.partitions.some(({ unfinished }) => unfinished === undefined) && (
+              <Notice tone="warning">
+                Some leaders did not answer, so their jobs are not counted.
+              </Notice>
+            )}
+            <Stats
+              of={{
+                Waiting: count(sum(queue.partitions, waitingIn)),
+                Held: count(sum(queue.partitions, ({ held }) => held)),
+                Delayed: count(sum(queue.partitions, ({ delayed }) => delayed)),
+                Workers: count(queue.workers.length),
+              }}
+            />
+            <Tabs
+              base={pathTo('queues', name)}
+              current={tab}
+              tabs={{
+                Jobs: <Jobs queue={name} partitions={queue.partitions} />,
+                'Dead letters': <Failed name={name} {...queue} />,
+                Partitions: <Backlog {...queue} />,
+                Workers: <Workers {...queue} />,
+                Settings: (
+                  <SettingsTable
+                    settings={queue.settings}
+                    right={onGroup('alterConfigs', name)}
+                    alter={(changes) => call('alterQueueSettings', { queue: name, ...changes })}
+                  />
+                ),
+              }}
+            />
           </>
         )}
       </Loaded>
@@ -48,36 +78,69 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
   );
 }
 
-const waitingIn = ({ unfinished, held, delayed }: Description['partitions'][number]): number | undefined => unfinished === undefined ? undefined : Math.max(0, unfinished - held - delayed);
+const waitingIn = ({
+  unfinished,
+  held,
+  delayed,
+}: Description['partitions'][number]): number | undefined =>
+  unfinished === undefined ? undefined : Math.max(0, unfinished - held - delayed);
 
 function Failed({ name, settings }: Description & { name: string }): VNode {
-  if (settings.length === 0) return <Empty title="You may not see where the dead letters go">If you know the topic, open it under <a href="/topics">Topics</a>.</Empty>;
+  if (settings.length === 0)
+    return (
+      <Empty title="You may not see where the dead letters go">
+        If you know the topic, open it under <a href="/topics">Topics</a>.
+      </Empty>
+    );
   const topic = settings.find((setting) => setting.name === DEAD_LETTER_TOPIC)?.value;
-  if (!topic) return <Empty title="This queue skips jobs that fail">To keep them, set <a href={`${pathTo('queues', name, 'settings')}?q=${DEAD_LETTER_TOPIC}`}>{DEAD_LETTER_TOPIC}</a>.</Empty>;
-  return <Needs right={onTopic('read', topic)}><DeadLetters topic={topic} group={name} /></Needs>;
+  if (!topic)
+    return (
+      <Empty title="This queue skips jobs that fail">
+        To keep them, set{' '}
+        <a href={`${pathTo('queues', name, 'settings')}?q=${DEAD_LETTER_TOPIC}`}>
+          {DEAD_LETTER_TOPIC}
+        </a>
+        .
+      </Empty>
+    );
+  return (
+    <Needs right={onTopic('read', topic)}>
+      <DeadLetters topic={topic} group={name} />
+    </Needs>
+  );
 }
 
 function Backlog({ partitions }: Description): VNode {
   return (
-    <Table label="Partitions" rows={partitions} empty={<Empty title="No partitions">They appear when a worker asks for jobs.</Empty>} columns={(column) => [
-      column.link('Topic', (row) => row.topic),
-      column.text('Partition', (row) => row.partition),
-      column.figure('Finished before offset', (row) => row.startOffset),
-      column.figure('Waiting', waitingIn),
-      column.figure('Held', (row) => row.held),
-      column.figure('Delayed', (row) => row.delayed),
-    ]} />
+    <Table
+      label="Partitions"
+      rows={partitions}
+      empty={<Empty title="No partitions">They appear when a worker asks for jobs.</Empty>}
+      columns={(column) => [
+        column.link('Topic', (row) => row.topic),
+        column.text('Partition', (row) => row.partition),
+        column.figure('Finished before offset', (row) => row.startOffset),
+        column.figure('Waiting', waitingIn),
+        column.figure('Held', (row) => row.held),
+        column.figure('Delayed', (row) => row.delayed),
+      ]}
+    />
   );
 }
 
 function Workers({ workers }: Description): VNode {
   return (
-    <Table label="Workers" rows={workers} empty={<Empty title="No worker is connected">Jobs wait until one takes them.</Empty>} columns={(column) => [
-      column.text('Worker', (row) => row.memberId),
-      column.text('Client', (row) => row.clientId),
-      column.text('Host', (row) => row.host),
-      column.prose('Topics', (row) => row.topics.join(', ')),
-    ]} />
+    <Table
+      label="Workers"
+      rows={workers}
+      empty={<Empty title="No worker is connected">Jobs wait until one takes them.</Empty>}
+      columns={(column) => [
+        column.text('Worker', (row) => row.memberId),
+        column.text('Client', (row) => row.clientId),
+        column.text('Host', (row) => row.host),
+        column.prose('Topics', (row) => row.topics.join(', ')),
+      ]}
+    />
   );
 }
 
@@ -87,5 +150,9 @@ function DeleteQueue({ queue }: { queue: string }): VNode {
     navigate('/queues');
     return `Deleted ${queue}.`;
   };
-  return <Dialog title="Delete the queue" verb="Delete" confirm={queue} run={run}><p>It forgets which jobs are done. The topics and their records stay.</p></Dialog>;
+  return (
+    <Dialog title="Delete the queue" verb="Delete" confirm={queue} run={run}>
+      <p>It forgets which jobs are done. The topics and their records stay.</p>
+    </Dialog>
+  );
 }

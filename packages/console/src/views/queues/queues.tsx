@@ -12,13 +12,26 @@ export function Queues(): VNode {
         {({ queues, missingBrokers }) => (
           <>
             <MissingBrokers ids={missingBrokers} />
-            <Table label="Queues" rows={queues}
-              empty={<Empty title="No queues to show">A queue hands the records of a topic to workers, as jobs. The first worker creates it:<pre>{`curl ${currentLine().url}/v1/queues/NAME/take \\\n  --json '{"topic":"TOPIC"}'`}</pre></Empty>}
+            <Table
+              label="Queues"
+              rows={queues}
+              empty={
+                <Empty title="No queues to show">
+                  A queue hands the records of a topic to workers, as jobs. The first worker creates
+                  it:
+                  <pre>{`curl ${currentLine().url}/v1/queues/NAME/take \\\n  --json '{"topic":"TOPIC"}'`}</pre>
+                </Empty>
+              }
               columns={(column) => [
                 column.link('Queue', (row) => row.queue),
-                column.text('State', (row) => row.state, (row) => <QueueState {...row} />),
+                column.text(
+                  'State',
+                  (row) => row.state,
+                  (row) => <QueueState {...row} />,
+                ),
                 column.figure('Workers', (row) => row.workers),
-              ]} />
+              ]}
+            />
           </>
         )}
       </Loaded>

@@ -32,25 +32,51 @@ export function AuditLog(): VNode {
 }
 
 function NoEvents(): VNode {
-  return <Empty title="The audit log is empty">With security on, it records logins, refusals and changes.</Empty>;
+  return (
+    <Empty title="The audit log is empty">
+      With security on, it records logins, refusals and changes.
+    </Empty>
+  );
 }
 
 function Events({ partitions }: { partitions: number }): VNode {
-  const query = useQuery('readRecords', { topic: AUDIT_TOPIC, from: `-${Math.floor(EVENTS_MAX / partitions)}`, limit: EVENTS_MAX, values: 'text' });
+  const query = useQuery('readRecords', {
+    topic: AUDIT_TOPIC,
+    from: `-${Math.floor(EVENTS_MAX / partitions)}`,
+    limit: EVENTS_MAX,
+    values: 'text',
+  });
   const labelOf = ({ kind }: AuditEvent): string => KINDS[kind]?.[0] ?? kind;
   return (
     <Loaded query={query}>
       {({ records }) => (
-        <Table label="Recent events" rows={eventsIn(records)} empty={<NoEvents />}
-          tools={<a class="actions" href={pathTo('topics', AUDIT_TOPIC, 'search')}>Search the whole log</a>}
+        <Table
+          label="Recent events"
+          rows={eventsIn(records)}
+          empty={<NoEvents />}
+          tools={
+            <a class="actions" href={pathTo('topics', AUDIT_TOPIC, 'search')}>
+              Search the whole log
+            </a>
+          }
           columns={(column) => [
-            column.text('Time', (row) => row.timeMs, (row) => <a href={row.path}>{time(row.timeMs)}</a>),
-            column.text('Event', labelOf, (row) => <Badge tone={KINDS[row.kind]?.[1] ?? 'plain'}>{labelOf(row)}{row.count > 1 && ` × ${count(row.count)}`}</Badge>),
+            column.text(
+              'Time',
+              (row) => row.timeMs,
+              (row) => <a href={row.path}>{time(row.timeMs)}</a>,
+            ),
+            column.text('Event', labelOf, (row) => (
+              <Badge tone={KINDS[row.kind]?.[1] ?? 'plain'}>
+                {labelOf(row)}
+                {row.count > 1 && ` × ${count(row.count)}`}
+              </Badge>
+            )),
             column.text('User', (row) => row.user),
             column.text('Host', (row) => row.host),
             column.text('Operation', (row) => row.operation),
             column.prose('Details', detailsOf),
-          ]} />
+          ]}
+        />
       )}
     </Loaded>
   );
@@ -58,11 +84,18 @@ function Events({ partitions }: { partitions: number }): VNode {
 
 /** Newest first. An event that was stored twice counts once. */
 function eventsIn(records: readonly ApiRecord[]): (AuditEvent & { path: string })[] {
-  const events = records.map((record) => ({ ...(JSON.parse(String(record.value)) as AuditEvent), path: recordPath(record) }));
-  return [...new Map(events.map((event) => [event.id, event])).values()].sort((a, b) => b.timeMs - a.timeMs);
+  const events = records.map((record) => ({
+    ...(JSON.parse(String(record.value)) as AuditEvent),
+    path: recordPath(record),
+  }));
+  return [...new Map(events.map((event) => [event.id, event])).values()].sort(
+    (a, b) => b.timeMs - a.timeMs,
+  );
 }
 
 function detailsOf({ error, right, details }: AuditEvent): string {
-  const all = [error, right && `lacks ${describeRight(right)}`, JSON.stringify(details)].filter(Boolean).join('; ');
+  const all = [error, right && `lacks ${describeRight(right)}`, JSON.stringify(details)]
+    .filter(Boolean)
+    .join('; ');
   return all.length > DETAILS_LENGTH_MAX ? `${all.slice(0, DETAILS_LENGTH_MAX)}…` : all;
 }

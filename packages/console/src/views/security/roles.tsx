@@ -12,14 +12,39 @@ export function Roles(): VNode {
   return (
     <Loaded query={useQuery('describeSecurity', {})}>
       {({ members }) => (
-        <Table label="Roles" rows={members}
-          tools={<div class="actions"><Action label="Give a role" kind="primary" rights={rights}><GiveRole /></Action></div>}
-          empty={<Empty title="Nobody has a role">Give the same role to users that need the same rights.</Empty>}
+        <Table
+          label="Roles"
+          rows={members}
+          tools={
+            <div class="actions">
+              <Action label="Give a role" kind="primary" rights={rights}>
+                <GiveRole />
+              </Action>
+            </div>
+          }
+          empty={
+            <Empty title="Nobody has a role">
+              Give the same role to users that need the same rights.
+            </Empty>
+          }
           columns={(column) => [
-            column.text('Role', (row) => row.role, ({ role }) => <a class="name" href={`/security/rights?q=${encodeURIComponent(`Role:${role}`)}`}>{role}</a>),
+            column.text(
+              'Role',
+              (row) => row.role,
+              ({ role }) => (
+                <a class="name" href={`/security/rights?q=${encodeURIComponent(`Role:${role}`)}`}>
+                  {role}
+                </a>
+              ),
+            ),
             column.text('User', (row) => row.user),
-            column.buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRole {...row} /></Action>),
-          ]} />
+            column.buttons((row) => (
+              <Action label="Remove" kind="danger" rights={rights}>
+                <RemoveRole {...row} />
+              </Action>
+            )),
+          ]}
+        />
       )}
     </Loaded>
   );
@@ -31,10 +56,24 @@ function GiveRole(): VNode {
     await call('alterRights', { addMembers: [{ user, role }] });
     return `${user} has the role ${role}.`;
   };
-  return <Dialog title="Give a role" verb="Give" run={run}><Field label="User" name="user" required /><Field label="Role" name="role" hint="A new name creates the role." required /></Dialog>;
+  return (
+    <Dialog title="Give a role" verb="Give" run={run}>
+      <Field label="User" name="user" required />
+      <Field label="Role" name="role" hint="A new name creates the role." required />
+    </Dialog>
+  );
 }
 
 function RemoveRole({ user, role }: { user: string; role: string }): VNode {
-  const run = (): Promise<string> => call('alterRights', { removeMembers: [{ user, role }] }).then(() => `Removed ${user} from ${role}.`);
-  return <Dialog title="Remove from the role" verb="Remove" confirm={user} run={run}><p>The rules for {role} no longer apply to {user}.</p></Dialog>;
+  const run = (): Promise<string> =>
+    call('alterRights', { removeMembers: [{ user, role }] }).then(
+      () => `Removed ${user} from ${role}.`,
+    );
+  return (
+    <Dialog title="Remove from the role" verb="Remove" confirm={user} run={run}>
+      <p>
+        The rules for {role} no longer apply to {user}.
+      </p>
+    </Dialog>
+  );
 }

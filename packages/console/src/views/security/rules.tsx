@@ -15,17 +15,36 @@ export function Rules(): VNode {
   return (
     <Loaded query={useQuery('describeSecurity', {})}>
       {({ rules }) => (
-        <Table label="Rules" rows={rules}
-          tools={<div class="actions"><Action label="Add a rule" kind="primary" rights={rights}><AddRule /></Action></div>}
-          empty={<Empty title="No rules">Add one to let a user or a role work with topics, groups or the cluster.</Empty>}
+        <Table
+          label="Rules"
+          rows={rules}
+          tools={
+            <div class="actions">
+              <Action label="Add a rule" kind="primary" rights={rights}>
+                <AddRule />
+              </Action>
+            </div>
+          }
+          empty={
+            <Empty title="No rules">
+              Add one to let a user or a role work with topics, groups or the cluster.
+            </Empty>
+          }
           columns={(column) => [
             column.text('Who', (row) => row.principal),
-            column.text('Effect', effectOf, (row) => <Badge tone={row.deny ? 'bad' : 'good'}>{effectOf(row)}</Badge>),
+            column.text('Effect', effectOf, (row) => (
+              <Badge tone={row.deny ? 'bad' : 'good'}>{effectOf(row)}</Badge>
+            )),
             column.text('Action', (row) => row.action),
             column.prose('On', resourceOf),
             column.text('From host', (row) => (row.host === '*' ? 'any' : row.host)),
-            column.buttons((row) => <Action label="Remove" kind="danger" rights={rights}><RemoveRule rule={row} /></Action>),
-          ]} />
+            column.buttons((row) => (
+              <Action label="Remove" kind="danger" rights={rights}>
+                <RemoveRule rule={row} />
+              </Action>
+            )),
+          ]}
+        />
       )}
     </Loaded>
   );
@@ -57,19 +76,43 @@ function AddRule(): VNode {
   };
   return (
     <Dialog title="Add a rule" verb="Add" run={run}>
-      <Field label="Who" name="principal" pattern="(User|Role):.+" hint="User:NAME, Role:NAME, or User:* for everybody." required />
+      <Field
+        label="Who"
+        name="principal"
+        pattern="(User|Role):.+"
+        hint="User:NAME, Role:NAME, or User:* for everybody."
+        required
+      />
       <div class="fields">
         <Select label="Effect" name="effect" options={['allow', 'deny']} />
-        <Select label="Action" name="action" value={action} onChange={setAction} options={ACTIONS} />
+        <Select
+          label="Action"
+          name="action"
+          value={action}
+          onChange={setAction}
+          options={ACTIONS}
+        />
         <Select label="On" name="type" value={type} onChange={setType} options={RESOURCE_TYPES} />
       </div>
-      {type !== 'cluster' && <><Field label="Name" name="name" hint="* stands for all. A queue is a group." required /><Check label="Also all that begin with it" name="prefixed" /></>}
+      {type !== 'cluster' && (
+        <>
+          <Field label="Name" name="name" hint="* stands for all. A queue is a group." required />
+          <Check label="Also all that begin with it" name="prefixed" />
+        </>
+      )}
       <Field label="From host" name="host" placeholder="Any IP address" />
     </Dialog>
   );
 }
 
 function RemoveRule({ rule }: { rule: Acl }): VNode {
-  const run = (): Promise<string> => call('alterRights', { removeRules: [rule] }).then(() => 'Removed the rule.');
-  return <Dialog title="Remove the rule" verb="Remove" confirm={rule.principal} run={run}><p>It {rule.deny ? 'denies' : 'allows'} "{rule.action}" on {resourceOf(rule)}.</p></Dialog>;
+  const run = (): Promise<string> =>
+    call('alterRights', { removeRules: [rule] }).then(() => 'Removed the rule.');
+  return (
+    <Dialog title="Remove the rule" verb="Remove" confirm={rule.principal} run={run}>
+      <p>
+        It {rule.deny ? 'denies' : 'allows'} "{rule.action}" on {resourceOf(rule)}.
+      </p>
+    </Dialog>
+  );
 }

@@ -12,15 +12,48 @@ import { Users } from './users.tsx';
 export function Security({ tab }: { tab: string | undefined }): VNode {
   const mode = useContext(SessionContext)?.aclMode;
   return (
-    <Page title="Security" status={mode === 'enforce' && <Badge tone="good">Rights are enforced</Badge>}>
-      {mode === 'off' && <Notice tone="warning">Rights are not checked: every client may do everything. Turn on logins, and set <code>acl.mode</code> to <code>enforce</code>.</Notice>}
-      {mode === 'learn' && <Notice tone="warning">Everything is allowed, because <code>acl.mode</code> is <code>learn</code>. The audit log shows what would be denied.</Notice>}
-      <Tabs base="/security" current={tab} tabs={{
-        Users: <Needs right={onCluster('describe')}><Users /></Needs>,
-        Roles: <Needs right={onCluster('describe')}><Roles /></Needs>,
-        Rights: <Needs right={onCluster('describe')}><Rules /></Needs>,
-        'Audit log': <Needs right={onTopic('read', AUDIT_TOPIC)}><AuditLog /></Needs>,
-      }} />
+    <Page
+      title="Security"
+      status={mode === 'enforce' && <Badge tone="good">Rights are enforced</Badge>}
+    >
+      {mode === 'off' && (
+        <Notice tone="warning">
+          Rights are not checked: every client may do everything. Turn on logins, and set{' '}
+          <code>acl.mode</code> to <code>enforce</code>.
+        </Notice>
+      )}
+      {mode === 'learn' && (
+        <Notice tone="warning">
+          Everything is allowed, because <code>acl.mode</code> is <code>learn</code>. The audit log
+          shows what would be denied.
+        </Notice>
+      )}
+      <Tabs
+        base="/security"
+        current={tab}
+        tabs={{
+          Users: (
+            <Needs right={onCluster('describe')}>
+              <Users />
+            </Needs>
+          ),
+          Roles: (
+            <Needs right={onCluster('describe')}>
+              <Roles />
+            </Needs>
+          ),
+          Rights: (
+            <Needs right={onCluster('describe')}>
+              <Rules />
+            </Needs>
+          ),
+          'Audit log': (
+            <Needs right={onTopic('read', AUDIT_TOPIC)}>
+              <AuditLog />
+            </Needs>
+          ),
+        }}
+      />
     </Page>
   );
 }

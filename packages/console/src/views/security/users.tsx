@@ -12,15 +12,51 @@ export function Users(): VNode {
   return (
     <Loaded query={useQuery('describeSecurity', {})}>
       {({ users, members, rules }) => (
-        <Table label="Users" rows={users}
-          tools={<div class="actions"><Action label="Create user" kind="primary" rights={rights}><CreateUser taken={users} /></Action></div>}
-          empty={<Empty title="No users with a password">Create one for each person and application.</Empty>}
+        <Table
+          label="Users"
+          rows={users}
+          tools={
+            <div class="actions">
+              <Action label="Create user" kind="primary" rights={rights}>
+                <CreateUser taken={users} />
+              </Action>
+            </div>
+          }
+          empty={
+            <Empty title="No users with a password">
+              Create one for each person and application.
+            </Empty>
+          }
           columns={(column) => [
-            column.text('User', (user) => user, (user) => <b>{user}</b>),
-            column.text('Roles', (user) => members.filter((member) => member.user === user).map(({ role }) => role).join(', ') || undefined),
-            column.figure('Own rules', (user) => rules.filter(({ principal }) => principal === `User:${user}`).length),
-            column.buttons((user) => <><Action label="Change password" rights={rights}><ChangePassword user={user} /></Action><Action label="Delete" kind="danger" rights={rights}><DeleteUser user={user} /></Action></>),
-          ]} />
+            column.text(
+              'User',
+              (user) => user,
+              (user) => <b>{user}</b>,
+            ),
+            column.text(
+              'Roles',
+              (user) =>
+                members
+                  .filter((member) => member.user === user)
+                  .map(({ role }) => role)
+                  .join(', ') || undefined,
+            ),
+            column.figure(
+              'Own rules',
+              (user) => rules.filter(({ principal }) => principal === `User:${user}`).length,
+            ),
+            column.buttons((user) => (
+              <>
+                <Action label="Change password" rights={rights}>
+                  <ChangePassword user={user} />
+                </Action>
+                <Action label="Delete" kind="danger" rights={rights}>
+                  <DeleteUser user={user} />
+                </Action>
+              </>
+            )),
+          ]}
+        />
       )}
     </Loaded>
   );
@@ -36,21 +72,41 @@ function CreateUser({ taken }: { taken: readonly string[] }): VNode {
   return (
     <Dialog title="Create a user" verb="Create" run={run}>
       <Field label="Name" name="user" required />
-      <Field label="Password" name="password" type="password" autocomplete="new-password" required />
+      <Field
+        label="Password"
+        name="password"
+        type="password"
+        autocomplete="new-password"
+        required
+      />
     </Dialog>
   );
 }
 
 function ChangePassword({ user }: { user: string }): VNode {
-  const run = (fields: Fields): Promise<string> => call('setPassword', { user, password: fields('password') }).then(() => `Changed the password of ${user}.`);
+  const run = (fields: Fields): Promise<string> =>
+    call('setPassword', { user, password: fields('password') }).then(
+      () => `Changed the password of ${user}.`,
+    );
   return (
     <Dialog title="Change the password" verb="Change" confirm={user} run={run}>
-      <Field label="New password" name="password" type="password" autocomplete="new-password" hint="The old one stops working at once." required />
+      <Field
+        label="New password"
+        name="password"
+        type="password"
+        autocomplete="new-password"
+        hint="The old one stops working at once."
+        required
+      />
     </Dialog>
   );
 }
 
 function DeleteUser({ user }: { user: string }): VNode {
   const run = (): Promise<string> => call('deleteUser', { user }).then(() => `Deleted ${user}.`);
-  return <Dialog title="Delete the user" verb="Delete" confirm={user} run={run}><p>It loses its password, its roles and the rules that allow it something.</p></Dialog>;
+  return (
+    <Dialog title="Delete the user" verb="Delete" confirm={user} run={run}>
+      <p>It loses its password, its roles and the rules that allow it something.</p>
+    </Dialog>
+  );
 }

@@ -29,18 +29,33 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
         <RangeFields key={`${from} ${param('partitions')}`} usual="Newest" />
         <button>Show</button>
         <div class="actions">
-          <button type="button" aria-pressed={isLive} onClick={() => setParams({ live: isLive ? '' : 'on', from: '', cursor: '' })}>Follow live</button>
+          <button
+            type="button"
+            aria-pressed={isLive}
+            onClick={() => setParams({ live: isLive ? '' : 'on', from: '', cursor: '' })}
+          >
+            Follow live
+          </button>
         </div>
       </form>
       {isLive && <Live key={JSON.stringify(input)} input={input} />}
-      {!isLive && (from ? <Stored input={{ ...input, from, limit: PAGE_RECORDS }} /> : <Stored input={{ ...input, limit: tail * chosen }} tail={tail} />)}
+      {!isLive &&
+        (from ? (
+          <Stored input={{ ...input, from, limit: PAGE_RECORDS }} />
+        ) : (
+          <Stored input={{ ...input, limit: tail * chosen }} tail={tail} />
+        ))}
     </div>
   );
 }
 
 /** `tail`: how many of the last offsets of each partition are asked for. */
 function Stored({ input, tail }: { input: Input<'readRecords'>; tail?: number }): VNode {
-  const query = useQuery('readRecords', { ...input, cursor: useParams()('cursor') || undefined }, 0);
+  const query = useQuery(
+    'readRecords',
+    { ...input, cursor: useParams()('cursor') || undefined },
+    0,
+  );
   const pageAt = (cursor: string): string => {
     const params = new URLSearchParams(location.search);
     params.set('cursor', cursor);
@@ -48,21 +63,29 @@ function Stored({ input, tail }: { input: Input<'readRecords'>; tail?: number })
   };
   return (
     <Loaded query={query}>
-      {({ records, cursor, atEnd }) => records.length === 0 && atEnd ? (
-        <Empty title="No records here">
-          Start somewhere else, write a record, or send one from a terminal:
-          <pre>{`curl ${currentLine().url}/v1/topics/${input.topic}/records \\\n  --json '{"records":[{"key":"k","value":{"n":1}}]}'`}</pre>
-        </Empty>
-      ) : (
-        <>
-          <RecordList records={tail ? newestFirst(records) : records} />
-          <footer>
-            {plural(records.length, 'record')}
-            {tail ? ` from the last ${plural(tail, 'offset')} of each partition, newest first` : ', in order within each partition'}
-            {!atEnd && <a class="actions" href={pageAt(cursor)}>Next page</a>}
-          </footer>
-        </>
-      )}
+      {({ records, cursor, atEnd }) =>
+        records.length === 0 && atEnd ? (
+          <Empty title="No records here">
+            Start somewhere else, write a record, or send one from a terminal:
+            <pre>{`curl ${currentLine().url}/v1/topics/${input.topic}/records \\\n  --json '{"records":[{"key":"k","value":{"n":1}}]}'`}</pre>
+          </Empty>
+        ) : (
+          <>
+            <RecordList records={tail ? newestFirst(records) : records} />
+            <footer>
+              {plural(records.length, 'record')}
+              {tail
+                ? ` from the last ${plural(tail, 'offset')} of each partition, newest first`
+                : ', in order within each partition'}
+              {!atEnd && (
+                <a class="actions" href={pageAt(cursor)}>
+                  Next page
+                </a>
+              )}
+            </footer>
+          </>
+        )
+      }
     </Loaded>
   );
 }

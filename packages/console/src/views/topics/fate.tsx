@@ -21,26 +21,56 @@ const TRANSACTIONS = {
 /** A record, and what became of it. */
 export function Fate(at: { topic: string; partition: number; offset: number }): VNode {
   const deadLetterTopic = useParams()('dead-letters');
-  const query = useQuery('traceRecord', { ...at, deadLetterTopic: deadLetterTopic || undefined, values: 'text' }, 0);
+  const query = useQuery(
+    'traceRecord',
+    { ...at, deadLetterTopic: deadLetterTopic || undefined, values: 'text' },
+    0,
+  );
   const { onSubmit } = useSubmit((fields) => setParams({ 'dead-letters': fields('topic') }));
   return (
-    <Page title={`Partition ${at.partition}, offset ${at.offset}`} above={[['Topics', '/topics'], [at.topic, pathTo('topics', at.topic)]]} actions={<button onClick={refresh}>Refresh</button>}>
+    <Page
+      title={`Partition ${at.partition}, offset ${at.offset}`}
+      above={[
+        ['Topics', '/topics'],
+        [at.topic, pathTo('topics', at.topic)],
+      ]}
+      actions={<button onClick={refresh}>Refresh</button>}
+    >
       <Loaded query={query}>
         {(trace) => (
           <>
-            {trace.notes.map((note) => <Notice tone="warning">{note}</Notice>)}
-            <div class="card"><RecordDetail record={trace.record} /></div>
-            <div class="columns"><Transaction {...trace} /><InGroups {...trace} /></div>
+            {trace.notes.map((note) => (
+              <Notice tone="warning">{note}</Notice>
+            ))}
+            <div class="card">
+              <RecordDetail record={trace.record} />
+            </div>
+            <div class="columns">
+              <Transaction {...trace} />
+              <InGroups {...trace} />
+            </div>
             <Card title="Queues">
-              <Table id="queues" label="Jobs" rows={trace.queues} empty={<p class="strip muted">No queue works on this partition.</p>}
-                columns={(column) => [column.link('Queue', (row) => row.queue), ...jobColumns(column)]} />
+              <Table
+                id="queues"
+                label="Jobs"
+                rows={trace.queues}
+                empty={<p class="strip muted">No queue works on this partition.</p>}
+                columns={(column) => [
+                  column.link('Queue', (row) => row.queue),
+                  ...jobColumns(column),
+                ]}
+              />
             </Card>
             <AsDeadLetter {...trace} />
           </>
         )}
       </Loaded>
       <form class="toolbar" onSubmit={onSubmit}>
-        <Field label="Dead-letter topic of a consumer" name="topic" defaultValue={deadLetterTopic} />
+        <Field
+          label="Dead-letter topic of a consumer"
+          name="topic"
+          defaultValue={deadLetterTopic}
+        />
         <button>Look there too</button>
       </form>
     </Page>
@@ -51,7 +81,9 @@ function Transaction({ transaction }: Trace): VNode {
   return (
     <Card title="Transaction" actions={transaction && <State name={transaction.state} />}>
       <p class="strip muted">
-        {transaction ? `Written by ${transaction.transactionalId ?? `producer ${transaction.producerId}`}. ${TRANSACTIONS[transaction.state]}` : 'It was written without a transaction.'}
+        {transaction
+          ? `Written by ${transaction.transactionalId ?? `producer ${transaction.producerId}`}. ${TRANSACTIONS[transaction.state]}`
+          : 'It was written without a transaction.'}
       </p>
     </Card>
   );
@@ -60,11 +92,21 @@ function Transaction({ transaction }: Trace): VNode {
 function InGroups({ groups }: Trace): VNode {
   return (
     <Card title="Groups">
-      <Table id="groups" label="Offsets" rows={groups} empty={<p class="strip muted">No group has an offset in this partition.</p>} columns={(column) => [
-        column.link('Group', (row) => row.group),
-        { title: 'This record', cell: (row) => row.hasPassed ? <Badge tone="good">passed</Badge> : <Badge>not yet</Badge> },
-        column.figure('Committed', (row) => row.committedOffset),
-      ]} />
+      <Table
+        id="groups"
+        label="Offsets"
+        rows={groups}
+        empty={<p class="strip muted">No group has an offset in this partition.</p>}
+        columns={(column) => [
+          column.link('Group', (row) => row.group),
+          {
+            title: 'This record',
+            cell: (row) =>
+              row.hasPassed ? <Badge tone="good">passed</Badge> : <Badge>not yet</Badge>,
+          },
+          column.figure('Committed', (row) => row.committedOffset),
+        ]}
+      />
     </Card>
   );
 }
@@ -72,12 +114,29 @@ function InGroups({ groups }: Trace): VNode {
 function AsDeadLetter({ deadLetters }: Trace): VNode {
   return (
     <Card title="Dead letters">
-      <Table id="dead" label="Copies" rows={deadLetters} empty={<p class="strip muted">None was found. Brokers know only the dead-letter topics of queues.</p>} columns={(column) => [
-        { title: 'Record', cell: (row) => <a href={recordPath(row)}>{row.topic} / {row.partition} / {row.offset}</a> },
-        column.text('Queue or group', (row) => row.group),
-        column.figure('Attempts', (row) => row.attempts),
-        column.prose('Error', (row) => row.error),
-      ]} />
+      <Table
+        id="dead"
+        label="Copies"
+        rows={deadLetters}
+        empty={
+          <p class="strip muted">
+            None was found. Brokers know only the dead-letter topics of queues.
+          </p>
+        }
+        columns={(column) => [
+          {
+            title: 'Record',
+            cell: (row) => (
+              <a href={recordPath(row)}>
+                {row.topic} / {row.partition} / {row.offset}
+              </a>
+            ),
+          },
+          column.text('Queue or group', (row) => row.group),
+          column.figure('Attempts', (row) => row.attempts),
+          column.prose('Error', (row) => row.error),
+        ]}
+      />
     </Card>
   );
 }

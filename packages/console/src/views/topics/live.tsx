@@ -26,7 +26,9 @@ export function Live({ input }: { input: Input<'followRecords'> }): VNode {
       const fresh = arrived.splice(0).map((json) => JSON.parse(json) as ApiRecord);
       if (fresh.length > 0) setRecords((old) => [...newestFirst(fresh), ...old].slice(0, KEPT_MAX));
     }, RENDER_EVERY_MS);
-    follow(input, { signal: stop.signal, onRecord, onConnected }).catch((thrown) => setError(asError(thrown).message));
+    follow(input, { signal: stop.signal, onRecord, onConnected }).catch((thrown) =>
+      setError(asError(thrown).message),
+    );
     return () => {
       stop.abort();
       clearInterval(timer);
@@ -38,10 +40,20 @@ export function Live({ input }: { input: Input<'followRecords'> }): VNode {
   return (
     <>
       <div class="strip">
-        <span role="status" class={`key ${isConnected && !frozen ? 'good' : 'warning'}`}>{frozen ? 'Paused' : state}</span>
-        <div class="actions"><button onClick={() => setFrozen(frozen ? undefined : records)}>{frozen ? 'Resume' : 'Pause'}</button></div>
+        <span role="status" class={`key ${isConnected && !frozen ? 'good' : 'warning'}`}>
+          {frozen ? 'Paused' : state}
+        </span>
+        <div class="actions">
+          <button onClick={() => setFrozen(frozen ? undefined : records)}>
+            {frozen ? 'Resume' : 'Pause'}
+          </button>
+        </div>
       </div>
-      {records.length === 0 ? <Empty title="Waiting for records">They appear as soon as they are written.</Empty> : <RecordList records={frozen ?? records} />}
+      {records.length === 0 ? (
+        <Empty title="Waiting for records">They appear as soon as they are written.</Empty>
+      ) : (
+        <RecordList records={frozen ?? records} />
+      )}
     </>
   );
 }

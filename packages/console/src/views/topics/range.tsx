@@ -1,7 +1,13 @@
 /** Where browsing and searching begin, as fields of a form and as parameters of the URL. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { Field, NUMBERS_PATTERN, numbersOf, Select, type Fields } from '../../components/fields.tsx';
+import {
+  Field,
+  NUMBERS_PATTERN,
+  numbersOf,
+  Select,
+  type Fields,
+} from '../../components/fields.tsx';
 import { exactTime } from '../../lib/format.ts';
 import { useParams } from '../../lib/router.ts';
 
@@ -14,20 +20,52 @@ export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
   const oldest = usual === 'Newest' ? [['earliest', 'Oldest'] as const] : [];
   return (
     <>
-      <Select label="From" name="start" value={kind} onChange={setKind} options={[['', usual], ...oldest, ['offset', 'An offset'], ['time', 'A time']]} />
-      {kind === 'offset' && <Field label="Offset" name="offset" type="number" defaultValue={given === kind ? from : ''} required />}
-      {kind === 'time' && <Field label="Local time" name="time" type="datetime-local" defaultValue={given === kind ? exactTime(Date.parse(from)).slice(0, 16) : ''} required />}
-      <Field label="Partitions" name="partitions" pattern={NUMBERS_PATTERN} placeholder="All, or 0, 3" defaultValue={param('partitions')} />
+      <Select
+        label="From"
+        name="start"
+        value={kind}
+        onChange={setKind}
+        options={[['', usual], ...oldest, ['offset', 'An offset'], ['time', 'A time']]}
+      />
+      {kind === 'offset' && (
+        <Field
+          label="Offset"
+          name="offset"
+          type="number"
+          defaultValue={given === kind ? from : ''}
+          required
+        />
+      )}
+      {kind === 'time' && (
+        <Field
+          label="Local time"
+          name="time"
+          type="datetime-local"
+          defaultValue={given === kind ? exactTime(Date.parse(from)).slice(0, 16) : ''}
+          required
+        />
+      )}
+      <Field
+        label="Partitions"
+        name="partitions"
+        pattern={NUMBERS_PATTERN}
+        placeholder="All, or 0, 3"
+        defaultValue={param('partitions')}
+      />
     </>
   );
 }
 
 export const rangeParams = (fields: Fields): Record<string, string> => ({
-  from: fields('time') ? new Date(fields('time')).toISOString() : fields('offset') || fields('start'),
+  from: fields('time')
+    ? new Date(fields('time')).toISOString()
+    : fields('offset') || fields('start'),
   partitions: numbersOf(fields('partitions')).join(','),
 });
 
-export const rangeOf = (param: Fields): { from: string | undefined; partitions: number[] | undefined } => ({
+export const rangeOf = (
+  param: Fields,
+): { from: string | undefined; partitions: number[] | undefined } => ({
   from: param('from') || undefined,
   partitions: param('partitions') ? numbersOf(param('partitions')) : undefined,
 });

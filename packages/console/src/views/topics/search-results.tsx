@@ -16,33 +16,71 @@ const STEP_REQUESTS = 30;
 
 export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNode {
   const { found, error, isRunning, setRunning } = useSearch(input);
-  const { records = [], covered = [], scannedRecords = 0, scannedBytes = 0, celErrors = 0 } = found ?? {};
+  const {
+    records = [],
+    covered = [],
+    scannedRecords = 0,
+    scannedBytes = 0,
+    celErrors = 0,
+  } = found ?? {};
   const isComplete = found !== undefined && found.cursor === undefined;
-  const share = isComplete ? 1 : sum(covered, ({ from, to }) => to - from) / (sum(covered, ({ from, end }) => end - from) || 1);
+  const share = isComplete
+    ? 1
+    : sum(covered, ({ from, to }) => to - from) /
+      (sum(covered, ({ from, end }) => end - from) || 1);
   return (
     <>
       {error && <Notice tone="bad">{error}</Notice>}
-      {covered.some((part) => part.error) && <Notice tone="warning">Some partitions could not be searched. The covered offsets say why.</Notice>}
-      {celErrors > 0 && <Notice tone="warning">The expression failed for {plural(celErrors, 'record')}, which do not match: {found?.celError}</Notice>}
+      {covered.some((part) => part.error) && (
+        <Notice tone="warning">
+          Some partitions could not be searched. The covered offsets say why.
+        </Notice>
+      )}
+      {celErrors > 0 && (
+        <Notice tone="warning">
+          The expression failed for {plural(celErrors, 'record')}, which do not match:{' '}
+          {found?.celError}
+        </Notice>
+      )}
       <div class="card">
         <div class="strip">
-          <b role="status" aria-busy={isRunning}>{plural(records.length, 'record')} found{!isComplete && ' so far'}</b>
+          <b role="status" aria-busy={isRunning}>
+            {plural(records.length, 'record')} found{!isComplete && ' so far'}
+          </b>
           <progress aria-label="Covered" value={share} />
-          <small>{Math.floor(share * 100)}% covered · {plural(scannedRecords, 'record')} · {bytes(scannedBytes)}</small>
-          <div class="actions">{isComplete ? <Badge tone="good">complete</Badge> : <button onClick={() => setRunning(!isRunning)}>{isRunning ? 'Stop' : 'Continue'}</button>}</div>
+          <small>
+            {Math.floor(share * 100)}% covered · {plural(scannedRecords, 'record')} ·{' '}
+            {bytes(scannedBytes)}
+          </small>
+          <div class="actions">
+            {isComplete ? (
+              <Badge tone="good">complete</Badge>
+            ) : (
+              <button onClick={() => setRunning(!isRunning)}>
+                {isRunning ? 'Stop' : 'Continue'}
+              </button>
+            )}
+          </div>
         </div>
         <details class="coverage">
           <summary>Covered offsets</summary>
-          <Table id="covered" label="Covered offsets" rows={covered} columns={(column) => [
-            column.text('Partition', (row) => row.partition),
-            column.figure('From', (row) => row.from),
-            column.figure('Up to', (row) => row.to),
-            column.figure('Left', (row) => row.end - row.to),
-            column.prose('Problem', (row) => row.error),
-          ]} />
+          <Table
+            id="covered"
+            label="Covered offsets"
+            rows={covered}
+            columns={(column) => [
+              column.text('Partition', (row) => row.partition),
+              column.figure('From', (row) => row.from),
+              column.figure('Up to', (row) => row.to),
+              column.figure('Left', (row) => row.end - row.to),
+              column.prose('Problem', (row) => row.error),
+            ]}
+          />
         </details>
         {records.length > 0 && <RecordList records={records} />}
-        {records.length === 0 && isComplete && <Empty title="No record matches">Loosen a filter, or start earlier.</Empty>}
+        {records.length === 0 && isComplete && (
+          <Empty title="No record matches">Loosen a filter, or start earlier.</Empty>
+        )}
       </div>
     </>
   );
@@ -65,8 +103,16 @@ function useSearch(input: Input<'searchRecords'>): Progress {
     const stop = new AbortController();
     const step = async (): Promise<void> => {
       let all = found;
-      for (let limit = STEP_MATCHES, requests = 0; limit > 0 && requests < STEP_REQUESTS; requests++) {
-        const next = await call('searchRecords', { ...input, limit, cursor: all?.cursor }, { signal: stop.signal });
+      for (
+        let limit = STEP_MATCHES, requests = 0;
+        limit > 0 && requests < STEP_REQUESTS;
+        requests++
+      ) {
+        const next = await call(
+          'searchRecords',
+          { ...input, limit, cursor: all?.cursor },
+          { signal: stop.signal },
+        );
         all = all ? added(all, next) : next;
         limit -= next.records.length;
         setFound(all);
@@ -74,7 +120,9 @@ function useSearch(input: Input<'searchRecords'>): Progress {
       }
     };
     setError('');
-    void step().catch((thrown) => stop.signal.aborted || setError(asError(thrown).message)).then(() => stop.signal.aborted || setRunning(false));
+    void step()
+      .catch((thrown) => stop.signal.aborted || setError(asError(thrown).message))
+      .then(() => stop.signal.aborted || setRunning(false));
     return () => stop.abort();
   }, [isRunning]);
   return { found, error, isRunning, setRunning };

@@ -13,7 +13,10 @@ export function Search({ topic }: { topic: string }): VNode {
   const param = useParams();
   const [round, setRound] = useState(0);
   const { onSubmit } = useSubmit((fields) => {
-    setParams({ ...rangeParams(fields), ...Object.fromEntries([...FILTERS, 'case'].map((name) => [name, fields(name)])) });
+    setParams({
+      ...rangeParams(fields),
+      ...Object.fromEntries([...FILTERS, 'case'].map((name) => [name, fields(name)])),
+    });
     setRound(round + 1);
   });
   const [headerKey = '', headerValue] = param('header').split(/=(.*)/s);
@@ -31,18 +34,43 @@ export function Search({ topic }: { topic: string }): VNode {
     <>
       <form class="card stack" role="search" onSubmit={onSubmit}>
         <div class="fields">
-          <Field label="Text" name="text" defaultValue={param('text')} placeholder="Anywhere in a record" />
+          <Field
+            label="Text"
+            name="text"
+            defaultValue={param('text')}
+            placeholder="Anywhere in a record"
+          />
           <Field label="Key" name="key" defaultValue={param('key')} placeholder="The whole key" />
-          <Field label="Header" name="header" defaultValue={param('header')} placeholder="name, or name=value" />
+          <Field
+            label="Header"
+            name="header"
+            defaultValue={param('header')}
+            placeholder="name, or name=value"
+          />
         </div>
-        <Field label="CEL expression" name="cel" defaultValue={param('cel')} placeholder='value.total > 100 && key.startsWith("eu-")' hint="It can use key, value (parsed if it is JSON), text, headers, partition, offset and timestamp." />
+        <Field
+          label="CEL expression"
+          name="cel"
+          defaultValue={param('cel')}
+          placeholder='value.total > 100 && key.startsWith("eu-")'
+          hint="It can use key, value (parsed if it is JSON), text, headers, partition, offset and timestamp."
+        />
         <div class="toolbar">
           <RangeFields usual="Oldest" />
           <Check label="Match case" name="case" defaultChecked={param('case') !== ''} />
-          <div class="actions"><button class="primary">Search</button></div>
+          <div class="actions">
+            <button class="primary">Search</button>
+          </div>
         </div>
       </form>
-      {FILTERS.some(param) ? <SearchResults key={JSON.stringify([input, round])} input={input} /> : <Empty title="Fill in at least one filter">A record must pass all of them. The brokers search, and say which offsets they have covered.</Empty>}
+      {FILTERS.some(param) ? (
+        <SearchResults key={JSON.stringify([input, round])} input={input} />
+      ) : (
+        <Empty title="Fill in at least one filter">
+          A record must pass all of them. The brokers search, and say which offsets they have
+          covered.
+        </Empty>
+      )}
     </>
   );
 }

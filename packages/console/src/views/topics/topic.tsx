@@ -23,24 +23,72 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
   const read = onTopic('read', name);
   const actions = (
     <>
-      <Action label="Delete" kind="danger" rights={[onTopic('delete', name), onCluster('delete')]} obstacle={obstacle}><DeleteTopic topic={name} /></Action>
-      <Action label="Write a record" kind="primary" rights={[onTopic('write', name)]} obstacle={obstacle}><WriteRecord topic={name} /></Action>
+      <Action
+        label="Delete"
+        kind="danger"
+        rights={[onTopic('delete', name), onCluster('delete')]}
+        obstacle={obstacle}
+      >
+        <DeleteTopic topic={name} />
+      </Action>
+      <Action
+        label="Write a record"
+        kind="primary"
+        rights={[onTopic('write', name)]}
+        obstacle={obstacle}
+      >
+        <WriteRecord topic={name} />
+      </Action>
     </>
   );
-  const health = <TopicHealth offline={partitions.filter(({ leader }) => leader < 0).length} underReplicated={partitions.filter(({ isr, replicas }) => isr.length < replicas.length).length} />;
+  const health = (
+    <TopicHealth
+      offline={partitions.filter(({ leader }) => leader < 0).length}
+      underReplicated={
+        partitions.filter(({ isr, replicas }) => isr.length < replicas.length).length
+      }
+    />
+  );
   return (
-    <Page title={name} above={[['Topics', '/topics']]} status={query.data && health} actions={query.data && actions}>
+    <Page
+      title={name}
+      above={[['Topics', '/topics']]}
+      status={query.data && health}
+      actions={query.data && actions}
+    >
       <Loaded query={query}>
         {({ settings }) => (
           <>
             <Figures partitions={partitions} />
-            <Tabs base={pathTo('topics', name)} current={tab} tabs={{
-              Records: <Needs right={read}><Browse topic={name} partitions={partitions.length} /></Needs>,
-              Search: <Needs right={read}><Search topic={name} /></Needs>,
-              Partitions: <Partitions topic={name} partitions={partitions} />,
-              'Dead letters': <Needs right={read}><DeadLetters topic={name} /></Needs>,
-              Settings: <SettingsTable settings={settings} right={onTopic('alterConfigs', name)} alter={(changes) => call('alterTopicSettings', { topic: name, ...changes })} />,
-            }} />
+            <Tabs
+              base={pathTo('topics', name)}
+              current={tab}
+              tabs={{
+                Records: (
+                  <Needs right={read}>
+                    <Browse topic={name} partitions={partitions.length} />
+                  </Needs>
+                ),
+                Search: (
+                  <Needs right={read}>
+                    <Search topic={name} />
+                  </Needs>
+                ),
+                Partitions: <Partitions topic={name} partitions={partitions} />,
+                'Dead letters': (
+                  <Needs right={read}>
+                    <DeadLetters topic={name} />
+                  </Needs>
+                ),
+                Settings: (
+                  <SettingsTable
+                    settings={settings}
+                    right={onTopic('alterConfigs', name)}
+                    alter={(changes) => call('alterTopicSettings', { topic: name, ...changes })}
+                  />
+                ),
+              }}
+            />
           </>
         )}
       </Loaded>
@@ -50,12 +98,21 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
 
 function Figures({ partitions }: Pick<Output<'describeTopic'>, 'partitions'>): VNode {
   const hasSizes = partitions.some(({ sizeBytes }) => sizeBytes !== undefined);
-  return <Stats of={{
-    Records: count(sum(partitions, ({ startOffset = 0, endOffset = startOffset }) => endOffset - startOffset)),
-    Size: hasSizes ? bytes(sum(partitions, ({ sizeBytes }) => sizeBytes)) : UNKNOWN,
-    Partitions: count(partitions.length),
-    Replicas: count(partitions[0]?.replicas.length),
-  }} />;
+  return (
+    <Stats
+      of={{
+        Records: count(
+          sum(
+            partitions,
+            ({ startOffset = 0, endOffset = startOffset }) => endOffset - startOffset,
+          ),
+        ),
+        Size: hasSizes ? bytes(sum(partitions, ({ sizeBytes }) => sizeBytes)) : UNKNOWN,
+        Partitions: count(partitions.length),
+        Replicas: count(partitions[0]?.replicas.length),
+      }}
+    />
+  );
 }
 
 function DeleteTopic({ topic }: { topic: string }): VNode {
@@ -64,5 +121,9 @@ function DeleteTopic({ topic }: { topic: string }): VNode {
     navigate('/topics');
     return `Deleted ${topic}.`;
   };
-  return <Dialog title="Delete the topic" verb="Delete" confirm={topic} run={run}><p>All its records are deleted on every broker. This cannot be undone.</p></Dialog>;
+  return (
+    <Dialog title="Delete the topic" verb="Delete" confirm={topic} run={run}>
+      <p>All its records are deleted on every broker. This cannot be undone.</p>
+    </Dialog>
+  );
 }

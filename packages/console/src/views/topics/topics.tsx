@@ -14,31 +14,53 @@ export function Topics(): VNode {
   const query = useQuery('listTopics', {});
   const showsInternal = useParams()('internal') !== '';
   // The right to create a topic can depend on its name, so the dialog checks it.
-  const create = <Action label="Create topic" kind="primary" rights={[]}><CreateTopic /></Action>;
+  const create = (
+    <Action label="Create topic" kind="primary" rights={[]}>
+      <CreateTopic />
+    </Action>
+  );
   return (
     <Page title="Topics" actions={create}>
       <Loaded query={query}>
         {({ topics }) => (
-          <Table label="Topics" rows={topics.filter(({ internal }) => showsInternal || !internal)}
+          <Table
+            label="Topics"
+            rows={topics.filter(({ internal }) => showsInternal || !internal)}
             tools={<Toggle label="Internal topics" param="internal" />}
-            empty={<Empty title="No topics to show">A topic is a log of records. Choose "Create topic" to make one.</Empty>}
+            empty={
+              <Empty title="No topics to show">
+                A topic is a log of records. Choose "Create topic" to make one.
+              </Empty>
+            }
             columns={(column) => [
               column.link('Topic', (row) => row.name),
-              column.text('Health', (row) => row.offline + row.underReplicated, (row) => <TopicHealth {...row} />),
+              column.text(
+                'Health',
+                (row) => row.offline + row.underReplicated,
+                (row) => <TopicHealth {...row} />,
+              ),
               column.figure('Partitions', (row) => row.partitions),
               column.figure('Replicas', (row) => row.replicationFactor),
               column.figure('Records', (row) => row.records),
               column.figure('Size', (row) => row.sizeBytes, bytes),
-            ]} />
+            ]}
+          />
         )}
       </Loaded>
     </Page>
   );
 }
 
-export function TopicHealth({ offline, underReplicated }: { offline: number; underReplicated: number }): VNode {
+export function TopicHealth({
+  offline,
+  underReplicated,
+}: {
+  offline: number;
+  underReplicated: number;
+}): VNode {
   if (offline > 0) return <Badge tone="bad">{count(offline)} offline</Badge>;
-  if (underReplicated > 0) return <Badge tone="warning">{count(underReplicated)} under-replicated</Badge>;
+  if (underReplicated > 0)
+    return <Badge tone="warning">{count(underReplicated)} under-replicated</Badge>;
   return <Badge tone="good">in sync</Badge>;
 }
 
@@ -59,12 +81,23 @@ function CreateTopic(): VNode {
   };
   return (
     <Dialog title="Create a topic" verb="Create" run={run}>
-      <Field label="Name" name="name" hint="Letters, digits, dots, dashes and underscores." required />
+      <Field
+        label="Name"
+        name="name"
+        hint="Letters, digits, dots, dashes and underscores."
+        required
+      />
       <div class="fields">
         <Field label="Partitions" name="partitions" type="number" min={1} placeholder="Default" />
         <Field label="Replicas" name="replicas" type="number" min={1} placeholder="Default" />
       </div>
-      <Field label="Settings" name="settings" rows={3} placeholder="cleanup.policy=compact" hint="Optional. One name=value in each line." />
+      <Field
+        label="Settings"
+        name="settings"
+        rows={3}
+        placeholder="cleanup.policy=compact"
+        hint="Optional. One name=value in each line."
+      />
     </Dialog>
   );
 }

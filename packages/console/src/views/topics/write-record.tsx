@@ -17,18 +17,45 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
       headers: pairsOf(fields('headers')).map(([key, value]) => ({ key, value })),
       partition: optionalNumber(fields('partition')),
     };
-    const { receipts } = await call('writeRecords', { topic }, { records: [record], headers: { 'Idempotency-Key': idempotencyKey } });
-    return receipts.map(({ partition, offset, syncedOn }) => `Written to partition ${partition} at offset ${offset}, and synced on ${plural(syncedOn.length, 'broker')}.`).join(' ');
+    const { receipts } = await call(
+      'writeRecords',
+      { topic },
+      { records: [record], headers: { 'Idempotency-Key': idempotencyKey } },
+    );
+    return receipts
+      .map(
+        ({ partition, offset, syncedOn }) =>
+          `Written to partition ${partition} at offset ${offset}, and synced on ${plural(syncedOn.length, 'broker')}.`,
+      )
+      .join(' ');
   };
   return (
-    <Dialog title={`Write to ${topic}`} verb="Write" run={run} onEdit={() => setIdempotencyKey(randomKey())}>
+    <Dialog
+      title={`Write to ${topic}`}
+      verb="Write"
+      run={run}
+      onEdit={() => setIdempotencyKey(randomKey())}
+    >
       <Field label="Key" name="key" placeholder="None" />
       <Field label="Value" name="value" rows={6} placeholder='{"status": "paid"}' />
       <div class="fields">
-        <Select label="Store as" name="kind" options={[['text', 'Text or JSON, as typed'], ['base64', 'Bytes, from base64'], ['null', 'A tombstone, without value']]} />
+        <Select
+          label="Store as"
+          name="kind"
+          options={[
+            ['text', 'Text or JSON, as typed'],
+            ['base64', 'Bytes, from base64'],
+            ['null', 'A tombstone, without value'],
+          ]}
+        />
         <Field label="Partition" name="partition" type="number" min={0} placeholder="By the key" />
       </div>
-      <Field label="Headers" name="headers" rows={2} hint="Optional. One name=value in each line." />
+      <Field
+        label="Headers"
+        name="headers"
+        rows={2}
+        hint="Optional. One name=value in each line."
+      />
     </Dialog>
   );
 }
