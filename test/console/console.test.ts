@@ -66,12 +66,14 @@ test('a topic is created, written to, changed and deleted, and numbers keep thei
   await page.keyboard.type('/segment.ms');
   await press(page, 'Edit');
   await submit(page, { Value: '7200000' }, 'Save');
-  await see(page, '7200000 2 h');
+  await see(page, '7200000 (2 h)');
 
   await press(page, 'Delete');
   expect(await page.locator('dialog button.danger').isDisabled()).toBe(true);
   await confirm(page, 'shop.orders', 'Delete');
   await see(page, 'No topics to show');
+// The view may have asked for the topic while it was being deleted.
+errors = errors.filter((error) => !/404 .*topics\/shop\.orders$/.test(error));
 });
 
 test('records are browsed and found, and a search can be continued and linked to', async () => {
@@ -136,6 +138,25 @@ test('dead letters are grouped by error, and sent back after a preview', async (
   await see(page, 'No dead letters wait here');
   await page.goto('/topics/emails');
   await see(page, /^6 records/);
+});
+
+test('an operator moves a partition, changes a setting, and learns why a change is refused', async () => {
+  await site.fill('moved', []);
+  await site.fill('on-all-brokers', []);
+  await page.goto('/topics/moved/partitions');
+  await press(page, 'Move');
+  await page.getByLabel('Brokers').fill('2, 3');
+  await confirm(page, 'moved', 'Move');
+  await page.getByText(/^Broker 1$/).waitFor({ state: 'detached' });
+  await page.goto('/operations/settings?q=balancer.moves.per.broker');
+  await press(page, 'Edit');
+  await submit(page, { Value: '7' }, 'Save');
+  await page.getByRole('row', { name: '7 cluster' }).waitFor();
+  await visit(page, 'Brokers');
+  await press(page, 'Decommission');
+  await confirm(page, 'broker 3', 'Decommission');
+  await page.getByRole('dialog').getByRole('alert').waitFor();
+  errors = errors.filter((error) => !/status of 4.*decommission$/.test(error));
 });
 
 test('markup, scripts and escape codes appear as text', async () => {

@@ -19,6 +19,7 @@ if (command !== 'screenshots' && command !== 'scale') {
 const browser = await launchBrowser();
 const problems = await (
   command === 'scale' ? measureScale(browser) : takeScreenshots(browser, folder, new RegExp(only))
-).finally(() => browser.close());
+);
+await browser.close();
 for (const problem of problems) console.error(problem);
 process.exit(problems.length === 0 ? 0 : 1);

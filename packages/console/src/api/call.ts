@@ -9,12 +9,12 @@ const TIMEOUT_MS = 60_000;
 const HARMLESS: readonly Name[] = ['checkRights', 'searchRecords', 'createSession'];
 
 export class ApiError extends Error {
-  readonly code: string;
+  readonly status: number;
   readonly retriable: boolean;
 
-  constructor({ code, detail, retriable }: Pick<Problem, 'code' | 'detail' | 'retriable'>) {
+  constructor({ status, detail, retriable }: Pick<Problem, 'status' | 'detail' | 'retriable'>) {
     super(detail);
-    this.code = code;
+    this.status = status;
     this.retriable = retriable;
   }
 }
@@ -53,7 +53,7 @@ export async function call<Route extends Name>(
     }
   }
   throw new ApiError({
-    code: 'NO_ANSWER',
+    status: 503,
     retriable: mayRepeat,
     detail: mayRepeat
       ? 'No broker answers. Check that the cluster runs, and that this computer can reach it.'
@@ -106,6 +106,8 @@ export const asError = (thrown: unknown): Error =>
   thrown instanceof Error ? thrown : new Error(String(thrown));
 
 export const isPassing = (error: unknown): boolean => error instanceof ApiError && error.retriable;
+
+export const isForbidden = (error: unknown): boolean => error instanceof ApiError && error.status === 403;
 
 export const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
 

@@ -1,7 +1,7 @@
 import type { Input, Output } from '@relevo/http-api/api';
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { Store, useStore } from '../lib/store.ts';
-import { asError, call, isPassing, pause } from './call.ts';
+import { asError, call, isForbidden, isPassing, pause } from './call.ts';
 import { token } from './credentials.ts';
 import type { Name } from './routes.ts';
 
@@ -58,7 +58,7 @@ export function useQuery<Route extends Name>(
           if (!willPass) answers.delete(key);
           if (isWanted && !isQuiet)
             setState({ key, data: answers.get(key), error: asError(error) });
-          if (!willPass) return;
+          if (isForbidden(error) || (everyMs === 0 && !willPass)) return;
           await pause(isQuiet ? RETRY_MS : QUIET_MS);
         }
         while (isWanted && document.hidden) await pause(RETRY_MS);

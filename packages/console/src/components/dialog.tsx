@@ -85,7 +85,7 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   });
   const isConfirmed = confirm === undefined || asShown(typed) === asShown(confirm);
   return (
-    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={close}>
+    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={close} onCancel={(event) => isBusy && event.preventDefault()}>
       <form
         class="stack"
         onSubmit={onSubmit}
@@ -98,7 +98,7 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
         {confirm !== undefined && <Field name="confirm" label={`Type "${confirm}" to confirm`} />}
         {error && <Notice tone="bad">{error}</Notice>}
         <div class="actions">
-          <button type="button" onClick={close}>
+          <button type="button" disabled={isBusy} onClick={close}>
             Cancel
           </button>
           <button

@@ -102,6 +102,8 @@ const TONES: Readonly<Record<string, Tone>> = {
   held: 'info',
   delayed: 'warning',
   open: 'warning',
+  paused: 'warning',
+  stalled: 'bad',
   failed: 'bad',
   aborted: 'bad',
 };

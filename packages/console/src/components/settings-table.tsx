@@ -117,6 +117,6 @@ const withCode = (note: string): ComponentChildren =>
 function readable({ name, value }: Setting): string {
   const number = Number(value);
   if (!(number >= 1_000 && number < Number.MAX_SAFE_INTEGER)) return '';
-  if (name.endsWith('.ms')) return duration(number);
-  return name.includes('.bytes') ? bytes(number) : '';
+  if (name.endsWith('.ms')) return `(${duration(number)})`;
+  return name.includes('.bytes') ? `(${bytes(number)})` : '';
 }

@@ -70,8 +70,8 @@ export function Table<Row>(props: TableProps<Row>): VNode {
             <tbody>
               {found.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((row) => (
                 <tr>
-                  {columns.map(({ kind, cell, value }) => (
-                    <td class={kind}>{(cell ?? value)?.(row) ?? UNKNOWN}</td>
+                  {columns.map(({ title, kind, cell, value }) => (
+                    <td class={kind} data-title={title}>{(cell ?? value)?.(row) ?? UNKNOWN}</td>
                   ))}
                 </tr>
               ))}

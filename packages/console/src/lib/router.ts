@@ -12,13 +12,13 @@ export function startRouter(): void {
     if (link?.origin !== location.origin || link.hash !== '' || !isPlain) return;
     event.preventDefault();
     navigate(link.href);
+if (link.closest('.tabs') === null) scrollTo(0, 0);
   });
 }
 
 export function navigate(to: string): void {
   history.pushState(null, '', to);
   current.set(new URL(location.href));
-  scrollTo(0, 0);
 }
 
 /** An empty value removes the parameter. */

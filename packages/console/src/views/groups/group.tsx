@@ -38,7 +38,7 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Groups', '/groups']]}
-      status={data && <State name={data.state} />}
+      status={data && <State name={data.partitions.some(({ stall }) => stall) ? 'stalled' : data.state} />}
       actions={data && actions}
     >
       <Loaded query={query}>
@@ -76,7 +76,7 @@ function Lag({
     <>
       {stalls > 0 && (
         <Notice tone="warning">
-          No progress in {plural(stalls, 'partition')}, although records wait. The table links to
+          No progress in {plural(stalls, 'partition')}, although records wait. "Partitions" links to
           the record at which each has stopped.
         </Notice>
       )}

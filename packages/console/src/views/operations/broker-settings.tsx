@@ -13,7 +13,7 @@ export function BrokerSettings(): VNode {
   const broker = optionalNumber(chosen);
   const brokers = useContext(SessionContext)?.brokers ?? [];
   const fixed: Record<string, string> = {
-    restart: 'Needs a restart',
+    restart: 'Set at start',
     ...(broker !== undefined && { cluster: 'For all brokers' }),
   };
   return (

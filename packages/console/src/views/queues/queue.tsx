@@ -21,6 +21,7 @@ const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 export function Queue({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeQueue', { queue: name }, 2_000);
   const { data } = query;
+  const isPaused = data?.settings.some((row) => row.name === 'share.paused' && row.value === 'true');
   const remove = data && (
     <Action
       label="Delete"
@@ -35,7 +36,7 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Queues', '/queues']]}
-      status={data && <QueueState {...data} />}
+      status={data && <QueueState state={isPaused ? 'paused' : data.state} />}
       actions={remove}
     >
       <Loaded query={query}>

@@ -94,8 +94,15 @@ function eventsIn(records: readonly ApiRecord[]): (AuditEvent & { path: string }
 }
 
 function detailsOf({ error, right, details }: AuditEvent): string {
-  const all = [error, right && `lacks ${describeRight(right)}`, JSON.stringify(details)]
+  const all = [error, right && `lacks ${describeRight(right)}`, summaryOf(details)]
     .filter(Boolean)
     .join('; ');
   return all.length > DETAILS_LENGTH_MAX ? `${all.slice(0, DETAILS_LENGTH_MAX)}…` : all;
+}
+
+/** Leaves out empty arguments, and flags that are off. The time links to the whole event. */
+function summaryOf(details: unknown): string {
+  if (Array.isArray(details)) return details.map(summaryOf).join(', ');
+  if (typeof details === 'string' || typeof details === 'number' || details === true) return String(details);
+  return Object.entries(details ?? {}).map(([name, value]) => [name, summaryOf(value)]).filter(([, summary]) => summary !== '').map((pair) => pair.join(': ')).join(' · ');
 }

@@ -23,7 +23,7 @@ export function Users(): VNode {
             </div>
           }
           empty={
-            <Empty title="No users with a password">
+            <Empty title="No users have been created">
               Create one for each person and application.
             </Empty>
           }

@@ -17,7 +17,8 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
   const { from, partitions } = rangeOf(param);
   const isLive = param('live') !== '';
   const chosen = partitions?.length || total;
-  const tail = Math.ceil(PAGE_RECORDS / chosen);
+  // The last offset may be the marker of a transaction.
+const tail = Math.max(2, Math.ceil(PAGE_RECORDS / chosen));
   const input = { topic, partitions, from: `-${tail}`, values: 'text' } as const;
   const { onSubmit } = useSubmit((fields) => {
     setParams({ ...rangeParams(fields), live: '', cursor: '' });

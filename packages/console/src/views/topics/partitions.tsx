@@ -34,11 +34,11 @@ export function Partitions({
           ),
         ),
         {
-          title: 'Replicas by broker',
+          title: 'Replicas',
           cell: (row) =>
             row.replicas.map((broker) => (
               <span class={`key square replica ${roleOf(row, broker)}`}>
-                <b>{broker}</b> {describeReplica(row, broker)}
+                <b>Broker {broker}</b> {describeReplica(row, broker)}
               </span>
             )),
         },

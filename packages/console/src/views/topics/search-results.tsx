@@ -19,7 +19,7 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
   const {
     records = [],
     covered = [],
-    scannedRecords = 0,
+    
     scannedBytes = 0,
     celErrors = 0,
   } = found ?? {};
@@ -49,8 +49,7 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
           </b>
           <progress aria-label="Covered" value={share} />
           <small>
-            {Math.floor(share * 100)}% covered · {plural(scannedRecords, 'record')} ·{' '}
-            {bytes(scannedBytes)}
+            {Math.floor(share * 100)}% covered · {bytes(scannedBytes)} read
           </small>
           <div class="actions">
             {isComplete ? (

@@ -43,7 +43,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
           label="Store as"
           name="kind"
           options={[
-            ['text', 'Text or JSON, as typed'],
+            ['text', 'Text or JSON'],
             ['base64', 'Bytes, from base64'],
             ['null', 'A tombstone, without value'],
           ]}
