@@ -1,7 +1,7 @@
 import type { Input, Output } from '@relevo/http-api/api';
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { Store, useStore } from '../lib/store.ts';
-import { asError, call, isPassing, pause } from './call.ts';
+import { asError, call, isForbidden, isPassing, pause } from './call.ts';
 import { token } from './credentials.ts';
 import type { Name } from './routes.ts';
 
@@ -30,7 +30,11 @@ export function refresh(): void {
 }
 
 /** Calls a route, and again after each `everyMs` (0: never) while the tab is visible. Without an input, it waits. */
-export function useQuery<Route extends Name>(name: Route, input: Input<Route> | undefined, everyMs = 3_000): Query<Output<Route>> {
+export function useQuery<Route extends Name>(
+  name: Route,
+  input: Input<Route> | undefined,
+  everyMs = 3_000,
+): Query<Output<Route>> {
   const key = JSON.stringify([name, input, useStore(token)]);
   const [state, setState] = useState<Query<unknown> & { key: string }>({ key: '' });
 
@@ -52,8 +56,9 @@ export function useQuery<Route extends Name>(name: Route, input: Input<Route> | 
           const willPass = isPassing(error);
           const isQuiet = willPass && performance.now() - failingSinceMs < QUIET_MS;
           if (!willPass) answers.delete(key);
-          if (isWanted && !isQuiet) setState({ key, data: answers.get(key), error: asError(error) });
-          if (!willPass) return;
+          if (isWanted && !isQuiet)
+            setState({ key, data: answers.get(key), error: asError(error) });
+          if (isForbidden(error) || (everyMs === 0 && !willPass)) return;
           await pause(isQuiet ? RETRY_MS : QUIET_MS);
         }
         while (isWanted && document.hidden) await pause(RETRY_MS);

@@ -12,13 +12,13 @@ export function startRouter(): void {
     if (link?.origin !== location.origin || link.hash !== '' || !isPlain) return;
     event.preventDefault();
     navigate(link.href);
+if (link.closest('.tabs') === null) scrollTo(0, 0);
   });
 }
 
 export function navigate(to: string): void {
   history.pushState(null, '', to);
   current.set(new URL(location.href));
-  scrollTo(0, 0);
 }
 
 /** An empty value removes the parameter. */
@@ -47,7 +47,8 @@ export function usePath(): string[] {
   }
 }
 
-export const pathTo = (...parts: readonly (string | number)[]): string => `/${parts.map(encodeURIComponent).join('/')}`;
+export const pathTo = (...parts: readonly (string | number)[]): string =>
+  `/${parts.map(encodeURIComponent).join('/')}`;
 
 export const recordPath = (at: { topic: string; partition: number; offset: number }): string =>
   pathTo('topics', at.topic, 'records', at.partition, at.offset);
