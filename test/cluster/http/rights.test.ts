@@ -106,7 +106,7 @@ function sample(
 
 /** The routes that do not answer with `status`. None may show a secret, except records of "orders" if `reads`. */
 async function others(api, status: number, { reads = false, headers = {} } = {}) {
-  const found = [];
+  const found: string[] = [];
   for (const { operationId, line, body } of requests) {
     if (reads && operationId === 'followRecords') continue;
     const answer = await api.send(line, body, headers);

@@ -8,7 +8,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'The data directory, used by this node only. In a file it is relative to the file, elsewhere to the working directory.',
   'listener.grpc':
     'Where gRPC listens, for clients and other nodes: one address, or a named one for each network that callers come from.',
-  'listener.http': 'Where HTTP listens, for /metrics, /healthz and /readyz, or `none`.',
+  'listener.http': 'Where HTTP listens, for /metrics, /healthz, /readyz and `http.api`, or `none`.',
   'listener.any':
     'One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP or Kafka. Then `listener.grpc`, `listener.http` and `listener.kafka` are not used.',
   'advertised.grpc': 'The address that callers of each listener are told to connect to.',
@@ -210,6 +210,16 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Whether everybody may use a resource that no rule names. That includes the cluster itself.',
   'proxy.trusted.addresses':
     'The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only their headers of the PROXY protocol.',
+  'http.api':
+    'Whether `listener.http` also serves the HTTP API and the console, which show and change data.',
+  'advertised.http':
+    "Where browsers reach this broker's API. `auto` is `listener.http`, with the host of `advertised.grpc` in place of a wildcard.",
+  'http.allowed.origins':
+    'Load balancers in front of the API, and other sites whose pages may call it.',
+  'http.idempotency.retention.ms':
+    'How long an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`.',
+  'http.idempotency.max.bytes':
+    'The memory for keys in each of the three partitions of `__relevo_idempotency`. Above it, new keys are refused.',
   'metrics.topics.max':
     'The maximum number of topics with metrics of their own. If the cluster has more, the first ones by name have them, and the others are counted together as topic "(other)".',
   'log.level': 'The least severe log lines that are written.',
