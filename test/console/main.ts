@@ -17,9 +17,9 @@ if (command !== 'screenshots' && command !== 'scale') {
   process.exit(2);
 }
 const browser = await launchBrowser();
-const problems = await (
-  command === 'scale' ? measureScale(browser) : takeScreenshots(browser, folder, new RegExp(only))
-);
+const problems = await (command === 'scale'
+  ? measureScale(browser)
+  : takeScreenshots(browser, folder, new RegExp(only)));
 await browser.close();
 for (const problem of problems) console.error(problem);
 process.exit(problems.length === 0 ? 0 : 1);

@@ -54,7 +54,7 @@ export async function takeScreenshots(
   const closing = new AbortController();
   try {
     await openShop(site, closing.signal);
-    const { page } = await openPage(browser, { baseURL: site.url() });
+    const { page } = await openPage(browser, { baseURL: site.url(), viewport: WIDE });
     await page.goto('/');
     const problems = only.test('login') ? await shoot(page, join(folder, 'login')) : [];
     await logIn(page, ADMIN);

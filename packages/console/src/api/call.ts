@@ -107,7 +107,8 @@ export const asError = (thrown: unknown): Error =>
 
 export const isPassing = (error: unknown): boolean => error instanceof ApiError && error.retriable;
 
-export const isForbidden = (error: unknown): boolean => error instanceof ApiError && error.status === 403;
+export const isForbidden = (error: unknown): boolean =>
+  error instanceof ApiError && error.status === 403;
 
 export const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
 

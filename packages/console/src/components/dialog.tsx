@@ -85,7 +85,12 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   });
   const isConfirmed = confirm === undefined || asShown(typed) === asShown(confirm);
   return (
-    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={close} onCancel={(event) => isBusy && event.preventDefault()}>
+    <dialog
+      ref={dialog}
+      aria-labelledby="dialog-title"
+      onClose={close}
+      onCancel={(event) => isBusy && event.preventDefault()}
+    >
       <form
         class="stack"
         onSubmit={onSubmit}

@@ -71,7 +71,9 @@ export function Table<Row>(props: TableProps<Row>): VNode {
               {found.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((row) => (
                 <tr>
                   {columns.map(({ title, kind, cell, value }) => (
-                    <td class={kind} data-title={title}>{(cell ?? value)?.(row) ?? UNKNOWN}</td>
+                    <td class={kind} data-title={title}>
+                      {(cell ?? value)?.(row) ?? UNKNOWN}
+                    </td>
                   ))}
                 </tr>
               ))}

@@ -12,7 +12,7 @@ export function startRouter(): void {
     if (link?.origin !== location.origin || link.hash !== '' || !isPlain) return;
     event.preventDefault();
     navigate(link.href);
-if (link.closest('.tabs') === null) scrollTo(0, 0);
+    if (link.closest('.tabs') === null) scrollTo(0, 0);
   });
 }
 

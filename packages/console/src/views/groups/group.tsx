@@ -38,7 +38,9 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Groups', '/groups']]}
-      status={data && <State name={data.partitions.some(({ stall }) => stall) ? 'stalled' : data.state} />}
+      status={
+        data && <State name={data.partitions.some(({ stall }) => stall) ? 'stalled' : data.state} />
+      }
       actions={data && actions}
     >
       <Loaded query={query}>

@@ -26,8 +26,8 @@ export function Brokers(): VNode {
             rows={brokers}
             columns={(column) => [
               column.text('Broker', (row) => row.id),
-{ title: 'State', cell: (row) => <BrokerState {...row} /> },
-column.text('Address', (row) => row.address),
+              { title: 'State', cell: (row) => <BrokerState {...row} /> },
+              column.text('Address', (row) => row.address),
               column.text('Rack', (row) => row.rack || undefined),
               column.figure('Leaders', (row) => row.leaders),
               column.figure('Replicas', (row) => row.replicas),

@@ -21,7 +21,9 @@ const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 export function Queue({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeQueue', { queue: name }, 2_000);
   const { data } = query;
-  const isPaused = data?.settings.some((row) => row.name === 'share.paused' && row.value === 'true');
+  const isPaused = data?.settings.some(
+    (row) => row.name === 'share.paused' && row.value === 'true',
+  );
   const remove = data && (
     <Action
       label="Delete"

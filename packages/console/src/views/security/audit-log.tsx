@@ -103,6 +103,11 @@ function detailsOf({ error, right, details }: AuditEvent): string {
 /** Leaves out empty arguments, and flags that are off. The time links to the whole event. */
 function summaryOf(details: unknown): string {
   if (Array.isArray(details)) return details.map(summaryOf).join(', ');
-  if (typeof details === 'string' || typeof details === 'number' || details === true) return String(details);
-  return Object.entries(details ?? {}).map(([name, value]) => [name, summaryOf(value)]).filter(([, summary]) => summary !== '').map((pair) => pair.join(': ')).join(' · ');
+  if (typeof details === 'string' || typeof details === 'number' || details === true)
+    return String(details);
+  return Object.entries(details ?? {})
+    .map(([name, value]) => [name, summaryOf(value)])
+    .filter(([, summary]) => summary !== '')
+    .map((pair) => pair.join(': '))
+    .join(' · ');
 }

@@ -18,7 +18,7 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
   const isLive = param('live') !== '';
   const chosen = partitions?.length || total;
   // The last offset may be the marker of a transaction.
-const tail = Math.max(2, Math.ceil(PAGE_RECORDS / chosen));
+  const tail = Math.max(2, Math.ceil(PAGE_RECORDS / chosen));
   const input = { topic, partitions, from: `-${tail}`, values: 'text' } as const;
   const { onSubmit } = useSubmit((fields) => {
     setParams({ ...rangeParams(fields), live: '', cursor: '' });

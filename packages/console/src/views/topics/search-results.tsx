@@ -19,7 +19,7 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
   const {
     records = [],
     covered = [],
-    
+
     scannedBytes = 0,
     celErrors = 0,
   } = found ?? {};
