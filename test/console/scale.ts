@@ -35,9 +35,9 @@ export async function measureScale(browser: Browser): Promise<string[]> {
   try {
     await populate(site);
     let firstLoadBytes = 0;
-    for (const path of VIEWS) {
-      const timesMs: number[] = [];
-      for (let round = 0; round < ROUNDS; round++) {
+    const views = new Map(VIEWS.map((path): [string, number[]] => [path, []]));
+    for (let round = 0; round < ROUNDS; round++) {
+      for (const [path, timesMs] of views) {
         const { page, errors } = await openPage(browser, {});
         const startMs = nowMs();
         await page.goto(site.url(round + 1) + path);
@@ -55,6 +55,8 @@ export async function measureScale(browser: Browser): Promise<string[]> {
         );
         await page.close();
       }
+    }
+    for (const [path, timesMs] of views) {
       console.log(`${path.padEnd(32)} ${timesMs.join(', ')} ms`);
       if (Math.max(...timesMs) > USABLE_MAX_MS)
         problems.push(`${path} took more than ${USABLE_MAX_MS} ms`);

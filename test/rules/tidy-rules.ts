@@ -40,7 +40,7 @@ export function readWorkspace(root: string): Files {
       const path = posix.join(folder, entry.name);
       if (LEFT_OUT.has(entry.name) || entry.isSymbolicLink()) continue;
       if (entry.isDirectory()) walk(path);
-      else if (/\.(ts|mjs|json|md|proto)$|^[^.]+$|^\.[^.]+(\.json)?$/.test(entry.name)) {
+      else if (/\.(tsx?|mjs|json|md|proto)$|^[^.]+$|^\.[^.]+(\.json)?$/.test(entry.name)) {
         files.set(path, readFileSync(join(root, path), 'utf8'));
       }
     }
@@ -197,12 +197,12 @@ const packagesHaveReadmes: Rule = (files) =>
     return (readme ?? '').length > 200 ? [] : [`packages/${name}/README.md: missing or empty`];
   });
 
-const FILE_NAME = /^[a-z0-9]+(-[a-z0-9]+)*(\.(test|long\.test|config|d))?\.(ts|mjs)$/;
+const FILE_NAME = /^[a-z0-9]+(-[a-z0-9]+)*(\.(test|long\.test|config|d))?\.(tsx?|mjs)$/;
 const FOLDER_NAME = /^\.?[a-z0-9]+(-[a-z0-9]+)*$/;
 
 const namesAreKebabCase: Rule = (files) =>
   [...files.keys()]
-    .filter((path) => /\.(ts|mjs)$/.test(path) && !isGenerated(path))
+    .filter((path) => /\.(tsx?|mjs)$/.test(path) && !isGenerated(path))
     .filter((path) => {
       const folders = path.split('/');
       const file = folders.pop() ?? '';
@@ -369,7 +369,7 @@ const eachSource = (
   look: (path: string, text: string) => string[],
 ): string[] =>
   [...files]
-    .filter(([path]) => path.endsWith('.ts') && where.test(path) && !isGenerated(path))
+    .filter(([path]) => /\.tsx?$/.test(path) && where.test(path) && !isGenerated(path))
     .flatMap(([path, text]) => look(path, text));
 
 const IMPORT =
