@@ -96,6 +96,9 @@ test('records are browsed and found, and a search can be continued and linked to
   expect(await shownValues()).toEqual(['{"n":3}', '{"n":30}']);
   await submit(page, { Key: 'k30' }, 'Search');
   await see(page, /^1 record found$/);
+  await page.goBack();
+  await see(page, /^2 records found$/);
+  expect(await page.getByLabel('Key', { exact: true }).inputValue()).toBe('');
   await expectAccessible();
 });
 

@@ -383,7 +383,9 @@ function relativeFault(path: string, specifier: string, home: string): string[] 
   if (!posix.join(posix.dirname(path), specifier).startsWith(home)) {
     return [`${path}: imports ${specifier}; import other packages by their names`];
   }
-  return /\.(ts|json)$/.test(specifier) ? [] : [`${path}: imports ${specifier} without its .ts`];
+  return /\.(tsx?|json|css|svg)$/.test(specifier)
+    ? []
+    : [`${path}: imports ${specifier} without its .ts`];
 }
 
 function differ(what: string, found: readonly string[], wanted: readonly string[]): string[] {

@@ -78,12 +78,10 @@ const eventOf = (message: z.ZodType): z.ZodType =>
   z.object({
     event: z.enum(['message', 'ready', 'problem']).optional(),
     id: z.string().optional(),
-    data: z
-      .string()
-      .meta({
-        contentMediaType: 'application/json',
-        contentSchema: schemaOf(z.union([message, z.strictObject({}), problem])),
-      }),
+    data: z.string().meta({
+      contentMediaType: 'application/json',
+      contentSchema: schemaOf(z.union([message, z.strictObject({}), problem])),
+    }),
   });
 
 const contentOf = (types: Readonly<Record<string, z.ZodType>>): object =>

@@ -83,6 +83,10 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
     toast.set(done);
     refresh();
   });
+  // A field loses the focus while it is disabled.
+  useLayoutEffect(() => {
+    if (error) dialog.current?.querySelector('input')?.focus();
+  }, [error]);
   const isConfirmed = confirm === undefined || asShown(typed) === asShown(confirm);
   return (
     <dialog

@@ -26,3 +26,7 @@ export function describeReplica(partition: Placement, broker: number): string {
   const lag = partition.lag?.[partition.replicas.indexOf(broker)] ?? 0;
   return `${ROLES[roleOf(partition, broker)]}${lag > 0 ? `, ${count(lag)} behind` : ''}`;
 }
+
+/** Without the replicas that a move adds. */
+export const factorOf = ({ replicas, adding = [] }: Placement): number =>
+  replicas.length - adding.length;

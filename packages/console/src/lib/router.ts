@@ -21,14 +21,14 @@ export function navigate(to: string): void {
   current.set(new URL(location.href));
 }
 
-/** An empty value removes the parameter. */
-export function setParams(changes: Readonly<Record<string, string>>): void {
+/** An empty value removes the parameter. `isStep`: the back button undoes it. */
+export function setParams(changes: Readonly<Record<string, string>>, isStep = false): void {
   const url = new URL(location.href);
   for (const [name, value] of Object.entries(changes)) {
     if (value === '') url.searchParams.delete(name);
     else url.searchParams.set(name, value);
   }
-  history.replaceState(null, '', url);
+  history[isStep && url.href !== location.href ? 'pushState' : 'replaceState'](null, '', url);
   current.set(url);
 }
 

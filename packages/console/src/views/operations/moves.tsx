@@ -13,6 +13,8 @@ import { bytes, count, duration, plural } from '../../lib/format.ts';
 
 type Plan = Output<'rebalance'>;
 
+const BY_HAND = ['user', 'replication-factor'];
+
 const moveColumns = <Row extends Omit<Plan['moves'][number], 'bytes'>>(
   column: Columns<Row>,
 ): Column<Row>[] => [
@@ -77,7 +79,14 @@ export function Moves(): VNode {
               },
               column.figure('Time left', (row) => row.remainingMs, duration),
               column.buttons((row) => (
-                <Action label="Stop" rights={rights}>
+                <Action
+                  label="Stop"
+                  rights={rights}
+                  obstacle={
+                    !BY_HAND.includes(row.reason) &&
+                    'The balancer would start it again. Stop the rebalance or the decommission.'
+                  }
+                >
                   <StopMove {...row} />
                 </Action>
               )),
@@ -131,7 +140,9 @@ function Rebalance(): VNode {
       verb="Start"
       show={show}
       run={(fields, execute) => call('rebalance', { execute, bytesPerSecond: speedOf(fields) })}
-      done={({ moves }) => `Started ${plural(moves.length, 'move')}.`}
+      done={({ moves }) =>
+        moves.length === 0 ? 'Nothing needed to move.' : `Started ${plural(moves.length, 'move')}.`
+      }
     >
       <SpeedField />
     </PreviewDialog>

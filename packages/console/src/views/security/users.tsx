@@ -71,7 +71,13 @@ function CreateUser({ taken }: { taken: readonly string[] }): VNode {
   };
   return (
     <Dialog title="Create a user" verb="Create" run={run}>
-      <Field label="Name" name="user" required />
+      <Field
+        label="Name"
+        name="user"
+        pattern="(?![.]+$)[^: ]([^:]*[^: ])?"
+        hint="Without a colon, which HTTP logins cannot carry."
+        required
+      />
       <Field
         label="Password"
         name="password"

@@ -83,6 +83,8 @@ function AddPartitions({ topic, now }: { topic: string; now: number }): VNode {
 
 function MovePartition({ topic, partition, replicas }: Placement & { topic: string }): VNode {
   const run = async (fields: Fields): Promise<string> => {
+    if (numbersOf(fields('replicas')).join() === replicas.join())
+      throw new Error('It is on these brokers already. Change the list.');
     await call('movePartition', {
       topic,
       partition,
@@ -98,7 +100,7 @@ function MovePartition({ topic, partition, replicas }: Placement & { topic: stri
         name="replicas"
         pattern={`[0-9]${NUMBERS_PATTERN}`}
         defaultValue={replicas.join(', ')}
-        hint="The preferred leader first. All other brokers delete their copy."
+        hint="The preferred leader first. All other brokers delete their copy, and the balancer leaves the partition where you put it."
         required
       />
       <SpeedField />

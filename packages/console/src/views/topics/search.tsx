@@ -1,6 +1,6 @@
 import type { Input } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Check, Field, useSubmit } from '../../components/fields.tsx';
 import { Empty } from '../../components/states.tsx';
 import { setParams, useParams } from '../../lib/router.ts';
@@ -13,10 +13,13 @@ export function Search({ topic }: { topic: string }): VNode {
   const param = useParams();
   const [round, setRound] = useState(0);
   const { onSubmit } = useSubmit((fields) => {
-    setParams({
-      ...rangeParams(fields),
-      ...Object.fromEntries([...FILTERS, 'case'].map((name) => [name, fields(name)])),
-    });
+    setParams(
+      {
+        ...rangeParams(fields),
+        ...Object.fromEntries([...FILTERS, 'case'].map((name) => [name, fields(name)])),
+      },
+      true,
+    );
     setRound(round + 1);
   });
   const [headerKey = '', headerValue] = param('header').split(/=(.*)/s);
@@ -30,9 +33,16 @@ export function Search({ topic }: { topic: string }): VNode {
     cel: param('cel') || undefined,
     values: 'text',
   };
+  const form = useRef<HTMLFormElement>(null);
+  // After the back button, the fields must show the URL again.
+  useLayoutEffect(() => {
+    for (const name of FILTERS)
+      Object.assign(form.current?.elements.namedItem(name) ?? {}, { value: param(name) });
+    Object.assign(form.current?.elements.namedItem('case') ?? {}, { checked: !input.ignoreCase });
+  }, [JSON.stringify(input)]);
   return (
     <>
-      <form class="card stack" role="search" onSubmit={onSubmit}>
+      <form ref={form} class="card stack" role="search" onSubmit={onSubmit}>
         <div class="fields">
           <Field
             label="Text"
@@ -56,7 +66,7 @@ export function Search({ topic }: { topic: string }): VNode {
           hint="It can use key, value (parsed if it is JSON), text, headers, partition, offset and timestamp."
         />
         <div class="toolbar">
-          <RangeFields usual="Oldest" />
+          <RangeFields key={JSON.stringify(rangeOf(param))} usual="Oldest" />
           <Check label="Match case" name="case" defaultChecked={param('case') !== ''} />
           <div class="actions">
             <button class="primary">Search</button>

@@ -8,6 +8,7 @@ import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { Loaded, Needs } from '../../components/states.tsx';
 import { bytes, count, sum, UNKNOWN } from '../../lib/format.ts';
+import { factorOf } from '../../lib/replicas.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
 import { Browse } from './browse.tsx';
 import { DeadLetters } from './dead-letters.tsx';
@@ -44,9 +45,7 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
   const health = (
     <TopicHealth
       offline={partitions.filter(({ leader }) => leader < 0).length}
-      underReplicated={
-        partitions.filter(({ isr, replicas }) => isr.length < replicas.length).length
-      }
+      underReplicated={partitions.filter((one) => one.isr.length < factorOf(one)).length}
     />
   );
   return (
@@ -109,7 +108,7 @@ function Figures({ partitions }: Pick<Output<'describeTopic'>, 'partitions'>): V
         ),
         Size: hasSizes ? bytes(sum(partitions, ({ sizeBytes }) => sizeBytes)) : UNKNOWN,
         Partitions: count(partitions.length),
-        Replicas: count(partitions[0]?.replicas.length),
+        Replicas: count(partitions[0] && factorOf(partitions[0])),
       }}
     />
   );

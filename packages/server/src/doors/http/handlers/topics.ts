@@ -1,5 +1,5 @@
 import { defined } from '@relevo/base/assert';
-import { addingOf, removingOf } from '@relevo/controller/moves';
+import { addingOf, removingOf, replicationFactorOf } from '@relevo/controller/moves';
 import { factorOfTopic } from '@relevo/controller/topic-commands';
 import type { Output } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES } from '@relevo/http-api/routes/topics';
@@ -78,7 +78,7 @@ function summaryOf(topic: Topic, logs: Logs): Output<'listTopics'>['topics'][num
     internal,
     partitions: partitions.length,
     replicationFactor: factorOfTopic(topic),
-    underReplicated: partitions.filter(isBehind).length,
+    underReplicated: partitions.filter((one) => one.isr.length < replicationFactorOf(one)).length,
     offline: partitions.filter(({ leader }) => leader < 0).length,
     records: led.reduce((sum, log) => sum + log.endOffset - log.startOffset, 0),
     sizeBytes:
