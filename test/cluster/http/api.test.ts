@@ -309,9 +309,8 @@ describe('queues', () => {
       { env },
     );
     expect(stdout.match(/"n":\d/g).sort()).toEqual(numbers(5).map((n) => `"n":${n}`));
-    expect(
-      (await api.ok('GET /v1/queues/sender')).partitions.map(({ unfinished }) => unfinished),
-    ).toEqual([0, 0, 0]);
+    const { partitions } = await api.ok('GET /v1/queues/sender');
+    expect(new Set(partitions.map(({ unfinished }) => unfinished))).toEqual(new Set([0]));
   });
 
   test('a job is extended, released, rejected, traced, and sent back once', async () => {

@@ -23,6 +23,7 @@ beforeAll(async () => {
     settings: {
       ...files.settings,
       ...PATIENT,
+      'balancer.mode': 'off',
       'offsets.topic.num.partitions': 3,
       'connection.failed.authentication.delay.ms': 1,
     },
@@ -126,8 +127,14 @@ test('without a login, only the way to log in is shown', async () => {
 
 test('a user without rights sees and changes nothing', async () => {
   const state = async () => [
-    (await admin.ok('GET /v1/cluster')).committedIndex,
-    (await admin.ok('GET /v1/topics/orders')).partitions,
+    await admin.ok('GET /v1/security'),
+    (await admin.ok('GET /v1/topics')).topics
+      .filter(({ internal }) => !internal)
+      .map(({ name, partitions }) => [name, partitions]),
+    (await admin.ok('GET /v1/topics/orders/records')).records,
+    (await admin.ok('GET /v1/groups/billing')).partitions.map(
+      ({ committedOffset }) => committedOffset,
+    ),
   ];
   const before = await state();
   for (const [id, headers] of [

@@ -77,7 +77,7 @@ export class PlainProducer {
       throw new ApiError('INVALID_REQUEST', message);
     }
     const numbers = numbersOf(request, acks);
-    const topic = await this.topic(request.topic);
+    const topic = await this.topic(request.topic, records);
     // Clients that set every field send 0 for "no preference".
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
@@ -163,10 +163,14 @@ export class PlainProducer {
     return portionsOf(topic.name, records, this.layoutOf(topic), this.#limitOf(topic).advice);
   }
 
-  /** Asks the controller before it rejects with UNKNOWN_TOPIC_OR_PARTITION. */
-  async topic(name: string): Promise<TopicImage> {
+  /** Asks the controller if the topic or a `named` partition is unknown: another broker may just have made it. */
+  async topic(
+    name: string,
+    named: readonly Pick<PlainRecord, 'partition'>[] = [],
+  ): Promise<TopicImage> {
     const known = this.#deps.image().topicsByName.get(name);
-    if (known !== undefined) return known;
+    if (known && named.every(({ partition = 0 }) => partition < known.partitions.length))
+      return known;
     checkNameLength(name);
     await this.#deps.untilCurrent();
     const topic = this.#deps.image().topicsByName.get(name);

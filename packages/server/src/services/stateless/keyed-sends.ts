@@ -81,7 +81,7 @@ export class KeyedSends {
   async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
     const { access, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
-    const topic = await relay.producer.topic(request.topic);
+    const topic = await relay.producer.topic(request.topic, request.records);
     const key = this.#digest(
       utf8Encode(JSON.stringify([userOf(caller.principal), topic.id, request.key])),
     );

@@ -61,10 +61,18 @@ export class Pages {
     this.#deps = deps;
   }
 
-  /** The topic, if the caller may read it. `id`: the one that it had when the caller last did. */
-  async open(caller: Caller, name: string, id?: string): Promise<TopicImage> {
+  /** The topic, if the caller may read it. `id`: the one that it had when the caller last read these `partitions`. */
+  async open(
+    caller: Caller,
+    name: string,
+    id?: string,
+    partitions: Iterable<number> = [],
+  ): Promise<TopicImage> {
     this.#deps.access.check(caller, 'fetch', 'topic', name);
-    const topic = await this.#deps.relay.producer.topic(name);
+    const topic = await this.#deps.relay.producer.topic(
+      name,
+      [...partitions].map((partition) => ({ partition })),
+    );
     if (id === undefined || id === topic.id) return topic;
     const message = `the position is not one in "${name}", or the topic was deleted and created again: start anew`;
     throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);

@@ -104,7 +104,12 @@ async function place(
   { caller, signal }: Call,
   cursor: Cursor | undefined,
 ): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
-  const topic = await pages.open(caller, input.topic, cursor?.topicId);
+  const topic = await pages.open(
+    caller,
+    input.topic,
+    cursor?.topicId,
+    cursor?.positions.keys() ?? input.partitions,
+  );
   const upTo = input.isolation === 'read_committed' ? 'stable' : 'committed';
   const isWhole = cursor?.isWhole ?? input.partitions === undefined;
   const positions = new Map(cursor?.positions);
