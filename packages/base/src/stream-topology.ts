@@ -1,0 +1,63 @@
+/**
+ * What a stream application stores about itself, as JSON: the last record of its topology topic, which is compacted and has
+ * one partition. The next start checks itself against it, and the command line and the console show it.
+ */
+
+/** The topology topic's name is the application's id and this. Its group's name is the id. */
+export const TOPOLOGY_SUFFIX = '.streams-topology';
+
+export interface StoredTopology {
+  readonly version: 1;
+  readonly id: string;
+  /** Each step comes after its inputs. */
+  readonly steps: readonly StoredStep[];
+  readonly stores: readonly StoredStore[];
+  /** All changelog and repartition topics, also those that earlier topologies used. */
+  readonly internalTopics: readonly string[];
+}
+
+export interface StoredStep {
+  /** For people: `filter`, `count, tumbling 1m`. */
+  readonly label: string;
+  /** Indexes into `steps`. */
+  readonly inputs: readonly number[];
+  /** The topic that it reads. If that is a repartition topic, an earlier step writes it. */
+  readonly reads?: string | undefined;
+  /** The topic that it writes; for a window or join, that of its late records. */
+  readonly writes?: string | undefined;
+  readonly store?: string | undefined;
+}
+
+export interface StoredStore {
+  readonly name: string;
+  /** All that the meaning of the stored entries depends on: `count, tumbling 1m`. */
+  readonly kind: string;
+  readonly changelog: string;
+  readonly partitions: number;
+  /** The application's input topics that it is computed from. */
+  readonly sources: readonly string[];
+}
+
+/** A flowchart in Mermaid's syntax. */
+export function mermaidOf(steps: readonly StoredStep[]): string {
+  const lines = ['flowchart TD'];
+  const topics = new Map<string, string>();
+  const topicNode = (topic: string): string => {
+    const node = topics.get(topic) ?? `t${topics.size}`;
+    if (!topics.has(topic)) lines.push(`  ${node}[/${quoted(topic)}/]`);
+    topics.set(topic, node);
+    return node;
+  };
+  for (const [index, { label, inputs, reads, writes, store }] of steps.entries()) {
+    const shape =
+      store === undefined ? `(${quoted(label)})` : `[(${quoted(`${store}: ${label}`)})]`;
+    lines.push(`  s${index}${shape}`, ...inputs.map((input) => `  s${input} --> s${index}`));
+    if (reads !== undefined) lines.push(`  ${topicNode(reads)} --> s${index}`);
+    const arrow = store === undefined ? '-->' : '-. late .->';
+    if (writes !== undefined) lines.push(`  s${index} ${arrow} ${topicNode(writes)}`);
+  }
+  return lines.join('\n');
+}
+
+const quoted = (text: string): string =>
+  `"${text.replaceAll(/[^\w .,:-]/gu, (character) => `#${character.codePointAt(0)};`)}"`;
