@@ -336,6 +336,8 @@ export class GroupOffsets {
 
   #store({ group, topic, partition }: OffsetCommitKey, value: OffsetCommitValue): void {
     const offsets = this.committed.topic(group, topic);
+    // Commits with a retention time have no topic id. They are not those of a deleted topic.
+    if (offsets.topicId === ZERO_UUID) offsets.topicId = value.topicId;
     if (value.topicId !== offsets.topicId && value.topicId !== ZERO_UUID) {
       // Pending offsets of the deleted topic must not replace those of the new one.
       for (const key of this.#pending.keysOf(group)) {
