@@ -1,10 +1,16 @@
 /**
  * What a stream application stores about itself, as JSON: the last record of its topology topic, which is compacted and has
- * one partition. The next start checks itself against it, and the command line and the console show it.
+ * one partition. The next start checks itself against it.
  */
 
 /** The topology topic's name is the application's id and this. Its group's name is the id. */
 export const TOPOLOGY_SUFFIX = '.streams-topology';
+
+/** The start of an instance's member id, so that all who can describe the group know where it is. */
+export const memberName = (storageId: string, address: string): string =>
+  address === '' ? storageId : `${storageId}(${address})`;
+
+export const addressOf = (memberId: string): string | undefined => /\((.+)\)/.exec(memberId)?.[1];
 
 export interface StoredTopology {
   readonly version: 1;
@@ -36,6 +42,34 @@ export interface StoredStore {
   readonly partitions: number;
   /** The application's input topics that it is computed from. */
   readonly sources: readonly string[];
+}
+
+/** Undefined: it is something else. Whoever may write to the topic can put anything there. */
+export function parseTopology(json: string): StoredTopology | undefined {
+  const areTexts = (...values: readonly unknown[]): boolean =>
+    values.every((value) => typeof value === 'string');
+  try {
+    const topology: StoredTopology = JSON.parse(json);
+    const { version, id, steps, stores, internalTopics } = topology;
+    const isValid =
+      version === 1 &&
+      areTexts(id) &&
+      internalTopics.every((topic) => areTexts(topic)) &&
+      stores.every(
+        ({ name, kind, changelog, partitions, sources }) =>
+          areTexts(name, kind, changelog) &&
+          Number.isInteger(partitions) &&
+          sources.every((topic) => areTexts(topic)),
+      ) &&
+      steps.every(
+        ({ label, inputs, reads = '', writes = '', store = '' }, index) =>
+          areTexts(label, reads, writes, store) &&
+          inputs.every((input) => Number.isInteger(input) && input >= 0 && input < index),
+      );
+    return isValid ? topology : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** A flowchart in Mermaid's syntax. */

@@ -4,7 +4,7 @@ export type { DefaultInput, RelevoOptions } from './relevo.ts';
 export type { ClientLogger } from './client-logger.ts';
 export type { ConnectionStatus, StatusListener } from './connection-status.ts';
 export type { AcknowledgementTimes, ClientMetrics } from './figures.ts';
-export type { MetricsRegistry } from './prometheus.ts';
+export type { MetricsRegistry } from './metric-family.ts';
 export type { Isolation } from './isolation.ts';
 export { stringHeaders } from './headers.ts';
 export { ClientError, OWN_ERRORS, RelevoError } from './errors.ts';

@@ -1,43 +1,14 @@
-/**
- * Registers the metrics of clients with a registry of prom-client. The SDK does not depend on prom-client: a
- * registry accepts any object that has a metric's `name` and `get`.
- *
- * All clients of a process share one set of metrics per registry, because a registry accepts each name once. The label
- * `client_id` tells them apart; values with equal labels are added.
- */
+/** The metrics of clients, for a registry of prom-client. */
 import type { ClientMetrics } from './figures.ts';
-import { checkMethods } from './options.ts';
-
-/** A `Registry` of prom-client 14 or later. */
-export interface MetricsRegistry {
-  registerMetric(metric: never): void;
-}
-
-export interface MetricsSource {
-  readonly clientId: string;
-  metrics(): ClientMetrics;
-}
-
-interface Value {
-  readonly value: number;
-  readonly labels?: Readonly<Record<string, string | number>>;
-  /** For histograms: what follows the name. */
-  readonly suffix?: string;
-}
-
-interface Definition {
-  readonly name: string;
-  readonly type: 'counter' | 'gauge' | 'histogram';
-  readonly help: string;
-  readonly read: (metrics: ClientMetrics) => readonly Value[];
-}
+import { metricFamily } from './metric-family.ts';
+import type { Definition, Register } from './metric-family.ts';
 
 const single =
-  (read: (metrics: ClientMetrics) => number): Definition['read'] =>
+  (read: (metrics: ClientMetrics) => number): Definition<ClientMetrics>['read'] =>
   (metrics) => [{ value: read(metrics) }];
 
 /** README.md lists them too. */
-const DEFINITIONS: readonly Definition[] = [
+const DEFINITIONS: readonly Definition<ClientMetrics>[] = [
   {
     name: 'relevo_client_connected',
     type: 'gauge',
@@ -119,57 +90,4 @@ const DEFINITIONS: readonly Definition[] = [
   },
 ];
 
-interface Registration {
-  readonly sources: Set<MetricsSource>;
-  readonly metrics: readonly object[];
-}
-
-const REGISTRATIONS = new WeakMap<MetricsRegistry, Registration>();
-
-/** Returns a function that removes the client from the metrics. */
-export function register(registry: MetricsRegistry, source: MetricsSource): () => void {
-  checkMethods('the registry', registry, ['registerMetric']);
-  let known = REGISTRATIONS.get(registry);
-  if (known === undefined) {
-    const sources = new Set<MetricsSource>();
-    known = { sources, metrics: DEFINITIONS.map((definition) => metricOf(definition, sources)) };
-    REGISTRATIONS.set(registry, known);
-  }
-  const { metrics, sources } = known;
-  // Again for each client, because the registry may have been cleared. It accepts the same object twice.
-  for (const metric of metrics) registry.registerMetric(metric as never);
-  sources.add(source);
-  return () => sources.delete(source);
-}
-
-/** What a registry of prom-client expects of a metric. */
-function metricOf({ name, type, help, read }: Definition, sources: Set<MetricsSource>): object {
-  const metric = {
-    // A registry for OpenMetrics changes the name of counters, and expects the new one from `get`.
-    name,
-    help,
-    type,
-    aggregator: 'sum',
-    reset: () => undefined,
-    get: (): Promise<object> => {
-      const values = new Map<string, { value: number; labels: object; metricName?: string }>();
-      for (const source of sources) {
-        for (const { value, labels, suffix } of read(source.metrics())) {
-          const all = { client_id: source.clientId, ...labels };
-          const key = JSON.stringify([suffix, all]);
-          const sum = value + (values.get(key)?.value ?? 0);
-          const named = suffix !== undefined && { metricName: `${name}${suffix}` };
-          values.set(key, { value: sum, labels: all, ...named });
-        }
-      }
-      return Promise.resolve({
-        name: metric.name,
-        help,
-        type,
-        aggregator: 'sum',
-        values: [...values.values()],
-      });
-    },
-  };
-  return metric;
-}
+export const register: Register<ClientMetrics> = metricFamily(DEFINITIONS);

@@ -17,18 +17,20 @@ import { GroupConsumer } from './group/group-consumer.ts';
 import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
 import { Metadata } from './metadata.ts';
+import type { MetricsRegistry } from './metric-family.ts';
 import { checkMethods, checkNames, flag, invalid, list, oneOf, text, within } from './options.ts';
 import type { NamesOf } from './options.ts';
+import { setMemberFactory } from './processor/member-factory.ts';
 import { Processor } from './processor/processor.ts';
 import { processorSettings } from './processor/processor-options.ts';
 import type { ProcessorOptions } from './processor/processor-options.ts';
+import { TransactionalMember } from './processor/transactional-member.ts';
 import { HandlerTransform } from './processor/transform.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
 import { isList } from './producer/send-all.ts';
 import { register } from './prometheus.ts';
-import type { MetricsRegistry } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
 import { checkedSecurity } from './security/connection-options.ts';
@@ -117,6 +119,10 @@ export class Relevo {
     this.#metadata = metadata;
     this.#tracing = tracing;
     this.admin = new Admin({ ports, metadata, connections });
+    setMemberFactory(
+      this,
+      (options) => new TransactionalMember(options, { ...this.#consumerDeps(), admin: this.admin }),
+    );
   }
 
   /**
@@ -262,7 +268,9 @@ export class Relevo {
    */
   registerMetrics(registry: MetricsRegistry): void {
     this.#checkOpen();
-    this.#unregister.push(register(registry, this));
+    this.#unregister.push(
+      register(registry, { labels: { client_id: this.clientId }, metrics: () => this.metrics() }),
+    );
   }
 
   /**

@@ -142,6 +142,8 @@ export interface ConsumerSettings {
   readonly from: StartPosition;
   readonly isolation: Isolation;
   readonly bufferBytes: number;
+  /** Default: half of `bufferBytes`. */
+  readonly partitionBufferBytes?: number;
   readonly fetchBytes: number;
   readonly maxWaitMs: number;
   readonly onOutOfRange: 'error' | 'earliest' | 'latest';

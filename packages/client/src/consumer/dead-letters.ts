@@ -7,7 +7,7 @@ import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
 import { RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
-import type { HeaderValue, ProducerRecord } from '../producer/producer-options.ts';
+import type { ProducerRecord } from '../producer/producer-options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 
 /** A record as it is in the log, and why it is buried. */
@@ -69,10 +69,16 @@ export class DeadLetters {
 
 /** The timestamp is new, so that the retention does not remove an old record at once. */
 export function deadLetterRecord(
-  { topic, partition, offset, timestamp, key, value, headers, error, handling }: DeadLetter,
-  deadLetterTopic: string,
+  letter: DeadLetter,
+  topic: string,
 ): ProducerRecord<Uint8Array | null, Uint8Array | null> {
-  const origin: (readonly [string, HeaderValue])[] = [
+  const { key, value, headers } = letter;
+  return { topic, key, value, headers: [...headers, ...deadLetterHeaders(letter)] };
+}
+
+export function deadLetterHeaders(letter: DeadLetter): (readonly [string, string])[] {
+  const { topic, partition, offset, timestamp, error, handling } = letter;
+  const origin: (readonly [string, string])[] = [
     ['dead-letter.topic', topic],
     ['dead-letter.partition', String(partition)],
     ['dead-letter.offset', String(offset)],
@@ -83,5 +89,5 @@ export function deadLetterRecord(
     origin.push(['dead-letter.group', handling.group]);
     origin.push(['dead-letter.attempts', String(handling.attempts)]);
   }
-  return { topic: deadLetterTopic, key, value, headers: [...headers, ...origin] };
+  return origin;
 }

@@ -122,10 +122,10 @@ export class Fetcher {
     if (!this.#isRunning) return;
     let buffered = 0;
     for (const reader of this.#readers.values()) buffered += reader.bufferedBytes;
-    const { bufferBytes } = this.#settings;
+    const { bufferBytes, partitionBufferBytes } = this.#settings;
     if (buffered >= bufferBytes) return;
     // A partition that nobody reads must not fill the whole buffer.
-    const share = this.#readers.size > 1 ? bufferBytes / 2 : bufferBytes;
+    const share = partitionBufferBytes ?? (this.#readers.size > 1 ? bufferBytes / 2 : bufferBytes);
     const byAddress = new Map<string, LedReader[]>();
     for (const reader of this.#readers.values()) {
       if (reader.bufferedBytes >= share) continue;

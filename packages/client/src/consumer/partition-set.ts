@@ -49,6 +49,8 @@ export interface PartitionSetEvents {
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
   /** A read has found no record. Positions may have moved past skipped batches. */
   readonly onEmpty?: () => void;
+  /** Records have arrived. */
+  readonly onData?: () => void;
   /** Reading has stopped with this error. */
   onFailed(error: RelevoError): void;
   /** These partitions cannot start. */
@@ -269,6 +271,16 @@ export class PartitionSet<Key, Value> {
     }
   }
 
+  /** The next record of this partition, whatever the others have. */
+  peekAt(reader: PartitionReader): RecordView | undefined {
+    const view = this.#peek(reader);
+    if (view !== undefined || !reader.hasData) return view;
+    const before = reader.bufferedBytes;
+    const loaded = this.#load(reader);
+    if (reader.bufferedBytes < before) this.#fetcher.pump();
+    return loaded ? this.#peek(reader) : undefined;
+  }
+
   /** A reader that has a record ready. */
   #readable(): PartitionReader | undefined {
     if (this.#events.mayRead?.() === false) return undefined;
@@ -279,13 +291,7 @@ export class PartitionSet<Key, Value> {
         return undefined;
       }
       this.#current = reader;
-      if (reader.isOpen) {
-        if (this.#peek(reader) !== undefined) return reader;
-        const before = reader.bufferedBytes;
-        const loaded = this.#load(reader);
-        if (reader.bufferedBytes < before) this.#fetcher.pump();
-        if (loaded) return reader;
-      }
+      if (reader.isOpen && this.peekAt(reader) !== undefined) return reader;
       this.#current = undefined;
       reader.isQueued = false;
     }
@@ -383,6 +389,7 @@ export class PartitionSet<Key, Value> {
   #onData(reader: PartitionReader): void {
     this.#queue(reader);
     this.serve();
+    this.#events.onData?.();
   }
 
   #queue(reader: PartitionReader): void {

@@ -325,6 +325,7 @@ export class Assignments<Key, Value> {
     const open = claims.filter(({ isOpen, reader }) => isOpen && reader.position === undefined);
     for (const claim of open) {
       const found = offsets.get(claim.name);
+      claim.metadata = found?.metadata;
       if (found === undefined) {
         claim.reader.start = this.#startOf(claim);
         continue;
@@ -354,8 +355,8 @@ export class Assignments<Key, Value> {
   }
 
   /** Without a committed offset. A partition that is newer than this consumer is read from its beginning. */
-  #startOf({ topicId, partition }: Claim): StartPosition {
-    const { from } = this.#settings.reading;
+  #startOf({ topic, topicId, partition }: Claim): StartPosition {
+    const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
     const isNew = partition >= (this.#countsAtStart.get(topicId) ?? 0);
     return from === 'latest' && isNew ? 'earliest' : from;
   }

@@ -27,6 +27,8 @@ export class Claim implements AssignedPartition {
   readonly reader: PartitionReader;
   /** What was committed last, as far as this consumer knows. */
   committed: Reached | undefined;
+  /** That of the committed offset at which reading began. */
+  metadata: string | undefined;
   /** The application has committed this offset itself. Automatic commits do not go back behind it. */
   committedByHand = 0;
   /** The partition is given up as soon as nobody works on its records. */

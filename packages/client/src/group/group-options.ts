@@ -115,6 +115,8 @@ export interface GroupSettings {
   readonly assignor: 'uniform' | 'range';
   readonly rebalanceTimeoutMs: number;
   readonly reading: ConsumerSettings;
+  /** By topic, instead of `reading.from`. */
+  readonly starts?: ReadonlyMap<string, StartPosition>;
   /** Whether the consumer reads a topic. */
   readonly reads: (topic: string) => boolean;
 }

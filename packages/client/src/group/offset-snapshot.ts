@@ -9,6 +9,7 @@ import { deferred } from '../waiting.ts';
 import type { Assignments } from './assignments.ts';
 import type { Claim } from './claim.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
+import type { OwnOffset } from './offsets.ts';
 import type { Reached } from './progress.ts';
 
 interface Entry {
@@ -73,20 +74,13 @@ export class OffsetSnapshot {
   /** They carry an epoch in which the member has the partitions. Throws like `check`. */
   requests(): CommitOffsetsRequest[] {
     this.check();
-    const { memberId, epoch: memberEpoch } = this.#source.membership;
-    const all = this.entries.map(({ claim: { topicId, topic, partition }, reached }) =>
-      committedOffset({ topicId, topic, partition, ...reached }),
-    );
-    const requests: CommitOffsetsRequest[] = [];
-    while (all.length > 0) {
-      requests.push({
-        group: this.group,
-        memberId,
-        memberEpoch,
-        offsets: all.splice(0, OFFSETS_PER_REQUEST_MAX),
-      });
-    }
-    return requests;
+    const offsets = this.entries.map(({ claim: { topicId, topic, partition }, reached }) => ({
+      topicId,
+      topic,
+      partition,
+      ...reached,
+    }));
+    return commitRequests(this.group, this.#source.membership, offsets);
   }
 
   committed(): void {
@@ -103,6 +97,23 @@ export class OffsetSnapshot {
     for (const { claim } of this.entries) claim.leave();
     this.#ended.resolve();
   }
+}
+
+export function commitRequests(
+  group: string,
+  { memberId, epoch: memberEpoch }: Source['membership'],
+  offsets: readonly OwnOffset[],
+): CommitOffsetsRequest[] {
+  const all = offsets.map((offset) => committedOffset(offset));
+  const requests: CommitOffsetsRequest[] = [];
+  while (all.length > 0)
+    requests.push({
+      group,
+      memberId,
+      memberEpoch,
+      offsets: all.splice(0, OFFSETS_PER_REQUEST_MAX),
+    });
+  return requests;
 }
 
 const isValid = ({ claim, rewinds }: Entry): boolean => !claim.isLost && claim.rewinds === rewinds;

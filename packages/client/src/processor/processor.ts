@@ -24,7 +24,7 @@ import { roughSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
-import { Transactor, isTransient } from '../transactions/transactor.ts';
+import { Transactor, isTransient, mayGoOnAfter } from '../transactions/transactor.ts';
 import { Turns } from '../turns.ts';
 import { deferred, isDoneWithin, sleep } from '../waiting.ts';
 import { abortOrphans } from './orphans.ts';
@@ -273,14 +273,9 @@ export class Processor {
 
   async #onFailed(error: RelevoError): Promise<void> {
     const { logger, random, timers } = this.#deps.ports;
-    const { code, message: why, outcomeUnknown } = error;
+    const { code, message: why } = error;
     if (this.#isOver) return;
-    if (
-      !outcomeUnknown &&
-      code !== 'TRANSACTION_ABORTED' &&
-      code !== 'FENCED_MEMBER_EPOCH' &&
-      code !== 'TIMED_OUT'
-    ) {
+    if (!mayGoOnAfter(error)) {
       this.#fail(error);
       return;
     }

@@ -49,6 +49,13 @@ const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
 export const isTransient = ({ code, outcomeUnknown }: RelevoError): boolean =>
   TRANSIENT.has(code) || (isRecordRefused(code) && outcomeUnknown);
 
+/** Whether a member of a group whose transaction failed like this can continue at the committed offsets. */
+export const mayGoOnAfter = ({ code, outcomeUnknown }: RelevoError): boolean =>
+  outcomeUnknown ||
+  code === 'TRANSACTION_ABORTED' ||
+  code === 'FENCED_MEMBER_EPOCH' ||
+  code === 'TIMED_OUT';
+
 export class Transactor {
   readonly #settings: TransactionSettings;
   readonly #deps: AccumulatorDeps;

@@ -1,0 +1,93 @@
+/**
+ * Adds metrics to a registry of prom-client. The SDK does not depend on prom-client: a registry accepts any object that has
+ * a metric's `name` and `get`.
+ *
+ * All sources of a process share one set of metrics per registry, because a registry accepts each name once. Their labels
+ * tell them apart; values with equal labels are added.
+ */
+import { checkMethods } from './options.ts';
+
+/** A `Registry` of prom-client 14 or later. */
+export interface MetricsRegistry {
+  registerMetric(metric: never): void;
+}
+
+interface Source<Metrics> {
+  readonly labels: Readonly<Record<string, string>>;
+  metrics(): Metrics;
+}
+
+interface Value {
+  readonly value: number;
+  readonly labels?: Readonly<Record<string, string | number>>;
+  /** For histograms: what follows the name. */
+  readonly suffix?: string;
+}
+
+export interface Definition<Metrics> {
+  readonly name: string;
+  readonly type: 'counter' | 'gauge' | 'histogram';
+  readonly help: string;
+  readonly read: (metrics: Metrics) => readonly Value[];
+}
+
+/** Returns a function that removes the source from the metrics. */
+export type Register<Metrics> = (registry: MetricsRegistry, source: Source<Metrics>) => () => void;
+
+export function metricFamily<Metrics>(
+  definitions: readonly Definition<Metrics>[],
+): Register<Metrics> {
+  const registrations = new WeakMap<
+    MetricsRegistry,
+    { sources: Set<Source<Metrics>>; metrics: readonly object[] }
+  >();
+  return (registry, source) => {
+    checkMethods('the registry', registry, ['registerMetric']);
+    let known = registrations.get(registry);
+    if (known === undefined) {
+      const sources = new Set<Source<Metrics>>();
+      known = { sources, metrics: definitions.map((definition) => metricOf(definition, sources)) };
+      registrations.set(registry, known);
+    }
+    const { metrics, sources } = known;
+    // Again for each source, because the registry may have been cleared. It accepts the same object twice.
+    for (const metric of metrics) registry.registerMetric(metric as never);
+    sources.add(source);
+    return () => sources.delete(source);
+  };
+}
+
+/** What a registry of prom-client expects of a metric. */
+function metricOf<Metrics>(
+  { name, type, help, read }: Definition<Metrics>,
+  sources: Set<Source<Metrics>>,
+): object {
+  const metric = {
+    // A registry for OpenMetrics changes the name of counters, and expects the new one from `get`.
+    name,
+    help,
+    type,
+    aggregator: 'sum',
+    reset: () => undefined,
+    get: (): Promise<object> => {
+      const values = new Map<string, { value: number; labels: object; metricName?: string }>();
+      for (const source of sources) {
+        for (const { value, labels, suffix } of read(source.metrics())) {
+          const all = { ...source.labels, ...labels };
+          const key = JSON.stringify([suffix, all]);
+          const sum = value + (values.get(key)?.value ?? 0);
+          const named = suffix !== undefined && { metricName: `${name}${suffix}` };
+          values.set(key, { value: sum, labels: all, ...named });
+        }
+      }
+      return Promise.resolve({
+        name: metric.name,
+        help,
+        type,
+        aggregator: 'sum',
+        values: [...values.values()],
+      });
+    },
+  };
+  return metric;
+}

@@ -1,0 +1,77 @@
+/** A partition of a `TransactionalMember`, which is read record by record, without promises. */
+import type { RecordView } from '@relevo/record/records';
+import type { PartitionSet } from '../consumer/partition-set.ts';
+import type { Claim } from '../group/claim.ts';
+import type { OwnOffset } from '../group/offsets.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+
+export interface OwnedPartition extends TopicPartition {
+  /** False: it is being given up, or lost. */
+  readonly isOpen: boolean;
+  /** The next offset to read. Undefined until the transactions of earlier owners that have an offset for it have ended. */
+  readonly position: number | undefined;
+  /** What was committed with the offset at which reading began; undefined: there was no such offset. */
+  readonly metadata: string | undefined;
+  /** Unread offsets; undefined: not known. */
+  readonly lag: number | undefined;
+  /** The next record, if it has been fetched. The view changes with the next call. */
+  peek(): RecordView | undefined;
+  /** Moves past the record that `peek` has just returned. */
+  advance(): void;
+  /** The current position, for `commit`. */
+  progress(metadata: string): Progress;
+}
+
+export interface Progress {
+  readonly offset: OwnOffset;
+  /** False: the partition has been lost or rewound since. */
+  isValid(): boolean;
+}
+
+export class ClaimedPartition implements OwnedPartition {
+  readonly topic: string;
+  readonly partition: number;
+  readonly #claim: Claim;
+  readonly #partitions: PartitionSet<unknown, unknown>;
+
+  constructor(claim: Claim, partitions: PartitionSet<unknown, unknown>) {
+    this.topic = claim.topic;
+    this.partition = claim.partition;
+    this.#claim = claim;
+    this.#partitions = partitions;
+  }
+
+  get isOpen(): boolean {
+    return this.#claim.isOpen;
+  }
+
+  get position(): number | undefined {
+    return this.#claim.reader.position;
+  }
+
+  get metadata(): string | undefined {
+    return this.#claim.metadata;
+  }
+
+  get lag(): number | undefined {
+    return this.#partitions.lag(this.#claim.reader);
+  }
+
+  peek(): RecordView | undefined {
+    return this.#partitions.peekAt(this.#claim.reader);
+  }
+
+  advance(): void {
+    this.#claim.reader.advance();
+  }
+
+  progress(metadata: string): Progress {
+    const claim = this.#claim;
+    const { topicId, topic, partition, rewinds } = claim;
+    const reached = claim.reached();
+    return {
+      offset: { topicId, topic, partition, metadata, offset: 0, ...reached },
+      isValid: () => reached !== undefined && !claim.isLost && claim.rewinds === rewinds,
+    };
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * A member of a group for libraries that keep state, such as `@relevo/streams`. The library decides which partition it reads
+ * next, and commits records together with positions (KIP-447). Partitions with the same number go to the same member.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import type { Logger } from '@relevo/base/ports';
+import { GroupsService } from '@relevo/rpc/gen/client/groups';
+import type { Admin } from '../admin.ts';
+import type { ConsumerDeps } from '../consumer/consumer.ts';
+import { PartitionSet } from '../consumer/partition-set.ts';
+import { RelevoError, callError } from '../errors.ts';
+import { Assignments } from '../group/assignments.ts';
+import { groupSettings } from '../group/group-options.ts';
+import { commitRequests } from '../group/offset-snapshot.ts';
+import type { GroupOffset } from '../group/offsets.ts';
+import type { PreparedRecord } from '../producer/prepared-record.ts';
+import { producerSettings } from '../producer/producer-options.ts';
+import type { TopicPartition } from '../topic-partition.ts';
+import type { OpenTransaction } from '../transactions/open-transaction.ts';
+import { Transactor, mayGoOnAfter } from '../transactions/transactor.ts';
+import { abortOrphans } from './orphans.ts';
+import { ClaimedPartition } from './owned-partition.ts';
+import type { OwnedPartition, Progress } from './owned-partition.ts';
+import { processorId } from './processor-id.ts';
+
+export interface TransactionalMemberOptions {
+  /** Also begins the transactional id. */
+  readonly group: string;
+  /** Begins the member's id, without `@`. Members get their ranges of partitions in the order of their ids. */
+  readonly name: string;
+  /** The topics, and where each starts without a committed offset. */
+  readonly topics: ReadonlyMap<string, 'earliest' | 'latest'>;
+  readonly transactionTimeoutMs: number;
+  readonly onAssigned: () => void;
+  /** Others get the partitions that are not open any more when this has finished. Until then, their positions can be committed. */
+  readonly onRevoked: () => Promise<void>;
+  /** All partitions may belong to others. */
+  readonly onLost: () => void;
+  readonly onData: () => void;
+  /** The member has left the group for good. */
+  readonly onClosed: (error: RelevoError | undefined) => void;
+}
+
+type MemberDeps = ConsumerDeps & { readonly admin: Admin };
+
+/** Each partition has its own buffer: one that waits for another must not keep that from being fetched. */
+const BUFFERS = {
+  bufferBytes: Infinity,
+  partitionBufferBytes: 1024 * 1024,
+  fetchBytes: 768 * 1024,
+};
+const UNWATCHED = { reject: (): void => undefined };
+
+export class TransactionalMember {
+  readonly id: string;
+  readonly logger: Logger;
+  readonly #options: TransactionalMemberOptions;
+  readonly #deps: MemberDeps;
+  readonly #partitions: PartitionSet<unknown, unknown>;
+  readonly #assignments: Assignments<unknown, unknown>;
+  readonly #transactor: Transactor;
+  #closing: Promise<void> | undefined;
+
+  /** Created through `memberFactoryOf`. */
+  constructor(options: TransactionalMemberOptions, deps: MemberDeps) {
+    const { group, topics, onData } = options;
+    deps.onOpened(this);
+    this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
+    this.logger = deps.ports.logger.child({ group });
+    this.#options = options;
+    this.#deps = deps;
+    const owner = { group, prefix: `${group}.` };
+    const settings = groupSettings({
+      group,
+      topics: [...topics.keys()],
+      from: 'earliest',
+      assignor: 'range',
+      autoCommit: false,
+      onTruncation: 'error',
+    });
+    const onFailed = (error: RelevoError): void => void (this.#closing ??= this.#close(error));
+    this.#partitions = new PartitionSet({}, { ...settings.reading, ...BUFFERS }, deps, {
+      onData,
+      onFailed,
+      onNoStart: (_, error) => onFailed(error),
+      onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
+    });
+    const onAssigned = (): void => {
+      abortOrphans(deps.admin, owner).catch((error: unknown) => {
+        this.logger.debug('could not abort transactions of former members', {
+          why: messageOf(error),
+        });
+      });
+      options.onAssigned();
+    };
+    this.#assignments = new Assignments(
+      { onAssigned, onRevoked: options.onRevoked, onLost: options.onLost },
+      { ...settings, memberId: this.id, starts: topics },
+      deps,
+      this.#partitions,
+      { onRenewed: onData, onFailed },
+    );
+    const producer = producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX });
+    this.#transactor = new Transactor(
+      {
+        transactionalId: processorId(owner, this.id),
+        isRandomId: true,
+        timeoutMs: options.transactionTimeoutMs,
+        producer,
+      },
+      deps,
+    );
+  }
+
+  /** Joins the group. Resolves when the member has its first partitions, or knows that there are none for it yet. */
+  start(): Promise<void> {
+    this.#transactor.takeOver();
+    this.#partitions.start();
+    return this.#assignments.start();
+  }
+
+  assignment(): readonly OwnedPartition[] {
+    return this.#assignments.claims
+      .filter(({ isOpen }) => isOpen)
+      .map((claim) => new ClaimedPartition(claim, this.#partitions));
+  }
+
+  lag(partition: TopicPartition): number | undefined {
+    const claim = this.#assignments.find(partition);
+    return claim && this.#partitions.lag(claim.reader);
+  }
+
+  /** Whether the member's lease holds, so that nobody else has its partitions. */
+  mayRead(): boolean {
+    return this.#assignments.membership.mayRead();
+  }
+
+  /** Reads these partitions again from their committed offsets. */
+  rewind(partitions: readonly OwnedPartition[]): void {
+    this.#assignments.rewind(
+      partitions.flatMap((each) => (each.isOpen ? (this.#assignments.find(each) ?? []) : [])),
+    );
+  }
+
+  /** The committed offsets of the whole group, without waiting for open transactions. */
+  async groupOffsets(): Promise<
+    readonly Pick<GroupOffset, 'topic' | 'partition' | 'offset' | 'metadata'>[]
+  > {
+    const request = {
+      group: this.#options.group,
+      memberId: '',
+      memberEpoch: -1,
+      topics: [],
+      requireStable: false,
+    };
+    return (await this.#assignments.membership.link.call(GroupsService.fetchOffsets, request))
+      .offsets;
+  }
+
+  /** The last transaction got no answer, and blocks the committed offsets until the next `commit`, which may be empty. */
+  get isUnsettled(): boolean {
+    return this.#transactor.isUnsettled;
+  }
+
+  /**
+   * Resolves to the offset of each list's last record (-1: not known). Undefined: the transaction may have failed, so rewind
+   * its partitions. Rejects if that cannot help. The offsets do not expire.
+   */
+  async commit(
+    lists: readonly (readonly PreparedRecord[])[],
+    progress: readonly Progress[],
+  ): Promise<readonly number[] | undefined> {
+    const { group } = this.#options;
+    const lastOffsets = lists.map(() => -1);
+    const work = (open: OpenTransaction): void => {
+      for (const [index, records] of lists.entries()) {
+        const last = records.at(-1);
+        const resolve = ({ offset }: { readonly offset: number }): void =>
+          void (lastOffsets[index] = offset);
+        for (const record of records)
+          open.add(record, record === last ? { ...UNWATCHED, resolve } : UNWATCHED);
+      }
+    };
+    const check = (): void => {
+      // Finds out whether the lease is over.
+      this.mayRead();
+      if (!progress.every((each) => each.isValid()))
+        throw new RelevoError('FENCED_MEMBER_EPOCH', 'a partition was lost');
+    };
+    const requests = (): ReturnType<typeof commitRequests> => {
+      check();
+      return commitRequests(
+        group,
+        this.#assignments.membership,
+        progress.map(({ offset }) => offset),
+      );
+    };
+    try {
+      await this.#transactor.run({
+        work,
+        offsets: { group, isEmpty: progress.length === 0, isPermanent: true, check, requests },
+      });
+      return lastOffsets;
+    } catch (thrown) {
+      const error = callError('committing', thrown);
+      if (!mayGoOnAfter(error) && error.code !== 'CLOSED') throw error;
+      this.logger.warn('a transaction failed, continuing at the committed offsets', {
+        code: error.code,
+        why: error.message,
+      });
+      return undefined;
+    }
+  }
+
+  /** Revokes all partitions, and leaves the group. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close(undefined));
+  }
+
+  async #close(error: RelevoError | undefined): Promise<void> {
+    this.#partitions.stop();
+    this.#partitions.end(error);
+    await this.#assignments.end({ isAborted: false, isLoopBusy: false });
+    await this.#transactor.close(0);
+    this.#deps.onClosed(this);
+    this.#options.onClosed(error);
+  }
+}
