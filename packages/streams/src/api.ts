@@ -1,0 +1,234 @@
+/** The types that flow through a chain of steps. `topology/builder.ts` implements them. docs/streams.md is the manual. */
+import type { Serializer } from '@relevo/client';
+import type { JoinWindow, SessionWindows, TimeWindows } from './windows.ts';
+
+export type KeyInput = string | number | bigint | boolean | null | undefined;
+/** Keys are text. */
+export type KeyOf<Input extends KeyInput> = Input extends string
+  ? Input
+  : Input extends null | undefined
+    ? null
+    : `${Input}`;
+
+export interface RecordInfo<Key = string | null> {
+  readonly key: Key;
+  /** Ms since 1970 UTC. */
+  readonly timestamp: number;
+  readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
+}
+
+export type Handler<Value, Key, Result> = (value: Value, record: RecordInfo<Key>) => Result;
+
+export interface SourceOptions<Value> {
+  /** Default: UTF-8 text. */
+  readonly key?: Pick<Serializer<never, KeyInput>, 'deserialize'>;
+  /** Default: JSON. The type is not checked. */
+  readonly value?: Pick<Serializer<never, Value | null>, 'deserialize'>;
+  /** When the event happened, in ms since 1970 UTC. Default: the record's timestamp. */
+  readonly timestamp?: (value: Value) => number | Date;
+  /** Passes the records through a repartition topic: for another partition count or key hash. Default: false. */
+  readonly repartition?: boolean;
+}
+
+export interface StreamOptions<Value> extends SourceOptions<Value> {
+  /** Where the application starts when it first reads the topic. Default: earliest. */
+  readonly from?: 'earliest' | 'latest';
+  /** Whether records without a value are passed on, as null. Default: false. */
+  readonly tombstones?: boolean;
+}
+
+export interface TableOptions<Value> extends SourceOptions<Value> {
+  /** Of its store. Default: the topic's name. */
+  readonly name?: string;
+}
+
+export interface SinkOptions<Value, Key> {
+  /** Default: UTF-8 text. */
+  readonly key?: { readonly serialize: (key: NonNullable<Key>) => Uint8Array | string | null };
+  /** Default: JSON, with sets as arrays, maps as objects and bigints as text. Null is always a tombstone. */
+  readonly value?: {
+    readonly serialize: (value: NonNullable<Value>) => Uint8Array | string | null;
+  };
+}
+
+/** Both sides of a join must have keys of one type, or of types of which one includes the other. */
+type SameKeys<Left, Right> = [NonNullable<Left>] extends [Right]
+  ? unknown
+  : [NonNullable<Right>] extends [Left]
+    ? unknown
+    : { readonly 'the keys of a join must have the same type': Left };
+
+/** The two forms of a stream's `join` and `leftJoin`. */
+interface Join<Value, Key extends string | null, Missing, ResultKey extends string | null> {
+  /** With the table's row for the key. `name`: of the repartition topic, if several joins with this table need one. */
+  <Row, RowKey extends string, Result>(
+    table: Table<Row, RowKey> & SameKeys<Key, RowKey>,
+    join: (value: Value, row: Row | Missing) => Result,
+    options?: { readonly name?: string },
+  ): Stream<Result, ResultKey>;
+  /** With each record of the other stream that has the same key, and is close in time. */
+  <Other, OtherKey extends string | null, Result>(
+    name: string,
+    other: Stream<Other, OtherKey> & SameKeys<Key, OtherKey>,
+    window: JoinWindow,
+    join: (value: Value, other: Other | Missing) => Result,
+  ): Stream<Result, ResultKey>;
+}
+
+/** Events. Several steps can follow one stream; each gets all its records. */
+export interface Stream<out Value, out Key extends string | null = string | null> {
+  map<Result>(map: Handler<Value, Key, Result>): Stream<Result, Key>;
+  /** An instance runs up to `concurrency` calls at a time (default: 16), and one for each key of a partition. The order stays. */
+  mapAsync<Result>(
+    map: Handler<Value, Key, PromiseLike<Result>>,
+    options?: { readonly concurrency?: number },
+  ): Stream<Result, Key>;
+  flatMap<Result>(map: Handler<Value, Key, Iterable<Result>>): Stream<Result, Key>;
+  filter<Kept extends Value>(
+    test: (value: Value, record: RecordInfo<Key>) => value is Kept,
+  ): Stream<Kept, Key>;
+  filter(test: Handler<Value, Key, boolean>): Stream<Value, Key>;
+  keyBy<Input extends KeyInput>(key: Handler<Value, Key, Input>): Stream<Value, KeyOf<Input>>;
+  /** A record goes to the first branch whose test it passes, or else to `rest`. */
+  branch<Name extends string>(
+    tests: Readonly<Record<Name, Handler<Value, Key, boolean>>>,
+  ): Record<Name | 'rest', Stream<Value, Key>>;
+  merge<Other, OtherKey extends string | null>(
+    other: Stream<Other, OtherKey>,
+  ): Stream<Value | Other, Key | OtherKey>;
+  groupBy<Input extends KeyInput>(
+    key: Handler<Value, Key, Input>,
+  ): Grouped<Value, NonNullable<KeyOf<Input>>>;
+  groupByKey(): Grouped<Value, NonNullable<Key>>;
+  readonly join: Join<Value, Key, never, NonNullable<Key>>;
+  readonly leftJoin: Join<Value, Key, undefined, Key>;
+  outerJoin<Other, OtherKey extends string | null, Result>(
+    name: string,
+    other: Stream<Other, OtherKey> & SameKeys<Key, OtherKey>,
+    window: JoinWindow,
+    join: (value: Value | undefined, other: Other | undefined) => Result,
+  ): Stream<Result, Key | OtherKey>;
+  /** A step with state and timers for each key. */
+  process<State, Result>(
+    name: string,
+    processor: KeyedProcessor<Value, NonNullable<Key>, State, Result>,
+  ): Stream<Result, NonNullable<Key>> & Queryable<KeyValueStore<State, NonNullable<Key>>>;
+  /** The last value of each key; null deletes it. */
+  toTable(name: string): StoredTable<NonNullable<Value>, NonNullable<Key>>;
+  to(topic: string, options?: SinkOptions<Value, Key>): void;
+}
+
+/** A row for each key. Functions can run again for each lookup, so they get only the row and its key. */
+export interface Table<out Value, out Key extends string = string> {
+  map<Result>(
+    map: (value: Value, row: { readonly key: Key }) => Result,
+  ): Table<NonNullable<Result>, Key>;
+  filter(test: (value: Value, row: { readonly key: Key }) => boolean): Table<Value, Key>;
+  readonly join: TableJoin<Value, Key, never>;
+  readonly leftJoin: TableJoin<Value, Key, undefined>;
+  readonly outerJoin: TableJoin<Value | undefined, Key, undefined>;
+  /** Every change; null: the row is deleted. */
+  toStream(): Stream<Value | null, Key>;
+  to(topic: string, options?: SinkOptions<Value, Key>): void;
+}
+
+type TableJoin<Value, Key extends string, Missing> = <Other, OtherKey extends string, Result>(
+  other: Table<Other, OtherKey> & SameKeys<Key, OtherKey>,
+  join: (value: Value, other: Other | Missing) => Result,
+) => Table<NonNullable<Result>, Key>;
+
+export type StoredTable<Value, Key extends string = string> = Table<Value, Key> &
+  Queryable<KeyValueStore<Value, Key>>;
+
+export interface Aggregator<Value, Key, Sum> {
+  readonly initial: () => Sum;
+  /** It may change `sum`, and must return it. */
+  readonly add: (sum: Sum, value: Value, record: RecordInfo<Key>) => Sum;
+}
+
+export interface Grouped<Value, Key extends string> {
+  count(name: string): StoredTable<number, Key>;
+  reduce(name: string, reduce: (sum: Value, value: Value) => Value): StoredTable<Value, Key>;
+  /** A sum of null deletes the row. */
+  aggregate<Sum>(
+    name: string,
+    aggregator: Aggregator<Value, Key, Sum>,
+  ): StoredTable<NonNullable<Sum>, Key>;
+  window(windows: TimeWindows): GroupedInWindows<Value, Key>;
+  window(windows: SessionWindows): GroupedInSessions<Value, Key>;
+}
+
+export interface GroupedInWindows<Value, Key extends string> {
+  count(name: string): WindowedStream<number, Key>;
+  reduce(name: string, reduce: (sum: Value, value: Value) => Value): WindowedStream<Value, Key>;
+  aggregate<Sum>(name: string, aggregator: Aggregator<Value, Key, Sum>): WindowedStream<Sum, Key>;
+}
+
+export interface GroupedInSessions<Value, Key extends string> extends Omit<
+  GroupedInWindows<Value, Key>,
+  'aggregate'
+> {
+  /** `merge` is called when a record connects two sessions. */
+  aggregate<Sum>(
+    name: string,
+    aggregator: Aggregator<Value, Key, Sum> & { readonly merge: (earlier: Sum, later: Sum) => Sum },
+  ): WindowedStream<Sum, Key>;
+}
+
+export interface Windowed<Value, Key = string> {
+  readonly key: Key;
+  /** Ms since 1970 UTC. */
+  readonly start: number;
+  /** The first ms after the window; of a session, the last timestamp in it. */
+  readonly end: number;
+  readonly value: Value;
+}
+
+export type WindowedStream<Value, Key extends string = string> = Stream<Windowed<Value, Key>, Key> &
+  Queryable<WindowStore<Value, Key>>;
+
+export interface KeyedProcessor<Value, Key, State, Result> {
+  readonly onRecord: (value: Value, step: KeyedStep<Key, State, Result>) => void;
+  readonly onTimer?: (step: KeyedStep<Key, State, Result>) => void;
+}
+
+/** Valid during one call. `timestamp` is that of the record or the timer. */
+export interface KeyedStep<Key, State, Result> extends RecordInfo<Key> {
+  /** Stored when the call returns; undefined: none. */
+  state: State | undefined;
+  emit(value: Result): void;
+  /** Calls `onTimer` when all partitions have reached this time. A key has one timer for each time. */
+  setTimer(timeMs: number): void;
+  clearTimer(timeMs: number): void;
+}
+
+/** What `app.store` takes. */
+export interface Queryable<Store> {
+  readonly storeName: string;
+  /** Only for the compiler. */
+  readonly storeType?: Store;
+}
+
+export interface KeyLocation {
+  readonly partition: number;
+  readonly isLocal: boolean;
+  /** The option `address` of the instance that has the key; undefined: it has none, or the key is moving. */
+  readonly address: string | undefined;
+}
+
+/** Committed state. */
+export interface KeyValueStore<Value, Key = string> {
+  /** Rejects with NOT_LEADER_OR_FOLLOWER if this instance does not have the key, or is still restoring it. */
+  get(key: Key): Promise<Value | undefined>;
+  /** Those of this instance, partition by partition. */
+  entries(): AsyncIterable<readonly [key: Key, value: Value]>;
+  locate(key: Key): Promise<KeyLocation>;
+}
+
+export interface WindowStore<Value, Key = string> extends Omit<
+  KeyValueStore<Windowed<Value, Key>, Key>,
+  'get'
+> {
+  /** The open windows that a record with this timestamp would belong to. Default: now. */
+  get(key: Key, timeMs?: number): Promise<Windowed<Value, Key>[]>;
+}

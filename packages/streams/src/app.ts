@@ -1,0 +1,163 @@
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { mermaidOf } from '@relevo/base/stream-topology';
+import type { MetricsRegistry, Relevo } from '@relevo/client';
+import { RelevoError } from '@relevo/client/errors';
+import { invalid } from '@relevo/client/options';
+import { memberFactoryOf } from '@relevo/client/processor/member-factory';
+import type { StoredTable, Stream, StreamOptions, TableOptions } from './api.ts';
+import { deploy } from './instance/deployment.ts';
+import type { Deployment } from './instance/deployment.ts';
+import { Instance } from './instance/instance.ts';
+import { Counters, register } from './metrics.ts';
+import type { StreamsMetrics } from './metrics.ts';
+import { settingsOf } from './options.ts';
+import type { StreamsOptions } from './options.ts';
+import { storesOf } from './queries.ts';
+import type { OpenStore } from './queries.ts';
+import type { Storage } from './state/local-store.ts';
+import { MemoryStorage } from './state/memory-storage.ts';
+import { streamOf, tableOf } from './topology/builder.ts';
+import { Graph, mistake } from './topology/graph.ts';
+
+const READY_POLL_MS = 50;
+
+/** A new application, without steps. Throws INVALID_ARGUMENT, as do all calls that add a step. */
+export const streams = (options: StreamsOptions): StreamsApp => new StreamsApp(options);
+
+export class StreamsApp {
+  readonly id: string;
+  /** Queries committed state. */
+  readonly store: OpenStore;
+  readonly #graph: Graph;
+  readonly #unregister: (() => void)[] = [];
+  #running: Promise<void> | undefined;
+  #instance: Instance | undefined;
+  #isClosed = false;
+
+  constructor(options: StreamsOptions) {
+    this.#graph = new Graph(settingsOf(options));
+    this.id = options.id;
+    this.store = storesOf(this.#graph, async () => {
+      if (this.#isClosed) throw closed();
+      if (this.#instance === undefined)
+        throw new RelevoError(
+          'NOT_LEADER_OR_FOLLOWER',
+          'the application has not started; call run, and await ready()',
+        );
+      return this.#instance;
+    });
+  }
+
+  /** For the test driver. Applications only get the type of this class, so they cannot call it. */
+  static graphOf(app: StreamsApp): Graph {
+    if (!(app instanceof StreamsApp))
+      throw invalid('the application', 'the result of streams(…)', app);
+    return app.#graph;
+  }
+
+  /** Reads each record of the topic as an event. */
+  stream<Value = unknown, Key extends string = string>(
+    topic: string,
+    options?: StreamOptions<Value> & { readonly tombstones?: false },
+  ): Stream<Value, Key | null>;
+  stream<Value = unknown, Key extends string = string>(
+    topic: string,
+    options: StreamOptions<Value>,
+  ): Stream<Value | null, Key | null>;
+  stream(topic: string, options: StreamOptions<unknown> = {}): unknown {
+    return streamOf(this.#graph, topic, options);
+  }
+
+  /** Reads the topic as the last value of each key. */
+  table<Value = unknown, Key extends string = string>(
+    topic: string,
+    options?: TableOptions<Value>,
+  ): StoredTable<Value, Key>;
+  table(topic: string, options: TableOptions<unknown> = {}): unknown {
+    return tableOf(this.#graph, topic, options);
+  }
+
+  /** The topology as a Mermaid flowchart. */
+  describe(): string {
+    return mermaidOf(this.#graph.describe());
+  }
+
+  /**
+   * Processes records until the application or the client is closed. It keeps going through failovers and rebalances. Rejects
+   * with INVALID_ARGUMENT if the topology does not fit its topics or its stored state, and with HANDLER_FAILED or
+   * SERIALIZATION_FAILED if a record fails and `onError` is `stop`.
+   */
+  async run(relevo: Relevo): Promise<void> {
+    if (this.#running !== undefined)
+      throw mistake('run was already called; build the application again for another run');
+    // Refuses a wrong argument before any topic is created.
+    memberFactoryOf(relevo);
+    this.#running = this.#run(relevo).finally(() => {
+      this.#isClosed = true;
+      for (const unregister of this.#unregister) unregister();
+    });
+    await this.#running;
+  }
+
+  /** Resolves when this instance has its partitions, and has restored their state. Rejects if `run` ends before. */
+  async ready(): Promise<void> {
+    if (this.#running === undefined) throw mistake('call run before ready, without awaiting it');
+    while (!this.#isClosed) {
+      if (await this.#instance?.isReady()) return;
+      await sleep(READY_POLL_MS);
+    }
+    await this.#running;
+    throw closed();
+  }
+
+  metrics(): StreamsMetrics {
+    return (
+      this.#instance?.metrics() ?? Object.assign({ restoreRemaining: 0, lag: [] }, new Counters())
+    );
+  }
+
+  /** Adds the metrics `relevo_streams_…` to a registry of prom-client, until `run` ends. */
+  registerMetrics(registry: MetricsRegistry): void {
+    this.#unregister.push(
+      register(registry, { labels: { application: this.id }, metrics: () => this.metrics() }),
+    );
+  }
+
+  /** Commits what is processed, and hands the partitions over, within 30 s. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#instance?.close();
+    // `run` reports the error.
+    await this.#running?.catch(() => undefined);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #run(relevo: Relevo): Promise<void> {
+    const deployment = await deploy(this.#graph, relevo);
+    const storage = await openStorage(deployment);
+    try {
+      if (this.#isClosed) return;
+      this.#instance = new Instance(relevo, deployment, storage);
+      await this.#instance.run();
+    } finally {
+      await storage.close();
+    }
+  }
+}
+
+const closed = (): RelevoError => new RelevoError('CLOSED', 'the application is closed');
+
+async function openStorage({ plan, topics }: Deployment): Promise<Storage> {
+  const { state, stateDir, id } = plan.graph.settings;
+  const changelogIds = plan.stages
+    .flatMap(({ changelogs }) => changelogs)
+    .flatMap((topic) => topics.get(topic)?.id ?? []);
+  if (state === 'memory' || changelogIds.length === 0) return new MemoryStorage();
+  // Imported here, so that the rest works without LevelDB's native code.
+  const { openDiskStorage } = await import('./state/disk-storage.ts');
+  return openDiskStorage(join(stateDir, id), changelogIds);
+}

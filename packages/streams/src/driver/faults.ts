@@ -1,0 +1,53 @@
+import { createHash } from 'node:crypto';
+
+export interface FaultCounts {
+  /** The work since the last commit is lost. */
+  crashesBeforeCommit: number;
+  /** The transaction is committed, but the local stores lack it. */
+  crashesAfterCommit: number;
+  /** The task goes to another instance, whose local stores are out of date. */
+  rebalances: number;
+  lostStateDirectories: number;
+}
+
+export type Fault = keyof FaultCounts;
+
+const FAULTS: readonly Fault[] = [
+  'crashesBeforeCommit',
+  'crashesAfterCommit',
+  'rebalances',
+  'lostStateDirectories',
+];
+
+/** The choices of a run with faults. The same seed gives the same ones. */
+export class Faults {
+  readonly counts: FaultCounts = {
+    crashesBeforeCommit: 0,
+    crashesAfterCommit: 0,
+    rebalances: 0,
+    lostStateDirectories: 0,
+  };
+  readonly #seed: number;
+  #draws = 0;
+  #total = 0;
+
+  constructor(seed: number) {
+    this.#seed = seed;
+  }
+
+  /** From 0, below `count`. */
+  below(count: number): number {
+    return (
+      createHash('sha256').update(`${this.#seed}/${this.#draws++}`).digest().readUInt32BE() % count
+    );
+  }
+
+  /** The fault at a checkpoint. The first ones have many, so that short tests see some; later ones fewer, as each costs a restore. */
+  next(): Fault | undefined {
+    const fault = FAULTS[this.below(FAULTS.length + 1 + (this.#total >> 2))];
+    if (fault === undefined) return undefined;
+    this.#total++;
+    this.counts[fault]++;
+    return fault;
+  }
+}

@@ -1,0 +1,97 @@
+/** Topics and committed offsets in memory. Only committed records get here. */
+import { Buffer } from 'node:buffer';
+import { assert } from '@relevo/base/assert';
+import { offset as checkedOffset } from '@relevo/base/ids';
+import { keyedPartition } from '@relevo/client/producer/partitioner';
+import type { PreparedRecord } from '@relevo/client/producer/prepared-record';
+import type { Field } from '../operators/operator.ts';
+import type { RawRecord, RecordSource } from '../task/input.ts';
+
+export interface LoggedRecord extends RawRecord {
+  readonly partition: number;
+  readonly key: Buffer | null;
+  readonly value: Buffer | null;
+}
+
+export interface MemoryPartition {
+  readonly topic: string;
+  readonly partition: number;
+  readonly records: LoggedRecord[];
+  committedOffset: number;
+  metadata: string | undefined;
+}
+
+export class MemoryTopic {
+  /** Of all partitions, in the order of writing. */
+  readonly records: LoggedRecord[] = [];
+  readonly partitions: readonly MemoryPartition[];
+  #keyless = 0;
+
+  constructor(topic: string, length: number) {
+    this.partitions = Array.from({ length }, (_, partition) => ({
+      topic,
+      partition,
+      records: [],
+      committedOffset: 0,
+      metadata: undefined,
+    }));
+  }
+
+  /** Returns the offset. */
+  append({ key, value, headers, timestamp, ...given }: PreparedRecord): number {
+    const count = this.partitions.length;
+    const partition =
+      given.partition ?? (key === null ? this.#keyless++ % count : keyedPartition(key, count));
+    const { records } = this.partition(partition);
+    const offset = checkedOffset(records.length);
+    const record = {
+      partition,
+      offset,
+      timestamp,
+      key: bytesOf(key),
+      value: bytesOf(value),
+      headers: headers.map(([name, data]) => [name, bytesOf(data)] as const),
+    };
+    records.push(record);
+    this.records.push(record);
+    return offset;
+  }
+
+  partition(index: number): MemoryPartition {
+    const partition = this.partitions[index];
+    assert(partition !== undefined, 'partitions are checked before they are used');
+    return partition;
+  }
+}
+
+/** Reads from the committed offset, up to `end`. */
+export class MemorySource implements RecordSource {
+  readonly topic: string;
+  readonly partition: number;
+  readonly metadata: string | undefined;
+  readonly log: MemoryPartition;
+  position: number;
+  end: number;
+
+  constructor(log: MemoryPartition) {
+    this.topic = log.topic;
+    this.partition = log.partition;
+    this.metadata = log.metadata;
+    this.log = log;
+    this.position = this.end = log.committedOffset;
+  }
+
+  get lag(): number {
+    return this.end - this.position;
+  }
+
+  peek(): RawRecord | undefined {
+    return this.lag > 0 ? this.log.records[this.position] : undefined;
+  }
+
+  advance(): void {
+    this.position++;
+  }
+}
+
+const bytesOf = (data: Field): Buffer | null => (data === null ? null : Buffer.from(data));

@@ -1,0 +1,234 @@
+/**
+ * Runs the real tasks on topics in memory. They take turns in a fixed order, and each turn reads all that was there when it
+ * began. Faults only repeat parts of a turn, so with and without them, a correct topology writes the same records.
+ */
+import { assert } from '@relevo/base/assert';
+import { deferred } from '@relevo/client/waiting';
+import type { KeyLocation } from '../api.ts';
+import { Counters, addCounters } from '../metrics.ts';
+import type { StoreHost } from '../queries.ts';
+import type { LocalStore } from '../state/local-store.ts';
+import { MemoryStorage } from '../state/memory-storage.ts';
+import { peersDelayMs, quietInputs } from '../task/quiet.ts';
+import { DEFAULT_LIMITS } from '../task/task-state.ts';
+import type { TaskHost, TopicLimits } from '../task/task-state.ts';
+import { Task } from '../task/task.ts';
+import type { Checkpoint } from '../task/task.ts';
+import { mistake } from '../topology/graph.ts';
+import type { Plan, Stage } from '../topology/plan.ts';
+import type { Faults } from './faults.ts';
+import { MemorySource, MemoryTopic } from './memory-topics.ts';
+
+interface Slot {
+  readonly stageIndex: number;
+  readonly partition: number;
+  /** Of the instance that has the task, and of one that had it earlier. */
+  storage: MemoryStorage;
+  earlierStorage: MemoryStorage;
+  running?: Running | undefined;
+}
+
+interface Running {
+  readonly task: Task;
+  readonly sources: readonly MemorySource[];
+}
+
+const ROUNDS_MAX = 10_000;
+const WRITTEN_MAX = 2_000_000;
+const BYTES_MAX = 4 * 1024 * 1024;
+/** Limits with faults. They are small, so that checkpoints also fall between the timers of one watermark. */
+const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
+
+export class Simulation implements TaskHost, StoreHost {
+  readonly plan: Plan;
+  readonly topics: Map<string, MemoryTopic> = new Map();
+  readonly counters: Counters = new Counters();
+  readonly #newPlan: () => Plan;
+  readonly #faults: Faults | undefined;
+  readonly #slots: Slot[] = [];
+  readonly #startedMs: number;
+  #wallMs: number;
+  /** What the process has built that started last. */
+  #currentPlan: Plan;
+  #woken = deferred<void>();
+
+  constructor(newPlan: () => Plan, wallMs: number, faults?: Faults) {
+    this.plan = this.#currentPlan = newPlan();
+    this.#newPlan = newPlan;
+    this.#faults = faults;
+    this.#startedMs = this.#wallMs = wallMs;
+    for (const [topic, { partitions }] of this.plan.topics)
+      this.topics.set(topic, new MemoryTopic(topic, partitions));
+    for (const [stageIndex, { sources, partitions }] of this.plan.stages.entries()) {
+      for (const { topic } of sources) this.topics.set(topic, new MemoryTopic(topic, partitions));
+      for (let partition = 0; partition < partitions; partition++) {
+        this.#slots.push({
+          stageIndex,
+          partition,
+          storage: this.#newStorage(),
+          earlierStorage: this.#newStorage(),
+        });
+      }
+    }
+  }
+
+  /** Moves the clock, and runs until nothing is left to do. */
+  async run(elapsedMs: number): Promise<void> {
+    this.#wallMs += elapsedMs;
+    for (let round = 0; round < ROUNDS_MAX; round++) {
+      let hasProgressed = false;
+      for (const slot of this.#slots) hasProgressed = (await this.#turn(slot)) || hasProgressed;
+      if (!hasProgressed) return;
+    }
+    throw mistake('the topology does not come to rest; does it write to a topic that it reads?');
+  }
+
+  topic(name: string): MemoryTopic {
+    const topic = this.topics.get(name);
+    assert(topic !== undefined, 'the plan has all topics');
+    return topic;
+  }
+
+  wallMs(): number {
+    return this.#wallMs;
+  }
+
+  bytesMax(): number {
+    return this.#faults ? FAULTY.bytesMax : BYTES_MAX;
+  }
+
+  limitsOf(): TopicLimits {
+    return DEFAULT_LIMITS;
+  }
+
+  wake(): void {
+    this.#woken.resolve();
+  }
+
+  /** Tests read the counters instead. */
+  warn(): void {}
+
+  partitionsOf({ partitions }: Stage): readonly number[] {
+    return Array.from({ length: partitions }, (_, partition) => partition);
+  }
+
+  currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined {
+    return this.#slots
+      .find((slot) => this.plan.stages[slot.stageIndex] === stage && slot.partition === partition)
+      ?.storage.open(changelog, partition);
+  }
+
+  async locate(_: Stage, partition: number): Promise<KeyLocation> {
+    return { partition, isLocal: true, address: this.plan.graph.settings.address || undefined };
+  }
+
+  /** True: it has committed something. */
+  async #turn(slot: Slot): Promise<boolean> {
+    const { commits, recordsWritten } = this.counters;
+    let ends: readonly number[] | undefined;
+    for (let isDone = false; !isDone;) {
+      const running = (slot.running ??= await this.#start(slot));
+      const { task, sources } = running;
+      ends ??= sources.map(({ log }) => log.records.length);
+      for (const [index, source] of sources.entries()) source.end = ends[index] ?? 0;
+      isDone = await this.#work(task);
+      const checkpoint = await this.#drain(task);
+      if (checkpoint !== undefined) await this.#commit(slot, running, checkpoint);
+      isDone &&= slot.running === running;
+      if (this.counters.recordsWritten - recordsWritten > WRITTEN_MAX)
+        throw mistake(
+          `one call has written more than ${WRITTEN_MAX} records; does a timer repeat for years?`,
+        );
+    }
+    return this.counters.commits > commits;
+  }
+
+  /** Runs the task up to its next checkpoint. True: it has done all that it can. */
+  async #work(task: Task): Promise<boolean> {
+    let recordsLeft = this.#faults?.below(FAULTY.recordsMax) ?? Infinity;
+    for (const isLast of [false, true]) {
+      if (isLast) this.#tellQuiet(task);
+      for (;;) {
+        if (task.run(() => recordsLeft-- > 0) || task.state.isFull) return false;
+        if (!task.isWaiting) break;
+        await (this.#woken = deferred()).promise;
+      }
+    }
+    task.announce();
+    return true;
+  }
+
+  async #drain(task: Task): Promise<Checkpoint | undefined> {
+    for (;;) {
+      const checkpoint = task.checkpoint();
+      if (!task.state.isDraining) return checkpoint;
+      await (this.#woken = deferred()).promise;
+    }
+  }
+
+  #tellQuiet(task: Task): void {
+    const sinceMs = this.#wallMs - this.plan.graph.settings.idleMs;
+    if (sinceMs < this.#startedMs) return;
+    const committed = [...this.topics.values()].flatMap(({ partitions }) => partitions);
+    for (const input of quietInputs(this.plan, [task], sinceMs)) {
+      const { topic, partition } = input.source;
+      const endOffset = this.topic(topic).partition(partition).records.length;
+      input.quiet = { endOffset, sinceMs, peersDelayMs: peersDelayMs(this.plan, topic, committed) };
+    }
+  }
+
+  async #commit(slot: Slot, { task, sources }: Running, checkpoint: Checkpoint): Promise<void> {
+    // A new task repeats its watermark, which must not lead to the next fault for ever.
+    const hasWorked =
+      sources.some(({ position, log }) => position > log.committedOffset) ||
+      checkpoint.counters.recordsWritten > 0;
+    const fault = hasWorked ? this.#faults?.next() : undefined;
+    if (fault !== 'crashesBeforeCommit') {
+      const lastOffsets = checkpoint.lists.map((records) =>
+        records.reduce((_, record) => this.topic(record.topic).append(record), -1),
+      );
+      for (const { log, position } of sources) {
+        log.committedOffset = position;
+        log.metadata = checkpoint.metadata.get(log.topic);
+      }
+      addCounters(this.counters, checkpoint.counters);
+      this.counters.commits++;
+      if (fault !== 'crashesAfterCommit') await checkpoint.apply(lastOffsets);
+    }
+    if (fault === undefined) return;
+    task.state.isOver = true;
+    slot.running = undefined;
+    this.#currentPlan = this.#newPlan();
+    if (fault === 'rebalances')
+      [slot.storage, slot.earlierStorage] = [slot.earlierStorage, slot.storage];
+    if (fault === 'lostStateDirectories') slot.storage = this.#newStorage();
+  }
+
+  async #start({ stageIndex, partition, storage }: Slot): Promise<Running> {
+    const plan = this.#currentPlan;
+    const stage = plan.stages[stageIndex];
+    if (stage === undefined || [...plan.topics.keys()].some((topic) => !this.topics.has(topic)))
+      throw mistake('the function must build the same topology each time, with the same id');
+    const localStore = (changelog: string): LocalStore => storage.open(changelog, partition);
+    for (const changelog of stage.changelogs) {
+      const { records } = this.topic(changelog).partition(partition);
+      const tail = records.slice(localStore(changelog).position()?.offset);
+      const changes = tail.map(({ key, value }) => ({
+        key: String(key),
+        value: value && String(value),
+      }));
+      await localStore(changelog).write(changes, {
+        offset: records.length,
+        currentMs: this.#wallMs,
+      });
+    }
+    const sources = stage.sources.map(
+      ({ topic }) => new MemorySource(this.topic(topic).partition(partition)),
+    );
+    return { sources, task: new Task(plan, { stage, partition, sources, localStore }, this) };
+  }
+
+  #newStorage(): MemoryStorage {
+    return new MemoryStorage(this.#faults && FAULTY.keysInMemoryMax);
+  }
+}

@@ -1,0 +1,233 @@
+import { Buffer } from 'node:buffer';
+import { stringHeaders } from '@relevo/client/headers';
+import { checkNames, unknownName, wholeWithin } from '@relevo/client/options';
+import type { PreparedRecord } from '@relevo/client/producer/prepared-record';
+import type { KeyInput, SourceOptions } from '../api.ts';
+import { StreamsApp } from '../app.ts';
+import { msOf } from '../durations.ts';
+import type { Duration } from '../durations.ts';
+import type { StreamsMetrics } from '../metrics.ts';
+import type { Field } from '../operators/operator.ts';
+import { storesOf } from '../queries.ts';
+import type { OpenStore } from '../queries.ts';
+import { Semaphore } from '../semaphore.ts';
+import { inputTopicsOf } from '../topology/graph.ts';
+import { Plan } from '../topology/plan.ts';
+import { checkedTime, jsonOf, keyText } from '../values.ts';
+import { Faults } from './faults.ts';
+import type { FaultCounts } from './faults.ts';
+import type { LoggedRecord } from './memory-topics.ts';
+import { Simulation } from './simulation.ts';
+
+export interface TestDriverOptions {
+  /** Of all input topics, or by topic. Default: 1. */
+  readonly partitions?: number | Readonly<Record<string, number>>;
+  /** Also runs the topology with faults, and compares the outputs. */
+  readonly seed?: number;
+  /** Where the clock starts. Default: the year 2100, so that no real timestamp is ahead of it. */
+  readonly now?: number | Date;
+}
+
+/** Keys and values are written as the source reads them; bytes are written as they are. */
+export interface TestInput {
+  readonly key?: KeyInput | Uint8Array;
+  readonly value: unknown;
+  /** Default: the driver's clock. */
+  readonly timestamp?: number | Date;
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Default: by the key; without one, partitions take turns. */
+  readonly partition?: number;
+}
+
+export interface TestOutput<Value> {
+  readonly key: string | null;
+  readonly value: Value;
+  readonly timestamp: number;
+  readonly headers: Readonly<Record<string, string | null>>;
+}
+
+const PARTITIONS_MAX = 1_000;
+
+/** Runs an application without a broker, on a virtual clock. A function is called again after each fault, like a new process. */
+export const testDriver = (
+  app: StreamsApp | (() => StreamsApp),
+  options: TestDriverOptions = {},
+): TestDriver => new TestDriver(app, options);
+
+export class TestDriver {
+  readonly store: OpenStore;
+  /** Those of the run with a seed, so far. */
+  readonly faults: Readonly<FaultCounts>;
+  readonly #seed: number | undefined;
+  readonly #clean: Simulation;
+  readonly #faulty: Simulation | undefined;
+  readonly #calls = new Semaphore(1);
+  /** For each output topic: how many records were compared, and read. */
+  readonly #outputs = new Map<string, { compared: number; read: number }>();
+
+  constructor(app: StreamsApp | (() => StreamsApp), options: TestDriverOptions) {
+    checkNames('test driver', options, { partitions: true, seed: true, now: true });
+    const { partitions = 1, seed, now = Date.UTC(2100, 0) } = options;
+    const newPlan = (): Plan => {
+      const graph = StreamsApp.graphOf(typeof app === 'function' ? app() : app);
+      const countOf = (topic: string): number =>
+        wholeWithin(
+          'partitions',
+          typeof partitions === 'object' ? (partitions[topic] ?? 1) : partitions,
+          1,
+          PARTITIONS_MAX,
+        );
+      return new Plan(graph, (topic) =>
+        inputTopicsOf(graph.steps).includes(topic) ? countOf(topic) : undefined,
+      );
+    };
+    const faults = new Faults(wholeWithin('seed', seed ?? 0, 0, Number.MAX_SAFE_INTEGER));
+    this.faults = faults.counts;
+    this.#seed = seed;
+    this.#clean = new Simulation(newPlan, checkedTime('now', now));
+    this.#faulty = seed === undefined ? undefined : new Simulation(newPlan, this.now, faults);
+    this.store = storesOf(this.#clean.plan.graph, async () => this.#clean);
+    for (const [topic, { role }] of this.#clean.plan.topics)
+      if (role === 'output') this.#outputs.set(topic, { compared: 0, read: 0 });
+  }
+
+  /** The virtual clock, ms since 1970. */
+  get now(): number {
+    return this.#clean.wallMs();
+  }
+
+  /** Writes the records, and processes them. Rejects as `app.run` would, or if the run with faults has another output. */
+  send(topic: string, records: TestInput | readonly TestInput[]): Promise<void> {
+    return this.#calls.run(() => {
+      const { steps } = this.#clean.plan.graph;
+      const source = steps.find(({ reads }) => reads?.topic === topic)?.reads;
+      if (source?.kind !== 'input')
+        throw unknownName('the application does not read', topic, inputTopicsOf(steps));
+      for (const record of [records]
+        .flat()
+        .map((input) => this.#prepare(topic, input, source.options))) {
+        for (const simulation of [this.#clean, this.#faulty])
+          simulation?.topic(topic).append(record);
+      }
+      return this.#run(0);
+    });
+  }
+
+  /** Lets time pass without records, so that windows close and timers fire. Rejects like `send`. */
+  advance(duration: Duration): Promise<void> {
+    return this.#calls.run(() => this.#run(msOf('the time to advance', duration)));
+  }
+
+  /** The records since the last call. Without a serializer, a value is parsed if it is JSON, and else text. */
+  read<Value = unknown>(
+    topic: string,
+    { value: values }: Pick<SourceOptions<Value>, 'value'> = {},
+  ): TestOutput<Value>[] {
+    const output = this.#outputs.get(topic);
+    if (output === undefined)
+      throw unknownName('the application does not write', topic, [...this.#outputs.keys()]);
+    const records = this.#clean.topic(topic).records.slice(output.read);
+    output.read += records.length;
+    // The caller's type parameter says what was written.
+    return records.map(
+      (record) =>
+        ({
+          ...outputOf(record),
+          ...(values && { value: values.deserialize(record.value) }),
+        }) as TestOutput<Value>,
+    );
+  }
+
+  metrics(): StreamsMetrics {
+    return Object.assign({ restoreRemaining: 0, lag: [] }, this.#clean.counters);
+  }
+
+  #prepare(topic: string, input: TestInput, options: SourceOptions<unknown>): PreparedRecord {
+    checkNames('record', input, {
+      key: true,
+      value: true,
+      timestamp: true,
+      headers: true,
+      partition: true,
+    });
+    const { key, value, timestamp = this.now, headers = {}, partition } = input;
+    if (partition !== undefined)
+      wholeWithin('partition', partition, 0, this.#clean.topic(topic).partitions.length - 1);
+    return {
+      topic,
+      key: fieldOf(key, options.key, keyText),
+      value: fieldOf(value, options.value, jsonOf),
+      timestamp: checkedTime('a timestamp', timestamp),
+      headers: Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)]),
+      partition,
+      choose: undefined,
+    };
+  }
+
+  async #run(elapsedMs: number): Promise<void> {
+    await this.#clean.run(elapsedMs);
+    if (this.#faulty === undefined) return;
+    await this.#faulty.run(elapsedMs);
+    for (const [topic, output] of this.#outputs) {
+      const expected = this.#clean.topic(topic).records.slice(output.compared);
+      const actual = this.#faulty.topic(topic).records.slice(output.compared);
+      const missing = firstNotIn(expected, actual);
+      const extra = firstNotIn(actual, expected);
+      if (missing ?? extra) {
+        throw new Error(
+          `with the faults of seed ${this.#seed}, topic "${topic}" got ${shown(extra)} in place of ${shown(missing)}; ` +
+            'look for state in variables, for changes to the values that a step gets, and for uses of the real clock or of random numbers',
+        );
+      }
+      output.compared += expected.length;
+    }
+  }
+}
+
+function fieldOf(
+  data: unknown,
+  serializer: object | undefined,
+  plain: (data: unknown) => Field,
+): Field {
+  if (data === null || data === undefined || data instanceof Uint8Array) return data ?? null;
+  return serializer && 'serialize' in serializer && typeof serializer.serialize === 'function'
+    ? serializer.serialize(data)
+    : plain(data);
+}
+
+function outputOf(record: LoggedRecord): TestOutput<unknown> {
+  const { key, value, timestamp } = record;
+  return {
+    key: key && String(key),
+    value: value && parsed(String(value)),
+    timestamp,
+    headers: stringHeaders(record),
+  };
+}
+
+function parsed(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}
+
+const shown = (record: LoggedRecord | undefined): string =>
+  record ? JSON.stringify(outputOf(record)).slice(0, 500) : 'no record';
+
+/** The order is not compared: steps that write to the same topic can overtake each other. */
+function firstNotIn(
+  records: readonly LoggedRecord[],
+  others: readonly LoggedRecord[],
+): LoggedRecord | undefined {
+  const textOf = ({ key, value, timestamp }: LoggedRecord): string =>
+    `${timestamp} ${key?.toString('base64')} ${value?.toString('base64')}`;
+  const counts = new Map<string, number>();
+  for (const text of others.map(textOf)) counts.set(text, (counts.get(text) ?? 0) + 1);
+  return records.find((record) => {
+    const left = counts.get(textOf(record)) ?? 0;
+    counts.set(textOf(record), left - 1);
+    return left === 0;
+  });
+}

@@ -1,0 +1,35 @@
+import { parseDuration } from '@relevo/base/quantities';
+import { invalid } from '@relevo/client/options';
+
+/** A number of ms, or a text such as `'500ms'`, `'10s'`, `'5m'`, `'1h'` or `'7d'`. */
+export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
+
+const DAY_MS = 86_400_000;
+const UNITS = [
+  ['d', DAY_MS],
+  ['h', 3_600_000],
+  ['m', 60_000],
+  ['s', 1_000],
+] as const;
+
+/** Throws INVALID_ARGUMENT. */
+export function msOf(
+  name: string,
+  duration: Duration,
+  minMs = 0,
+  maxMs: number = 36_500 * DAY_MS,
+): number {
+  const ms = typeof duration === 'string' ? parseDuration(duration) : duration;
+  if (ms !== undefined && Number.isInteger(ms) && ms >= minMs && ms <= maxMs) return ms;
+  throw invalid(
+    name,
+    `a duration such as '10s' or '5m', from ${durationText(minMs)} to ${durationText(maxMs)}`,
+    duration,
+  );
+}
+
+/** Exact, and the same for equal durations: stored topologies are compared by it. */
+export function durationText(ms: number): string {
+  const [unit, unitMs] = UNITS.find(([, size]) => ms > 0 && ms % size === 0) ?? ['ms', 1];
+  return `${ms / unitMs}${unit}`;
+}

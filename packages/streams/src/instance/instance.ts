@@ -1,0 +1,338 @@
+/**
+ * One running instance of an application. Its tasks take turns on the event loop. Their checkpoints are committed in one
+ * transaction, while they already work on the next one; then the local stores are written.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { addressOf, memberName } from '@relevo/base/stream-topology';
+import type { Relevo, RelevoError } from '@relevo/client';
+import { callError } from '@relevo/client/errors';
+import { memberFactoryOf } from '@relevo/client/processor/member-factory';
+import type { TransactionalMember } from '@relevo/client/processor/transactional-member';
+import { deferred } from '@relevo/client/waiting';
+import type { KeyLocation } from '../api.ts';
+import { Counters, addCounters } from '../metrics.ts';
+import type { StreamsMetrics } from '../metrics.ts';
+import type { StoreHost } from '../queries.ts';
+import type { LocalStore, Storage } from '../state/local-store.ts';
+import { DEFAULT_LIMITS } from '../task/task-state.ts';
+import type { TaskHost, TopicLimits } from '../task/task-state.ts';
+import type { Task } from '../task/task.ts';
+import { mistake } from '../topology/graph.ts';
+import type { Plan, Stage } from '../topology/plan.ts';
+import { AssignedTask } from './assigned-task.ts';
+import type { Deployment } from './deployment.ts';
+import { Restorer } from './restorer.ts';
+import { purgeRepartitionTopics, watchQuietPartitions } from './upkeep.ts';
+
+/** After this, heartbeats and commits get the event loop. */
+const TURN_MS = 10;
+/** The tasks share this much for what is not in a checkpoint yet. */
+const UNCOMMITTED_BYTES = 12 * 1024 * 1024;
+const TASK_BYTES_MIN = 256 * 1024;
+/** Each task writes its watermark to each partition, so not with every commit. */
+const ANNOUNCE_INTERVAL_MS = 250;
+const POLL_MS = 100;
+const WARN_INTERVAL_MS = 60_000;
+const FAILED_COMMIT_PAUSE_MS = 100;
+
+export class Instance implements TaskHost, StoreHost {
+  readonly plan: Plan;
+  readonly #relevo: Relevo;
+  readonly #topics: Deployment['topics'];
+  readonly #member: TransactionalMember;
+  readonly #restorer: Restorer;
+  readonly #counters = new Counters();
+  /** In the order of their next turns. */
+  readonly #assigned = new Set<AssignedTask>();
+  readonly #warnedMs = new Map<string, number>();
+  readonly #closed = new AbortController();
+  #due = deferred<void>();
+  #committing: Promise<void> = Promise.resolve();
+  /** Resolves when no task that has ended writes to a local store any more. */
+  #endedSettled: Promise<void> = Promise.resolve();
+  #announcedMs = 0;
+  #isAwake = false;
+  #hasJoined = false;
+  #failure: RelevoError | undefined;
+
+  constructor(relevo: Relevo, deployment: Deployment, storage: Storage) {
+    const { plan, topics } = deployment;
+    const { id, address, transactionTimeoutMs } = plan.graph.settings;
+    this.plan = plan;
+    this.#relevo = relevo;
+    this.#topics = topics;
+    this.#restorer = new Restorer(relevo, deployment, storage, this.#counters);
+    const sources = plan.stages.flatMap((stage) => stage.sources);
+    this.#member = memberFactoryOf(relevo)({
+      group: id,
+      // After a restart it has the same place among the members, and so gets the partitions whose state it has.
+      name: memberName(storage.id, address),
+      topics: new Map(
+        sources.map((source) => [
+          source.topic,
+          (source.kind === 'input' && source.options.from) || 'earliest',
+        ]),
+      ),
+      transactionTimeoutMs,
+      onAssigned: () => this.#openTasks(),
+      onRevoked: () => this.#finishRevoked(),
+      onLost: () => this.#end([...this.#assigned]),
+      onData: () => this.wake(),
+      onClosed: (error) => {
+        this.#failure ??= error;
+        this.#closed.abort();
+        this.#due.resolve();
+      },
+    });
+  }
+
+  /** Resolves when it is closed, and does not use its storage any more. */
+  async run(): Promise<void> {
+    const { signal } = this.#closed;
+    // A failure closes the member.
+    this.#member.start().then(
+      () => (this.#hasJoined = true),
+      () => undefined,
+    );
+    const tasks = (): Task[] => [...this.#assigned].flatMap(({ task }) => task ?? []);
+    const deps = {
+      plan: this.plan,
+      admin: this.#relevo.admin,
+      member: this.#member,
+      signal,
+      tasks,
+    };
+    watchQuietPartitions(deps);
+    purgeRepartitionTopics(deps);
+    // Not all that tasks wait for has an event: the end of a partition, for example.
+    const poll = setInterval(() => this.wake(), POLL_MS);
+    const interval = setInterval(
+      () => this.#due.resolve(),
+      this.plan.graph.settings.commitIntervalMs,
+    );
+    for (await this.#due.promise; !signal.aborted; await this.#due.promise) {
+      this.#due = deferred();
+      interval.refresh();
+      this.#committing = this.#commit().catch((error: unknown) => this.#fail(error));
+      await this.#committing;
+    }
+    clearInterval(poll);
+    clearInterval(interval);
+    this.#end([...this.#assigned]);
+    await this.#endedSettled;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  close(): Promise<void> {
+    return this.#member.close();
+  }
+
+  /** Whether it has all partitions that the group has planned for it, and has restored them. */
+  async isReady(): Promise<boolean> {
+    const isRestored = (): boolean =>
+      this.#hasJoined &&
+      this.#failure === undefined &&
+      [...this.#assigned].every(({ task }) => task !== undefined);
+    if (!isRestored()) return false;
+    const group = await this.#relevo.admin
+      .describeGroup(this.plan.graph.settings.id)
+      .catch(() => undefined);
+    const planned = group?.members.find(({ memberId }) => memberId === this.#member.id)?.target;
+    return (
+      group?.state === 'Stable' &&
+      planned?.length === this.#member.assignment().length &&
+      isRestored()
+    );
+  }
+
+  metrics(): StreamsMetrics {
+    const lag = this.#member
+      .assignment()
+      .flatMap(({ topic, partition, lag: records }) =>
+        records === undefined ? [] : { topic, partition, records },
+      );
+    return Object.assign({ restoreRemaining: this.#restorer.remaining, lag }, this.#counters);
+  }
+
+  // ------------------------------------------------------------------------------ for tasks and queries
+
+  wallMs(): number {
+    return Date.now();
+  }
+
+  bytesMax(): number {
+    return Math.max(TASK_BYTES_MIN, UNCOMMITTED_BYTES / this.#assigned.size);
+  }
+
+  limitsOf(topic: string): TopicLimits {
+    return this.#topics.get(topic) ?? DEFAULT_LIMITS;
+  }
+
+  wake(): void {
+    if (this.#isAwake) return;
+    this.#isAwake = true;
+    setImmediate(() => this.#work());
+  }
+
+  warn(event: string, fields: { readonly step: string }): void {
+    const name = event + fields.step;
+    if (Date.now() - (this.#warnedMs.get(name) ?? 0) < WARN_INTERVAL_MS) return;
+    this.#warnedMs.set(name, Date.now());
+    this.#member.logger.warn(event, fields);
+  }
+
+  partitionsOf(stage: Stage): readonly number[] {
+    return [...this.#assigned]
+      .flatMap((each) => (each.stage === stage ? each.partition : []))
+      .sort((a, b) => a - b);
+  }
+
+  currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined {
+    const isCurrent = this.#member.mayRead() && this.#find(stage, partition)?.task !== undefined;
+    return isCurrent ? this.#restorer.localStore(changelog, partition) : undefined;
+  }
+
+  async locate(stage: Stage, partition: number): Promise<KeyLocation> {
+    const { id, address } = this.plan.graph.settings;
+    if (this.#find(stage, partition))
+      return { partition, isLocal: true, address: address || undefined };
+    const { members } = await this.#relevo.admin.describeGroup(id);
+    const owner = members.find(({ owned }) =>
+      owned.some((each) => each.topic === stage.sources[0]?.topic && each.partition === partition),
+    );
+    return {
+      partition,
+      isLocal: owner?.memberId === this.#member.id,
+      address: owner && addressOf(owner.memberId),
+    };
+  }
+
+  // ---------------------------------------------------------------------------------- work and commits
+
+  #work(): void {
+    this.#isAwake = false;
+    if (!this.#member.mayRead()) return;
+    const endMs = performance.now() + TURN_MS;
+    const mayGoOn = (): boolean => performance.now() < endMs;
+    try {
+      for (const assigned of [...this.#assigned]) {
+        const { task } = assigned;
+        if (task === undefined) continue;
+        this.#assigned.delete(assigned);
+        this.#assigned.add(assigned);
+        const hasMore = !assigned.isRevoked && task.run(mayGoOn);
+        if (task.needsCheckpoint) this.#due.resolve();
+        if (hasMore) return this.wake();
+      }
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  async #commit(): Promise<void> {
+    const mustAnnounce = performance.now() - this.#announcedMs >= ANNOUNCE_INTERVAL_MS;
+    if (mustAnnounce) this.#announcedMs = performance.now();
+    const finished: AssignedTask[] = [];
+    const taken = [...this.#assigned].flatMap((assigned) => {
+      const { task, isRevoked, sources } = assigned;
+      if (task === undefined) return [];
+      if (mustAnnounce && !isRevoked) task.announce();
+      const checkpoint = task.checkpoint();
+      if (isRevoked && !task.state.isDraining) finished.push(assigned);
+      if (checkpoint === undefined) return [];
+      // All its offsets, also unchanged ones: the group's coordinator fences a former owner by them.
+      const progress = sources.map((source) =>
+        source.progress(checkpoint.metadata.get(source.topic) ?? ''),
+      );
+      return { assigned, checkpoint, progress };
+    });
+    this.wake();
+    if (taken.length > 0 || this.#member.isUnsettled) {
+      const lastOffsets = await this.#member.commit(
+        taken.flatMap(({ checkpoint }) => checkpoint.lists),
+        taken.flatMap(({ progress }) => progress),
+      );
+      if (lastOffsets === undefined) {
+        this.#counters.commitsFailed++;
+        this.#end(taken.map(({ assigned }) => assigned));
+        await sleep(FAILED_COMMIT_PAUSE_MS);
+      } else {
+        const rest = [...lastOffsets];
+        await Promise.all(
+          taken.map(({ checkpoint }) => checkpoint.apply(rest.splice(0, checkpoint.lists.length))),
+        );
+        for (const { checkpoint } of taken) addCounters(this.#counters, checkpoint.counters);
+        this.#counters.commits++;
+      }
+    }
+    this.#end(finished);
+  }
+
+  // ---------------------------------------------------------------------------------------- assignment
+
+  /** A task begins when this instance has its partition of all topics of the stage. */
+  #openTasks(): void {
+    if (this.#failure !== undefined) return;
+    const owned = this.#member.assignment();
+    for (const stage of this.plan.stages) {
+      const ofStage = owned.filter(({ topic }) =>
+        stage.sources.some((source) => source.topic === topic),
+      );
+      for (const { topic, partition } of ofStage) {
+        if (
+          partition >= stage.partitions &&
+          (stage.changelogs.length > 0 || stage.sources.length > 1)
+        ) {
+          return this.#fail(
+            mistake(
+              `partitions were added to "${topic}", so its keys have moved; read it with { repartition: true }`,
+            ),
+          );
+        }
+        const sources = ofStage.filter((each) => each.partition === partition);
+        if (sources.length < stage.sources.length || this.#find(stage, partition)) continue;
+        const assigned = new AssignedTask(stage, partition, sources);
+        this.#assigned.add(assigned);
+        assigned.opened = this.#endedSettled
+          .then(() => assigned.open(this.plan, this.#restorer, this))
+          .catch((error: unknown) => this.#fail(error));
+      }
+    }
+  }
+
+  async #finishRevoked(): Promise<void> {
+    const revoked = [...this.#assigned].filter(({ isRevoked }) => isRevoked);
+    this.#end(revoked.filter(({ task }) => task === undefined));
+    this.#due.resolve();
+    await Promise.all(revoked.map(({ ended }) => ended));
+  }
+
+  /** Drops what the tasks have not committed. Those whose partitions are still here begin again. */
+  #end(tasks: readonly AssignedTask[]): void {
+    const ended = tasks.filter((assigned) => this.#assigned.delete(assigned));
+    if (ended.length === 0) return;
+    for (const assigned of ended) {
+      const { task, sources, stage, partition, isRevoked } = assigned;
+      assigned.end();
+      if (task !== undefined) this.#member.rewind(sources);
+      if (isRevoked)
+        for (const changelog of stage.changelogs) this.#restorer.release(changelog, partition);
+    }
+    this.#endedSettled = Promise.all([
+      this.#endedSettled,
+      this.#committing,
+      ...ended.map(({ opened }) => opened),
+    ]).then(() => undefined);
+    this.#openTasks();
+  }
+
+  #find(stage: Stage, partition: number): AssignedTask | undefined {
+    return [...this.#assigned].find((each) => each.stage === stage && each.partition === partition);
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= callError('the application failed', error);
+    void this.#member.close();
+    this.#end([...this.#assigned]);
+  }
+}

@@ -1,0 +1,125 @@
+/**
+ * Brings local stores up to the end of their changelogs. It must begin after the task's committed offsets are known: by then,
+ * every transaction of an earlier owner is decided, or can no longer commit.
+ */
+import { assert } from '@relevo/base/assert';
+import type { Relevo } from '@relevo/client';
+import { RelevoError } from '@relevo/client/errors';
+import { string } from '@relevo/client/serializers';
+import type { Counters } from '../metrics.ts';
+import { Semaphore } from '../semaphore.ts';
+import type { Change, ChangelogPosition, LocalStore, Storage } from '../state/local-store.ts';
+import type { DeployedTopic, Deployment } from './deployment.ts';
+
+const AT_ONCE_MAX = 4;
+const BUFFER_BYTES = 4 * 1024 * 1024;
+/** Of the changes in one write, with `CHANGE_BYTES` added for each. */
+const WRITE_BYTES = 2 * 1024 * 1024;
+const CHANGE_BYTES = 100;
+
+interface Restore {
+  readonly topic: string;
+  readonly partition: number;
+  readonly until: number;
+  position: ChangelogPosition;
+}
+
+export class Restorer {
+  readonly #relevo: Relevo;
+  readonly #topics: Deployment['topics'];
+  readonly #storage: Storage;
+  readonly #counters: Counters;
+  readonly #turns = new Semaphore(AT_ONCE_MAX);
+  readonly #running = new Set<Restore>();
+
+  constructor(relevo: Relevo, { topics }: Deployment, storage: Storage, counters: Counters) {
+    this.#relevo = relevo;
+    this.#topics = topics;
+    this.#storage = storage;
+    this.#counters = counters;
+  }
+
+  get remaining(): number {
+    return [...this.#running].reduce(
+      (sum, { until, position }) => sum + until - position.offset,
+      0,
+    );
+  }
+
+  localStore(changelog: string, partition: number): LocalStore {
+    return this.#storage.open(this.#topic(changelog).id, partition);
+  }
+
+  release(changelog: string, partition: number): void {
+    this.#storage.release(this.#topic(changelog).id, partition);
+  }
+
+  async restore(topic: string, partition: number, signal: AbortSignal): Promise<void> {
+    const store = this.localStore(topic, partition);
+    const startedMs = Date.now();
+    const [end] = await this.#relevo.admin.listOffsets({ topic, partitions: [partition], signal });
+    assert(end !== undefined, 'the partition that was asked for has an end');
+    const until = end.offset;
+    let position = store.position();
+    // Compaction drops old tombstones. The last offset of a changelog is always the marker of a transaction.
+    const mayMissDeletions = ({ offset, currentMs }: ChangelogPosition): boolean =>
+      offset + 1 < until && startedMs - currentMs > this.#topic(topic).tombstoneRetentionMs / 2;
+    if (position === undefined || position.offset > until || mayMissDeletions(position)) {
+      await store.clear();
+      position = { offset: 0, currentMs: startedMs };
+    }
+    const restore = { topic, partition, until, position };
+    this.#running.add(restore);
+    try {
+      const rest =
+        position.offset < until
+          ? await this.#turns.run(() => this.#read(restore, store, signal))
+          : [];
+      await store.write(rest, { offset: until, currentMs: startedMs });
+    } finally {
+      this.#running.delete(restore);
+    }
+  }
+
+  /** Returns the last changes, which are not written yet. */
+  async #read(restore: Restore, store: LocalStore, signal: AbortSignal): Promise<Change[]> {
+    const {
+      topic,
+      partition,
+      until,
+      position: { offset, currentMs },
+    } = restore;
+    const partitions = [{ topic, partition, from: { offset }, until }];
+    const consumer = this.#relevo.consumer({
+      partitions,
+      key: string,
+      value: string,
+      bufferBytes: BUFFER_BYTES,
+      signal,
+    });
+    let changes: Change[] = [];
+    let bytes = 0;
+    for await (const records of consumer.batches()) {
+      this.#counters.recordsRestored += records.length;
+      for (const { key, value, offset: at } of records) {
+        changes.push({ key: key ?? '', value });
+        bytes += CHANGE_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
+        if (bytes < WRITE_BYTES) continue;
+        restore.position = { offset: at + 1, currentMs };
+        await store.write(changes, restore.position);
+        changes = [];
+        bytes = 0;
+      }
+    }
+    // The loop also ends when the client is closed.
+    if (consumer.position(restore) !== until)
+      throw new RelevoError('CLOSED', 'the client is closed');
+    return changes;
+  }
+
+  #topic(changelog: string): DeployedTopic {
+    const topic = this.#topics.get(changelog);
+    assert(topic !== undefined, 'each changelog is deployed');
+    return topic;
+  }
+}

@@ -1,0 +1,112 @@
+/** What an instance does from time to time. Failures are harmless: the next round tries again. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '@relevo/base/errors';
+import type { Admin } from '@relevo/client';
+import type { TransactionalMember } from '@relevo/client/processor/transactional-member';
+import { peersDelayMs, quietInputs } from '../task/quiet.ts';
+import type { CommittedMetadata } from '../task/quiet.ts';
+import type { Task } from '../task/task.ts';
+import type { Plan } from '../topology/plan.ts';
+
+export interface UpkeepDeps {
+  readonly plan: Plan;
+  readonly admin: Admin;
+  readonly member: TransactionalMember;
+  readonly signal: AbortSignal;
+  tasks(): readonly Task[];
+}
+
+const QUIET_INTERVAL_MAX_MS = 1_000;
+/** A longer pause between two rounds means that the cluster or this process stood still. */
+const OUTAGE_MS = 3_000;
+const PURGE_INTERVAL_MS = 30_000;
+
+/**
+ * Lets the time of quiet partitions go on. The delays of the others are read a round before the leader confirms the end of
+ * the partition, so it has nothing unread that was written before their records. After an outage producers may still hold
+ * records, so the wait begins anew.
+ */
+export function watchQuietPartitions(deps: UpkeepDeps): void {
+  const { plan, admin, member, signal } = deps;
+  const { idleMs } = plan.graph.settings;
+  if (idleMs === Infinity || plan.timePeers.size === 0) return;
+  let committed: readonly CommittedMetadata[] = [];
+  let answeredMs = Date.now();
+  let healthySinceMs = answeredMs;
+  void repeat(
+    deps,
+    Math.min(QUIET_INTERVAL_MAX_MS, idleMs / 2),
+    'could not look for quiet partitions',
+    async () => {
+      const sinceMs = Date.now() - idleMs;
+      const inputs = quietInputs(plan, deps.tasks(), sinceMs);
+      for (const topic of new Set(inputs.map(({ source }) => source.topic))) {
+        const own = new Map(
+          inputs
+            .filter(({ source }) => source.topic === topic)
+            .map((input) => [input.source.partition, input]),
+        );
+        const ends = await admin.listOffsets({
+          topic,
+          partitions: [...own.keys()],
+          signal,
+          timeoutMs: OUTAGE_MS,
+        });
+        if (Date.now() - answeredMs > OUTAGE_MS) healthySinceMs = Date.now();
+        if (healthySinceMs > sinceMs) continue;
+        const delayMs = peersDelayMs(plan, topic, committed);
+        for (const { partition, offset: endOffset } of ends) {
+          const input = own.get(partition);
+          if (input !== undefined) input.quiet = { endOffset, sinceMs, peersDelayMs: delayMs };
+        }
+      }
+      answeredMs = Date.now();
+      committed = inputs.length > 0 ? await member.groupOffsets() : [];
+    },
+  );
+}
+
+/** Deletes the records of repartition topics below the committed offsets. */
+export function purgeRepartitionTopics(deps: UpkeepDeps): void {
+  const { plan, admin, member, signal } = deps;
+  const purged = new Map<string, number>();
+  void repeat(
+    deps,
+    PURGE_INTERVAL_MS,
+    'could not delete the read records of a repartition topic',
+    async () => {
+      const own = member
+        .assignment()
+        .filter(({ topic }) => plan.topics.get(topic)?.role === 'repartition');
+      if (own.length === 0) return;
+      for (const { topic, partition, offset } of await member.groupOffsets()) {
+        const name = `${topic}-${partition}`;
+        if (
+          purged.get(name) === offset ||
+          !own.some((each) => each.topic === topic && each.partition === partition)
+        )
+          continue;
+        await admin.deleteRecords({ topic, partitions: [partition], before: offset, signal });
+        purged.set(name, offset);
+      }
+    },
+  );
+}
+
+async function repeat(
+  { member, signal }: UpkeepDeps,
+  intervalMs: number,
+  failure: string,
+  round: () => Promise<void>,
+): Promise<void> {
+  for (let failedInARow = 0; !signal.aborted;) {
+    try {
+      await sleep(intervalMs, undefined, { signal });
+      await round();
+      failedInARow = 0;
+    } catch (error) {
+      if (!signal.aborted && failedInARow++ % 100 === 1)
+        member.logger.warn(failure, { why: messageOf(error) });
+    }
+  }
+}

@@ -1,0 +1,95 @@
+/** An operator is one step of the topology in one task. */
+import type { DeadLetter } from '@relevo/client/consumer/dead-letters';
+import type { RecordInfo } from '../api.ts';
+import type { Store } from '../state/store.ts';
+import type { Timers } from '../state/timers.ts';
+
+export interface Event<Key = string | null> extends RecordInfo<Key> {
+  readonly value: unknown;
+  /** The time of its input partition when it was read. This decides whether it is late. */
+  readonly partitionTimeMs: number;
+  /** The input record that it was made from, in this task. */
+  readonly origin: Omit<DeadLetter, 'error'> | undefined;
+}
+
+export interface Operator {
+  /** `side`: the index of the input. What this throws follows the policy for errors. */
+  onEvent(event: Event, side: number): void;
+  /** The timer's entry has been deleted; `value` was its value. */
+  onTimer?(timeMs: number, name: string, value: unknown): void;
+  /** Timers fire when the watermark is so far past them. Default: 0. */
+  readonly graceMs?: number;
+  /** Default: the watermark is passed on, less `graceMs`. That is also what this gets. */
+  onWatermark?(timeMs: number): void;
+  /** Of a table: the current row. */
+  lookUp?(key: string): unknown;
+}
+
+export interface OperatorContext {
+  readonly store: Store;
+  readonly timers: Timers;
+  /** All partitions that feed this step have reached this time. */
+  readonly watermarkMs: number;
+  readonly task: TaskContext;
+  emit(event: Event): void;
+  /** To only one of the following steps. */
+  emitTo(index: number, event: Event): void;
+  emitWatermark(timeMs: number): void;
+  /** The current row of the input table. */
+  lookUp(side: number, key: string): unknown;
+  /** Counts the event if it has no key. */
+  hasKey(event: Event): event is Event<string>;
+  late(event: Event): void;
+  /** Applies the policy for errors. */
+  failed(event: Event, error: unknown): void;
+}
+
+export type Field = string | Uint8Array | null;
+
+export interface TaskContext {
+  /** Nothing more of it will be committed. */
+  readonly isOver: boolean;
+  /** Throws if the topic would refuse the record. */
+  write(topic: string, key: Field, value: Field, record: Omit<RecordInfo, 'key'>): void;
+  repartition(topic: string, event: Event, watermarkMs: number): void;
+  /** Changes the number of events in asynchronous steps, and of such steps that take no more. */
+  inFlight(events: number, fullSteps: number): void;
+}
+
+export type CreateOperator = (context: OperatorContext) => Operator;
+export type EventHandler<Result = unknown> = (value: unknown, record: RecordInfo) => Result;
+
+/** How queries read the entries of an operator's store. */
+export interface StoreLayout {
+  get(read: (storeKey: string) => unknown, key: string, timeMs: number): unknown;
+  entries(storeKey: string, value: unknown): readonly (readonly [key: string, value: unknown])[];
+}
+
+export const NO_HEADERS: Event['headers'] = [];
+export const NO_TIME = -1;
+
+export const withValue = (
+  { key, timestamp, headers, partitionTimeMs, origin }: Event,
+  value: unknown,
+): Event => ({ key, value, timestamp, headers, partitionTimeMs, origin });
+
+/** An event that stands for no single input record. */
+export const result = (
+  key: string | null,
+  value: unknown,
+  timestamp: number,
+  partitionTimeMs: number = NO_TIME,
+): Event => ({ key, value, timestamp, headers: NO_HEADERS, partitionTimeMs, origin: undefined });
+
+/** The time by which an event is late or not. */
+export const timeOf = (event: Event, context: OperatorContext): number =>
+  Math.max(event.partitionTimeMs, context.watermarkMs);
+
+/** A promise would pass every filter, and be written as `{}`. */
+export function synchronous<Result>(value: Result): Result {
+  if (!(value instanceof Promise)) return value;
+  value.catch(() => undefined);
+  throw new TypeError(
+    'the function returned a promise; only mapAsync takes asynchronous functions',
+  );
+}

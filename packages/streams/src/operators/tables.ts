@@ -1,0 +1,91 @@
+/**
+ * A table emits each change of a row, with null for a deletion, and looks rows up. Only the first table of a chain has a
+ * store, with the rows under their keys; the others compute their rows from it.
+ */
+import type { Aggregation, Combine } from './aggregation.ts';
+import { result, synchronous, withValue } from './operator.ts';
+import type { CreateOperator, StoreLayout } from './operator.ts';
+
+export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
+export type RowHandler = (value: unknown, row: { readonly key: string }) => unknown;
+
+/** Whether a join has a result for this side's record when the other side has none. */
+export const keepsUnmatched = (kind: JoinKind, side: number): boolean =>
+  kind === 'outerJoin' || (kind === 'leftJoin' && side === 0);
+
+export const TABLE_LAYOUT: StoreLayout = {
+  get: (read, key) => read(key),
+  entries: (key, value) => [[key, value]],
+};
+
+/** Without an aggregation, a row is the last value. */
+export const storedTable =
+  (aggregation?: Aggregation): CreateOperator =>
+  (context) => ({
+    lookUp: (key) => context.store.get(key),
+    onEvent(event) {
+      if (!context.hasKey(event)) return;
+      const { key, timestamp, partitionTimeMs } = event;
+      const row =
+        (aggregation ? aggregation.add(context.store.get(key), event) : event.value) ?? null;
+      context.store.set(key, row ?? undefined);
+      context.emit(
+        aggregation ? result(key, row, timestamp, partitionTimeMs) : withValue(event, row),
+      );
+    },
+  });
+
+export const mappedTable =
+  (map: RowHandler): CreateOperator =>
+  (context) => {
+    const rowOf = (key: string, value: unknown): unknown =>
+      value === undefined ? undefined : (synchronous(map(value, { key })) ?? undefined);
+    return {
+      lookUp: (key) => rowOf(key, context.lookUp(0, key)),
+      onEvent(event) {
+        if (context.hasKey(event))
+          context.emit(withValue(event, rowOf(event.key, event.value ?? undefined) ?? null));
+      },
+    };
+  };
+
+/** `isSelfJoin`: both sides come from one store, so they can lose their rows at the same time. */
+export const joinedTables =
+  (kind: JoinKind, join: Combine, isSelfJoin: boolean): CreateOperator =>
+  (context) => {
+    const rowOf = (left: unknown, right: unknown): unknown => {
+      const exists =
+        left === undefined
+          ? right !== undefined && keepsUnmatched(kind, 1)
+          : right !== undefined || keepsUnmatched(kind, 0);
+      return exists ? (synchronous(join(left, right)) ?? undefined) : undefined;
+    };
+    return {
+      lookUp: (key) => rowOf(context.lookUp(0, key), context.lookUp(1, key)),
+      onEvent(event, side) {
+        if (!context.hasKey(event)) return;
+        const own = event.value ?? undefined;
+        const other = context.lookUp(1 - side, event.key);
+        if (
+          other === undefined &&
+          !keepsUnmatched(kind, side) &&
+          !(isSelfJoin && own === undefined)
+        )
+          return;
+        context.emit(
+          withValue(event, (side === 0 ? rowOf(own, other) : rowOf(other, own)) ?? null),
+        );
+      },
+    };
+  };
+
+export const lookupJoin =
+  (kind: JoinKind, join: Combine): CreateOperator =>
+  (context) => ({
+    onEvent(event) {
+      if (kind === 'join' && !context.hasKey(event)) return;
+      const row = event.key === null ? undefined : context.lookUp(1, event.key);
+      if (row !== undefined || kind !== 'join')
+        context.emit(withValue(event, synchronous(join(event.value, row))));
+    },
+  });

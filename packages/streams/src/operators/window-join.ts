@@ -1,0 +1,160 @@
+/**
+ * Joins two streams. Time is cut into buckets as wide as the window, so a record finds its partners in two of them, without
+ * a scan of the store. SIDE is 0 for left and 1 for right.
+ *
+ *   SIDE INDEX : BUCKET : KEY    a record
+ *   timer `b` KEY                how many records each side has in the bucket; it fires when no partner can come any more
+ *   timer SIDE INDEX : KEY       this record has no partner yet; it fires when its window closes
+ *
+ * A partner counts against "no match" only if it came before the window closed, by the time of the partner's partition.
+ * So the results do not depend on which side is read first.
+ */
+import { assert } from '@relevo/base/assert';
+import { timerKey } from '../state/timers.ts';
+import type { JoinWindow } from '../windows.ts';
+import type { Combine } from './aggregation.ts';
+import { result, synchronous, timeOf } from './operator.ts';
+import type { Event, Operator, OperatorContext } from './operator.ts';
+import { keepsUnmatched } from './tables.ts';
+import type { JoinKind } from './tables.ts';
+
+type Stored = readonly [timestamp: number, partitionTimeMs: number, value: unknown];
+type Counts = readonly number[];
+
+const EMPTY: Counts = [0, 0];
+/** For each side and firing, so that a hot key does not make one huge transaction. */
+const DELETIONS_MAX = 1_000;
+
+export class WindowJoin implements Operator {
+  readonly graceMs: number;
+  readonly #context: OperatorContext;
+  readonly #kind: JoinKind;
+  readonly #window: JoinWindow;
+  readonly #join: Combine;
+  readonly #bucketMs: number;
+
+  constructor(context: OperatorContext, kind: JoinKind, window: JoinWindow, join: Combine) {
+    this.graceMs = window.graceMs;
+    this.#context = context;
+    this.#kind = kind;
+    this.#window = window;
+    this.#join = join;
+    this.#bucketMs = window.beforeMs + window.afterMs + 1;
+  }
+
+  onEvent(event: Event, side: number): void {
+    const context = this.#context;
+    const { timestamp, value } = event;
+    const isKept = keepsUnmatched(this.#kind, side);
+    if (isKept && event.key === null) return this.#emit(event, side, undefined);
+    if (!context.hasKey(event)) return;
+    const { key } = event;
+    const timeMs = timeOf(event, context);
+    if (!this.#isOpen(side, timestamp, timeMs)) return context.late(event);
+    const index = this.#add(side, key, [timestamp, timeMs, value]);
+    const other = 1 - side;
+    let isMatched = false;
+    for (const [at, [itsTimestamp, itsTimeMs, itsValue]] of this.#partners(side, key, timestamp)) {
+      isMatched ||= this.#isOpen(side, timestamp, itsTimeMs);
+      if (keepsUnmatched(this.#kind, other) && this.#isOpen(other, itsTimestamp, timeMs)) {
+        context.store.set(this.#unmatchedKey(other, at, key, itsTimestamp), undefined);
+      }
+      this.#emit(result(key, value, Math.max(timestamp, itsTimestamp)), side, itsValue);
+    }
+    if (isKept && !isMatched)
+      context.timers.set(this.#unmatchedKey(side, index, key, timestamp), index);
+  }
+
+  onTimer(timeMs: number, name: string, value: unknown): void {
+    if (Array.isArray(value))
+      return this.#expire(timeMs / this.#bucketMs - 2, name.slice(1), value);
+    const side = Number(name[0]);
+    const key = name.slice(name.indexOf(':') + 1);
+    const timestamp = timeMs - this.#reachMs(side) - 1;
+    const [, , own] = this.#read(side, Number(value), this.#bucketOf(timestamp), key);
+    this.#emit(result(key, own, timestamp), side, undefined);
+  }
+
+  /** Results can still come for all records whose windows are open. */
+  onWatermark(timeMs: number): void {
+    this.#context.emitWatermark(timeMs - Math.max(this.#window.beforeMs, this.#window.afterMs));
+  }
+
+  #add(side: number, key: string, record: Stored): number {
+    const { store, timers } = this.#context;
+    const bucket = this.#bucketOf(record[0]);
+    const entry = this.#bucketKey(bucket, key);
+    const counts = store.get<Counts>(entry) ?? EMPTY;
+    const index = counts[side] ?? 0;
+    store.set(recordKey(side, index, bucket, key), record);
+    timers.set(entry, counts.with(side, index + 1));
+    return index;
+  }
+
+  /** With their indexes, in the order of their timestamps. */
+  #partners(side: number, key: string, timestamp: number): (readonly [number, Stored])[] {
+    const other = 1 - side;
+    const fromMs = Math.max(0, timestamp - this.#reachMs(other));
+    const toMs = timestamp + this.#reachMs(side);
+    const found: (readonly [number, Stored])[] = [];
+    for (let bucket = this.#bucketOf(fromMs); bucket <= this.#bucketOf(toMs); bucket++) {
+      const count = this.#context.store.get<Counts>(this.#bucketKey(bucket, key))?.[other] ?? 0;
+      for (let index = 0; index < count; index++) {
+        const record = this.#read(other, index, bucket, key);
+        if (record[0] >= fromMs && record[0] <= toMs) found.push([index, record]);
+      }
+    }
+    return found.sort(([, [a]], [, [b]]) => a - b);
+  }
+
+  #expire(bucket: number, key: string, counts: Counts): void {
+    const { store, timers } = this.#context;
+    const left = counts.map((count, side) => {
+      const kept = Math.max(0, count - DELETIONS_MAX);
+      for (let index = kept; index < count; index++)
+        store.set(recordKey(side, index, bucket, key), undefined);
+      return kept;
+    });
+    if (left.some((count) => count > 0)) timers.set(this.#bucketKey(bucket, key), left);
+  }
+
+  /** A pair that fails does not keep its records from other pairs. */
+  #emit({ key, value, timestamp }: Event, side: number, partner: unknown): void {
+    const pair = side === 0 ? ([value, partner] as const) : ([partner, value] as const);
+    try {
+      this.#context.emit(result(key, synchronous(this.#join(...pair)), timestamp));
+    } catch (error) {
+      this.#context.failed(result(key, pair, timestamp), error);
+    }
+  }
+
+  #read(side: number, index: number, bucket: number, key: string): Stored {
+    const record = this.#context.store.get<Stored>(recordKey(side, index, bucket, key));
+    assert(record !== undefined, 'a bucket has all the records that it counts');
+    return record;
+  }
+
+  /** How much later than a record of this side its partner may be. */
+  #reachMs(side: number): number {
+    return side === 0 ? this.#window.afterMs : this.#window.beforeMs;
+  }
+
+  #isOpen(side: number, timestamp: number, timeMs: number): boolean {
+    return timeMs <= timestamp + this.#reachMs(side) + this.graceMs;
+  }
+
+  #bucketOf(timestamp: number): number {
+    return Math.floor(timestamp / this.#bucketMs);
+  }
+
+  #bucketKey(bucket: number, key: string): string {
+    return timerKey((bucket + 2) * this.#bucketMs, `b${key}`);
+  }
+
+  #unmatchedKey(side: number, index: number, key: string, timestamp: number): string {
+    return timerKey(timestamp + this.#reachMs(side) + 1, `${side}${index}:${key}`);
+  }
+}
+
+const recordKey = (side: number, index: number, bucket: number, key: string): string =>
+  `${side}${index}:${bucket}:${key}`;

@@ -1,0 +1,85 @@
+import { checkNames, invalid, list, oneOf, text } from '@relevo/client/options';
+import type { NamesOf } from '@relevo/client/options';
+import { msOf } from './durations.ts';
+import type { Duration } from './durations.ts';
+
+export type ErrorPolicy = 'stop' | 'skip' | { readonly deadLetterTopic: string };
+
+export interface StreamsOptions {
+  /** Instances with the same id share the work. It names their group, and begins the names of internal topics. */
+  readonly id: string;
+  /** For a record that cannot be decoded or written, or makes a function throw. Default: stop. */
+  readonly onError?: ErrorPolicy;
+  /** With `memory`, each start reads the whole changelog. Default: disk. */
+  readonly state?: 'disk' | 'memory';
+  /** Instances can share it. Default: `relevo-state` in the working directory. */
+  readonly stateDir?: string;
+  /** Results become visible this often, 1 ms to 1 h. Default: 100 ms. */
+  readonly commitInterval?: Duration;
+  /** How long one commit may take, 100 ms to 15 m. Default: 10 s. */
+  readonly transactionTimeout?: Duration;
+  /** After this long without records, a partition's time goes on by itself. False: never. Default: 10 s. */
+  readonly idle?: Duration | false;
+  /** One record alone does not move time further than this. Default: 1 h. */
+  readonly timeJumpMax?: Duration;
+  /** How others reach this instance, for `locate`: for example `http://10.0.0.7:3000`. */
+  readonly address?: string;
+  /** Names of stores that earlier versions of the topology had, and that are not needed any more. */
+  readonly retired?: readonly string[];
+}
+
+export interface Settings extends Required<
+  Pick<StreamsOptions, 'id' | 'onError' | 'state' | 'stateDir' | 'address' | 'retired'>
+> {
+  readonly commitIntervalMs: number;
+  readonly transactionTimeoutMs: number;
+  readonly idleMs: number;
+  readonly timeJumpMaxMs: number;
+}
+
+const NAMES: NamesOf<StreamsOptions> = {
+  id: true,
+  onError: true,
+  state: true,
+  stateDir: true,
+  commitInterval: true,
+  transactionTimeout: true,
+  idle: true,
+  timeJumpMax: true,
+  address: true,
+  retired: true,
+};
+
+/** Throws INVALID_ARGUMENT. */
+export function settingsOf(options: StreamsOptions): Settings {
+  checkNames('stream application', options, NAMES);
+  const { id, onError = 'stop', idle = '10s', address = '' } = options;
+  // Without dots, the internal topics of two applications cannot have the same name.
+  if (!/^[\w-]{1,100}$/.test(text('id', id)))
+    throw invalid('id', 'up to 100 letters, digits, _ and -', id);
+  if (typeof address !== 'string' || !/^[\w.:/[\]%-]{0,100}$/.test(address))
+    throw invalid(
+      'address',
+      'a URL or host:port of up to 100 characters, without a login',
+      address,
+    );
+  if (onError !== 'stop' && onError !== 'skip' && typeof onError?.deadLetterTopic !== 'string')
+    throw invalid('onError', "'stop', 'skip' or { deadLetterTopic }", onError);
+  return {
+    id,
+    onError,
+    address,
+    state: oneOf('state', options.state ?? 'disk', ['disk', 'memory']),
+    stateDir: text('stateDir', options.stateDir ?? 'relevo-state'),
+    commitIntervalMs: msOf('commitInterval', options.commitInterval ?? 100, 1, 3_600_000),
+    transactionTimeoutMs: msOf(
+      'transactionTimeout',
+      options.transactionTimeout ?? '10s',
+      100,
+      900_000,
+    ),
+    idleMs: idle === false ? Infinity : msOf('idle', idle, 100),
+    timeJumpMaxMs: msOf('timeJumpMax', options.timeJumpMax ?? '1h', 1_000),
+    retired: list('retired', options.retired ?? []),
+  };
+}

@@ -1,0 +1,145 @@
+/**
+ * All stores of an instance in one LevelDB, so that they share its memory and its syncs. An instance takes the first of the
+ * folders 0, 1, … that no other has locked.
+ *
+ *   !id                         the id of the storage
+ *   #CHANGELOG/PARTITION        the position, as JSON
+ *   .CHANGELOG/PARTITION/KEY    an entry
+ */
+import { randomUUID } from 'node:crypto';
+import { resolve } from 'node:path';
+import { messageOf } from '@relevo/base/errors';
+import { RelevoError } from '@relevo/client/errors';
+import { ClassicLevel } from 'classic-level';
+import type { Change, ChangelogPosition, KeyRange, LocalStore, Storage } from './local-store.ts';
+
+const INSTANCES_MAX = 1_000;
+const KEYS_IN_MEMORY_MAX = 20_000;
+const DURABLE = { sync: true };
+
+/** Also deletes the stores of changelogs that are not in `changelogIds`. */
+export async function openDiskStorage(
+  directory: string,
+  changelogIds: readonly string[],
+): Promise<Storage> {
+  const db = await openFirstFree(directory);
+  try {
+    const id = db.getSync('!id') ?? randomUUID().slice(0, 8);
+    await db.put('!id', id);
+    for (const key of await db.keys({ gt: '#', lt: '$' }).all()) {
+      if (!changelogIds.some((each) => key.startsWith(`#${each}/`)))
+        await new DiskStore(db, key.slice(1)).clear();
+    }
+    return {
+      id,
+      open: (changelogId, partition) => new DiskStore(db, `${changelogId}/${partition}`),
+      // If the partition comes back, only the changes since then are read.
+      release: () => undefined,
+      close: () => db.close(),
+    };
+  } catch (cause) {
+    await db.close();
+    throw storageError(db, cause);
+  }
+}
+
+async function openFirstFree(directory: string): Promise<ClassicLevel> {
+  for (let folder = 0; ; folder++) {
+    const db = new ClassicLevel(resolve(directory, String(folder)));
+    try {
+      await db.open();
+      return db;
+    } catch (error) {
+      const cause = error instanceof Error ? (error.cause ?? error) : error;
+      const isLocked = Reflect.get(Object(cause), 'code') === 'LEVEL_LOCKED';
+      if (!isLocked || folder === INSTANCES_MAX) throw storageError(db, cause);
+    }
+  }
+}
+
+const storageError = ({ location }: ClassicLevel, cause: unknown): RelevoError =>
+  new RelevoError(
+    'STORAGE_ERROR',
+    `cannot use the state in ${location}: ${messageOf(cause)}; check stateDir and its disk, or delete the folder: it is rebuilt from the changelogs`,
+    { cause },
+  );
+
+class DiskStore implements LocalStore {
+  readonly keysInMemoryMax = KEYS_IN_MEMORY_MAX;
+  readonly #db: ClassicLevel;
+  readonly #positionKey: string;
+  readonly #prefix: string;
+  /** The first key after all with the prefix. */
+  readonly #end: string;
+
+  constructor(db: ClassicLevel, name: string) {
+    this.#db = db;
+    this.#positionKey = `#${name}`;
+    this.#prefix = `.${name}/`;
+    this.#end = `.${name}0`;
+  }
+
+  position(): ChangelogPosition | undefined {
+    const text = this.#read(this.#positionKey);
+    return text === undefined ? undefined : JSON.parse(text);
+  }
+
+  get(key: string): string | undefined {
+    return this.#read(this.#stored(key));
+  }
+
+  async keys({ after, before }: KeyRange, limit: number): Promise<readonly string[]> {
+    const from = after === undefined ? { gte: this.#prefix } : { gt: this.#stored(after) };
+    const lt = before === undefined ? this.#end : this.#stored(before);
+    const keys = await this.#db
+      .keys({ ...from, lt, limit })
+      .all()
+      .catch(this.#fail);
+    return keys.map((key) => unescaped(key.slice(this.#prefix.length)));
+  }
+
+  async write(changes: readonly Change[], position: ChangelogPosition): Promise<void> {
+    const batch = this.#db.batch();
+    for (const { key, value } of changes) {
+      if (value === null) batch.del(this.#stored(key));
+      else batch.put(this.#stored(key), value);
+    }
+    await batch.put(this.#positionKey, JSON.stringify(position)).write(DURABLE).catch(this.#fail);
+  }
+
+  async clear(): Promise<void> {
+    await this.#db.del(this.#positionKey, DURABLE).catch(this.#fail);
+    await this.#db.clear({ gte: this.#prefix, lt: this.#end }).catch(this.#fail);
+  }
+
+  #stored(key: string): string {
+    return this.#prefix + escaped(key);
+  }
+
+  #read(key: string): string | undefined {
+    try {
+      return this.#db.getSync(key);
+    } catch (error) {
+      return this.#fail(error);
+    }
+  }
+
+  readonly #fail = (cause: unknown): never => {
+    throw storageError(this.#db, cause);
+  };
+}
+
+/**
+ * Makes keys ASCII, in the same order. LevelDB would sort them by UTF-8, and JavaScript by UTF-16. Also, `getSync` of
+ * classic-level 3.0 cuts a key short if a character of several bytes straddles the end of its buffer.
+ */
+const escaped = (key: string): string =>
+  /[~-\uffff]/.test(key)
+    ? key.replaceAll(
+        /[~-\uffff]/g,
+        (unit) => `~${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
+      )
+    : key;
+
+const unescaped = (key: string): string =>
+  key.replaceAll(/~(.{4})/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16)));

@@ -1,0 +1,64 @@
+import { randomUUID } from 'node:crypto';
+import type { Change, ChangelogPosition, KeyRange, LocalStore, Storage } from './local-store.ts';
+
+export class MemoryStorage implements Storage {
+  readonly id: string = randomUUID().slice(0, 8);
+  readonly #stores = new Map<string, MemoryStore>();
+  readonly #keysInMemoryMax: number;
+
+  constructor(keysInMemoryMax: number = Infinity) {
+    this.#keysInMemoryMax = keysInMemoryMax;
+  }
+
+  open(changelogId: string, partition: number): LocalStore {
+    const name = `${changelogId}/${partition}`;
+    const store = this.#stores.get(name) ?? new MemoryStore(this.#keysInMemoryMax);
+    this.#stores.set(name, store);
+    return store;
+  }
+
+  release(changelogId: string, partition: number): void {
+    this.#stores.delete(`${changelogId}/${partition}`);
+  }
+
+  async close(): Promise<void> {
+    this.#stores.clear();
+  }
+}
+
+class MemoryStore implements LocalStore {
+  readonly keysInMemoryMax: number;
+  readonly #entries = new Map<string, string>();
+  #position: ChangelogPosition | undefined;
+
+  constructor(keysInMemoryMax: number) {
+    this.keysInMemoryMax = keysInMemoryMax;
+  }
+
+  position(): ChangelogPosition | undefined {
+    return this.#position;
+  }
+
+  get(key: string): string | undefined {
+    return this.#entries.get(key);
+  }
+
+  async keys({ after, before }: KeyRange, countMax: number): Promise<readonly string[]> {
+    const isInRange = (key: string): boolean =>
+      (after === undefined || key > after) && (before === undefined || key < before);
+    return [...this.#entries.keys()].filter(isInRange).sort().slice(0, countMax);
+  }
+
+  async write(changes: readonly Change[], position: ChangelogPosition): Promise<void> {
+    for (const { key, value } of changes) {
+      if (value === null) this.#entries.delete(key);
+      else this.#entries.set(key, value);
+    }
+    this.#position = position;
+  }
+
+  async clear(): Promise<void> {
+    this.#position = undefined;
+    this.#entries.clear();
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * A step's state in one task. A read takes the first of three layers that has the key:
+ *
+ *   used since the last checkpoint --seal--> being committed --applied--> the local store
+ *
+ * A key that changes many times between two checkpoints is written once, and not at all if it ends as it began.
+ */
+import { assert } from '@relevo/base/assert';
+import { decode, encode } from '../values.ts';
+import type { Change, LocalStore } from './local-store.ts';
+
+/** Numbers cannot be changed in place, so they need no copy. Undefined: there is no entry. */
+type Encoded = string | number | undefined;
+
+interface Cell {
+  readonly key: string;
+  readonly before: Encoded;
+  current: Encoded;
+}
+
+export interface StoreOwner {
+  /** About so much more memory is needed until the next checkpoint. */
+  grow(bytes: number): void;
+  /** The task cannot go on, whatever the policy for errors. */
+  stop(error: unknown): void;
+}
+
+const CELL_BYTES = 120;
+
+export class Store {
+  readonly local: LocalStore;
+  readonly #owner: StoreOwner;
+  #cells = new Map<string, Cell>();
+  #sealed: ReadonlyMap<string, Cell> | undefined;
+  /** Most writes follow a read of the same key. */
+  #last: Cell | undefined;
+
+  constructor(local: LocalStore, owner: StoreOwner) {
+    this.local = local;
+    this.#owner = owner;
+  }
+
+  /** Returns a copy. The caller knows the type, because only its step writes here. */
+  get<Value = unknown>(key: string): Value | undefined {
+    const { current } = this.#cell(key);
+    return (typeof current === 'string' ? decode(current) : current) as Value | undefined;
+  }
+
+  has(key: string): boolean {
+    return this.#cell(key).current !== undefined;
+  }
+
+  /** Undefined deletes the key. Throws if the value cannot be stored. */
+  set(key: string, value: unknown): void {
+    const cell = this.#cell(key);
+    const isBare = value === undefined || (typeof value === 'number' && Number.isFinite(value));
+    const next = isBare ? value : encode(value);
+    this.#owner.grow(sizeOf(next) - (cell.current === cell.before ? 0 : sizeOf(cell.current)));
+    cell.current = next;
+  }
+
+  /** Includes all keys that the local store lacks. */
+  *recentKeys(): Generator<string> {
+    for (const cells of [this.#cells, this.#sealed ?? []]) {
+      for (const [key, { current }] of cells) if (current !== undefined) yield key;
+    }
+  }
+
+  /** The changes since the last call. Call `applied` when they are in the local store. */
+  seal(): Change[] {
+    assert(this.#sealed === undefined, 'a task has one checkpoint at a time');
+    const changes: Change[] = [];
+    for (const { key, before, current } of this.#cells.values()) {
+      if (current !== before)
+        changes.push({ key, value: current === undefined ? null : String(current) });
+    }
+    this.#sealed = this.#cells;
+    this.#cells = new Map();
+    this.#last = undefined;
+    return changes;
+  }
+
+  applied(): void {
+    this.#sealed = undefined;
+  }
+
+  #cell(key: string): Cell {
+    if (this.#last?.key !== key) this.#last = this.#cells.get(key) ?? this.#load(key);
+    return this.#last;
+  }
+
+  #load(key: string): Cell {
+    const sealed = this.#sealed?.get(key);
+    let current = sealed?.current;
+    try {
+      if (sealed === undefined) current = this.local.get(key);
+    } catch (error) {
+      this.#owner.stop(error);
+      throw error;
+    }
+    const cell = { key, before: current, current };
+    this.#cells.set(key, cell);
+    this.#owner.grow(CELL_BYTES + key.length + sizeOf(current));
+    return cell;
+  }
+}
+
+const sizeOf = (value: Encoded): number => (typeof value === 'string' ? value.length : 0);

@@ -1,0 +1,75 @@
+/**
+ * A timer is an entry of a store whose key begins with its time: `@`, 11 digits in base 36, and a name. So timers are
+ * committed with the state, and a window's entry is its own timer.
+ *
+ * The keys up to a horizon are also in a heap. When that is empty, the next ones are read from the local store. It may
+ * have keys twice, and keys that were deleted: the store decides.
+ */
+import { MinHeap } from './min-heap.ts';
+import type { Store } from './store.ts';
+
+const PREFIX = '@';
+const AFTER_ALL = 'A';
+const NAME_AT = 12;
+
+export const timerKey = (timeMs: number, name: string): string =>
+  PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0') + name;
+export const timerTime = (key: string): number => parseInt(key.slice(1, NAME_AT), 36);
+export const timerName = (key: string): string => key.slice(NAME_AT);
+
+export class Timers {
+  readonly #store: Store;
+  readonly #heap = new MinHeap();
+  #horizon = PREFIX;
+  #isLoading = false;
+  /** The least key, and its time, which is asked for after each record. */
+  #first = { key: '', timeMs: 0 };
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  /** Until `load` has finished, `next` does not know the next timer. */
+  get needsLoad(): boolean {
+    return this.#isLoading || (this.#heap.size === 0 && this.#horizon !== AFTER_ALL);
+  }
+
+  set(key: string, value: unknown): void {
+    const isNew = !this.#store.has(key);
+    this.#store.set(key, value);
+    if (!isNew || key > this.#horizon) return;
+    this.#heap.push(key);
+    if (!this.#isLoading && this.#heap.size > 2 * this.#store.local.keysInMemoryMax)
+      this.#lowerHorizon();
+  }
+
+  /** The key of the first timer at or before this time. It stays the first until it is deleted. */
+  next(timeMs: number): string | undefined {
+    if (this.#isLoading) return undefined;
+    for (let key = this.#heap.peek(); key !== undefined; key = this.#heap.peek()) {
+      if (key !== this.#first.key) this.#first = { key, timeMs: timerTime(key) };
+      if (this.#first.timeMs > timeMs) return undefined;
+      if (this.#store.has(key)) return key;
+      this.#heap.pop();
+    }
+    return undefined;
+  }
+
+  async load(): Promise<void> {
+    const { local } = this.#store;
+    const after = this.#horizon;
+    // Timers that are set or committed during the read must not fall between the layers.
+    this.#isLoading = true;
+    this.#horizon = AFTER_ALL;
+    for (const key of this.#store.recentKeys())
+      if (key > after && key < AFTER_ALL) this.#heap.push(key);
+    for (const key of await local.keys({ after, before: AFTER_ALL }, local.keysInMemoryMax))
+      this.#heap.push(key);
+    this.#isLoading = false;
+    if (this.#heap.size >= local.keysInMemoryMax) this.#lowerHorizon();
+  }
+
+  #lowerHorizon(): void {
+    this.#horizon = this.#heap.truncate(this.#store.local.keysInMemoryMax) ?? PREFIX;
+  }
+}

@@ -1,0 +1,50 @@
+/** One partition that a task reads. */
+import type { OwnedPartition } from '@relevo/client/processor/owned-partition';
+import type { Event } from '../operators/operator.ts';
+import type { StepNode } from './step-node.ts';
+
+export type RecordSource = Omit<OwnedPartition, 'progress' | 'isOpen'>;
+export type RawRecord = NonNullable<ReturnType<RecordSource['peek']>>;
+
+export abstract class Input {
+  readonly source: RecordSource;
+  protected readonly node: StepNode;
+  #head: Event | undefined;
+  #headOffset = -1;
+
+  constructor(source: RecordSource, node: StepNode) {
+    this.source = source;
+    this.node = node;
+  }
+
+  /** The next event. `skipped`: a record that is no event was consumed, so ask again. */
+  peek(): Event | 'skipped' | undefined {
+    const record = this.source.peek();
+    if (record === undefined) return undefined;
+    if (record.offset !== this.#headOffset) {
+      this.#headOffset = record.offset;
+      this.#head = this.decode(record);
+    }
+    if (this.#head === undefined) this.source.advance();
+    return this.#head ?? 'skipped';
+  }
+
+  /** Consumes the event that `peek` has just returned. */
+  take(event: Event): void {
+    this.source.advance();
+    this.node.emit(event);
+  }
+
+  /** While it has no event: whether one that is older than this is known to be on its way. */
+  mayBring(_timestamp: number): boolean {
+    return this.source.lag !== 0;
+  }
+
+  /** Passes on the time that the partition has reached, with the next event if there is one. */
+  abstract advanceTime(next?: Event): void;
+
+  /** What a later task needs to continue with the same time. */
+  abstract get metadata(): string;
+
+  protected abstract decode(record: RawRecord): Event | undefined;
+}

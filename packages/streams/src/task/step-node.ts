@@ -1,0 +1,149 @@
+/**
+ * Connects an operator to those before and after it, and fires its timers.
+ *
+ * A watermark is passed on when all timers up to it have fired. Millions can be due at once, so firing stops when the task is
+ * full, and goes on after its checkpoint.
+ */
+import { AssertionError, assert } from '@relevo/base/assert';
+import { NO_TIME } from '../operators/operator.ts';
+import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
+import type { Store } from '../state/store.ts';
+import { Timers, timerName, timerTime } from '../state/timers.ts';
+import type { Step } from '../topology/graph.ts';
+import { jsonOf } from '../values.ts';
+import type { TaskState } from './task-state.ts';
+
+export class StepNode implements OperatorContext {
+  readonly step: Step;
+  readonly task: TaskState;
+  watermarkMs: number = NO_TIME;
+  /** Its timers are being read from the local store. */
+  isLoading = false;
+  readonly #state: { readonly store: Store; readonly timers: Timers } | undefined;
+  readonly #operator: Operator;
+  readonly #parents: readonly StepNode[];
+  readonly #inputs: readonly StepNode[];
+  readonly #children: { readonly node: StepNode; readonly side: number }[] = [];
+  #emittedMs = NO_TIME;
+  #isBehind = false;
+
+  constructor(step: Step, task: TaskState, parents: readonly StepNode[], store: Store | undefined) {
+    this.step = step;
+    this.task = task;
+    this.#state = store && { store, timers: new Timers(store) };
+    this.#parents = parents;
+    this.#inputs = parents.slice(0, step.inputs.length);
+    for (const [side, input] of this.#inputs.entries()) input.#children.push({ node: this, side });
+    this.#operator = step.create(this);
+  }
+
+  get store(): Store {
+    assert(this.#state !== undefined, 'a step with state has a name');
+    return this.#state.store;
+  }
+
+  get timers(): Timers {
+    assert(this.#state !== undefined, 'a step with timers has a name');
+    return this.#state.timers;
+  }
+
+  emit(event: Event): void {
+    for (const { node, side } of this.#children) node.#receive(event, side);
+  }
+
+  emitTo(index: number, event: Event): void {
+    const child = this.#children[index];
+    if (child !== undefined) child.node.#receive(event, child.side);
+  }
+
+  emitWatermark(timeMs: number): void {
+    if (timeMs <= this.#emittedMs) return;
+    this.#emittedMs = timeMs;
+    for (const { node } of this.#children) {
+      let leastMs = timeMs;
+      for (const input of node.#inputs) leastMs = Math.min(leastMs, input.#emittedMs);
+      node.watermarkMs = leastMs;
+      node.catchUp();
+    }
+  }
+
+  lookUp(side: number, key: string): unknown {
+    const table = this.#parents[side];
+    return table && table.#operator.lookUp?.(key);
+  }
+
+  hasKey(event: Event): event is Event<string> {
+    if (event.key !== null) return true;
+    this.task.counters.recordsWithoutKey++;
+    this.task.host.warn('leaving out records without a key', { step: this.#name });
+    return false;
+  }
+
+  late(event: Event): void {
+    const { writes } = this.step;
+    this.task.counters.recordsLate++;
+    this.task.host.warn('records are late; see the options grace, late and idle', {
+      step: this.#name,
+    });
+    if (writes !== undefined)
+      this.task.write(writes, event.key, jsonOf(event.value ?? null), event);
+  }
+
+  failed(event: Event, error: unknown): void {
+    if (error instanceof AssertionError) this.task.stop(error);
+    else this.task.failed(this.#name, event, error);
+  }
+
+  /** Fires the timers that are due, as far as the task has room, and then passes the watermark on. */
+  catchUp(): void {
+    const operator = this.#operator;
+    const dueMs = this.watermarkMs - (operator.graceMs ?? 0);
+    if (this.step.hasTimers) {
+      const isBehind = !this.#fire(dueMs);
+      this.task.stepsBehind += Number(isBehind) - Number(this.#isBehind);
+      this.#isBehind = isBehind;
+      if (isBehind) return;
+    }
+    if (operator.onWatermark === undefined) this.emitWatermark(dueMs);
+    else operator.onWatermark(dueMs);
+  }
+
+  get #name(): string {
+    return this.step.store ?? this.step.label;
+  }
+
+  #receive(event: Event, side: number): void {
+    try {
+      this.#operator.onEvent(event, side);
+    } catch (error) {
+      this.failed(event, error);
+    }
+    // It may have set a timer in the past.
+    if (this.step.hasTimers) this.catchUp();
+  }
+
+  /** False: more may be due. */
+  #fire(dueMs: number): boolean {
+    const { store, timers, task } = this;
+    try {
+      for (let key = timers.next(dueMs); key !== undefined; key = timers.next(dueMs)) {
+        if (!task.hasRoom) return false;
+        const value = store.get(key);
+        store.set(key, undefined);
+        this.#operator.onTimer?.(timerTime(key), timerName(key), value);
+      }
+    } catch (error) {
+      task.stop(error);
+    }
+    if (!timers.needsLoad) return true;
+    if (!this.isLoading) void this.#load();
+    return false;
+  }
+
+  async #load(): Promise<void> {
+    this.isLoading = true;
+    await this.timers.load().catch((error: unknown) => this.task.stop(error));
+    this.isLoading = false;
+    this.task.host.wake();
+  }
+}

@@ -1,0 +1,47 @@
+/** Whether a new topology can continue with the state and the offsets of the stored one. */
+import type { StoredStore, StoredTopology } from '@relevo/base/stream-topology';
+
+/** Each says what has changed, and what to do. */
+export function conflicts(
+  stored: StoredTopology,
+  next: StoredTopology,
+  retired: readonly string[],
+): string[] {
+  const gone = stored.stores
+    .filter(
+      ({ name }) => !retired.includes(name) && !next.stores.some((store) => store.name === name),
+    )
+    .map(
+      ({ name }) =>
+        `the store "${name}" is gone: give the step its old name, or add retired: ['${name}'] to give up its state`,
+    );
+  const changed = next.stores.flatMap((store) => {
+    const old = stored.stores.find(({ name }) => name === store.name);
+    return (old === undefined ? newStoreConflict(stored, store) : changeConflict(old, store)) ?? [];
+  });
+  return [...gone, ...changed];
+}
+
+function changeConflict(
+  old: StoredStore,
+  { name, kind, partitions, sources }: StoredStore,
+): string | undefined {
+  const anew = `undo that, or start it empty under a new name, with retired: ['${name}']`;
+  if (old.kind !== kind)
+    return `the store "${name}" was "${old.kind}", and is now "${kind}": ${anew}`;
+  if (old.sources.join() !== sources.join())
+    return `the store "${name}" was computed from ${old.sources.join(', ')}, and now from ${sources.join(', ')}: ${anew}`;
+  if (old.partitions === partitions) return undefined;
+  return `the store "${name}" has ${old.partitions} partitions, and its input now has ${partitions}: read the input with { repartition: true }`;
+}
+
+function newStoreConflict(
+  stored: StoredTopology,
+  { name, kind, changelog, sources }: StoredStore,
+): string | undefined {
+  if (stored.internalTopics.includes(changelog))
+    return `the store "${name}" was retired, so its state is out of date: use another name`;
+  const read = sources.find((topic) => stored.steps.some(({ reads }) => reads === topic));
+  if (kind !== 'table' || read === undefined) return undefined;
+  return `the table "${name}" is new, and would lack the records of "${read}" that were read already: use another id`;
+}

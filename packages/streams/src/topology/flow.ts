@@ -1,0 +1,55 @@
+/** The output of a step, and what is known about the partitions of its keys. */
+import type { CreateOperator } from '../operators/operator.ts';
+import { pass, repartition } from '../operators/stateless.ts';
+import type { Graph, InputTopic, Step } from './graph.ts';
+
+export class Flow {
+  readonly graph: Graph;
+  readonly step: Step;
+  /** The input topics whose producers have chosen the partitions. Undefined: the keys have changed since. */
+  readonly #placedBy: readonly InputTopic[] | undefined;
+
+  constructor(graph: Graph, step: Step, placedBy: readonly InputTopic[] | undefined) {
+    this.graph = graph;
+    this.step = graph.add(step);
+    this.#placedBy = placedBy;
+  }
+
+  /** Adds a step that keeps the keys. */
+  next(label: string, create: CreateOperator, more: Partial<Step> = {}): Flow {
+    return new Flow(this.graph, { label, create, inputs: [this.step], ...more }, this.#placedBy);
+  }
+
+  rekeyed(label: string, create: CreateOperator): Flow {
+    return new Flow(this.graph, { label, create, inputs: [this.step] }, undefined);
+  }
+
+  /** Adds a step with two inputs. */
+  meet(other: Flow, label: string, create: CreateOperator, more: Partial<Step> = {}): Flow {
+    const placedBy = this.#placedBy && other.#placedBy && [...this.#placedBy, ...other.#placedBy];
+    return new Flow(
+      this.graph,
+      { label, create, inputs: [this.step, other.step], ...more },
+      placedBy,
+    );
+  }
+
+  /** The same events, each in the partition of its key. `name`: of the repartition topic, if one is needed. */
+  byKey(name: string, needsValues = true): Flow {
+    if (this.#placedBy === undefined) return this.repartitioned(name, needsValues);
+    for (const source of this.#placedBy) source.isKeyed = true;
+    return this;
+  }
+
+  repartitioned(name: string, needsValues = true): Flow {
+    const topic = this.graph.internalTopic(name, 'repartition');
+    const { step: writer } = this.next('repartition', repartition(topic, needsValues), {
+      writes: topic,
+    });
+    return new Flow(
+      this.graph,
+      { label: 'read', create: pass, inputs: [], reads: { kind: 'repartition', topic, writer } },
+      [],
+    );
+  }
+}

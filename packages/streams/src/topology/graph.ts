@@ -1,0 +1,128 @@
+/** The steps of an application, and the names of its topics. */
+import { TOPOLOGY_SUFFIX } from '@relevo/base/stream-topology';
+import type { StoredStep } from '@relevo/base/stream-topology';
+import { isTopicName } from '@relevo/base/topic-name';
+import { RelevoError } from '@relevo/client/errors';
+import { invalid } from '@relevo/client/options';
+import type { StreamOptions } from '../api.ts';
+import type { CreateOperator, StoreLayout } from '../operators/operator.ts';
+import type { Settings } from '../options.ts';
+
+export interface Step {
+  /** With a store, it is part of the stored topology, and must change whenever the meaning of the entries does. */
+  readonly label: string;
+  readonly create: CreateOperator;
+  /** It gets their events and watermarks. */
+  readonly inputs: readonly Step[];
+  /** A table in which it only looks rows up. */
+  readonly table?: Step;
+  readonly reads?: Source;
+  readonly writes?: string | undefined;
+  readonly store?: string;
+  /** Undefined: the store cannot be queried. */
+  readonly layout?: StoreLayout;
+  readonly hasTimers?: boolean;
+}
+
+export type Source = InputTopic | RepartitionTopic;
+
+export interface InputTopic {
+  readonly kind: 'input';
+  readonly topic: string;
+  readonly options: StreamOptions<unknown>;
+  /** A step relies on each key being in the partition of its hash. */
+  isKeyed: boolean;
+}
+
+export interface RepartitionTopic {
+  readonly kind: 'repartition';
+  readonly topic: string;
+  readonly writer: Step;
+}
+
+export const mistake = (message: string): RelevoError =>
+  new RelevoError('INVALID_ARGUMENT', message);
+
+export const parentsOf = ({ inputs, table }: Step): readonly Step[] =>
+  table ? [...inputs, table] : inputs;
+
+/** The step and all whose events reach it, also through repartition topics. */
+export function upstreamOf(
+  step: Step,
+  parents: (step: Step) => readonly Step[] = ({ inputs }) => inputs,
+): readonly Step[] {
+  const found = new Set([step]);
+  for (const each of found) {
+    for (const parent of each.reads?.kind === 'repartition' ? [each.reads.writer] : parents(each))
+      found.add(parent);
+  }
+  return [...found];
+}
+
+export const inputTopicsOf = (steps: readonly Step[]): string[] =>
+  steps.flatMap(({ reads }) => (reads?.kind === 'input' ? reads.topic : []));
+
+export class Graph {
+  readonly settings: Settings;
+  /** Each comes after its inputs. */
+  readonly steps: Step[] = [];
+  /** It runs, so it cannot change. */
+  isFrozen = false;
+
+  constructor(settings: Settings) {
+    this.settings = settings;
+  }
+
+  get topologyTopic(): string {
+    return this.settings.id + TOPOLOGY_SUFFIX;
+  }
+
+  internalTopic(name: string, kind: 'changelog' | 'repartition'): string {
+    return `${this.settings.id}.${name}.${kind}`;
+  }
+
+  /** Returns the name, if a new store can have it. */
+  newName(name: string): string {
+    if (typeof name !== 'string' || !/^[\w.-]{1,120}$/.test(name))
+      throw invalid('the name of a step', 'up to 120 letters, digits and . _ -', name);
+    if (this.steps.some(({ store }) => store === name))
+      throw mistake(`two steps have the name "${name}"; give each its own`);
+    if (this.settings.retired.includes(name))
+      throw mistake(`the name "${name}" is in use, so take it out of the option retired`);
+    return name;
+  }
+
+  add(step: Step): Step {
+    const { reads, writes } = step;
+    if (this.isFrozen)
+      throw mistake('the application has started; add all steps before run or testDriver');
+    if (!parentsOf(step).every((parent) => this.steps.includes(parent)))
+      throw mistake('streams and tables of two applications cannot be combined');
+    for (const topic of [reads?.topic, writes]) {
+      if (topic !== undefined && !isTopicName(topic))
+        throw invalid('a topic', 'up to 249 letters, digits and . _ -', topic);
+    }
+    if (reads && this.steps.some((other) => other.reads?.topic === reads.topic)) {
+      throw mistake(
+        reads.kind === 'input'
+          ? `topic "${reads.topic}" is read twice; keep the first stream or table in a variable, and use that again`
+          : `two steps need the topic "${reads.topic}"; give one another name, as in join(table, f, { name })`,
+      );
+    }
+    this.steps.push(step);
+    return step;
+  }
+
+  describe(): StoredStep[] {
+    return this.steps.map((step) => {
+      const { label, reads, writes, store } = step;
+      return {
+        label,
+        inputs: parentsOf(step).map((parent) => this.steps.indexOf(parent)),
+        reads: reads?.topic,
+        writes,
+        store,
+      };
+    });
+  }
+}

@@ -1,0 +1,156 @@
+/**
+ * Cuts the graph into stages at its repartition topics (Kafka Streams calls them sub-topologies), and gives each a partition
+ * count. A task is one partition of a stage.
+ */
+import { assert } from '@relevo/base/assert';
+import type { StoredTopology } from '@relevo/base/stream-topology';
+import { RelevoError } from '@relevo/client/errors';
+import { inputTopicsOf, mistake, parentsOf, upstreamOf } from './graph.ts';
+import type { Graph, Source, Step } from './graph.ts';
+
+export interface Stage {
+  readonly steps: readonly Step[];
+  readonly sources: readonly Source[];
+  readonly changelogs: readonly string[];
+  readonly partitions: number;
+}
+
+export interface PlannedTopic {
+  readonly role: 'changelog' | 'repartition' | 'output';
+  readonly partitions: number;
+}
+
+/** Undefined: the topic does not exist. */
+type PartitionsOf = (topic: string) => number | undefined;
+
+export class Plan {
+  readonly graph: Graph;
+  readonly stages: Stage[] = [];
+  /** All that the application writes. */
+  readonly topics: Map<string, PlannedTopic> = new Map();
+  /** For each topic whose time some timer waits for: the input topics that it is combined with, also itself. */
+  readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
+  /** The topics that change a table in which events are looked up. */
+  readonly tableTopics: ReadonlySet<string>;
+
+  /** Throws if the topics do not fit. */
+  constructor(graph: Graph, partitionsOf: PartitionsOf) {
+    if (graph.steps.length === 0)
+      throw mistake('the application has no steps; begin with app.stream or app.table');
+    graph.isFrozen = true;
+    this.graph = graph;
+    for (const steps of connected(graph.steps)) this.#addStage(steps, partitionsOf);
+    const { onError } = graph.settings;
+    if (typeof onError === 'object') {
+      const topic = onError.deadLetterTopic;
+      if (inputTopicsOf(graph.steps).includes(topic))
+        throw mistake(`deadLetterTopic must not be "${topic}", which the application reads`);
+      this.topics.set(topic, { role: 'output', partitions: partitionsOf(topic) ?? 1 });
+    }
+    for (const step of graph.steps.filter(({ hasTimers }) => hasTimers)) {
+      const upstream = upstreamOf(step);
+      for (const topic of topicsReadBy(upstream))
+        this.timePeers.set(
+          topic,
+          new Set([...(this.timePeers.get(topic) ?? []), ...inputTopicsOf(upstream)]),
+        );
+    }
+    this.tableTopics = new Set(
+      graph.steps.flatMap(({ table }) => (table ? topicsReadBy(upstreamOf(table)) : [])),
+    );
+  }
+
+  stageOf(step: Step): Stage {
+    const stage = this.stages.find(({ steps }) => steps.includes(step));
+    assert(stage !== undefined, 'each step is in a stage');
+    return stage;
+  }
+
+  /** Whether records of `stage` can come back to it through this topic. */
+  isLoop(stage: Stage, source: Source): boolean {
+    const sources = new Set([source]);
+    for (const each of sources) {
+      if (each.kind === 'input') continue;
+      const writer = this.stageOf(each.writer);
+      if (writer === stage) return true;
+      for (const earlier of writer.sources) sources.add(earlier);
+    }
+    return false;
+  }
+
+  describe(): StoredTopology {
+    const { graph } = this;
+    const stores = graph.steps.flatMap((step) => {
+      if (step.store === undefined) return [];
+      const changelog = graph.internalTopic(step.store, 'changelog');
+      const sources = inputTopicsOf(upstreamOf(step)).sort();
+      return {
+        name: step.store,
+        kind: step.label,
+        changelog,
+        partitions: this.stageOf(step).partitions,
+        sources,
+      };
+    });
+    const internalTopics = [...this.topics].flatMap(([topic, { role }]) =>
+      role === 'output' ? [] : topic,
+    );
+    return { version: 1, id: graph.settings.id, steps: graph.describe(), stores, internalTopics };
+  }
+
+  #addStage(steps: readonly Step[], partitionsOf: PartitionsOf): void {
+    const sources = steps.flatMap(({ reads }) => reads ?? []);
+    const changelogs = steps.flatMap(({ store }) =>
+      store === undefined ? [] : this.graph.internalTopic(store, 'changelog'),
+    );
+    const known: PartitionsOf = (topic) =>
+      partitionsOf(topic) ?? this.topics.get(topic)?.partitions;
+    const inputs = inputTopicsOf(steps);
+    // The stage that writes the first repartition topic came earlier, and has proposed its own count.
+    const partitions =
+      inputs.length > 0
+        ? commonCount(inputs, known)
+        : (changelogs.map(partitionsOf).find(Boolean) ?? known(sources[0]?.topic ?? ''));
+    assert(partitions !== undefined, 'a stage begins with a topic');
+    this.stages.push({ steps, sources, changelogs, partitions });
+    for (const { writes } of steps) {
+      if (writes !== undefined && !this.topics.has(writes))
+        this.topics.set(writes, { role: 'output', partitions: known(writes) ?? partitions });
+    }
+    for (const { kind, topic } of sources)
+      if (kind === 'repartition') this.topics.set(topic, { role: kind, partitions });
+    for (const topic of changelogs) this.topics.set(topic, { role: 'changelog', partitions });
+  }
+}
+
+const topicsReadBy = (steps: readonly Step[]): string[] =>
+  steps.flatMap(({ reads }) => reads?.topic ?? []);
+
+function commonCount(topics: readonly string[], partitionsOf: PartitionsOf): number | undefined {
+  const missing = topics.find((topic) => partitionsOf(topic) === undefined);
+  if (missing !== undefined) {
+    const message = `the input topic "${missing}" does not exist, or this user may not see it; create it with: relevo topic create ${missing}`;
+    throw new RelevoError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+  const counts = topics.map(partitionsOf);
+  if (new Set(counts).size === 1) return counts[0];
+  const listed = topics.map((topic, index) => `"${topic}" has ${counts[index]}`).join(', ');
+  throw mistake(
+    `topics that are joined or merged need equally many partitions, but ${listed}; read the smaller ones with { repartition: true }`,
+  );
+}
+
+/** The connected parts of the graph, and their steps, in the order in which they were added. */
+function connected(steps: readonly Step[]): Step[][] {
+  const parts: Step[][] = [];
+  for (const first of steps) {
+    if (parts.some((part) => part.includes(first))) continue;
+    const found = new Set([first]);
+    for (const step of found) {
+      for (const other of steps)
+        if (parentsOf(step).includes(other) || parentsOf(other).includes(step)) found.add(other);
+    }
+    parts.push(steps.filter((step) => found.has(step)));
+  }
+  return parts;
+}

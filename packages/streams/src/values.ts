@@ -1,0 +1,87 @@
+/**
+ * Keys and values as text. In stores and repartition topics, a value is JSON if that keeps all of it, and otherwise `!` and
+ * the format of the library devalue. Steps always get a decoded copy, so they see the same before and after a restart.
+ */
+import { Buffer } from 'node:buffer';
+import { types } from 'node:util';
+import { messageOf } from '@relevo/base/errors';
+import { invalid } from '@relevo/client/options';
+import { parse, stringify } from 'devalue';
+
+export const VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
+const KEY_LENGTH_MAX = 1024 * 1024;
+/** Deeper values may have a cycle, which devalue can store. */
+const JSON_DEPTH_MAX = 50;
+/** The last time that a Date can hold. */
+const TIME_MAX_MS = 8.64e15;
+
+const REDUCERS = {
+  Buffer: (value: unknown): string[] | false =>
+    Buffer.isBuffer(value) && [value.toString('base64')],
+};
+const REVIVERS = { Buffer: ([text]: [string]): Buffer => Buffer.from(text, 'base64') };
+
+export function encode(value: unknown): string {
+  const text = isJson(value, 0) ? JSON.stringify(value) : `!${richText(value)}`;
+  if (text.length * 3 > VALUE_BYTES_MAX && Buffer.byteLength(text) > VALUE_BYTES_MAX) {
+    throw new RangeError('a value is larger than 8 MiB; keep less for each key');
+  }
+  return text;
+}
+
+export const decode = (text: string): unknown =>
+  text[0] === '!' ? parse(text.slice(1), REVIVERS) : JSON.parse(text);
+
+/** For outputs. `JSON.stringify` alone would write every set and map as `{}`. */
+export const jsonOf = (value: unknown): string =>
+  JSON.stringify(value, isJson(value, 0) ? undefined : replaceRich);
+
+export function keyText(key: unknown): string | null {
+  if (key === null || key === undefined) return null;
+  if (typeof key === 'number' || typeof key === 'bigint' || typeof key === 'boolean')
+    return String(key);
+  // Half a surrogate pair has no UTF-8 bytes, so it would come back from a topic as another key.
+  if (typeof key === 'string' && key.length <= KEY_LENGTH_MAX) return key.toWellFormed();
+  throw invalid('a key', 'a number, or a string of up to a million characters', key);
+}
+
+export function checkedTime(name: string, time: unknown): number {
+  const ms = typeof time === 'number' ? time : types.isDate(time) ? time.getTime() : NaN;
+  if (ms >= 0 && ms <= TIME_MAX_MS) return Math.floor(ms);
+  throw invalid(name, 'a Date or a number of ms, since 1970', time);
+}
+
+function richText(value: unknown): string {
+  try {
+    return stringify(value, REDUCERS);
+  } catch (cause) {
+    throw new TypeError(
+      `a value cannot be stored (${messageOf(cause)}); use plain objects, arrays, Map, Set, Date, bigint and bytes`,
+      { cause },
+    );
+  }
+}
+
+function replaceRich(_: string, value: unknown): unknown {
+  if (typeof value === 'bigint') return String(value);
+  if (typeof value !== 'object') return value;
+  return types.isSet(value) ? [...value] : types.isMap(value) ? Object.fromEntries(value) : value;
+}
+
+/** A property that is undefined counts as missing. */
+function isJson(value: unknown, depth: number): boolean {
+  if (typeof value === 'number') return Number.isFinite(value);
+  if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean';
+  if (value === null) return true;
+  if (depth > JSON_DEPTH_MAX) return false;
+  if (Array.isArray(value)) {
+    for (const item of value) if (!isJson(item, depth + 1)) return false;
+    return true;
+  }
+  if (Object.getPrototypeOf(value) !== Object.prototype) return false;
+  for (const name in value) {
+    const item = (value as Record<string, unknown>)[name];
+    if (item !== undefined && !isJson(item, depth + 1)) return false;
+  }
+  return true;
+}

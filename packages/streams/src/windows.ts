@@ -1,0 +1,111 @@
+/** The windows of aggregations and joins. All functions throw INVALID_ARGUMENT. */
+import { checkNames, oneOf, text } from '@relevo/client/options';
+import { durationText, msOf } from './durations.ts';
+import type { Duration } from './durations.ts';
+
+export interface LatenessOptions {
+  /** How long a window stays open after its end, for records that come out of order. Default: 0. */
+  readonly grace?: Duration;
+  /** A topic for records whose windows have all closed. Default: they are only counted. */
+  readonly late?: string;
+}
+
+export interface WindowOptions extends LatenessOptions {
+  /** One result when the window closes, or one for each record. Default: final. */
+  readonly emit?: 'final' | 'running';
+}
+
+interface AnyWindow {
+  /** Part of the stored topology. */
+  readonly label: string;
+  readonly graceMs: number;
+  readonly lateTopic: string | undefined;
+}
+
+export interface TimeWindows extends AnyWindow {
+  readonly kind: 'time';
+  readonly sizeMs: number;
+  readonly everyMs: number;
+  readonly isFinal: boolean;
+}
+
+export interface SessionWindows extends AnyWindow {
+  readonly kind: 'session';
+  readonly gapMs: number;
+  readonly isFinal: boolean;
+}
+
+export interface JoinWindow extends AnyWindow {
+  readonly kind: 'join';
+  readonly beforeMs: number;
+  readonly afterMs: number;
+}
+
+const WINDOWS_PER_RECORD_MAX = 10_000;
+
+/** Windows that follow each other, aligned to 1970 UTC. */
+export function tumbling(size: Duration, options: WindowOptions = {}): TimeWindows {
+  const sizeMs = msOf('the size of a window', size, 1);
+  return {
+    kind: 'time',
+    label: `tumbling ${durationText(sizeMs)}`,
+    sizeMs,
+    everyMs: sizeMs,
+    ...checked(options),
+  };
+}
+
+/** Windows that overlap: a new one starts `every` so often. */
+export function hopping(
+  size: Duration,
+  options: WindowOptions & { readonly every: Duration },
+): TimeWindows {
+  const sizeMs = msOf('the size of a window', size, 1);
+  const common = checked(options, ['every']);
+  const everyMs = msOf('every', options.every, Math.ceil(sizeMs / WINDOWS_PER_RECORD_MAX), sizeMs);
+  return {
+    kind: 'time',
+    label: `hopping ${durationText(sizeMs)} every ${durationText(everyMs)}`,
+    sizeMs,
+    everyMs,
+    ...common,
+  };
+}
+
+/** A session has the records of a key that are at most `gap` apart. */
+export function session(gap: Duration, options: WindowOptions = {}): SessionWindows {
+  const gapMs = msOf('the gap of sessions', gap, 1);
+  return { kind: 'session', label: `session ${durationText(gapMs)}`, gapMs, ...checked(options) };
+}
+
+/** How far the other stream's record may be before or after this one's; both limits are included. */
+export function within(
+  reach: Duration | { readonly before: Duration; readonly after: Duration },
+  options: LatenessOptions = {},
+): JoinWindow {
+  checkNames('join window', options, { grace: true, late: true });
+  const { before, after } =
+    typeof reach === 'object' ? { ...reach } : { before: reach, after: reach };
+  const beforeMs = msOf('before', before);
+  const afterMs = msOf('after', after);
+  return {
+    kind: 'join',
+    label: `${durationText(beforeMs)} before to ${durationText(afterMs)} after`,
+    beforeMs,
+    afterMs,
+    ...checked(options),
+  };
+}
+
+function checked(
+  options: WindowOptions,
+  more: readonly string[] = [],
+): Pick<TimeWindows, 'graceMs' | 'lateTopic' | 'isFinal'> {
+  checkNames('window', options, { grace: true, late: true, emit: true }, more);
+  const { grace = 0, late, emit = 'final' } = options;
+  return {
+    graceMs: msOf('grace', grace),
+    lateTopic: late === undefined ? undefined : text('late', late),
+    isFinal: oneOf('emit', emit, ['final', 'running']) === 'final',
+  };
+}
