@@ -12,8 +12,9 @@ export interface MetricsRegistry {
   registerMetric(metric: never): void;
 }
 
+type Labels = Readonly<Record<string, string>>;
+
 interface Source<Metrics> {
-  readonly labels: Readonly<Record<string, string>>;
   metrics(): Metrics;
 }
 
@@ -32,27 +33,31 @@ export interface Definition<Metrics> {
 }
 
 /** Returns a function that removes the source from the metrics. */
-export type Register<Metrics> = (registry: MetricsRegistry, source: Source<Metrics>) => () => void;
+export type Register<Metrics> = (
+  registry: MetricsRegistry,
+  source: Source<Metrics>,
+  labels: Labels,
+) => () => void;
 
 export function metricFamily<Metrics>(
   definitions: readonly Definition<Metrics>[],
 ): Register<Metrics> {
   const registrations = new WeakMap<
     MetricsRegistry,
-    { sources: Set<Source<Metrics>>; metrics: readonly object[] }
+    { sources: Map<Source<Metrics>, Labels>; metrics: readonly object[] }
   >();
-  return (registry, source) => {
+  return (registry, source, labels) => {
     checkMethods('the registry', registry, ['registerMetric']);
     let known = registrations.get(registry);
     if (known === undefined) {
-      const sources = new Set<Source<Metrics>>();
+      const sources = new Map<Source<Metrics>, Labels>();
       known = { sources, metrics: definitions.map((definition) => metricOf(definition, sources)) };
       registrations.set(registry, known);
     }
     const { metrics, sources } = known;
     // Again for each source, because the registry may have been cleared. It accepts the same object twice.
     for (const metric of metrics) registry.registerMetric(metric as never);
-    sources.add(source);
+    sources.set(source, labels);
     return () => sources.delete(source);
   };
 }
@@ -60,7 +65,7 @@ export function metricFamily<Metrics>(
 /** What a registry of prom-client expects of a metric. */
 function metricOf<Metrics>(
   { name, type, help, read }: Definition<Metrics>,
-  sources: Set<Source<Metrics>>,
+  sources: Map<Source<Metrics>, Labels>,
 ): object {
   const metric = {
     // A registry for OpenMetrics changes the name of counters, and expects the new one from `get`.
@@ -71,9 +76,9 @@ function metricOf<Metrics>(
     reset: () => undefined,
     get: (): Promise<object> => {
       const values = new Map<string, { value: number; labels: object; metricName?: string }>();
-      for (const source of sources) {
+      for (const [source, own] of sources) {
         for (const { value, labels, suffix } of read(source.metrics())) {
-          const all = { ...source.labels, ...labels };
+          const all = { ...own, ...labels };
           const key = JSON.stringify([suffix, all]);
           const sum = value + (values.get(key)?.value ?? 0);
           const named = suffix !== undefined && { metricName: `${name}${suffix}` };

@@ -268,9 +268,7 @@ export class Relevo {
    */
   registerMetrics(registry: MetricsRegistry): void {
     this.#checkOpen();
-    this.#unregister.push(
-      register(registry, { labels: { client_id: this.clientId }, metrics: () => this.metrics() }),
-    );
+    this.#unregister.push(register(registry, this, { client_id: this.clientId }));
   }
 
   /**

@@ -119,9 +119,7 @@ export class StreamsApp {
 
   /** Adds the metrics `relevo_streams_…` to a registry of prom-client, until `run` ends. */
   registerMetrics(registry: MetricsRegistry): void {
-    this.#unregister.push(
-      register(registry, { labels: { application: this.id }, metrics: () => this.metrics() }),
-    );
+    this.#unregister.push(register(registry, this, { application: this.id }));
   }
 
   /** Commits what is processed, and hands the partitions over, within 30 s. */
