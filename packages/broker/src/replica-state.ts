@@ -235,7 +235,10 @@ export class ReplicaState {
     const step = offline ? 'eligible' : this.#step(situation);
     if (step === 'waits') return undefined;
     if (step !== 'eligible') return { offline: step === 'ineligible', mayLack: true };
-    const isKnown = situation.placement.offline.includes(this.#localId) === offline;
+    const { isr, elr, leader, offline: reported } = situation.placement;
+    // One that was reported as ineligible has kept its place. It is not copied again until it has lost that.
+    const mustLeave = offline && leader !== NO_BROKER && [...isr, ...elr].includes(this.#localId);
+    const isKnown = reported.includes(this.#localId) === offline && !mustLeave;
     return isKnown || isMutated('damage-unreported') ? undefined : { offline, mayLack: false };
   }
 

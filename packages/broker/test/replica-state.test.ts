@@ -176,6 +176,9 @@ test.each<[string, Cluster & Partial<Situation>, keyof typeof STEPS]>([
   ['opens', { isr: [1, 2], leader: 1 }, 'quiet'],
   ['torn, fails', { isr: [1, 2], leader: 2 }, 'offline'],
   ['fails', { isr: [2], offline: [1], leader: 2 }, 'quiet'],
+  // It was reported as truncated, and has kept its place.
+  ['torn, fails', { isr: [2], elr: [1], offline: [1], leader: 2 }, 'offline'],
+  ['fails', { isr: [1], offline: [1], leader: -1 }, 'quiet'],
   // In neither set, or alone in them.
   ['torn', { isr: [2, 3], leader: 2 }, 'eligible'],
   ['torn', { isr: [1], offline: [1], leader: -1 }, 'returns'],

@@ -185,7 +185,7 @@ export function decideReportReplicas(
     // Another replica may lead by now, and then this one would decide otherwise.
     if (mayLack && leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch) continue;
     const isOffline = known.offline.includes(brokerId);
-    if (records.has(key) || (isOffline === offline && !mayLack)) continue;
+    if (records.has(key) || !(isOffline || offline || mayLack)) continue;
     const leaves = offline ? !mayLack : mayLack && othersMayServe(known, brokerId);
     const change = changePartition({
       topicId,

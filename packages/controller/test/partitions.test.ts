@@ -181,6 +181,15 @@ describe('a replica whose log was cut when its broker started', () => {
   const goesOn = (cluster: Cluster, broker: number): void =>
     cluster.report('t', broker, false, true);
 
+  test('loses its place when its log fails afterwards', () => {
+    const cluster = withTopic();
+    const sets = () => cluster.topic('t').partitions.flatMap(({ isr, elr }) => [...isr, ...elr]);
+    cut(cluster, 2);
+    expect(sets()).toEqual([1, 2, 3]);
+    cluster.report('t', 2);
+    expect(sets()).toEqual([1, 3]);
+  });
+
   test('is not judged by a report about an earlier leader epoch', () => {
     const cluster = withTopic();
     const { id: topicId, partitions } = cluster.topic('t');

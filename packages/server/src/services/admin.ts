@@ -27,7 +27,7 @@ import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
-import { checkAddsVoters } from '../quorum/voter-changes.ts';
+import { checkAddsVoters, hasObservers } from '../quorum/voter-changes.ts';
 import type { ControllerAdminClient, TopicToCreate } from '../lifecycle/admin-client.ts';
 import { addressOn } from '../metadata/broker-address.ts';
 import { describeCluster, type ClusterDescription } from '../metadata/cluster-description.ts';
@@ -357,6 +357,8 @@ export class Admin {
   /** Gives an observer of the quorum a vote. */
   async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
+    // After a start, the image may not have the cluster's version yet.
+    if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
     // An older controller does not know the call.
     checkAddsVoters(this.#deps.image());
     await this.#deps.access.audited(

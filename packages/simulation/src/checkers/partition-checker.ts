@@ -3,6 +3,7 @@
  * From then on, every replica that the controller could elect must have the last committed batch on disk.
  * Only an unclean election takes batches back: exactly those that the elected replica lacks.
  */
+import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
@@ -13,6 +14,7 @@ import {
   BATCH_OVERHEAD,
   baseOffsetAt,
   leaderEpochAt,
+  nextOffsetAt,
   readBatchHeader,
 } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
@@ -50,6 +52,8 @@ interface Ledger extends PartitionAddress {
   /** Of the committed batches, in order. */
   readonly headers: Uint8Array[];
   readonly uncleanElections: UncleanElection[];
+  /** By broker: the last leader epoch before a move removed it without its own proposal. That is the gap in P7. */
+  readonly removedAfter: Map<number, number>;
 }
 
 export interface UncleanElection {
@@ -61,6 +65,8 @@ export interface UncleanElection {
 export class PartitionChecker {
   readonly #deps: PartitionCheckerDeps;
   readonly #ledgers = new Map<string, Ledger>();
+  /** Those whose uncleanly elected replica has not begun to lead. Its recovery may still drop batches. */
+  readonly #awaitingLeader = new Set<Ledger>();
   readonly #brokers = new Map<number, PartitionIo>();
   /** By broker, partition and offset: the batch that it has last written there. */
   readonly #written = new Map<string, Uint8Array>();
@@ -79,6 +85,7 @@ export class PartitionChecker {
         const { report } = this.#deps;
         if (lastStableOffset > highWatermark)
           report([`T2: the last stable offset of ${held.name} is above its high watermark`]);
+        this.afterEvent(broker);
         report(this.#committed(broker, io, this.#ledgerOf(held), highWatermark));
       },
     });
@@ -121,38 +128,63 @@ export class PartitionChecker {
     }
   }
 
-  /** Takes back what an unclean election has lost. */
-  imageChanged(): void {
+  /** For each new image. */
+  imageChanged(before: ClusterImage): void {
     for (const topic of this.#deps.image().topicsById.values()) {
       for (const [number, state] of topic.partitions.entries()) {
-        if (state.uncleanEpoch < 0) continue;
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.name, number });
-        if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#takeBack(ledger, state);
+        const was = before.topicsById.get(topic.id)?.partitions[number] ?? state;
+        for (const id of removedUnasked(was, state)) ledger.removedAfter.set(id, was.leaderEpoch);
+        if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
       }
     }
   }
 
-  #takeBack(ledger: Ledger, state: PartitionImage): void {
+  /** Takes back the batches that an uncleanly elected replica has on its disk, but not in the log that it leads. */
+  afterEvent(broker: number): void {
+    for (const ledger of this.#awaitingLeader) {
+      const led = this.#brokers.get(broker)?.led(ledger);
+      if (led === undefined || led.leaderEpoch < uncleanEpochOf(ledger)) continue;
+      this.#awaitingLeader.delete(ledger);
+      const kept = ledger.headers.findIndex((header) => {
+        const own = this.#written.get(`${broker} ${ledger.name}@${baseOffsetAt(header)}`) ?? header;
+        return (
+          nextOffsetAt(header) > led.logEndOffset ||
+          !bytesEqual(own.subarray(0, BATCH_OVERHEAD), header)
+        );
+      });
+      if (kept >= 0) this.#takeBack(ledger, kept, uncleanEpochOf(ledger));
+    }
+  }
+
+  #electedUncleanly(ledger: Ledger, state: PartitionImage): void {
     const { replicas, count } = this.#deps;
+    const { name, headers } = ledger;
     const heirs = replicas.filter(({ broker }) =>
       [...state.isr, ...state.elr].some((id) => id === broker),
     );
-    const before = ledger.headers.splice(0);
     const kept =
-      before.findLastIndex((header) =>
-        heirs.every((heir) => holdsBatch(heir, ledger.name, header)),
-      ) + 1;
-    Object.assign(ledger, { end: 0, sequences: new Sequences({ mayStartLate: true }) });
-    this.#deps.report(before.slice(0, kept).flatMap((header) => [...this.#append(ledger, header)]));
-    ledger.uncleanElections.push({ leaderEpoch: state.uncleanEpoch, keptEnd: ledger.end });
+      headers.findLastIndex((header) => heirs.every((heir) => holdsBatch(heir, name, header))) + 1;
     count(
-      `unclean election: ${kept < before.length ? 'committed records are' : 'nothing is'} lost`,
+      `unclean election: ${kept < headers.length ? 'committed records are' : 'nothing is'} lost`,
     );
+    this.#takeBack(ledger, kept, state.uncleanEpoch);
+    this.#awaitingLeader.add(ledger);
+  }
+
+  /** The unclean election of `leaderEpoch` has lost all but the first `kept` batches. */
+  #takeBack(ledger: Ledger, kept: number, leaderEpoch: number): void {
+    const headers = ledger.headers.splice(0).slice(0, kept);
+    Object.assign(ledger, { end: 0, sequences: new Sequences({ mayStartLate: true }) });
+    this.#deps.report(headers.flatMap((header) => [...this.#append(ledger, header)]));
+    if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
+    ledger.uncleanElections.push({ leaderEpoch, keptEnd: ledger.end });
   }
 
   /** `rule` is the invariant that is broken if a replica lacks committed records now. */
   *checkReplicas(rule: string): Generator<string> {
-    for (const ledger of this.#ledgers.values()) yield* this.#checkElectable(ledger, rule);
+    for (const ledger of this.#ledgers.values())
+      if (!this.#awaitingLeader.has(ledger)) yield* this.#checkElectable(ledger, rule);
   }
 
   /** Asks a broker about all partitions that it believes it leads (P7). */
@@ -177,7 +209,8 @@ export class PartitionChecker {
       }),
     ]);
     count('checked: ends of logs');
-    if (latest?.kind === 'found' && latest.offset < end)
+    const mayBeStale = led.leaderEpoch <= (ledger.removedAfter.get(broker) ?? -1);
+    if (latest?.kind === 'found' && latest.offset < end && !mayBeStale)
       report([
         `P7: broker ${broker} says that ${name} ends at ${latest.offset}, but ${end} was committed`,
       ]);
@@ -272,6 +305,7 @@ export class PartitionChecker {
       isTrimmed: false,
       headers: [],
       uncleanElections: [],
+      removedAfter: new Map(),
     };
     this.#ledgers.set(key, ledger);
     return ledger;
@@ -280,3 +314,9 @@ export class PartitionChecker {
 
 const uncleanEpochOf = ({ uncleanElections }: Ledger): number =>
   uncleanElections.at(-1)?.leaderEpoch ?? -1;
+
+/** The in-sync replicas that a move has removed, except a leader whose proposal has ended the move. */
+function removedUnasked(was: PartitionImage, now: PartitionImage): readonly number[] {
+  const isProposed = now.isr.some((id) => !was.isr.includes(id));
+  return was.isr.filter((id) => !now.replicas.includes(id) && !(isProposed && id === was.leader));
+}

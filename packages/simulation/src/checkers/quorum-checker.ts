@@ -15,6 +15,8 @@ interface StoredVote {
 interface Committed {
   readonly index: number;
   readonly voters: readonly number[];
+  /** Before the event that committed the entry. That event may also have begun a change of the voters. */
+  readonly formerVoters: readonly number[];
   readonly bytes?: Uint8Array | undefined;
 }
 
@@ -32,7 +34,7 @@ export class QuorumChecker {
   readonly #votes = new Map<number, StoredVote>();
   /** By node and term: the voters that the node knew when it entered the term. A candidate needs a majority of them. */
   readonly #electorates = new Map<string, readonly number[]>();
-  #committed: Committed = { index: 0, voters: [] };
+  #committed: Committed = { index: 0, voters: [], formerVoters: [] };
 
   constructor(disks: readonly ReplicaOnDisk[], damage: Damage) {
     this.#disks = disks;
@@ -72,7 +74,11 @@ export class QuorumChecker {
       yield `K5: node ${node} has changed several voters at once`;
     if (committedIndex > this.#committed.index) {
       yield* this.checkDisks();
-      this.#committed = { index: committedIndex, voters: votersOf(view) };
+      this.#committed = {
+        index: committedIndex,
+        voters: votersOf(view),
+        formerVoters: votersOf(before),
+      };
       yield* this.#checkCommitted();
     }
   }
@@ -108,12 +114,18 @@ export class QuorumChecker {
   }
 
   *#checkCommitted(): Generator<string> {
-    const { index, voters, bytes: known } = this.#committed;
-    if (index === 0) return;
+    const { index, voters, formerVoters } = this.#committed;
+    if (index > 0 && !this.#isStoredBy(voters) && !this.#isStoredBy(formerVoters))
+      yield `K2: entry ${index} is committed, but no majority has it on disk`;
+  }
+
+  /** Whether a majority has the last committed entry. Remembers its bytes as soon as they are certain. */
+  #isStoredBy(voters: readonly number[]): boolean {
+    const { index, bytes: known } = this.#committed;
     const stored = this.#intact(voters).map((voter) => storedEntry(voter, index));
     const entries = stored.filter((entry) => entry instanceof Uint8Array);
     const snapshots = stored.filter((entry) => entry === 'snapshot').length;
-    if (this.#isMajority(snapshots, voters)) return;
+    if (this.#isMajority(snapshots, voters)) return true;
     const possible = (known === undefined ? entries : [known]).filter((one) =>
       this.#isMajority(
         snapshots + entries.filter((other) => bytesEqual(one, other)).length,
@@ -121,10 +133,9 @@ export class QuorumChecker {
       ),
     );
     const [first] = possible;
-    if (first === undefined)
-      yield `K2: entry ${index} is committed, but no majority has it on disk`;
-    else if (possible.every((other) => bytesEqual(first, other)))
-      this.#committed = { index, voters, bytes: first.slice() };
+    if (first !== undefined && possible.every((other) => bytesEqual(first, other)))
+      this.#committed = { ...this.#committed, bytes: first.slice() };
+    return first !== undefined;
   }
 
   #intact(voters: readonly number[]): ReplicaOnDisk[] {

@@ -85,7 +85,7 @@ export class Monitor {
         );
       });
     }
-    this.partitions.imageChanged();
+    this.partitions.imageChanged(before);
     this.#report(this.partitions.checkReplicas('P4'));
   }
 
@@ -94,6 +94,7 @@ export class Monitor {
     if (view !== undefined) this.#report(this.quorum.viewed(id, view));
     if (this.#damage.olderCopies.has(id) && this.#cluster.serves(id))
       this.#report([`L6: broker ${id} serves with an older copy of its data directory`]);
+    this.partitions.afterEvent(id);
     if (!this.#hasTruncated) return;
     this.#hasTruncated = false;
     this.#report([...this.quorum.checkDisks(), ...this.partitions.checkReplicas('P5')]);

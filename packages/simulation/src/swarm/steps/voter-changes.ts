@@ -7,7 +7,8 @@ import type { Action, StepContext } from './step-context.ts';
 /** With fewer voters, one damaged disk would end the quorum. */
 const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
-const ADD_ATTEMPTS = 60;
+/** A permanent cut ends only after the steps, and may leave no majority until then. */
+const ADD_WITHIN_MS = 60_000;
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
 
@@ -34,7 +35,7 @@ async function addVoter(context: StepContext): Promise<'skipped' | void> {
 async function giveVote(context: StepContext, id: number): Promise<void> {
   const { client, world } = context;
   const add = mayFail(() => client.admin.addVoter(id, CALL));
-  for (let left = ADD_ATTEMPTS; left > 0; left--) {
+  for (const untilMs = world.nowMs + ADD_WITHIN_MS; world.nowMs < untilMs;) {
     // A removal with an unknown outcome may still be committed, so the controller must confirm the vote.
     await add(context);
     const isVoter: Action = async () =>

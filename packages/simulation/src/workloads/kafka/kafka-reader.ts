@@ -56,7 +56,8 @@ export class KafkaReader {
     const { topic } = this.#options;
     while (!this.#isClosed) {
       const leaders = this.#client.leaders(topic);
-      if (leaders.size === 0) await this.#client.refresh([topic]);
+      if (leaders.size < Math.max(1, this.#client.partitions(topic).length))
+        await this.#client.refresh([topic]);
       for (const node of new Set([...leaders.values()].map((leader) => leader.node))) {
         if (this.#asked.has(node)) continue;
         const led = [...leaders].filter(([, leader]) => leader.node === node);
