@@ -434,13 +434,13 @@ export class Admin {
     for (;;) {
       const { index } = image();
       // The last broker may come up while the controller's refusal is on its way.
-      const wereMissing = this.#mayYetRegister(wanted);
+      const wereMissing = this.mayYetRegister(wanted);
       try {
         return await ask();
       } catch (error) {
         const lacksBrokers =
           error instanceof ApiError && error.code === 'INVALID_REPLICATION_FACTOR';
-        if (!lacksBrokers || !(wereMissing || this.#mayYetRegister(wanted))) throw error;
+        if (!lacksBrokers || !(wereMissing || this.mayYetRegister(wanted))) throw error;
         const leftMs = endMs - clock.monotonicMs();
         if (leftMs <= 0) throw error;
         const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
@@ -453,7 +453,7 @@ export class Admin {
    * Whether missing brokers may still register: enough are known but not up, or this node has just
    * started.
    */
-  #mayYetRegister(wanted: number): boolean {
+  mayYetRegister(wanted: number = this.#deps.defaults.replicationFactor): boolean {
     const image = this.#deps.image();
     const known = [...image.brokers.keys()];
     if (known.filter((id) => isEligible(image, id)).length >= wanted) return false;

@@ -13,7 +13,7 @@ const CREATING_MAX = 200;
 
 export interface AutoTopicsDeps {
   readonly image: () => ClusterImage;
-  readonly admin: Pick<Admin, 'checkCreates' | 'createTopic' | 'untilImage'>;
+  readonly admin: Pick<Admin, 'checkCreates' | 'createTopic' | 'mayYetRegister' | 'untilImage'>;
 }
 
 export class AutoTopics {
@@ -28,6 +28,11 @@ export class AutoTopics {
   async ensure(caller: Caller, name: string): Promise<void> {
     if (this.#deps.image().topicsByName.has(name)) return;
     this.#deps.admin.checkCreates(caller, name);
+    // The creation would wait for the brokers, and all later requests of the connection with it.
+    if (this.#deps.admin.mayYetRegister()) {
+      const message = `too few brokers are live to create "${name}": retry shortly`;
+      throw new ApiError('LEADER_NOT_AVAILABLE', message);
+    }
     const known = this.#creating.get(name);
     if (known !== undefined) return known;
     if (this.#creating.size >= CREATING_MAX) {
