@@ -16,7 +16,7 @@ test('a topic that cannot be created until a broker is back does not hold up the
   return world.run(async () => {
     cluster.bootAll();
     await world.sleep(15_000);
-    await cluster.terminate(2);
+    await cluster.stop(2);
     await world.sleep(5_000);
     const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
     const kafka = await KafkaLink.open({
