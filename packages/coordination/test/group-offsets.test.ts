@@ -355,6 +355,15 @@ describe('offsets expire', () => {
     expect(stored(coordinator, [{ topic: 't2', partitions: [] }])).toHaveLength(3000);
   });
 
+  test('not if they have a retention time, and so no topic id, when a commit with one follows', () => {
+    const coordinator = withOrders();
+    coordinator.call('commitOffsets', { ...commit(at(0, 7)), retentionMs: DAY_MS });
+    coordinator.call('commitOffsets', commit(at(1, 3)));
+    expect(stored(coordinator)).toEqual(['orders-0: 7', 'orders-1: 3']);
+    coordinator.failOver();
+    expect(stored(coordinator)).toEqual(['orders-0: 7', 'orders-1: 3']);
+  });
+
   test('with their topic; a new topic of that name starts without offsets', () => {
     const coordinator = withOrders();
     coordinator.topics.set('payments', 1);
