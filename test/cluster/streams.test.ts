@@ -149,13 +149,93 @@ test('a topology that does not fit its state is refused, and the advice works', 
   await expect(start({ id, retired: ['m'] }, counting(id))).rejects.toThrow(/"n" was retired/);
 });
 
-test('state without offsets does not count records twice', async () => {
-  await write('lost', ones);
-  const app = await start({ id: 'lost' }, counting('lost'));
-  await hasRead(20, app);
-  await app.close();
-  await relevo.admin.deleteGroup('lost');
-  await expect(start({ id: 'lost' }, counting('lost'))).rejects.toThrow(/lost its offsets/);
+const hasCounted = async (app, count) => {
+  for (const key of KEYS) await until(key, async () => (await app.store('n').get(key)) === count);
+};
+const rewind = (group) =>
+  relevo.admin.resetGroupOffsets({
+    group,
+    topics: [{ topic: group }],
+    to: 'earliest',
+    execute: true,
+  });
+
+test.each([
+  ['deleted', false],
+  ['deleted', true],
+  ['reset', true],
+])(
+  'offsets that were %s are refused until they are confirmed (repartition: %s)',
+  async (how, repartition) => {
+    const id = `${how}-${repartition}`;
+    const build = counting(id, 'n', { repartition });
+    await write(id, ones, 2);
+    const app = await start({ id }, build);
+    await hasCounted(app, 1);
+    await app.close();
+    const names = new Set(
+      (await relevo.admin.describeGroup(id)).partitions.map(({ topic }) => topic),
+    );
+    const topics = [...names].map((topic) => ({ topic }));
+    await (how === 'reset' ? rewind(id) : relevo.admin.deleteGroup(id));
+    await expect(start({ id }, build)).rejects.toThrow(/was deleted or reset.*topic delete/);
+
+    await relevo.admin.resetGroupOffsets({ group: id, topics, to: 'latest', execute: true });
+    await relevo.admin.deleteTopic(`${id}.streams-inputs`);
+    await (await start({ id }, build)).close();
+    await hasCounted(await start({ id }, build), 1);
+  },
+);
+
+test('an input that feeds no state can be read again', async () => {
+  const id = 'again';
+  await write(id, ones, 1);
+  await write('rows', ones, 1);
+  for (let run = 0; run < 2; run++) {
+    const app = await start({ id }, (each) =>
+      each.stream(id).leftJoin(each.table('rows'), () => 1),
+    );
+    await hasRead(run === 0 ? 40 : 20, app);
+    await app.close();
+    await rewind(id);
+  }
+});
+
+test('an input that was created again is refused, and after a reset no old local state counts', async () => {
+  const id = 'anew';
+  await write(id, ones, 1);
+  const first = await start({ id }, counting(id));
+  await hasRead(20, first);
+  await relevo.admin.deleteTopic(id);
+  await write(
+    id,
+    KEYS.map((key) => ({ key: `new-${key}`, value: 1 })),
+    1,
+  );
+  await expect(first.running).rejects.toThrow(/"anew" was deleted and created again while/);
+  await expect(start({ id }, counting(id))).rejects.toThrow(/"anew" was deleted and created again/);
+
+  for (const name of ['n.changelog', 'streams-inputs', 'streams-topology'])
+    await relevo.admin.deleteTopic(`${id}.${name}`);
+  await relevo.admin.deleteGroup(id);
+  // The new changelog gets as long as the old one, so the position on disk would fit.
+  const second = await start({ id, state: 'memory' }, counting(id));
+  await hasRead(20, second);
+  await second.close();
+  const store = (await start({ id }, counting(id))).store('n');
+  expect([await store.get('k0'), await store.get('new-k0')]).toEqual([undefined, 1]);
+});
+
+test('an instance does not restore from a changelog that was created again', async () => {
+  const id = 'swapped';
+  await write(id, ones, 2);
+  const [a, b] = [await start({ id }, counting(id)), await start({ id }, counting(id))];
+  await hasRead(20, a, b);
+  await relevo.admin.deleteTopic(`${id}.n.changelog`);
+  await write(`${id}.n.changelog`, ones, 2);
+  await b.close();
+  await expect(a.running).rejects.toThrow(/changelog" was deleted and created again/);
+  await expect(start({ id }, counting(id))).rejects.toThrow(/changelog" was deleted and created/);
 });
 
 test('closing the client commits, and ends the run', async () => {

@@ -18,8 +18,10 @@ export interface StoredTopology {
   /** Each step comes after its inputs. */
   readonly steps: readonly StoredStep[];
   readonly stores: readonly StoredStore[];
-  /** All changelog and repartition topics, also those that earlier topologies used. */
+  /** All its own topics but the topology topic, also those that earlier topologies used. */
   readonly internalTopics: readonly string[];
+  /** Of the topics that its offsets and its state belong to. A topic that is created again has another id. */
+  readonly topicIds?: readonly (readonly [topic: string, id: string])[];
 }
 
 export interface StoredStep {
@@ -50,11 +52,12 @@ export function parseTopology(json: string): StoredTopology | undefined {
     values.every((value) => typeof value === 'string');
   try {
     const topology: StoredTopology = JSON.parse(json);
-    const { version, id, steps, stores, internalTopics } = topology;
+    const { version, id, steps, stores, internalTopics, topicIds = [] } = topology;
     const isValid =
       version === 1 &&
       areTexts(id) &&
       internalTopics.every((topic) => areTexts(topic)) &&
+      topicIds.every((pair) => Array.isArray(pair) && areTexts(pair[0], pair[1])) &&
       stores.every(
         ({ name, kind, changelog, partitions, sources }) =>
           areTexts(name, kind, changelog) &&

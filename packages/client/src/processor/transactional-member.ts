@@ -132,6 +132,11 @@ export class TransactionalMember {
     return claim && this.#partitions.lag(claim.reader);
   }
 
+  /** Undefined: the member does not have the partition. */
+  topicIdOf(partition: TopicPartition): string | undefined {
+    return this.#assignments.find(partition)?.topicId;
+  }
+
   /** Whether the member's lease holds, so that nobody else has its partitions. */
   mayRead(): boolean {
     return this.#assignments.membership.mayRead();

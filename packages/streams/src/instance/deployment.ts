@@ -1,18 +1,20 @@
 /** The start of an application: checks its topology against the cluster and the stored one, and creates its topics. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { StoredTopology } from '@relevo/base/stream-topology';
-import type { Relevo, TopicConfig } from '@relevo/client';
+import type { ListedTopic, Relevo, TopicConfig } from '@relevo/client';
 import { readTopology } from '@relevo/client/stored-topology';
 import { decodeMessage } from '../task/repartition-format.ts';
 import { DEFAULT_LIMITS } from '../task/task-state.ts';
 import type { TopicLimits } from '../task/task-state.ts';
 import { conflicts } from '../topology/compatibility.ts';
-import { mistake } from '../topology/graph.ts';
+import { inputTopicsOf, mistake } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
 import { Plan } from '../topology/plan.ts';
 import type { PlannedTopic } from '../topology/plan.ts';
+import { inputsTopicOf } from './continuity.ts';
 
 export interface DeployedTopic extends TopicLimits {
+  readonly topicId: string;
   /** Short, because it begins each key of a local store. */
   readonly id: string;
   readonly tombstoneRetentionMs: number;
@@ -22,6 +24,8 @@ export interface Deployment {
   readonly plan: Plan;
   /** Those that it writes. */
   readonly topics: ReadonlyMap<string, DeployedTopic>;
+  /** Of its inputs, changelogs and repartition topics. */
+  readonly topicIds: ReadonlyMap<string, string>;
 }
 
 /** Small segments, because the newest one is neither compacted nor deleted. */
@@ -42,10 +46,8 @@ const CONFIGS: Readonly<Record<PlannedTopic['role'], TopicConfig>> = {
 export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> {
   const { admin } = relevo;
   const { id, onError } = graph.settings;
-  const existing = new Map(
-    (await admin.listTopics()).map(({ topic, partitions }) => [topic, partitions]),
-  );
-  const plan = new Plan(graph, (topic) => existing.get(topic));
+  const existing = await listTopics(relevo);
+  const plan = new Plan(graph, (topic) => existing.get(topic)?.partitions);
   const stored = existing.has(graph.topologyTopic) ? await readTopology(relevo, id) : undefined;
   const problems = stored === undefined ? [] : await problemsOf(plan, stored, existing, relevo);
   if (problems.length > 0) {
@@ -68,11 +70,25 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
       partitions,
       isForDeadLetters ? { 'max.message.bytes': BATCH_BYTES_MAX } : CONFIGS[role],
     );
-    topics.set(topic, await describe(relevo, topic, role === 'output' ? undefined : partitions));
+    topics.set(
+      topic,
+      await describe(relevo, id, topic, role === 'output' ? undefined : partitions),
+    );
   }
   const next = plan.describe();
-  const internalTopics = [...new Set([...(stored?.internalTopics ?? []), ...next.internalTopics])];
-  const value = JSON.stringify({ ...next, internalTopics });
+  const internalTopics = new Set([...(stored?.internalTopics ?? []), ...next.internalTopics]);
+  if (next.stores.length > 0) {
+    await create(inputsTopicOf(graph), 1, { 'cleanup.policy': 'compact' });
+    internalTopics.add(inputsTopicOf(graph));
+  }
+  const topicIds = new Map(stored?.topicIds);
+  for (const topic of boundTopics(plan))
+    topicIds.set(topic, (topics.get(topic) ?? existing.get(topic))?.topicId ?? '');
+  const value = JSON.stringify({
+    ...next,
+    internalTopics: [...internalTopics],
+    topicIds: [...topicIds],
+  });
   if (value !== JSON.stringify(stored)) {
     const producer = relevo.producer();
     try {
@@ -81,13 +97,22 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
       await producer.close();
     }
   }
-  return { plan, topics };
+  return { plan, topics, topicIds };
 }
+
+const listTopics = async ({ admin }: Relevo): Promise<ReadonlyMap<string, ListedTopic>> =>
+  new Map((await admin.listTopics()).map((listed) => [listed.topic, listed]));
+
+/** Offsets and state mean nothing in another topic of the same name. */
+const boundTopics = (plan: Plan): string[] => [
+  ...inputTopicsOf(plan.graph.steps),
+  ...plan.describe().internalTopics,
+];
 
 async function problemsOf(
   plan: Plan,
   stored: StoredTopology,
-  existing: ReadonlyMap<string, number>,
+  existing: ReadonlyMap<string, ListedTopic>,
   relevo: Relevo,
 ): Promise<string[]> {
   const { id, retired } = plan.graph.settings;
@@ -95,7 +120,12 @@ async function problemsOf(
   // Another instance may have created them a moment ago.
   const present = stored.internalTopics.every((topic) => existing.has(topic))
     ? existing
-    : new Set((await relevo.admin.listTopics()).map(({ topic }) => topic));
+    : await listTopics(relevo);
+  const bound = boundTopics(plan);
+  for (const [topic, topicId] of stored.topicIds ?? []) {
+    if (bound.includes(topic) && (present.get(topic)?.topicId ?? topicId) !== topicId)
+      problems.push(`"${topic}" was deleted and created again: use another id`);
+  }
   for (const topic of stored.internalTopics) {
     if (plan.topics.has(topic) && !present.has(topic))
       problems.push(`its topic "${topic}" was deleted`);
@@ -134,18 +164,20 @@ async function hasUnreadEvents(relevo: Relevo, group: string, topic: string): Pr
 
 async function describe(
   { admin }: Relevo,
+  id: string,
   topic: string,
   neededPartitions: number | undefined,
 ): Promise<DeployedTopic> {
   const { topicId, partitions, config } = await admin.describeTopic(topic);
   if (neededPartitions !== undefined && partitions.length !== neededPartitions) {
     throw mistake(
-      `"${topic}" has ${partitions.length} partitions, but the topology needs ${neededPartitions}; use another id, or relevo streams reset`,
+      `"${topic}" has ${partitions.length} partitions, but the topology needs ${neededPartitions}; use another id, or relevo streams reset ${id}`,
     );
   }
   const setting = (wanted: string): string | undefined =>
     config.find(({ name }) => name === wanted)?.value;
   return {
+    topicId,
     id: topicId.slice(-10),
     bytesMax: Math.min(
       Number(setting('max.message.bytes') ?? DEFAULT_LIMITS.bytesMax),

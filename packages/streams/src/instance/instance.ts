@@ -20,6 +20,7 @@ import type { Task } from '../task/task.ts';
 import { mistake } from '../topology/graph.ts';
 import type { Plan, Stage } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
+import { Continuity } from './continuity.ts';
 import type { Deployment } from './deployment.ts';
 import { Restorer } from './restorer.ts';
 import { purgeRepartitionTopics, watchQuietPartitions } from './upkeep.ts';
@@ -40,6 +41,7 @@ export class Instance implements TaskHost, StoreHost {
   readonly #relevo: Relevo;
   readonly #topics: Deployment['topics'];
   readonly #member: TransactionalMember;
+  readonly #continuity: Continuity;
   readonly #restorer: Restorer;
   readonly #counters = new Counters();
   /** In the order of their next turns. */
@@ -56,11 +58,12 @@ export class Instance implements TaskHost, StoreHost {
   #failure: RelevoError | undefined;
 
   constructor(relevo: Relevo, deployment: Deployment, storage: Storage) {
-    const { plan, topics } = deployment;
+    const { plan, topics, topicIds } = deployment;
     const { id, address, transactionTimeoutMs } = plan.graph.settings;
     this.plan = plan;
     this.#relevo = relevo;
     this.#topics = topics;
+    this.#continuity = new Continuity(relevo, plan.graph, topicIds);
     this.#restorer = new Restorer(relevo, deployment, storage, this.#counters);
     const sources = plan.stages.flatMap((stage) => stage.sources);
     this.#member = memberFactoryOf(relevo)({
@@ -273,6 +276,13 @@ export class Instance implements TaskHost, StoreHost {
   /** A task begins when this instance has its partition of all topics of the stage. */
   #openTasks(): void {
     if (this.#failure !== undefined) return;
+    const deps = {
+      plan: this.plan,
+      member: this.#member,
+      continuity: this.#continuity,
+      restorer: this.#restorer,
+      host: this,
+    };
     const owned = this.#member.assignment();
     for (const stage of this.plan.stages) {
       const ofStage = owned.filter(({ topic }) =>
@@ -294,7 +304,7 @@ export class Instance implements TaskHost, StoreHost {
         const assigned = new AssignedTask(stage, partition, sources);
         this.#assigned.add(assigned);
         assigned.opened = this.#endedSettled
-          .then(() => assigned.open(this.plan, this.#restorer, this))
+          .then(() => assigned.open(deps))
           .catch((error: unknown) => this.#fail(error));
       }
     }
