@@ -18,6 +18,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['delivery-peers', () => import('./delivery-peers.ts')],
   ['queue-peers', () => import('./queue-peers.ts')],
   ['delays', () => import('./delays.ts')],
+  ['streams-state', () => import('./streams-state.ts')],
   ['failover', () => import('./failover.ts')],
   ['moves', () => import('./moves.ts')],
   ['security', () => import('./security.ts')],
