@@ -22,6 +22,8 @@ export const TIMEOUT_MS = 4000;
 const INSTANCE_FROZEN_MS = TIMEOUT_MS + 2000;
 
 export interface Input {
+  /** Default: that of the scenario. */
+  readonly topic?: string;
   readonly key: string;
   readonly value: string;
 }
@@ -34,12 +36,14 @@ export interface FaultPlan {
   readonly roles: Readonly<Record<string, () => Promise<number>>>;
   /** Called before the first fault, until it is above 0. */
   readonly finished: () => Promise<number>;
+  /** `turn` counts from 0. Default: kills and freezes in turn. */
+  readonly instanceFault?: (turn: number) => Promise<Fault>;
 }
 
 /** Sends the input, or its start. Resolves with the number of records sent, when all are acknowledged. */
 export type Feed = (context: Context, plan: FaultPlan) => Promise<number>;
 
-interface Fault {
+export interface Fault {
   readonly what: string;
   /** Resolves when the fault is over. */
   readonly run: () => Promise<void> | void;
@@ -78,7 +82,7 @@ export async function sendUnderFaults(context: Context, plan: FaultPlan): Promis
     await pause(ROUND_MS / 2);
     const fault = isForBroker
       ? (await brokerFaults.next()).value
-      : await instanceFault(plan.fleet, round % 4 === 0);
+      : await (plan.instanceFault?.(round / 2 - 1) ?? instanceFault(plan.fleet, round % 4 === 0));
     say(`${((clockMs() - startMs) / 1000).toFixed(1).padStart(5)} s  ${fault.what}`);
     const over = watch(fault.run());
     if (isForBroker) brokerIsBack = over;

@@ -65,6 +65,8 @@ export const bars: Bars = {
     ['queue', 'ordered'],
     ['lost', 'endedTwice', 'deliveredAfterEnd', 'heldTwice', 'wrongAttempts', 'reordered'],
   ),
+  ...never(['stream'], ['crashes', 'stuck', 'missing', 'extra']),
+  streamFaultsAtWork: { least: 1 },
   workersSpeedup: { least: 7 },
 };
 

@@ -20,9 +20,10 @@ interface FleetOptions {
 
 export interface Instance {
   readonly name: string;
+  readonly slot: number;
   readonly process: LineProcess;
   isReady: boolean;
-  fault: 'killed' | 'frozen' | undefined;
+  fault: 'killed' | 'frozen' | 'dismissed' | undefined;
 }
 
 export class Fleet {
@@ -30,18 +31,26 @@ export class Fleet {
   readonly eventsFiles: string[] = [];
   readonly #options: FleetOptions;
   readonly #running = new Set<Instance>();
-  readonly #supervised: Promise<unknown>;
+  /** By slot. */
+  readonly #supervised: Promise<void>[] = [];
+  #size = 0;
   #exits = 0;
   #isStopped = false;
 
   constructor(options: FleetOptions) {
     this.#options = options;
-    this.#supervised = Promise.all(
-      Array.from({ length: options.size }, (_, slot) => this.#supervise(slot)),
-    );
+    this.resize(options.size);
   }
 
-  /** How many processes have ended without being killed. */
+  /** The processes of the last slots get SIGTERM, as soon as they are ready and have no fault. */
+  resize(size: number): void {
+    this.#size = size;
+    while (this.#supervised.length < size)
+      this.#supervised.push(this.#supervise(this.#supervised.length));
+    this.#dismissSurplus();
+  }
+
+  /** How many processes have ended by themselves. */
   get exits(): number {
     return this.#exits;
   }
@@ -75,22 +84,30 @@ export class Fleet {
     await pause(ms);
     instance.process.signal('SIGCONT');
     instance.fault = undefined;
+    this.#dismissSurplus();
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
     for (const instance of this.#running) this.kill(instance);
-    await this.#supervised;
+    await Promise.all(this.#supervised);
+  }
+
+  #dismissSurplus(): void {
+    for (const instance of this.working.filter(({ slot }) => slot >= this.#size)) {
+      instance.fault = 'dismissed';
+      instance.process.signal('SIGTERM');
+    }
   }
 
   async #supervise(slot: number): Promise<void> {
-    for (let life = 1; !this.#isStopped; life++) {
-      const instance = this.#start(slot, `${this.#options.name}-${slot}.${life}`);
+    for (let life = 1; !this.#isStopped; await pause(RESTART_MS)) {
+      if (slot >= this.#size) continue;
+      const instance = this.#start(slot, `${this.#options.name}-${slot}.${life++}`);
       this.#running.add(instance);
       await instance.process.ended();
       this.#running.delete(instance);
-      if (instance.fault !== 'killed') this.#exits++;
-      await pause(RESTART_MS);
+      if (instance.fault !== 'killed' && instance.fault !== 'dismissed') this.#exits++;
     }
   }
 
@@ -102,9 +119,10 @@ export class Fleet {
     const onLine = (line: string): void => {
       instance.isReady = true;
       log(`${line}\n`);
+      this.#dismissSurplus();
     };
     const process = new LineProcess(program, args, { onErrors: log, onLine });
-    const instance: Instance = { name, process, isReady: false, fault: undefined };
+    const instance: Instance = { name, slot, process, isReady: false, fault: undefined };
     return instance;
   }
 }

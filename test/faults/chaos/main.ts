@@ -1,12 +1,12 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --scale] [--client NAME] [--records N]
- * [--jobs N] [--faults N] [--mib N]`
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --scale] [--client NAME]
+ * [--records N] [--jobs N] [--faults N] [--seed N] [--mib N]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues` and `--scale`.
+ * `--transactions`, `--queues`, `--streams` and `--scale`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -33,10 +33,12 @@ const { values } = parseArgs({
     groups: { type: 'boolean', default: false },
     transactions: { type: 'boolean', default: false },
     queues: { type: 'boolean', default: false },
+    streams: { type: 'boolean', default: false },
+    seed: { type: 'string', default: '1' },
     scale: { type: 'boolean', default: false },
     mib: { type: 'string', default: '2048' },
     client: { type: 'string' },
-    records: { type: 'string', default: '100000' },
+    records: { type: 'string' },
     jobs: { type: 'string', default: '100000' },
     faults: { type: 'string', default: '30' },
     /** Missed bars only count as failures if they are about lost records, not about speed. */
@@ -101,9 +103,11 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
 /** Suites are loaded on demand, because `bench:peers` also runs this program with earlier versions of Relevo. */
 async function chosenSuite(): Promise<Suite> {
   if (
-    [values.groups, values.transactions, values.queues, values.scale].filter(Boolean).length > 1
+    [values.groups, values.transactions, values.queues, values.streams, values.scale].filter(
+      Boolean,
+    ).length > 1
   ) {
-    refuse('use only one of --groups, --transactions, --queues and --scale');
+    refuse('use only one of --groups, --transactions, --queues, --streams and --scale');
   }
   if (values.scale) {
     const { scale, SCALE_BARS, scaleSettings } = await import('./scale.ts');
@@ -133,12 +137,26 @@ async function chosenSuite(): Promise<Suite> {
     const client = clientAmong(['sdk', 'java', 'librdkafka', 'copier']);
     const options = {
       client,
-      records: countOf('records', values.records, COUNT_MAX),
+      records: countOf('records', values.records ?? '100000', COUNT_MAX),
       faults: countOf('faults', values.faults, COUNT_MAX),
     };
     return {
       scenarios: { transactions: (context) => transactions(context, options) },
       settings: TRANSACTION_SETTINGS,
+    };
+  }
+  if (values.streams) {
+    const { streams } = await import('./streams.ts');
+    const { TRANSACTION_SETTINGS } = await import('./transactions.ts');
+    const options = {
+      records: countOf('records', values.records ?? '200000', COUNT_MAX),
+      faults: countOf('faults', values.faults, COUNT_MAX),
+      seed: countOf('seed', values.seed, COUNT_MAX),
+    };
+    return {
+      scenarios: { streams: (context) => streams(context, options) },
+      // Results have the timestamps of the input, which are years old.
+      settings: { ...TRANSACTION_SETTINGS, 'log.retention.ms': -1 },
     };
   }
   if (values.queues) {

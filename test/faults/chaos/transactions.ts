@@ -1,6 +1,7 @@
 /** Three instances copy a topic in transactions, while brokers and instances are killed and frozen. */
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import type { Relevo } from '@relevo/client';
 import type { Figures } from '../../lib/figures.ts';
 import type { Command } from '../../interop/install.ts';
 import { checkCopy } from './copy-checker.ts';
@@ -87,7 +88,11 @@ export async function transactions(
 const rolesOf = ({ relevo, topic }: Context): FaultPlan['roles'] => ({
   'leader of the input': () => leaderOf(relevo, topic),
   'leader of the output': () => leaderOf(relevo, outputOf(topic).topic),
-  'group coordinator': () => leaderOf(relevo, GROUPS_TOPIC, groupOf(topic)),
+  ...coordinatorRoles(relevo, groupOf(topic)),
+});
+
+export const coordinatorRoles = (relevo: Relevo, group: string): FaultPlan['roles'] => ({
+  'group coordinator': () => leaderOf(relevo, GROUPS_TOPIC, group),
   'transaction coordinator': async () => {
     const { transactions: all } = await relevo.admin.transactions.list();
     const chosen = anyOf(all.filter(({ state }) => state === 'Ongoing')) ?? anyOf(all);
