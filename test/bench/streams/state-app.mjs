@@ -18,7 +18,7 @@ async function digest() {
   const found = { keys: 0, checksum: 0 };
   for await (const [key, sum] of app.store(sums).entries()) {
     found.keys++;
-    found.checksum = (found.checksum + crc32(`${key}=${sum}`)) % 2 ** 48;
+    found.checksum = (found.checksum + crc32(`${key}=${Number(sum)}`)) % 2 ** 48;
   }
   return found;
 }
