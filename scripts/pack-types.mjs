@@ -10,9 +10,10 @@ const SPECIFIER = /(^(?:import|export)\b.*\bfrom |^import |\bimport\()(['"])([^'
  * Copies the declarations of the module `entry` of the package `name`, and all that they import
  * from the workspace, to `target`/NAME/MODULE.d.ts. Returns which other packages they import.
  *
- * `packages` is the folder of the workspace's packages, which must be built.
+ * `packages` is the folder of the workspace's packages, which must be built. For a library whose
+ * types are not copied, `published(specifier, folder)` returns how a file in the folder imports it.
  */
-export function copyDeclarations({ packages, name, entry, target, isOutside }) {
+export function copyDeclarations({ packages, name, entry, target, published }) {
   const outside = new Set();
   const copied = new Set();
   const copy = (module) => {
@@ -20,12 +21,15 @@ export function copyDeclarations({ packages, name, entry, target, isOutside }) {
     copied.add(module);
     const [owner, ...rest] = module.split('/');
     const text = readFileSync(join(packages, owner, 'dist', `${rest.join('/')}.d.ts`), 'utf8');
+    const file = join(target, `${module}.d.ts`);
     let usesNode = false;
     const rewritten = text
       // The map would lead to sources that are not in the package.
       .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
       .replaceAll(SPECIFIER, (_, before, quote, specifier) => {
-        const imported = moduleOf(specifier, module, isOutside);
+        const library = published(specifier, dirname(file));
+        if (library !== undefined) return `${before}${quote}${library}${quote}`;
+        const imported = moduleOf(specifier, module);
         if (imported === undefined) {
           if (isBuiltin(specifier)) usesNode = true;
           else outside.add(packageOf(specifier));
@@ -35,7 +39,6 @@ export function copyDeclarations({ packages, name, entry, target, isOutside }) {
         const path = posix.relative(posix.dirname(module), imported);
         return `${before}${quote}${path.startsWith('.') ? path : `./${path}`}.js${quote}`;
       });
-    const file = join(target, `${module}.d.ts`);
     mkdirSync(dirname(file), { recursive: true });
     // TypeScript 6 and newer include no types of Node.js by themselves.
     writeFileSync(file, `${usesNode ? '/// <reference types="node" />\n' : ''}${rewritten}`);
@@ -45,11 +48,11 @@ export function copyDeclarations({ packages, name, entry, target, isOutside }) {
 }
 
 /** PACKAGE/MODULE in the workspace; undefined for other packages. */
-function moduleOf(specifier, from, isOutside) {
+function moduleOf(specifier, from) {
   if (specifier.startsWith('.')) {
     return posix.join(posix.dirname(from), specifier).replace(/\.[jt]s$/, '');
   }
-  if (!specifier.startsWith('@relevo/') || isOutside(specifier)) return undefined;
+  if (!specifier.startsWith('@relevo/')) return undefined;
   const [, name, ...rest] = specifier.split('/');
   return `${name}/${rest.length === 0 ? 'index' : rest.join('/')}`;
 }

@@ -3,7 +3,7 @@
  * dist. Each one is a bundle that includes the workspace's other packages and all libraries without
  * native code, so it installs few packages. PACKAGES lists them.
  *
- * `--folders` creates no tarballs. `npm install git+URL` installs the three folders as one package,
+ * `--folders` creates no tarballs. `npm install git+URL` installs the folders as one package,
  * which the root's package.json describes.
  */
 import { spawnSync } from 'node:child_process';
@@ -16,7 +16,6 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
@@ -25,17 +24,21 @@ import { BUNDLE_OPTIONS } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
 import { licencesOf } from './licences.mjs';
+import { entryOf, takingFrom } from './pack-sharing.mjs';
 import { copyDeclarations, isBuiltin, packageOf } from './pack-types.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 const WORKSPACE = join(ROOT, 'packages');
 const TARGET = join(ROOT, 'dist');
+const WITH_TARBALLS = !process.argv.includes('--folders');
 
 /**
  * name, description, folder: of the package, in packages/
  * readme:        the README for users
  * program:       a command instead of a library, whose entry is src/index.ts
- * uses:          other published packages that it depends on instead of including their code
+ * uses:          libraries above it in this table that it loads instead of including their code
+ * shares:        packages of the workspace whose modules those that use it take from its bundle
+ * native:        libraries with native code that only this package needs
  * leftOut:       libraries that its code mentions but never loads
  * loadedByName:  libraries that it loads in a way that the bundler does not see
  * console:       whether it has a broker, which serves the web console
@@ -49,6 +52,15 @@ const PACKAGES = [
     readme: 'README.md',
     // grpc-js would load it for channelz, which is off.
     leftOut: ['@grpc/proto-loader'],
+    shares: ['@relevo/client', '@relevo/base'],
+  },
+  {
+    name: '@relevo/streams',
+    folder: 'streams',
+    description: 'Stream processing for Relevo: windows, joins and tables, exactly once',
+    readme: 'README.md',
+    uses: ['@relevo/client'],
+    native: ['classic-level'],
   },
   {
     name: '@relevo/testing',
@@ -73,8 +85,7 @@ const PACKAGES = [
 const root = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
 
 async function main() {
-  const withTarballs = !process.argv.includes('--folders');
-  if (withTarballs) prepare();
+  if (WITH_TARBALLS) prepare();
   const libraries = PACKAGES.filter(({ program }) => program !== true);
   run(process.execPath, [
     join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc'),
@@ -83,8 +94,9 @@ async function main() {
   ]);
   buildConsole();
   rmSync(TARGET, { recursive: true, force: true });
-  for (const one of PACKAGES) await create(one);
-  if (!withTarballs) return;
+  // A library comes after its users, which decide what it shares.
+  for (const one of PACKAGES.toReversed()) await create(one);
+  if (!WITH_TARBALLS) return;
   const folders = PACKAGES.map(({ folder }) => `./dist/packages/${folder}`);
   const { status } = npm('pack', ...folders, '--pack-destination', 'dist', '--loglevel', 'error');
   if (status !== 0) fail('npm pack failed; see above');
@@ -96,7 +108,7 @@ async function create(one) {
   mkdirSync(join(target, 'dist'), { recursive: true });
   const { needed, bundled } = one.program
     ? await createProgram(one, home, target)
-    : await createLibrary(one, home, target);
+    : await createLibrary(one, target);
   const { exports, files, ...fields } = one.program ? PROGRAM_FIELDS : LIBRARY_FIELDS;
   const manifest = {
     name: one.name,
@@ -110,6 +122,7 @@ async function create(one) {
     exports: { ...exports, './package.json': './package.json' },
     files: one.examples ? [...files, 'examples'] : files,
     dependencies: Object.fromEntries(unique(needed).map((name) => [name, rangeOf(name)])),
+    ...(one.uses && peerFields(one.uses)),
   };
   writeFileSync(join(target, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, 'README.md'), readmeOf(join(home, one.readme)));
@@ -140,10 +153,11 @@ const LIBRARY_FIELDS = {
  * One CommonJS bundle, and an ES module that exports the same. So a program that uses both has each
  * class once, and `instanceof` works.
  */
-async function createLibrary(one, home, target) {
+async function createLibrary(one, target) {
   const file = join(target, 'dist', 'index.cjs');
-  const { needed, bundled } = await bundle(one, join(home, 'src', 'index.ts'), file);
-  const names = Object.keys(createRequire(file)(file)).toSorted();
+  const stdin = { contents: entryOf(one), resolveDir: ROOT, sourcefile: 'entry.js' };
+  const { needed, bundled } = await bundle(one, { stdin }, file);
+  const names = Object.keys(await import(one.name));
   writeFileSync(
     join(target, 'dist', 'index.mjs'),
     `import all from './index.cjs';\nexport const { ${names.join(', ')} } = all;\n`,
@@ -153,7 +167,10 @@ async function createLibrary(one, home, target) {
     name: one.folder,
     entry: 'index',
     target: join(target, 'dist', 'types'),
-    isOutside: (specifier) => one.uses?.includes(specifier) === true,
+    published: (specifier, folder) => {
+      const library = usedBy(one).find(({ name }) => name === specifier);
+      return library && specifierOf(library, folder);
+    },
   });
   const types = `export * from './types/${one.folder}/index.js';\n`;
   writeFileSync(join(target, 'dist', 'index.d.cts'), types);
@@ -169,7 +186,7 @@ const PROGRAM_FIELDS = {
 
 async function createProgram(one, home, target) {
   const file = join(target, 'dist', 'relevo.cjs');
-  const found = await bundle(one, join(home, 'src', 'process.ts'), file);
+  const found = await bundle(one, { entryPoints: [join(home, 'src', 'process.ts')] }, file);
   // There are no sources next to it, so the bundle cannot be out of date.
   writeFileSync(join(target, 'dist', 'relevo.inputs.json'), '[]');
   mkdirSync(join(target, 'bin'));
@@ -179,15 +196,24 @@ async function createProgram(one, home, target) {
 }
 
 /** Bundles from the sources, so that the source map has their text. */
-async function bundle({ name, uses = [], leftOut = [], loadedByName = [] }, entry, outfile) {
+async function bundle(one, entry, outfile) {
+  const { name, uses = [], native = [], leftOut = [], loadedByName = [] } = one;
+  const sharing = usedBy(one).map((library) =>
+    takingFrom(library, { user: name, specifier: specifierOf(library, dirname(outfile)) }),
+  );
   const { metafile } = await build({
     ...BUNDLE_OPTIONS,
     absWorkingDir: ROOT,
-    entryPoints: [entry],
+    ...entry,
     outfile,
     conditions: ['@relevo/source'],
-    plugins: [...BUNDLE_OPTIONS.plugins, without(leftOut), fromLibraries(dirname(outfile))],
-    external: [...NATIVE, ...uses],
+    plugins: [
+      ...BUNDLE_OPTIONS.plugins,
+      ...sharing,
+      without(leftOut),
+      fromLibraries(dirname(outfile)),
+    ],
+    external: [...NATIVE, ...native],
     sourcemap: 'linked',
   });
   const map = JSON.parse(readFileSync(`${outfile}.map`, 'utf8'));
@@ -197,14 +223,26 @@ async function bundle({ name, uses = [], leftOut = [], loadedByName = [] }, entr
 
   const output = Object.values(metafile.outputs).find(({ entryPoint }) => entryPoint !== undefined);
   const outside = output.imports
-    .filter(({ path, external }) => external && !isBuiltin(path))
+    .filter(
+      ({ path, external }) =>
+        external && !isBuiltin(path) && !path.startsWith('.') && !uses.includes(path),
+    )
     .map(({ path }) => path);
-  const inner = outside.find((path) => path.startsWith('@relevo/') && !uses.includes(path));
-  if (inner !== undefined) fail(`${name} imports ${inner}, which is not a public entry point`);
   return {
     needed: [...outside.map(packageOf), ...loadedByName],
     bundled: Object.keys(output.inputs),
   };
+}
+
+const usedBy = ({ uses = [] }) => PACKAGES.filter(({ name }) => uses.includes(name));
+
+/** How a file in the folder `from` loads a library. In the package from git, they are neighbours. */
+function specifierOf({ name, folder }, from) {
+  if (WITH_TARBALLS) return name;
+  return relative(from, join(TARGET, 'packages', folder, 'dist', 'index.cjs')).replaceAll(
+    '\\',
+    '/',
+  );
 }
 
 /** Packages that a library could load but never does. Other bundlers would look for them. */
@@ -249,9 +287,15 @@ const fromLibraries = (target) => ({
  * of @types/node will do, because two in one program would contradict each other.
  */
 function rangeOf(name) {
-  if (PACKAGES.some((one) => one.name === name)) return root.version;
-  return root.dependencies[name] ?? fail(`add ${name} to the dependencies in package.json`);
+  const range = root.dependencies[name] ?? root.optionalDependencies[name];
+  return range ?? fail(`add ${name} to the dependencies in package.json`);
 }
+
+/** Marked as optional, or npm would look for a missing one in the registry, where Relevo is not. */
+const peerFields = (names) => ({
+  peerDependencies: Object.fromEntries(names.map((name) => [name, root.version])),
+  peerDependenciesMeta: Object.fromEntries(names.map((name) => [name, { optional: true }])),
+});
 
 /** The README for users: without the guide to the sources, and without links into the repository. */
 function readmeOf(path) {

@@ -7,6 +7,7 @@
  * run. --keep keeps the projects.
  */
 import { execFile, spawn, spawnSync } from 'node:child_process';
+import { deepStrictEqual } from 'node:assert';
 import {
   cpSync,
   mkdirSync,
@@ -22,6 +23,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs, promisify } from 'node:util';
+import { Relevo } from '@relevo/client';
 import { transformSync } from 'esbuild';
 import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
@@ -37,11 +39,13 @@ const CLIENT_MB_MAX = 15;
 const FIRST_MESSAGE_MAX_S = 60;
 const COMMAND_TIMEOUT_MS = 300_000;
 
+const MODULES = ['program.mts', 'cluster.mts', 'streams.mts', 'shop.mts'];
+const COMMON_JS = ['program.cts', 'streams.cts'];
 /** What users have in tsconfig.json. Without moduleResolution, it follows from module. */
 const TYPE_SETTINGS = [
-  { module: 'esnext', moduleResolution: 'bundler', files: ['program.mts', 'cluster.mts'] },
-  { module: 'nodenext', files: ['program.mts', 'program.cts', 'cluster.mts'] },
-  { module: 'node20', files: ['program.mts', 'program.cts', 'cluster.mts'] },
+  { module: 'esnext', moduleResolution: 'bundler', files: MODULES },
+  { module: 'nodenext', files: [...MODULES, ...COMMON_JS] },
+  { module: 'node20', files: [...MODULES, ...COMMON_JS] },
 ];
 /** TypeScript: next to the version of this repository. */
 const DEVELOPMENT =
@@ -62,7 +66,7 @@ async function main(): Promise<void> {
 
   const project = emptyProject('project');
   const startedMs = performance.now();
-  install(project, ...tarballs);
+  install(project, ...tarballs.filter((path) => !path.includes('relevo-streams-')));
   const { broker, stop } = await startCluster(project);
   runProgram(project, 'program.mjs', broker);
   const seconds = (performance.now() - startedMs) / 1000;
@@ -71,6 +75,11 @@ async function main(): Promise<void> {
   const fromGit = installFromGit();
   runProgram(project, 'program.cjs', broker);
   report('the client works as an ES module and as CommonJS');
+
+  // As docs/streams.md says. Without it, npm 11 warns of an install script that is not needed.
+  run(project, 'npm pkg set allowScripts.classic-level=false --json');
+  install(project, ...tarballs);
+  const finishStreams = await startStreams(project, broker);
 
   readWithoutCodec(slim, broker, 'program.mjs');
   report('a consumer without the library of a codec says what to install');
@@ -92,10 +101,15 @@ async function main(): Promise<void> {
   run(project, 'npx jest http.test');
   report('@relevo/testing has the console, and the client traces with the global provider');
   checkTypes(project, [project, ROOT]);
-  for (const name of ['@relevo/client/dist/index.cjs', 'relevo/dist/relevo.cjs']) {
+  for (const name of [
+    '@relevo/client/dist/index.cjs',
+    '@relevo/streams/dist/index.cjs',
+    'relevo/dist/relevo.cjs',
+  ]) {
     checkSourceMap(join(project, 'node_modules', name));
   }
   report('the source maps contain every source');
+  await finishStreams();
   await stop();
   report('Ctrl-C stops the cluster');
 
@@ -133,14 +147,56 @@ async function installFromGit(): Promise<string> {
 
 async function useFromGit(project: string): Promise<void> {
   const { broker, stop } = await startCluster(project);
+  const finishStreams = await startStreams(project, broker);
   for (const name of ['program.mjs', 'program.cjs']) runProgram(project, name, broker);
-  await stop();
   const test = renamed(readFileSync(join(ROOT, 'packages/testing/examples/node.test.ts'), 'utf8'));
   writeFileSync(join(project, 'cluster.mts'), test);
   writeFileSync(join(project, 'cluster.test.mjs'), transformSync(test, { loader: 'ts' }).code);
   run(project, [process.execPath, '--test', 'cluster.test.mjs']);
   report('relevo/client and relevo/testing work');
   checkTypes(project, [ROOT]);
+  await finishStreams();
+  await stop();
+}
+
+/** Follows the start of docs/streams.md. The result takes until the minute is over: the returned function waits for it. */
+async function startStreams(project: string, broker: string): Promise<() => Promise<void>> {
+  for (const name of ['streams.mjs', 'streams.cjs'])
+    deepStrictEqual(run(project, [process.execPath, name]), 'counted\n');
+  report("the test driver of streams works, and throws the client's RelevoError");
+
+  const env = { ...process.env, RELEVO_BOOTSTRAP: broker };
+  run(project, 'npx relevo topic create clicks', env);
+  const child = spawn(process.execPath, ['shop.mjs'], {
+    cwd: project,
+    env,
+    stdio: ['ignore', 1, 2],
+  });
+  const cancel = atExit(() => void child.kill('SIGKILL'));
+  const relevo = await Relevo.connect({ bootstrap: broker });
+  const { timestamp } = await relevo
+    .producer()
+    .send({ topic: 'clicks', value: '{"page":"/home"}' });
+  const start = timestamp - (timestamp % 60_000);
+  return async () => {
+    await until('the topic views-per-minute', () => relevo.admin.describeTopic('views-per-minute'));
+    const signal = AbortSignal.timeout(COMMAND_TIMEOUT_MS);
+    let result: unknown;
+    for await (const { value } of relevo.consumer({
+      topics: ['views-per-minute'],
+      from: 'earliest',
+      signal,
+    })) {
+      result = JSON.parse(String(value));
+      break;
+    }
+    deepStrictEqual(result, { key: '/home', start, end: start + 60_000, value: 1 });
+    await relevo.close();
+    child.kill('SIGINT');
+    await until('the example to end with code 0', () => child.exitCode === 0);
+    cancel();
+    report('the example of docs/streams.md counts a click, and Ctrl-C ends it');
+  };
 }
 
 function installClientAlone(tarballs: readonly string[]): string {
@@ -156,20 +212,23 @@ function installClientAlone(tarballs: readonly string[]): string {
   return project;
 }
 
-/** Contains program.mts for both module systems, as TypeScript and as JavaScript. */
+/** Contains the programs for both module systems, and the example of docs/streams.md, as TypeScript and as JavaScript. */
 function emptyProject(name: string, edited = (source: string): string => source): string {
   const project = join(home, name);
   mkdirSync(project);
   writeFileSync(join(project, 'package.json'), JSON.stringify({ name, private: true }));
-  const program = edited(readFileSync(join(PROGRAMS, 'program.mts'), 'utf8'));
-  for (const [types, javascript, format] of [
-    ['program.mts', 'program.mjs', 'esm'],
-    ['program.cts', 'program.cjs', 'cjs'],
-  ] as const) {
-    writeFileSync(join(project, types), program);
-    const { code } = transformSync(program, { loader: 'ts', format, platform: 'node' });
-    writeFileSync(join(project, javascript), code);
+  const write = (file: string, source: string): void => {
+    writeFileSync(join(project, file), edited(source));
+    const format = file.endsWith('.mts') ? 'esm' : 'cjs';
+    const { code } = transformSync(edited(source), { loader: 'ts', format, platform: 'node' });
+    writeFileSync(join(project, file.replace(/ts$/, 'js')), code);
+  };
+  for (const program of ['program', 'streams']) {
+    const source = readFileSync(join(PROGRAMS, `${program}.mts`), 'utf8');
+    for (const extension of ['mts', 'cts']) write(`${program}.${extension}`, source);
   }
+  const page = readFileSync(join(ROOT, 'docs', 'streams.md'), 'utf8');
+  write('shop.mts', /```ts\n([^]*?)```/.exec(page)?.[1] ?? '');
   cpSync(join(PROGRAMS, 'in-jest.cjs'), join(project, 'program.test.cjs'));
   return project;
 }
