@@ -6,6 +6,18 @@
 /** The topology topic's name is the application's id and this. Its group's name is the id. */
 export const TOPOLOGY_SUFFIX = '.streams-topology';
 
+/** The applications that have their topology in one of these topics. */
+export const applicationIds = (topics: readonly string[]): string[] =>
+  topics
+    .filter((topic) => topic.endsWith(TOPOLOGY_SUFFIX))
+    .map((topic) => topic.slice(0, -TOPOLOGY_SUFFIX.length))
+    .filter((id) => /^[\w-]+$/.test(id));
+
+export function applicationState(groupState = 'Empty'): 'running' | 'rebalancing' | 'stopped' {
+  if (groupState === 'Empty') return 'stopped';
+  return groupState === 'Stable' ? 'running' : 'rebalancing';
+}
+
 /** The start of an instance's member id, so that all who can describe the group know where it is. */
 export const memberName = (storageId: string, address: string): string =>
   address === '' ? storageId : `${storageId}(${address})`;

@@ -53,6 +53,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show queues and their jobs, pause them, retry dead letters',
     load: async () => (await import('./commands/queue.ts')).queueCommand,
   },
+  streams: {
+    summary: 'show stream applications and their lag, reset them',
+    load: async () => (await import('./commands/streams.ts')).streamsCommand,
+  },
   verify: {
     summary: 'check receipts against the logs of all replicas',
     load: async () => (await import('./commands/verify.ts')).verifyCommand,

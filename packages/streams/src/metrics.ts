@@ -29,18 +29,38 @@ export interface StreamsMetrics extends Readonly<Counters> {
 }
 
 const COUNTERS: readonly (readonly [field: keyof Counters, name: string, help: string])[] = [
-  ['recordsRead', 'records_read', 'Records of input topics whose results are committed'],
-  ['recordsWritten', 'records_written', 'Committed records, without those of internal topics'],
-  ['recordsLate', 'records_late', 'Records whose windows had closed'],
-  ['recordsFailed', 'records_failed', 'Records that were skipped, or written as dead letters'],
+  [
+    'recordsRead',
+    'relevo_streams_records_read_total',
+    'Records of input topics whose results are committed',
+  ],
+  [
+    'recordsWritten',
+    'relevo_streams_records_written_total',
+    'Committed records, without those of internal topics',
+  ],
+  ['recordsLate', 'relevo_streams_records_late_total', 'Records whose windows had closed'],
+  [
+    'recordsFailed',
+    'relevo_streams_records_failed_total',
+    'Records that were skipped, or written as dead letters',
+  ],
   [
     'recordsWithoutKey',
-    'records_without_key',
+    'relevo_streams_records_without_key_total',
     'Records that a step left out because it needs a key',
   ],
-  ['recordsRestored', 'records_restored', 'Records that were read from changelogs'],
-  ['commits', 'commits', 'Committed transactions'],
-  ['commitsFailed', 'commits_failed', 'Transactions that failed, or got no answer'],
+  [
+    'recordsRestored',
+    'relevo_streams_records_restored_total',
+    'Records that were read from changelogs',
+  ],
+  ['commits', 'relevo_streams_commits_total', 'Committed transactions'],
+  [
+    'commitsFailed',
+    'relevo_streams_commits_failed_total',
+    'Transactions that failed, or got no answer',
+  ],
 ];
 
 export function addCounters(sum: Counters, more: Counters): void {
@@ -49,7 +69,7 @@ export function addCounters(sum: Counters, more: Counters): void {
 
 export const register: Register<StreamsMetrics> = metricFamily<StreamsMetrics>([
   ...COUNTERS.map(([field, name, help]) => ({
-    name: `relevo_streams_${name}_total`,
+    name,
     type: 'counter' as const,
     help,
     read: (metrics: StreamsMetrics) => [{ value: metrics[field] }],

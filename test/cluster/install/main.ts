@@ -173,7 +173,7 @@ async function startStreams(project: string, broker: string): Promise<() => Prom
     stdio: ['ignore', 1, 2],
   });
   const cancel = atExit(() => void child.kill('SIGKILL'));
-  const relevo = await Relevo.connect({ bootstrap: broker });
+  const relevo = await Relevo.connect({ bootstrap: broker, logLevel: 'silent' });
   const { timestamp } = await relevo
     .producer()
     .send({ topic: 'clicks', value: '{"page":"/home"}' });

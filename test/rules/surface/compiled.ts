@@ -38,14 +38,21 @@ export function compiledEntries(root: string): string[] {
   }
 }
 
-function exportEntries({ program, checker }: Project, root: string, library: string): string[] {
+function exportsOf({ program, checker }: Project, root: string, library: string) {
   const index = program.getSourceFile(join(root, 'packages', library, 'src', 'index.ts'));
   const module = index && checker.getSymbolAtLocation(index);
   const exported = (module === undefined ? [] : checker.getExportsOfModule(module)).map(
     (alias) => [alias.name, checker.getAliasedSymbol(alias)] as const,
   );
+  return { index, exported };
+}
+
+function exportEntries(project: Project, root: string, library: string): string[] {
+  const { checker } = project;
+  const { index, exported } = exportsOf(project, root, library);
+  const named = [...exported, ...exportsOf(project, root, 'client').exported];
   const isPublic = (symbol: TypeSymbol | undefined): boolean =>
-    exported.some(([, one]) => one.id === symbol?.id) ||
+    named.some(([, one]) => one.id === symbol?.id) ||
     // The argument of `Relevo.over`, which only the simulator has.
     symbol?.name === 'ClientPorts';
   const nameOf = (type: Type): string | undefined =>

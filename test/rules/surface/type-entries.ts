@@ -10,6 +10,11 @@ export type NameOf = (type: Type) => string | undefined;
 
 export function typeEntries(checker: Checker, root: string, of: Type, nameOf: NameOf): string[] {
   const entries: string[] = [];
+  const isGeneric = (type: Type): boolean =>
+    (nameOf(type) !== undefined &&
+      type.isTypeReference() &&
+      checker.getTypeArguments(type).length > 0) ||
+    (type.flags & TypeFlags.Conditional) !== 0;
   const visit = (path: string, type: Type | undefined, outer: readonly Type[]): void => {
     if (type === undefined) return;
     const below = (more: string, inner: Type | undefined): void =>
@@ -30,6 +35,9 @@ export function typeEntries(checker: Checker, root: string, of: Type, nameOf: Na
     } else if (type.isIntersectionType() && type.getTypes()?.[0]?.isIntrinsicType() === true) {
       // A branded number or string.
       below('', type.getTypes()?.[0]);
+    } else if (type.isIntersectionType() && type.getTypes()?.every(isGeneric) === true) {
+      // Expanding `Stream<A> & B` would not end: its methods take and return new such types.
+      for (const member of type.getTypes() ?? []) below('&', member);
     } else if (type.isObjectType() || type.isIntersectionType()) {
       for (const [more, inner] of partsOf(checker, type)) below(more, inner);
     } else if ((type.flags & TypeFlags.Undefined) === 0 || !path.endsWith('?')) {

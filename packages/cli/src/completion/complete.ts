@@ -1,5 +1,6 @@
 /** Finds the words that can follow on a command line, from commander's own description of the commands. */
 import type { Argument, Command, Option } from 'commander';
+import { applicationIds } from '@relevo/base/stream-topology';
 import { MECHANISMS } from '../security/credential-options.ts';
 
 export interface Suggestion {
@@ -142,6 +143,8 @@ async function operandsOf(
       return named(await transactionalIds(given), 'transactional id');
     case 'queue':
       return named(await queues(given), 'queue');
+    case 'application':
+      return named(applicationIds(await topics(given)), 'stream application');
     case 'dir':
     case 'file':
       return 'files';

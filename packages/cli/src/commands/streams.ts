@@ -1,0 +1,126 @@
+/** `relevo streams`: shows the applications of `@relevo/streams`, and deletes their state. */
+import { Command, Option } from 'commander';
+import { TOPOLOGY_SUFFIX, applicationIds, mermaidOf } from '@relevo/base/stream-topology';
+import { readTopology } from '@relevo/client/stored-topology';
+import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { CommandError } from '../exit-codes.ts';
+import { describeEach } from '../group/overview.ts';
+import {
+  checkExists,
+  groupOf,
+  ignoring,
+  internalTopicsOf,
+  topicNames,
+} from '../streams/application.ts';
+import {
+  descriptionOf,
+  descriptionText,
+  summariesTable,
+  summaryOf,
+} from '../streams/application-view.ts';
+import { plural } from '../units.ts';
+
+export function streamsCommand(host: Host): Command {
+  const streams = new Command('streams').description(
+    'Show stream applications: topology, instances and lag. Delete their state.',
+  );
+  withClusterOptions(
+    streams.command('list').description('list the applications').action(action(host, list)),
+  );
+  withClusterOptions(
+    streams
+      .command('describe <application>')
+      .description('show instances, lag, steps and stores')
+      .addOption(
+        new Option('--mermaid', 'print only the topology, as a Mermaid graph').conflicts('json'),
+      )
+      .action(action(host, describe)),
+  );
+  withClusterOptions(
+    streams
+      .command('reset <application>')
+      .description(
+        'delete the state and offsets of a stopped application. Only shows what would be deleted, unless --execute is given',
+      )
+      .option('--execute', 'delete them')
+      .addHelpText(
+        'after',
+        '\nInput and output topics stay, so the next start writes its results again.\nIf a reset is interrupted, repeat it.',
+      )
+      .action(action(host, reset)),
+  );
+  return streams;
+}
+
+async function list({ connect, out }: CommandContext): Promise<void> {
+  const { admin } = await connect();
+  const ids = applicationIds(await topicNames(admin));
+  const summaries = await describeEach(ids, async (id) => summaryOf(id, await groupOf(admin, id)));
+  out.result(summaries, (shown) =>
+    shown.length === 0
+      ? 'no stream applications yet; one appears when it first runs'
+      : summariesTable(shown, out.style),
+  );
+}
+
+async function describe(
+  { connect, out }: CommandContext,
+  id: string,
+  { mermaid }: { mermaid?: boolean },
+): Promise<void> {
+  const relevo = await connect();
+  checkExists(id, await topicNames(relevo.admin));
+  const topology = await readTopology(relevo, id);
+  if (topology === undefined)
+    throw new CommandError(
+      `"${id}" has not stored its topology yet; if it does not start, see its log`,
+    );
+  out.result(descriptionOf(id, topology, await groupOf(relevo.admin, id)), (shown) =>
+    mermaid === true ? mermaidOf(topology.steps) : descriptionText(shown, out.style),
+  );
+}
+
+async function reset(
+  { connect, out }: CommandContext,
+  id: string,
+  { execute = false }: { execute?: boolean },
+): Promise<void> {
+  const relevo = await connect();
+  const { admin } = relevo;
+  const existing = await topicNames(admin);
+  checkExists(id, existing);
+  const topology = await readTopology(relevo, id).catch(ignoring('SERIALIZATION_FAILED'));
+  const { own, lookalikes } = internalTopicsOf(id, topology, existing);
+  const group = await groupOf(admin, id);
+  if (group !== undefined && group.members.length > 0) {
+    throw new CommandError(
+      `"${id}" has ${plural(group.members.length, 'running instance')}; stop the application first. "relevo group describe ${id}" shows where it runs`,
+    );
+  }
+  if (execute) {
+    const gone = ignoring('UNKNOWN_TOPIC_OR_PARTITION');
+    // Also those that seem to be gone: the user may only lack the right to see them.
+    const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
+    // An application refuses to start while its topology names a deleted topic. So in this order, it never runs on half of its state.
+    for (const topic of all) await admin.deleteTopic(topic).catch(gone);
+    await admin.deleteGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND'));
+    await admin.deleteTopic(id + TOPOLOGY_SUFFIX).catch(gone);
+  }
+  const topics = [...own, id + TOPOLOGY_SUFFIX];
+  const verb = execute ? 'deleted' : 'would delete';
+  out.result(
+    { id, executed: execute, group: group?.group ?? null, topics, keptTopics: lookalikes },
+    () =>
+      [
+        ...topics.map((topic) => `${verb} topic ${topic}`),
+        ...(group === undefined ? [] : [`${verb} group ${id}, with its offsets`]),
+        ...lookalikes.map(
+          (topic) => `topic ${topic} stays: the stored topology does not list it as internal`,
+        ),
+      ].join('\n'),
+  );
+  if (execute || out.json) return;
+  if (topology === undefined)
+    out.note('there is no readable topology, so the topics were chosen by their names');
+  out.note('nothing was changed; add --execute to delete them');
+}

@@ -1,0 +1,112 @@
+/** Shows stream applications, for `streams list` and `streams describe`. */
+import { addressOf, applicationState } from '@relevo/base/stream-topology';
+import type { StoredTopology } from '@relevo/base/stream-topology';
+import type { DescribedGroup } from '@relevo/client';
+import { nameOf } from '../group/group-view.ts';
+import { table } from '../output.ts';
+import type { Style } from '../style.ts';
+import { durationText, plural } from '../units.ts';
+
+interface Lag {
+  /** Unread records. Null: no partition's lag is known. */
+  readonly lag: number | null;
+  /** The age of the oldest of them. */
+  readonly lagMs: number;
+}
+
+export interface Summary extends Lag {
+  readonly id: string;
+  readonly state: string;
+  readonly instances: readonly {
+    readonly name: string;
+    readonly host: string;
+    readonly address: string | null;
+    readonly partitions: number;
+  }[];
+}
+
+export interface Description
+  extends Summary, Pick<StoredTopology, 'steps' | 'stores' | 'internalTopics'> {
+  /** The topics that it reads, also repartition topics. */
+  readonly sources: readonly (Lag & { readonly topic: string })[];
+}
+
+export const summaryOf = (id: string, group: DescribedGroup | undefined): Summary => ({
+  id,
+  state: applicationState(group?.state),
+  instances: (group?.members ?? []).map((member) => ({
+    name: nameOf(member),
+    host: member.host,
+    address: addressOf(member.memberId) ?? null,
+    partitions: member.owned.length,
+  })),
+  ...lagIn(group?.partitions),
+});
+
+export function descriptionOf(
+  id: string,
+  { steps, stores, internalTopics }: StoredTopology,
+  group: DescribedGroup | undefined,
+): Description {
+  const sources = steps
+    .flatMap(({ reads }) => reads ?? [])
+    .map((topic) => ({ topic, ...lagIn(group?.partitions.filter((at) => at.topic === topic)) }));
+  return { ...summaryOf(id, group), sources, steps, stores, internalTopics };
+}
+
+const lagIn = (partitions: DescribedGroup['partitions'] = []): Lag => ({
+  lag: partitions.some(({ lag }) => lag !== undefined)
+    ? partitions.reduce((sum, { lag = 0 }) => sum + lag, 0)
+    : null,
+  lagMs: Math.max(0, ...partitions.map(({ lagMs = 0 }) => lagMs)),
+});
+
+const lagCells = ({ lag, lagMs }: Lag): [number | undefined, string] => [
+  lag ?? undefined,
+  lag ? durationText(lagMs) : '-',
+];
+
+export const summariesTable = (summaries: readonly Summary[], style: Style): string =>
+  table(
+    ['application', 'state', 'instances', 'lag', 'behind by'],
+    summaries.map((each) => [each.id, each.state, each.instances.length, ...lagCells(each)]),
+    style,
+  );
+
+export function descriptionText(
+  { id, state, instances, sources, steps, stores }: Description,
+  style: Style,
+): string {
+  const section = (head: string[], rows: Parameters<typeof table>[1]): string[] =>
+    rows.length === 0 ? [] : [table(head, rows, style)];
+  return [
+    `${style.bold(id)}: ${state}, ${plural(instances.length, 'instance')}`,
+    ...section(
+      ['instance', 'host', 'address', 'partitions'],
+      instances.map(({ name, host, address, partitions }) => [
+        name,
+        host,
+        address ?? '-',
+        partitions,
+      ]),
+    ),
+    ...section(
+      ['topic', 'lag', 'behind by'],
+      sources.map((source) => [source.topic, ...lagCells(source)]),
+    ),
+    ...section(
+      ['step', 'does', 'from', 'store', 'to'],
+      steps.map(({ label, inputs, reads, writes, store }, index) => [
+        index + 1,
+        label,
+        reads ?? inputs.map((input) => `step ${input + 1}`).join(', '),
+        store ?? '',
+        writes && store ? `${writes} (late records)` : (writes ?? ''),
+      ]),
+    ),
+    ...section(
+      ['store', 'partitions', 'changelog'],
+      stores.map(({ name, partitions, changelog }) => [name, partitions, changelog]),
+    ),
+  ].join('\n\n');
+}

@@ -1,0 +1,48 @@
+/** What the cluster knows about a stream application. */
+import { printable } from '@relevo/base/printable';
+import { TOPOLOGY_SUFFIX, applicationIds } from '@relevo/base/stream-topology';
+import type { StoredTopology } from '@relevo/base/stream-topology';
+import type { Admin, DescribedGroup } from '@relevo/client';
+import { RelevoError } from '@relevo/client/errors';
+import { CommandError } from '../exit-codes.ts';
+
+const INTERNAL_TOPIC = /^([^.]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs)$/;
+
+/** For `catch`: an error with this code becomes undefined. */
+export const ignoring =
+  (code: RelevoError['code']) =>
+  (error: unknown): undefined => {
+    if (!(error instanceof RelevoError && error.code === code)) throw error;
+  };
+
+export const topicNames = async (admin: Admin): Promise<string[]> =>
+  (await admin.listTopics()).map(({ topic }) => topic).toSorted();
+
+/** Undefined: no instance has joined yet, or the group was deleted. */
+export const groupOf = (admin: Admin, id: string): Promise<DescribedGroup | undefined> =>
+  admin.describeGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND'));
+
+export function checkExists(id: string, topics: readonly string[]): void {
+  const ids = applicationIds(topics);
+  if (ids.includes(id)) return;
+  const known = ids.join(', ') || 'none';
+  throw new CommandError(
+    printable(
+      `there is no stream application "${id}", or you may not see its topic "${id}${TOPOLOGY_SUFFIX}"; applications: ${known}`,
+    ),
+  );
+}
+
+/**
+ * Of `topics`, those that are named like the application's internal ones. An id has no dot, so none belongs to another
+ * application. The topology can exclude a topic, but not add one: it is only a record.
+ */
+export function internalTopicsOf(
+  id: string,
+  topology: StoredTopology | undefined,
+  topics: readonly string[],
+): { own: string[]; lookalikes: string[] } {
+  const named = topics.filter((topic) => INTERNAL_TOPIC.exec(topic)?.[1] === id);
+  const isOwn = (topic: string): boolean => topology?.internalTopics.includes(topic) ?? true;
+  return { own: named.filter(isOwn), lookalikes: named.filter((topic) => !isOwn(topic)) };
+}
