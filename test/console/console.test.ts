@@ -11,6 +11,7 @@ import {
   untilLoaded,
   visit,
 } from './browser.ts';
+import { salesApp } from './shop.ts';
 import { startSite, type Site } from './site.ts';
 
 let site: Site, browser: Browser, page: Page, errors: string[];
@@ -162,6 +163,55 @@ test('an operator moves a partition, changes a setting, and learns why a change 
   errors = errors.filter((error) => !/status of 4.*decommission$/.test(error));
 });
 
+test('a stream application is drawn, with its instances and its lag', async () => {
+  await page.goto('/streams');
+  await see(page, 'No stream applications to show');
+  await site.fill('orders', numbered(5));
+  await site.fill('customers', []);
+  await using app = salesApp();
+  await Promise.race([app.run(site.relevo), app.ready()]);
+  await page.reload();
+  await visit(page, 'sales');
+  await see(page, /^running$/);
+  await see(page, /^ordersinput, lag 0$/);
+  await see(page, 'count, tumbling 1m');
+  await expectAccessible();
+  const drawing = page.getByRole('region', { name: 'Topology' });
+  expect((await drawing.getByRole('link').allTextContents()).join(' ')).toBe(
+    'orders order-history customers sales.by-country.repartition late-orders orders-per-minute',
+  );
+  const boxes = await Promise.all(
+    (await drawing.locator('.box').all()).map((box) => box.boundingBox()),
+  );
+  const covered = boxes.filter((a) =>
+    boxes.some((b) => a !== b && Math.abs(a.x - b.x) < a.width && Math.abs(a.y - b.y) < a.height),
+  );
+  expect(covered).toEqual([]);
+  await visit(page, 'Stores');
+  await see(page, 'sales.by-country.changelog');
+  await visit(page, 'Instances');
+  await see(page, /^localhost:3000$/);
+
+  await app.close();
+  await site.producer.send(numbered(7).map((record) => ({ topic: 'orders', ...record })));
+  await see(page, 'No instance runs');
+  await visit(page, 'Topology');
+  await see(page, /^ordersinput, lag 7$/);
+});
+
+test('a topology that is missing, not stored yet or unreadable is explained', async () => {
+  await page.goto('/streams/odd');
+  await see(page, 'There is no such application');
+  await site.fill('odd.streams-topology', []);
+  await page.reload();
+  await see(page, 'No topology yet');
+  await site.producer.send({ topic: 'odd.streams-topology', value: '{"version":2}' });
+  await page.reload();
+  await see(page, 'The topology cannot be read');
+  await page.close();
+  errors = errors.filter((error) => !/404 .*\/odd\b/.test(error));
+});
+
 test('markup, scripts and escape codes appear as text', async () => {
   const markup = '<img src=x onerror=alert(1)><script>alert(2)</script>';
   const [nasty, shown] = [`${markup}\x1b[31m\u202e`, `${markup}‹ESC›[31m‹U+202E›`];
@@ -196,6 +246,8 @@ test('the other views are accessible in the dark, and fit a narrow window', asyn
     'Topics',
     'Groups',
     'Queues',
+    'Streams',
+    'sales',
     'Operations',
     'Moves',
     'Settings',

@@ -63,11 +63,13 @@ test('a user who may only read one topic sees it, and causes no refusals', async
     'Topics',
     'Groups',
     'Queues',
+    'Streams',
     'orders',
   ]);
   for (const link of [
     'Groups',
     'Queues',
+    'Streams',
     'Topics',
     'orders',
     'Partitions',

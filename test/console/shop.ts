@@ -1,5 +1,6 @@
 /** A cluster with something to see in every view: real logs, and the generated traffic of a shop. */
 import { randomBytes } from 'node:crypto';
+import { streams, tumbling } from '@relevo/streams';
 import { realInput } from '../lib/real-input.ts';
 import { pause } from '../lib/wait.ts';
 import type { Site } from './site.ts';
@@ -15,11 +16,30 @@ const order = (n: number) => ({
   headers: { source: n % 3 === 0 ? 'app' : 'web' },
 });
 
+/** Reads `orders` and `customers`. */
+export function salesApp() {
+  const app = streams({ id: 'sales', state: 'memory', address: 'localhost:3000' });
+  const orders = app.stream<{ status: string }>('orders');
+  const refunds = orders.filter(({ status }) => status === 'refunded');
+  refunds
+    .map((refund) => ({ ...refund, status: 'to check' }))
+    .merge(orders)
+    .to('order-history');
+  orders
+    .leftJoin(app.table<{ country: string }>('customers'), (_, customer) => customer?.country)
+    .groupBy((country) => country ?? 'unknown')
+    .window(tumbling('1m', { late: 'late-orders' }))
+    .count('by-country')
+    .to('orders-per-minute');
+  return app;
+}
+
 /** The traffic goes on until the signal aborts. */
 export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   const { relevo, producer } = site;
   const orders = Array.from({ length: 300 }, (_, n) => order(n));
   await site.fill('orders', orders, 6);
+  await site.fill('customers', [], 6);
   await site.fill('clicks', [], 48);
   await site.fill('emails', orders.slice(0, 30));
   await site.commit('warehouse', 'orders', 20);
@@ -48,6 +68,7 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   };
   Promise.all([
     produce(),
+    salesApp().run(relevo),
     consume('billing', () => undefined),
     consume('analytics', () => pause(20)),
     consume('analytics', () => pause(20)),

@@ -17,6 +17,8 @@ import { Operations } from './views/operations/operations.tsx';
 import { Queue } from './views/queues/queue.tsx';
 import { Queues } from './views/queues/queues.tsx';
 import { Security } from './views/security/security.tsx';
+import { Application } from './views/streams/application.tsx';
+import { Applications } from './views/streams/applications.tsx';
 import { Fate } from './views/topics/fate.tsx';
 import { Topic } from './views/topics/topic.tsx';
 import { Topics } from './views/topics/topics.tsx';
@@ -95,6 +97,13 @@ function View({
       return (
         <Needs right={onGroup('describe', name)}>
           <Queue name={name} tab={tab} />
+        </Needs>
+      );
+    case 'streams':
+      if (name === undefined) return <Applications />;
+      return (
+        <Needs right={onGroup('describe', name)}>
+          <Application id={name} tab={tab} />
         </Needs>
       );
     case 'operations':

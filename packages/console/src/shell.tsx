@@ -73,6 +73,7 @@ function Sections(): VNode {
     ['topics', 'Topics', true],
     ['groups', 'Groups', true],
     ['queues', 'Queues', true],
+    ['streams', 'Streams', true],
     ['operations', 'Operations', useMay(onCluster('describe'), onCluster('describeConfigs')).data],
     ['security', 'Security', useMay(onCluster('describe'), onTopic('read', AUDIT_TOPIC)).data],
   ] as const;

@@ -96,6 +96,7 @@ export function Badge({ tone = 'plain', children }: Parent & { tone?: Tone }): V
 
 const TONES: Readonly<Record<string, Tone>> = {
   stable: 'good',
+  running: 'good',
   accepted: 'good',
   done: 'good',
   committed: 'good',

@@ -3,13 +3,13 @@ import type { VNode } from 'preact';
 import { call } from '../../api/call.ts';
 import { onGroup } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Chart } from '../../components/chart.tsx';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Badge, Page, State, Stats, Tabs } from '../../components/layout.tsx';
 import { Empty, Loaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, duration, plural, short, sum, time, trend, UNKNOWN } from '../../lib/format.ts';
+import { count, duration, plural, time } from '../../lib/format.ts';
 import { navigate, pathTo, recordPath } from '../../lib/router.ts';
+import { LagCharts, lagStats } from './lag.tsx';
 import { ResetGroup } from './reset-group.tsx';
 
 type Description = Output<'describeGroup'>;
@@ -63,17 +63,9 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
   );
 }
 
-function Lag({
-  partitions,
-  history,
-  members,
-  coordinator,
-  lagPerSecond,
-  caughtUpInMs,
-}: Description): VNode {
-  const timesMs = history.map(({ timeMs }) => timeMs);
+function Lag(group: Description): VNode {
+  const { partitions, members, coordinator } = group;
   const stalls = partitions.filter(({ stall }) => stall).length;
-  const isKnown = partitions.some(({ lag }) => lag !== undefined);
   return (
     <>
       {stalls > 0 && (
@@ -84,30 +76,12 @@ function Lag({
       )}
       <Stats
         of={{
-          Lag: isKnown ? count(sum(partitions, ({ lag }) => lag)) : UNKNOWN,
-          'Lag in time': isKnown
-            ? duration(Math.max(...partitions.map(({ lagMs = 0 }) => lagMs)))
-            : UNKNOWN,
-          Trend: trend(lagPerSecond),
-          'Caught up in': duration(caughtUpInMs),
+          ...lagStats(group),
           Members: count(members.length),
           Coordinator: `Broker ${coordinator}`,
         }}
       />
-      <div class="columns">
-        <Chart
-          title="Lag"
-          timesMs={timesMs}
-          format={short}
-          lines={{ records: history.map(({ lag }) => lag) }}
-        />
-        <Chart
-          title="Lag in time"
-          timesMs={timesMs}
-          format={duration}
-          lines={{ 'oldest unread': history.map(({ lagMs }) => lagMs) }}
-        />
-      </div>
+      <LagCharts {...group} />
     </>
   );
 }

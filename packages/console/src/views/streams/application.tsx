@@ -1,0 +1,135 @@
+import {
+  TOPOLOGY_SUFFIX,
+  addressOf,
+  applicationState,
+  parseTopology,
+  type StoredTopology,
+} from '@relevo/base/stream-topology';
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { ApiError } from '../../api/call.ts';
+import { onTopic } from '../../api/rights.ts';
+import { useQuery, type Query } from '../../api/use-query.ts';
+import { Badge, Page, State, Stats, Tabs } from '../../components/layout.tsx';
+import { Empty, Loaded, Needs } from '../../components/states.tsx';
+import { Table } from '../../components/table.tsx';
+import { count, time } from '../../lib/format.ts';
+import { pathTo } from '../../lib/router.ts';
+import { LagCharts, lagStats, totalLag, type GroupLag } from '../groups/lag.tsx';
+import { Topology } from './topology.tsx';
+
+type Group = GroupLag & Pick<Output<'describeGroup'>, 'state' | 'members'>;
+
+/** Before the first instance joins, and after the group was deleted. */
+const NO_GROUP: Group = { state: 'Empty', members: [], partitions: [], history: [] };
+
+export function Application({ id, tab }: { id: string; tab: string | undefined }): VNode {
+  const query = useQuery('describeGroup', { group: id }, 2_000);
+  const withTopology = (show: (topology: StoredTopology) => VNode): VNode => (
+    <Needs right={onTopic('read', id + TOPOLOGY_SUFFIX)}>
+      <Stored id={id} show={show} />
+    </Needs>
+  );
+  return (
+    <Page
+      title={id}
+      above={[['Streams', '/streams']]}
+      status={query.data && <State name={applicationState(query.data.state)} />}
+      actions={query.data && <a href={pathTo('groups', id)}>Partitions and rebalances</a>}
+    >
+      <Loaded<Group> query={isMissing(query) ? { data: NO_GROUP } : query}>
+        {(group) => (
+          <>
+            <Stats of={{ ...lagStats(group), Instances: count(group.members.length) }} />
+            <Tabs
+              base={pathTo('streams', id)}
+              current={tab}
+              tabs={{
+                Topology: withTopology((topology) => (
+                  <Topology topology={topology} partitions={group.partitions} />
+                )),
+                Lag: <LagCharts {...group} />,
+                Instances: <Instances {...group} />,
+                Stores: withTopology((topology) => <Stores {...topology} />),
+              }}
+            />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+const isMissing = ({ error }: Query<unknown>): boolean =>
+  error instanceof ApiError && error.status === 404;
+
+function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => VNode }): VNode {
+  const topic = id + TOPOLOGY_SUFFIX;
+  const query = useQuery('readRecords', { topic, partitions: [0], from: '-1', values: 'text' });
+  if (isMissing(query))
+    return <Empty title="There is no such application">It has not run yet, or it was reset.</Empty>;
+  return (
+    <Loaded query={query}>
+      {({ records: [record] }) => {
+        if (record === undefined)
+          return <Empty title="No topology yet">The application stores it when it starts.</Empty>;
+        const topology = parseTopology(String(record.value));
+        if (topology !== undefined) return show(topology);
+        return (
+          <Empty title="The topology cannot be read">
+            The last record of <a href={pathTo('topics', topic)}>{topic}</a> comes from a newer
+            version, or from another program.
+          </Empty>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function Instances({ members, partitions }: Group): VNode {
+  const rows = members.map((member) => ({
+    ...member,
+    owned: partitions.filter(({ memberId }) => memberId === member.memberId),
+  }));
+  return (
+    <Table
+      label="Instances"
+      rows={rows}
+      empty={<Empty title="No instance runs">The next one goes on from the last commit.</Empty>}
+      columns={(column) => [
+        column.text(
+          'Instance',
+          (row) => row.memberId,
+          (row) => (
+            <>
+              <code>{row.memberId}</code>{' '}
+              {row.isDisconnected && <Badge tone="warning">disconnected</Badge>}
+            </>
+          ),
+        ),
+        column.text('Host', (row) => row.host),
+        column.text('Address', (row) => addressOf(row.memberId)),
+        column.figure('Partitions', (row) => row.owned.length),
+        column.figure('Lag', (row) => totalLag(row.owned)),
+        column.figure('Joined', (row) => row.joinedMs, time),
+      ]}
+    />
+  );
+}
+
+function Stores({ stores }: StoredTopology): VNode {
+  return (
+    <Table
+      label="Stores"
+      rows={stores}
+      empty={<Empty title="No stores">No step of this application has state.</Empty>}
+      columns={(column) => [
+        column.text('Store', (row) => row.name),
+        column.text('Kind', (row) => row.kind),
+        column.prose('Computed from', (row) => row.sources.join(', ')),
+        { ...column.link('Topic', (row) => row.changelog), title: 'Changelog' },
+        column.figure('Partitions', (row) => row.partitions),
+      ]}
+    />
+  );
+}

@@ -1,0 +1,69 @@
+import { applicationIds, applicationState } from '@relevo/base/stream-topology';
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useQuery } from '../../api/use-query.ts';
+import { Page, State } from '../../components/layout.tsx';
+import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
+import { Table } from '../../components/table.tsx';
+import { duration, trend } from '../../lib/format.ts';
+import { pathTo } from '../../lib/router.ts';
+
+export function Applications(): VNode {
+  const topics = useQuery('listTopics', {});
+  const groups = useQuery('listGroups', {});
+  const data = topics.data && groups.data && { ...topics.data, ...groups.data };
+  return (
+    <Page title="Streams">
+      <Loaded query={{ data, error: topics.error ?? groups.error }}>
+        {(both) => <List {...both} />}
+      </Loaded>
+    </Page>
+  );
+}
+
+function List({
+  topics,
+  groups,
+  missingBrokers,
+}: Output<'listTopics'> & Output<'listGroups'>): VNode {
+  const rows = applicationIds(topics.map(({ name }) => name)).map((id) => {
+    const group = groups.find((each) => each.group === id);
+    // A group is also missing if its coordinator does not answer, or if the user may not see it.
+    return { ...group, id, state: group ? applicationState(group.state) : 'unknown' };
+  });
+  return (
+    <>
+      <MissingBrokers ids={missingBrokers} />
+      <Table
+        label="Applications"
+        rows={rows}
+        empty={
+          <Empty title="No stream applications to show">
+            A program that uses <code>relevo/streams</code> appears when it first runs.
+          </Empty>
+        }
+        columns={(column) => [
+          column.text(
+            'Application',
+            (row) => row.id,
+            ({ id }) => (
+              <a class="name" href={pathTo('streams', id)}>
+                {id}
+              </a>
+            ),
+          ),
+          column.text(
+            'State',
+            (row) => row.state,
+            (row) => <State name={row.state} />,
+          ),
+          column.figure('Instances', (row) => row.members),
+          column.figure('Lag', (row) => row.lag),
+          column.figure('Lag in time', (row) => row.lagMs, duration),
+          column.figure('Trend', (row) => row.lagPerSecond, trend),
+          column.figure('Caught up in', (row) => row.caughtUpInMs, duration),
+        ]}
+      />
+    </>
+  );
+}

@@ -1,0 +1,115 @@
+/**
+ * Places a topology in rows, from top to bottom. A box is in the row below its lowest input, and as near to the middle of its
+ * inputs as there is room. An edge gets a place of its own in each row that it passes, so it never runs behind a box.
+ */
+import type { StoredTopology } from '@relevo/base/stream-topology';
+import { sum } from '../../lib/format.ts';
+
+export const BOX = { width: 216, height: 44 } as const;
+const GAP = 24;
+
+interface Place {
+  row: number;
+  /** Of its middle. */
+  x: number;
+  readonly width: number;
+  inputs: readonly Place[];
+}
+
+export interface Box extends Place {
+  readonly kind: 'input' | 'repartition' | 'output' | 'late' | 'store' | 'step';
+  readonly name: string;
+  readonly detail?: string;
+}
+
+export interface Layout {
+  readonly boxes: readonly Box[];
+  /** SVG paths. */
+  readonly edges: readonly string[];
+  readonly left: number;
+  readonly width: number;
+  readonly height: number;
+}
+
+export const topOf = ({ row }: Place): number => GAP + row * (BOX.height + GAP);
+
+export function layoutOf(topology: StoredTopology): Layout {
+  const boxes = boxesOf(topology);
+  // Inputs move down to where they are needed.
+  for (const box of boxes.toReversed()) {
+    const users = boxes.filter(({ inputs }) => inputs.includes(box));
+    if (users.length > 0) box.row = Math.min(...users.map(({ row }) => row)) - 1;
+  }
+  const rows: Place[][] = [];
+  for (const box of boxes) {
+    (rows[box.row] ??= []).push(box);
+    box.inputs = box.inputs.map((input) => {
+      let last = input;
+      while (last.row < box.row - 1) {
+        last = { row: last.row + 1, x: 0, width: 0, inputs: [last] };
+        (rows[last.row] ??= []).push(last);
+      }
+      return last;
+    });
+  }
+  rows.forEach(spread);
+  const places = rows.flat();
+  const left = places.reduce((least, { x, width }) => Math.min(least, x - width / 2), 0) - GAP;
+  const right = places.reduce((most, { x, width }) => Math.max(most, x + width / 2), 0) + GAP;
+  const edges = boxes.flatMap((box) => box.inputs.map((input) => pathOf(input, box)));
+  return {
+    boxes,
+    edges,
+    left,
+    width: right - left,
+    height: GAP + rows.length * (BOX.height + GAP),
+  };
+}
+
+/** Each after its inputs. A step that only reads or writes is drawn as its topic. */
+function boxesOf({ steps, internalTopics }: StoredTopology): Box[] {
+  const boxes: Box[] = [];
+  const add = (box: Pick<Box, 'kind' | 'name' | 'detail' | 'inputs'>): Box => {
+    const row = Math.max(0, ...box.inputs.map((input) => input.row + 1));
+    const placed = { ...box, row, x: 0, width: BOX.width };
+    boxes.push(placed);
+    return placed;
+  };
+  const ofStep: Box[] = [];
+  for (const { label, reads, writes, store, ...step } of steps) {
+    const inputs = step.inputs.flatMap((input) => ofStep[input] ?? []);
+    if (reads !== undefined) {
+      const written = boxes.find(({ kind, name }) => kind === 'repartition' && name === reads);
+      ofStep.push(written ?? add({ kind: 'input', name: reads, inputs }));
+    } else if (store !== undefined) {
+      ofStep.push(add({ kind: 'store', name: store, detail: label, inputs }));
+      if (writes !== undefined) add({ kind: 'late', name: writes, inputs: ofStep.slice(-1) });
+    } else if (writes !== undefined) {
+      const kind = internalTopics.includes(writes) ? 'repartition' : 'output';
+      ofStep.push(add({ kind, name: writes, inputs }));
+    } else ofStep.push(add({ kind: 'step', name: label, inputs }));
+  }
+  return boxes;
+}
+
+/** Sets `x` in a row. Places without inputs come last. */
+function spread(row: readonly Place[]): void {
+  const wanted = ({ inputs }: Place): number => sum(inputs, ({ x }) => x) / inputs.length;
+  const fed = row
+    .filter(({ inputs }) => inputs.length > 0)
+    .toSorted((a, b) => wanted(a) - wanted(b));
+  let free = fed.length > 0 ? -Infinity : 0;
+  for (const place of new Set([...fed, ...row])) {
+    place.x = Math.max(free + place.width / 2, place.inputs.length > 0 ? wanted(place) : free);
+    free = place.x + place.width / 2 + GAP;
+  }
+  const pushed = sum(fed, (place) => (place.x - wanted(place)) / fed.length);
+  for (const place of row) place.x -= pushed;
+}
+
+function pathOf(from: Place, to: Place): string {
+  const y = topOf(from) + BOX.height;
+  const [before] = from.width === 0 ? from.inputs : [];
+  const start = before === undefined ? `M${from.x} ${y}` : `${pathOf(before, from)}V${y}`;
+  return `${start}C${from.x} ${y + GAP * 0.7} ${to.x} ${y} ${to.x} ${y + GAP * 0.75}V${y + GAP}`;
+}
