@@ -29,7 +29,11 @@ const FACTOR = 2;
 const JITTER = 0.2;
 
 /** Wait before retry number `attempt` (from 0), in ms. */
-export function backoffMs(policy: RetryPolicy, attempt: number, random: Random): number {
+export function backoffMs(
+  policy: RetryPolicy,
+  attempt: number,
+  random: Pick<Random, 'float'>,
+): number {
   const plain = Math.min(policy.maxMs, policy.initialMs * FACTOR ** Math.min(attempt, 30));
   return plain * (1 + JITTER * (random.float() * 2 - 1));
 }

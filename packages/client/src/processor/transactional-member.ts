@@ -149,6 +149,12 @@ export class TransactionalMember {
     );
   }
 
+  seek(partition: OwnedPartition, offset: number): void {
+    const claim = partition.isOpen ? this.#assignments.find(partition) : undefined;
+    if (claim === undefined) throw new RelevoError('FENCED_MEMBER_EPOCH', 'a partition was lost');
+    this.#partitions.moveTo(claim.reader, offset, undefined);
+  }
+
   /** The committed offsets of the whole group, without waiting for open transactions. */
   async groupOffsets(): Promise<
     readonly Pick<GroupOffset, 'topic' | 'partition' | 'offset' | 'metadata'>[]

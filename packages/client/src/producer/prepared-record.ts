@@ -78,13 +78,17 @@ export const tooLargeError = (target: string, maxRecordBytes: number): RelevoErr
   );
 
 export class RecordPreparer<Key, Value> {
-  readonly #clock: CoarseClock;
+  readonly #clock: Pick<CoarseClock, 'wallMs'>;
   readonly #key: Serializer<Key, unknown>;
   readonly #value: Serializer<Value, unknown>;
   readonly #partitioner: Partitioner<Key, Value> | undefined;
   readonly #tracing: RecordTracing | undefined;
 
-  constructor(clock: CoarseClock, options: ProducerOptions<Key, Value>, tracing?: RecordTracing) {
+  constructor(
+    clock: Pick<CoarseClock, 'wallMs'>,
+    options: ProducerOptions<Key, Value>,
+    tracing?: RecordTracing,
+  ) {
     const { key, value } = serializersOf(options, 'serialize');
     this.#clock = clock;
     this.#tracing = tracing;

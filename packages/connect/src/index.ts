@@ -1,0 +1,12 @@
+/** The public API of the connectors. */
+export type * from './connector.ts';
+export { FatalError, RefusedError } from './errors.ts';
+export { loadPipelines } from './pipeline/pipeline-file.ts';
+export { createPipeline } from './pipeline/pipeline.ts';
+export type { Pipeline, PipelineOptions } from './pipeline/pipeline.ts';
+export type { PipelineRecord, Transform } from './pipeline/user-code.ts';
+export { verifyPipeline } from './verify.ts';
+export type { Verdict } from './verify.ts';
+export { runPipeline } from './worker/worker.ts';
+export type { RunOptions } from './worker/worker.ts';
+export type { TaskStatus } from '@relevo/base/pipeline-status';

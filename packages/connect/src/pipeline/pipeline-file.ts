@@ -1,0 +1,45 @@
+/** A YAML file with one pipeline in each document. */
+import { readFile } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
+import { messageOf } from '@relevo/base/errors';
+import { savedText } from '@relevo/base/saved-text';
+import { LineCounter, parseAllDocuments } from 'yaml';
+import { FatalError } from '../errors.ts';
+import { createPipeline } from './pipeline.ts';
+import type { Pipeline, PipelineOptions } from './pipeline.ts';
+
+/** Checks the settings and loads the connectors, without connecting. Throws a FatalError. */
+export async function loadPipelines(
+  path: string,
+  options: PipelineOptions = {},
+): Promise<Pipeline[]> {
+  const lineCounter = new LineCounter();
+  const pipelines: Pipeline[] = [];
+  let place = path;
+  try {
+    const text = savedText(await readFile(path)).replace(/\r\n?/g, '\n');
+    // Pretty errors quote the line, which may have a password.
+    for (const document of parseAllDocuments(text, {
+      lineCounter,
+      prettyErrors: false,
+      merge: true,
+    })) {
+      const [error] = document.errors;
+      const { line } = lineCounter.linePos(error?.pos[0] ?? document.contents?.range[0] ?? 0);
+      place = `${path}, ${error ? '' : 'the pipeline at '}line ${line}`;
+      if (error !== undefined) throw error;
+      const content: unknown = document.toJS();
+      if (content === null) continue;
+      const pipeline = await createPipeline(content, dirname(resolve(path)), options);
+      if (pipelines.some(({ id }) => id === pipeline.id))
+        throw new Error(
+          `an earlier pipeline is named "${pipeline.name}" too; give each its own name`,
+        );
+      pipelines.push(pipeline);
+    }
+  } catch (error) {
+    throw new FatalError(`${place}: ${messageOf(error)}`);
+  }
+  if (pipelines.length > 0) return pipelines;
+  throw new FatalError(`${path} has no pipeline; "relevo connect init" writes one`);
+}

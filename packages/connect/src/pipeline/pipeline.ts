@@ -1,0 +1,186 @@
+/** A pipeline whose settings are checked, and whose code is loaded. Nothing is connected yet. */
+import { messageOf } from '@relevo/base/errors';
+import type { LogFields } from '@relevo/base/ports';
+import type { ClientLogger } from '@relevo/client';
+import { loggerWith } from '@relevo/client/client-logger';
+import { z } from 'zod';
+import type { ConnectorContext, ConnectorFactory, Sink, Source } from '../connector.ts';
+import { FatalError } from '../errors.ts';
+import { isObject, jsonOf } from '../values.ts';
+import { SINKS, SOURCES } from './kinds.ts';
+import type { Kinds } from './kinds.ts';
+import { Secrets } from './secrets.ts';
+import type { Environment } from './secrets.ts';
+import { checked, count, oneOrMore, topicName } from './settings.ts';
+import { loadFunction } from './user-code.ts';
+import type { Transform } from './user-code.ts';
+
+interface Common {
+  readonly name: string;
+  /** The name, and the host of a source that has one. Its group and its own topics are named after it. */
+  readonly id: string;
+  readonly kind: string;
+  readonly transform: Transform | undefined;
+  /** Undefined: a refused record stops the pipeline. */
+  readonly deadLetterTopic: string | undefined;
+  readonly logger: PipelineLogger;
+}
+
+export interface SourcePipeline extends Common {
+  readonly direction: 'source';
+  readonly connector: Source;
+  readonly topic: string | undefined;
+  /** Of the topics that it creates. Undefined: the cluster's default. */
+  readonly partitions: number | undefined;
+}
+
+export interface SinkPipeline extends Common {
+  readonly direction: 'sink';
+  readonly connector: Sink;
+  readonly topics: readonly string[];
+  readonly from: 'earliest' | 'latest';
+}
+
+export type Pipeline = SourcePipeline | SinkPipeline;
+
+export interface PipelineOptions {
+  /** Default: `process.env`. */
+  readonly environment?: Environment;
+  /** Default: `console`. */
+  readonly logger?: ClientLogger;
+}
+
+/** Removes secrets. */
+export interface PipelineLogger extends ClientLogger {
+  /** The message of an error. */
+  describe(error: unknown): string;
+  /** The last warning or error. */
+  lastProblem?: { readonly message: string; readonly atMs: number };
+}
+
+const CONNECTOR = z.looseObject({ kind: z.string() });
+const COMMON = {
+  name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
+  transform: z.string().optional(),
+  onError: z
+    .union(
+      [z.literal('stop'), z.strictObject({ deadLetterTopic: topicName })],
+      'use stop, or { deadLetterTopic: NAME }',
+    )
+    .default('stop'),
+};
+const WITH_SOURCE = z.strictObject({
+  ...COMMON,
+  source: CONNECTOR,
+  topic: topicName.optional(),
+  partitions: count.optional(),
+});
+const WITH_SINK = z.strictObject({
+  ...COMMON,
+  sink: CONNECTOR,
+  topics: oneOrMore(topicName),
+  from: z.enum(['earliest', 'latest']).default('earliest'),
+});
+
+/** `document` is one document of a pipeline file in `directory`. Throws a FatalError. */
+export async function createPipeline(
+  document: unknown,
+  directory: string,
+  { environment = process.env, logger = console }: PipelineOptions = {},
+): Promise<Pipeline> {
+  const secrets = new Secrets(environment, directory);
+  try {
+    if (!isObject(document) || 'source' in document === 'sink' in document)
+      throw new FatalError(
+        'a pipeline has either "source" or "sink"; put a line with --- between two pipelines',
+      );
+    const filled = secrets.fill(document);
+    const settings =
+      'source' in document ? checked(WITH_SOURCE, filled) : checked(WITH_SINK, filled);
+    const { name, transform, onError } = settings;
+    const context = {
+      name,
+      directory,
+      logger: redacting(loggerWith(logger, { pipeline: name }), secrets),
+    };
+    const common = {
+      name,
+      logger: context.logger,
+      deadLetterTopic: onError === 'stop' ? undefined : onError.deadLetterTopic,
+      transform: transform ? ((await loadFunction(transform, directory)) as Transform) : undefined,
+    };
+    if ('source' in settings) {
+      const { source, topic, partitions } = settings;
+      const connector = await connectorOf(SOURCES, source, context, ['read']);
+      const id = connector.host === undefined ? name : `${name}.${connector.host}`;
+      return {
+        ...common,
+        direction: 'source',
+        kind: source.kind,
+        id,
+        connector,
+        topic,
+        partitions,
+      };
+    }
+    const { sink, topics, from } = settings;
+    if (topics.includes(common.deadLetterTopic ?? ''))
+      throw new FatalError('it would read its own dead letters; choose another deadLetterTopic');
+    const connector = await connectorOf(SINKS, sink, context, ['convert', 'open']);
+    return { ...common, direction: 'sink', kind: sink.kind, id: name, connector, topics, from };
+  } catch (error) {
+    throw new FatalError(secrets.redact(messageOf(error)));
+  }
+}
+
+async function connectorOf<Made extends Source | Sink>(
+  kinds: Kinds<Made>,
+  { kind, ...settings }: z.infer<typeof CONNECTOR>,
+  context: ConnectorContext,
+  methods: readonly (keyof Made & string)[],
+): Promise<Made> {
+  const create = kind.includes('.')
+    ? ((await loadFunction(kind, context.directory)) as ConnectorFactory<Made>)
+    : (await kinds.get(kind)?.())?.create;
+  if (create === undefined)
+    throw new FatalError(
+      `there is no kind "${kind}"; use ${[...kinds.keys()].join(', ')}, or a file such as ./own.ts`,
+    );
+  const made = await create(settings, context);
+  if (methods.every((name) => typeof made?.[name] === 'function')) return made;
+  throw new FatalError(`${kind} must return an object with ${methods.join(' and ')}`);
+}
+
+function redacting(logger: ClientLogger, { redact }: Secrets): PipelineLogger {
+  const write =
+    (level: 'debug' | 'info' | 'warn' | 'error') =>
+    (event: string, fields: LogFields = {}): void => {
+      const safe = Object.entries(fields).map(([name, value]) => {
+        if (typeof value === 'number') return [name, value] as const;
+        return [
+          name,
+          redact(
+            value instanceof Error || typeof value !== 'object' ? reasonOf(value) : jsonOf(value),
+          ),
+        ] as const;
+      });
+      logger[level](redact(event), Object.fromEntries(safe));
+      if (level === 'debug' || level === 'info') return;
+      const message = [redact(event), ...safe.map(([name, value]) => `${name}: ${value}`)].join(
+        '; ',
+      );
+      made.lastProblem = { message, atMs: Date.now() };
+    };
+  const made: PipelineLogger = {
+    ...{ debug: write('debug'), info: write('info'), warn: write('warn'), error: write('error') },
+    describe: (error) => redact(reasonOf(error)),
+  };
+  return made;
+}
+
+/** `fetch` says only "fetch failed", and a connection to a name with several addresses says nothing. */
+function reasonOf(error: unknown): string {
+  const inner: unknown =
+    error instanceof AggregateError ? error.errors[0] : error instanceof TypeError && error.cause;
+  return [messageOf(error), inner ? reasonOf(inner) : ''].filter(Boolean).join(': ');
+}

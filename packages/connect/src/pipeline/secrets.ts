@@ -1,0 +1,66 @@
+/** Fills in `${NAME}`, `${NAME:-default}` and `${file:PATH}`, and keeps secrets out of messages. `$${` stands for `${`. */
+import { readFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { unescape } from 'node:querystring';
+import { savedText } from '@relevo/base/saved-text';
+import { FatalError } from '../errors.ts';
+import { isObject } from '../values.ts';
+
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+const REFERENCE = /\$(\$?)\{([^}]*)\}/g;
+/** In the name of a setting or of a variable. */
+const SECRET_NAME = /pass|secret|token|authorization|cookie|credential|(api|access|private).?key/i;
+const URL_PASSWORD = /:\/\/[^:/@]*:(.+)@|[?&]password=([^&]+)/;
+
+export class Secrets {
+  readonly #environment: Environment;
+  readonly #directory: string;
+  readonly #known = new Set<string>();
+
+  constructor(environment: Environment, directory: string) {
+    this.#environment = environment;
+    this.#directory = directory;
+  }
+
+  /** After parsing, so that no value can change the structure of the file. */
+  fill(value: unknown, name = ''): unknown {
+    if (Array.isArray(value)) return value.map((each) => this.fill(each, name));
+    if (isObject(value))
+      return Object.fromEntries(
+        Object.entries(value).map(([key, each]) => [key, this.fill(each, key)]),
+      );
+    if (typeof value !== 'string') return value;
+    const text = value.replace(REFERENCE, (whole, escape: string, reference: string) => {
+      if (escape !== '') return whole.slice(1);
+      const found = this.#lookUp(reference);
+      if (reference.startsWith('file:') || SECRET_NAME.test(name + reference))
+        this.#known.add(found);
+      return found;
+    });
+    if (SECRET_NAME.test(name)) this.#known.add(text);
+    const [, inUser, inQuery] = URL_PASSWORD.exec(text) ?? [];
+    const password = inUser ?? inQuery;
+    if (password !== undefined) this.#known.add(password).add(unescape(password));
+    return text;
+  }
+
+  readonly redact = (text: string): string =>
+    [...this.#known]
+      .filter((secret) => secret !== '')
+      .sort((a, b) => b.length - a.length)
+      .reduce((rest, secret) => rest.replaceAll(secret, '***'), text);
+
+  #lookUp(reference: string): string {
+    if (reference.startsWith('file:')) {
+      const path = resolve(this.#directory, reference.slice('file:'.length));
+      return savedText(readFileSync(path)).replace(/[\r\n]+$/, '');
+    }
+    const [name = '', fallback] = reference.split(/:-(.*)/s);
+    const value = this.#environment[name] || fallback;
+    if (value !== undefined) return value;
+    throw new FatalError(
+      `the environment variable ${name} is not set; set it, or write \${${name}:-default}`,
+    );
+  }
+}

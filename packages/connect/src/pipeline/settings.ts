@@ -1,0 +1,47 @@
+/** Checks settings. Messages never have a value, because it may be a secret. Values from the environment are text. */
+import { nearest } from '@relevo/base/nearest';
+import { examplesOf, parseQuantity } from '@relevo/base/quantities';
+import { isTopicName } from '@relevo/base/topic-name';
+import { z } from 'zod';
+import { FatalError } from '../errors.ts';
+
+/** Throws a FatalError that names all mistakes. */
+export function checked<Settings>(schema: z.ZodType<Settings>, given: unknown): Settings {
+  const { data, error } = schema.safeParse(given, { error: explain });
+  if (error === undefined) return data;
+  const lines = error.issues.map(({ path, message }) =>
+    path.length === 0 ? message : `${path.join('.')}: ${message}`,
+  );
+  throw new FatalError(lines.join('; '));
+}
+
+function explain(issue: z.core.$ZodRawIssue): string | undefined {
+  if (issue.input === undefined) return 'this setting is required';
+  if (issue.code !== 'unrecognized_keys' || !(issue.inst instanceof z.ZodObject)) return undefined;
+  const known = Object.keys(issue.inst.shape);
+  const unknown = (key: string): string => {
+    const near = nearest(key, known);
+    return `there is no setting "${key}" (${near ? `did you mean "${near}"?` : `use ${known.join(', ')}`})`;
+  };
+  return issue.keys.map(unknown).join('; ');
+}
+
+const quantity = (unit: 'ms' | 'bytes'): z.ZodType<number> =>
+  z.preprocess(
+    (given) => (typeof given === 'string' ? (parseQuantity(given, unit) ?? given) : given),
+    z.int(`use ${examplesOf(unit)}`).positive(),
+  );
+
+/** In ms. */
+export const duration: z.ZodType<number> = quantity('ms');
+/** In bytes. */
+export const size: z.ZodType<number> = quantity('bytes');
+export const count: z.ZodType<number> = z.coerce.number().int().positive();
+export const flag: z.ZodType<boolean> = z.union([z.boolean(), z.stringbool()], 'use true or false');
+export const topicName: z.ZodType<string> = z
+  .string()
+  .refine(isTopicName, 'use up to 249 letters, digits, ".", "_" and "-"');
+
+/** One item, or a list of them. */
+export const oneOrMore = <Item>(item: z.ZodType<Item>): z.ZodType<Item[]> =>
+  z.preprocess((given) => (given === undefined ? given : [given].flat()), z.array(item).min(1));

@@ -1,0 +1,51 @@
+/** Functions in the user's own files: connectors and transforms. */
+import { resolve } from 'node:path';
+import type { Headers } from '../connector.ts';
+import { FatalError } from '../errors.ts';
+import { decode, encode, isObject } from '../values.ts';
+
+/** A JSON object or array is parsed, other text is a string, and the rest is bytes. A tombstone's value is `null`. */
+export interface PipelineRecord<Value = unknown, Key = unknown> {
+  /** A source's transform may change it. */
+  readonly topic: string;
+  readonly key: Key;
+  readonly value: Value;
+  readonly headers: Headers;
+  readonly timestamp: number;
+}
+
+/** Returns the record, a changed copy, or `null` to drop it. If it throws, the record follows `onError`. */
+export type Transform<Value = unknown, Key = unknown> = (
+  record: PipelineRecord<Value, Key>,
+) => PipelineRecord | null | Promise<PipelineRecord | null>;
+
+type Data = string | Uint8Array | null;
+
+/** `reference` is `./file.ts` for the default export, or `./file.ts#name`. */
+export async function loadFunction(reference: string, directory: string): Promise<unknown> {
+  const [path = '', name = 'default'] = reference.split(/#(?=[\w$]+$)/);
+  const { createJiti } = await import('jiti');
+  const jiti = createJiti(import.meta.url, { fsCache: false });
+  const exported = await jiti.import<Record<string, unknown>>(resolve(directory, path));
+  if (typeof exported[name] === 'function') return exported[name];
+  throw new FatalError(
+    `${path} exports no function as "${name}"; name another one with ${path}#NAME`,
+  );
+}
+
+/** Undefined: the record is dropped. */
+export async function transformed(
+  transform: Transform,
+  { topic, key, value, headers, timestamp }: PipelineRecord<Data, Data>,
+): Promise<PipelineRecord<Uint8Array | null, Uint8Array | null> | undefined> {
+  const given = { topic, key: decode(key), value: decode(value), headers, timestamp };
+  const result = await transform(given);
+  if (result === null) return undefined;
+  // A forgotten `return` must not drop records, nor a forgotten `value` delete rows.
+  if (!isObject(result) || result.value === undefined)
+    throw new FatalError(
+      'the transform must return a record such as { ...record, value }, or null to drop it',
+    );
+  const record = { ...given, ...result };
+  return { ...record, key: encode(record.key), value: encode(record.value) };
+}

@@ -1,0 +1,54 @@
+/** One transaction runs at a time. The tasks that become ready meanwhile share the next one. */
+import type { Progress } from '@relevo/client/processor/owned-partition';
+import type { TransactionalMember } from '@relevo/client/processor/transactional-member';
+import type { PreparedRecord } from '@relevo/client/producer/prepared-record';
+import { FatalError } from '../errors.ts';
+
+interface Commit {
+  readonly progress: Progress;
+  readonly records: readonly PreparedRecord[];
+}
+
+export class Committer {
+  readonly #member: TransactionalMember;
+  #last: Promise<unknown> = Promise.resolve();
+  #next: { readonly commits: Commit[]; readonly done: Promise<readonly Commit[]> } | undefined;
+
+  constructor(member: TransactionalMember) {
+    this.#member = member;
+  }
+
+  /** If it rejects, the outcome may be unknown: the task must begin again at its committed offset. */
+  async commit(progress: Progress, records: readonly PreparedRecord[] = []): Promise<void> {
+    const commit = { progress, records };
+    if (!(await this.#join([commit])).includes(commit))
+      throw new Error('Relevo has not confirmed a commit');
+  }
+
+  /** Ends a transaction that got no answer. Until then, nobody learns the committed offsets. */
+  async settle(): Promise<void> {
+    if (this.#member.isUnsettled) await this.#join([]);
+  }
+
+  #join(commits: readonly Commit[]): Promise<readonly Commit[]> {
+    this.#next ??= { commits: [], done: this.#last.then(() => this.#run()) };
+    this.#next.commits.push(...commits);
+    this.#last = this.#next.done.catch(() => undefined);
+    return this.#next.done;
+  }
+
+  /** Resolves to those that are committed. */
+  async #run(): Promise<readonly Commit[]> {
+    const commits = (this.#next?.commits ?? []).filter(({ progress }) => progress.isValid());
+    this.#next = undefined;
+    const offsets = await this.#member
+      .commit(
+        commits.map(({ records }) => records),
+        commits.map(({ progress }) => progress),
+      )
+      .catch((error: Error) => {
+        throw new FatalError(error.message);
+      });
+    return offsets === undefined ? [] : commits;
+  }
+}

@@ -1,0 +1,38 @@
+/** The policy `onError`. */
+import type { Headers, SinkRecord, SourceRecord } from '../connector.ts';
+import { FatalError, isFatal } from '../errors.ts';
+import type { Pipeline } from '../pipeline/pipeline.ts';
+
+/** As for the dead letters of consumers. */
+export const HEADER_PREFIX = 'dead-letter.';
+const ORIGIN = ['topic', 'partition', 'offset', 'timestamp'] as const;
+const REASON_LENGTH_MAX = 1_000;
+
+export interface DeadLetter extends Pick<SourceRecord, 'key' | 'value'> {
+  readonly topic: string;
+  readonly headers: Headers;
+}
+
+/** Throws a FatalError if the pipeline stops instead. */
+export function deadLetterOf(
+  { id, deadLetterTopic, logger }: Pipeline,
+  record: SinkRecord | SourceRecord,
+  error: unknown,
+): DeadLetter {
+  if (isFatal(error)) throw error;
+  const reason = logger.describe(error).slice(0, REASON_LENGTH_MAX).toWellFormed();
+  const isRead = 'offset' in record;
+  if (deadLetterTopic === undefined) {
+    const what = isRead
+      ? `offset ${record.offset} of ${record.topic}-${record.partition}`
+      : 'a record';
+    throw new FatalError(
+      `${what} was refused: ${reason}. Correct the cause, or go on with onError: { deadLetterTopic: NAME }`,
+    );
+  }
+  const { key = null, value, headers = [] } = record;
+  const origin = isRead ? ORIGIN.map((name) => [name, String(record[name])] as const) : [];
+  const facts = [...origin, ['pipeline', id], ['error', reason]] as const;
+  const added = facts.map(([name, fact]) => [HEADER_PREFIX + name, fact] as const);
+  return { topic: deadLetterTopic, key, value, headers: [...headers, ...added] };
+}

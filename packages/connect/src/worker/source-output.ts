@@ -1,0 +1,93 @@
+/** Turns a source's records into those that are written: transformed, or as dead letters. Creates their topics. */
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { isTopicName } from '@relevo/base/topic-name';
+import type { Admin } from '@relevo/client';
+import { RecordPreparer, checkedRecord } from '@relevo/client/producer/prepared-record';
+import type { PreparedRecord } from '@relevo/client/producer/prepared-record';
+import type { SourceRecord } from '../connector.ts';
+import { FatalError } from '../errors.ts';
+import type { SourcePipeline } from '../pipeline/pipeline.ts';
+import { transformed } from '../pipeline/user-code.ts';
+import type { PipelineRecord } from '../pipeline/user-code.ts';
+import { deadLetterOf } from './dead-letters.ts';
+import { ensureTopic } from './topics.ts';
+import type { TopicRules } from './topics.ts';
+
+type Data = string | Uint8Array | null;
+
+const PREPARER = new RecordPreparer<Data, Data>({ wallMs: Date.now }, {});
+
+/** The record with its defaults. Throws if the source has marked it as not valid. */
+export function completed(
+  pipeline: SourcePipeline,
+  record: SourceRecord,
+  nowMs: number,
+): PipelineRecord<Data, Data> {
+  const { key = null, value, headers = [], timestamp = nowMs, error } = record;
+  if (error !== undefined) throw new Error(error);
+  return { topic: pipeline.topic ?? record.topic ?? pipeline.name, key, value, headers, timestamp };
+}
+
+export class SourceOutput {
+  readonly #pipeline: SourcePipeline;
+  readonly #admin: Admin;
+  readonly #topics = new Map<string, TopicRules>();
+
+  constructor(pipeline: SourcePipeline, admin: Admin) {
+    this.#pipeline = pipeline;
+    this.#admin = admin;
+  }
+
+  async prepare(records: readonly SourceRecord[]): Promise<PreparedRecord[]> {
+    const { transform } = this.#pipeline;
+    const nowMs = Date.now();
+    const output: PreparedRecord[] = [];
+    for (const record of records) {
+      let prepared: PreparedRecord;
+      try {
+        const given = completed(this.#pipeline, record, nowMs);
+        const result = transform === undefined ? given : await transformed(transform, given);
+        if (result === undefined) continue;
+        prepared = PREPARER.prepare(result);
+      } catch (error) {
+        output.push(this.#deadLetter(record, error));
+        continue;
+      }
+      const rules = this.#topics.get(prepared.topic) ?? (await this.#create(prepared.topic));
+      const problem = rules
+        ? problemOf(prepared, rules)
+        : `${JSON.stringify(prepared.topic)} is not a topic name`;
+      output.push(problem === undefined ? prepared : this.#deadLetter(record, problem));
+    }
+    return output;
+  }
+
+  async #create(topic: string): Promise<TopicRules | undefined> {
+    if (!isTopicName(topic) || topic.startsWith('__')) return undefined;
+    const rules = await ensureTopic(this.#admin, topic, this.#pipeline.partitions);
+    this.#topics.set(topic, rules);
+    return rules;
+  }
+
+  #deadLetter(record: SourceRecord, error: unknown): PreparedRecord {
+    const letter = deadLetterOf(this.#pipeline, record, error);
+    try {
+      return checkedRecord(PREPARER.prepare(letter), undefined, BATCH_BYTES_MAX);
+    } catch {
+      const why = this.#pipeline.logger.describe(error);
+      throw new FatalError(
+        `a refused record cannot be a dead letter either: ${why}. Change or drop it with a transform`,
+      );
+    }
+  }
+}
+
+function problemOf(record: PreparedRecord, { bytesMax, needsKey }: TopicRules): string | undefined {
+  if (needsKey && record.key === null) return `it has no key, but "${record.topic}" is compacted`;
+  try {
+    checkedRecord(record, undefined, bytesMax);
+    return undefined;
+  } catch {
+    return `it is larger than the ${bytesMax} bytes that "${record.topic}" takes (max.message.bytes)`;
+  }
+}

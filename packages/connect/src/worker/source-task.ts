@@ -1,0 +1,115 @@
+/**
+ * Runs a source. Its task is the one partition of its positions topic. Each transaction has records, positions, and the
+ * group's offset in that partition. The coordinator refuses that offset from a worker that was replaced, and tells the next
+ * worker the offset only when earlier transactions have ended. So the positions always match the records.
+ */
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { defined } from '@relevo/base/assert';
+import type { Admin } from '@relevo/client';
+import type { OwnedPartition } from '@relevo/client/processor/owned-partition';
+import { roughSize } from '@relevo/client/producer/prepared-record';
+import type { PreparedRecord } from '@relevo/client/producer/prepared-record';
+import { onAbort } from '@relevo/client/waiting';
+import type { SourceBatch } from '../connector.ts';
+import type { SourcePipeline } from '../pipeline/pipeline.ts';
+import { bufferOf } from '../values.ts';
+import { SourceOutput } from './source-output.ts';
+import type { Task } from './task.ts';
+
+/** With this much for the next transaction, the source waits. */
+const PENDING_BYTES_MAX = 4 * 1024 * 1024;
+/** Between the starts of transactions that are not full. */
+const COMMIT_INTERVAL_MS = 100;
+
+interface Pending extends Omit<SourceBatch, 'records'> {
+  readonly records: readonly PreparedRecord[];
+}
+
+export async function runSource(pipeline: SourcePipeline, task: Task, admin: Admin): Promise<void> {
+  const positions = await restore(task, admin);
+  const output = new SourceOutput(pipeline, admin);
+  const reading = new AbortController();
+  const stopListening = onAbort(task.finishing, () => reading.abort());
+  const pending: Pending[] = [];
+  let pendingBytes = 0;
+  let startedMs = 0;
+  /** The last transaction has begun, and has ended. After a failure, all later ones fail without running. */
+  let [begun, ended] = [Promise.resolve(), Promise.resolve()];
+  const schedule = (): void => {
+    begun = ended.then(async () => {
+      const waitMs = startedMs + COMMIT_INTERVAL_MS - performance.now();
+      if (waitMs > 0 && pendingBytes < PENDING_BYTES_MAX / 4) await sleep(waitMs);
+    });
+    ended = begun.then(() => {
+      [pendingBytes, startedMs] = [0, performance.now()];
+      return commit(pipeline, task, pending.splice(0));
+    });
+    ended.catch(() => reading.abort());
+  };
+  try {
+    for await (const batch of pipeline.connector.read(positions, reading.signal)) {
+      const records = await output.prepare(batch.records);
+      for (const record of records) pendingBytes += roughSize(record);
+      if (pending.push({ ...batch, records }) === 1) schedule();
+      // A source that never waits must not keep heartbeats from running.
+      await (pendingBytes >= PENDING_BYTES_MAX ? begun : nextTurn());
+      if (reading.signal.aborted) break;
+    }
+  } finally {
+    stopListening();
+    reading.abort();
+    await ended;
+  }
+}
+
+async function commit(
+  { deadLetterTopic }: SourcePipeline,
+  task: Task,
+  batches: readonly Pending[],
+): Promise<void> {
+  const { partition, report } = task;
+  const records = batches.flatMap((batch) => batch.records);
+  const positions = new Map(batches.flatMap((batch) => Object.entries(batch.positions ?? {})));
+  const stored = [...positions].map(([key, position]): PreparedRecord => {
+    const value = position === null ? null : JSON.stringify(position);
+    return {
+      topic: partition.topic,
+      partition: 0,
+      choose: undefined,
+      key,
+      value,
+      headers: [],
+      timestamp: Date.now(),
+    };
+  });
+  readPositions(partition);
+  if (records.length + stored.length > 0)
+    await task.deps.committer.commit(partition.progress(''), records.concat(stored));
+  for (const { committed, position = report.position, lag = report.lag, progress } of batches) {
+    committed?.();
+    Object.assign(report, { position, lag, progress });
+  }
+  for (const { topic } of records) report[topic === deadLetterTopic ? 'deadLetters' : 'records']++;
+  if (records.length + stored.length > 0) task.succeeded();
+  else report.state = 'running';
+}
+
+async function restore(task: Task, admin: Admin): Promise<Map<string, unknown>> {
+  const { partition, finishing: signal } = task;
+  const [end] = await admin.listOffsets({ topic: partition.topic, partitions: [0], signal });
+  const positions = new Map<string, unknown>();
+  for (task.deps.member.seek(partition, 0); ; await task.idle()) {
+    signal.throwIfAborted();
+    readPositions(partition, positions);
+    if ((partition.position ?? 0) >= defined(end, 'the end of a partition').offset)
+      return positions;
+  }
+}
+
+function readPositions(partition: OwnedPartition, into?: Map<string, unknown>): void {
+  for (let record; (record = partition.peek()) !== undefined; partition.advance()) {
+    const name = bufferOf(record.key ?? '').toString();
+    if (record.value === null) into?.delete(name);
+    else into?.set(name, JSON.parse(bufferOf(record.value).toString()));
+  }
+}

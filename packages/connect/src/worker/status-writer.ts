@@ -1,0 +1,43 @@
+/** Writes the status of tasks when it has changed, and now and then as a sign of life. */
+import { hostname } from 'node:os';
+import { STATUS_REPEAT_MS, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
+import type { TaskStatus } from '@relevo/base/pipeline-status';
+import type { Producer } from '@relevo/client';
+import type { Pipeline } from '../pipeline/pipeline.ts';
+import type { Task } from './task.ts';
+
+export class StatusWriter {
+  readonly #pipeline: Pipeline;
+  readonly #producer: Producer;
+  readonly #onStatus: ((status: TaskStatus) => void) | undefined;
+  readonly #last = new WeakMap<Task, { readonly text: string; readonly atMs: number }>();
+
+  constructor(pipeline: Pipeline, producer: Producer, onStatus?: (status: TaskStatus) => void) {
+    this.#pipeline = pipeline;
+    this.#producer = producer;
+    this.#onStatus = onStatus;
+  }
+
+  write(task: Task): void {
+    const { id, direction, kind, logger } = this.#pipeline;
+    const { topic, partition, lag } = task.partition;
+    const isSink = direction === 'sink';
+    const facts: Omit<TaskStatus, 'atMs'> = {
+      ...{ direction, kind, ...task.report },
+      ...(isSink && lag !== undefined && { lag: { amount: lag, unit: 'records' } }),
+      task: isSink ? `${topic}-${partition}` : 'source',
+      worker: `${hostname()}/${process.pid}`,
+      lastError: logger.lastProblem,
+    };
+    const [text, atMs, last] = [JSON.stringify(facts), Date.now(), this.#last.get(task)];
+    if (last?.text === text && atMs - last.atMs < STATUS_REPEAT_MS) return;
+    this.#last.set(task, { text, atMs });
+    const status = { ...facts, atMs };
+    this.#onStatus?.(status);
+    this.#producer
+      .send({ topic: id + STATUS_SUFFIX, key: status.task, value: JSON.stringify(status) })
+      .catch((error: unknown) =>
+        logger.debug('could not write the status', { why: logger.describe(error) }),
+      );
+  }
+}

@@ -1,0 +1,123 @@
+/** The work on one partition, from its assignment until it is given up. After an error it begins again at the last commit. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { TaskStatus } from '@relevo/base/pipeline-status';
+import { backoffMs } from '@relevo/base/retry';
+import type { RetryPolicy } from '@relevo/base/retry';
+import { RelevoError } from '@relevo/client/errors';
+import type { OwnedPartition } from '@relevo/client/processor/owned-partition';
+import type { TransactionalMember } from '@relevo/client/processor/transactional-member';
+import { isFatal } from '../errors.ts';
+import type { PipelineLogger } from '../pipeline/pipeline.ts';
+import type { Committer } from './committer.ts';
+
+const RETRY: RetryPolicy = { initialMs: 200, maxMs: 15_000 };
+/** An attempt that has lasted this long counts as a success, even if it had nothing to do. */
+const HEALTHY_MS = 120_000;
+const POLL_MS = 100;
+
+export interface TaskDeps {
+  readonly member: TransactionalMember;
+  readonly committer: Committer;
+  readonly logger: PipelineLogger;
+}
+
+type Report = {
+  -readonly [
+    Name in 'state' | 'position' | 'lag' | 'progress' | 'records' | 'deadLetters'
+  ]: TaskStatus[Name];
+};
+
+export class Task {
+  readonly partition: OwnedPartition;
+  readonly deps: TaskDeps;
+  readonly report: Report = {
+    state: 'running',
+    position: undefined,
+    lag: undefined,
+    progress: undefined,
+    records: 0,
+    deadLetters: 0,
+  };
+  /** Its partition may belong to another worker. */
+  isAborted = false;
+  readonly #finishing = new AbortController();
+  #attempt = new AbortController();
+  #failures = 0;
+  #wake: (() => void) | undefined;
+
+  constructor(partition: OwnedPartition, deps: TaskDeps) {
+    this.partition = partition;
+    this.deps = deps;
+  }
+
+  /** Aborted when the task should commit what it has, and end. */
+  get finishing(): AbortSignal {
+    return this.#finishing.signal;
+  }
+
+  /** `attempt` begins when the committed offset is known. Rejects if the pipeline must stop. */
+  async run(attempt: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const { member, committer, logger } = this.deps;
+    const { finishing, partition, report } = this;
+    while (!finishing.aborted) {
+      if (partition.position === undefined) {
+        await committer.settle();
+        await this.idle();
+        continue;
+      }
+      const startedMs = Date.now();
+      this.#attempt = new AbortController();
+      try {
+        return await attempt(this.#attempt.signal);
+      } catch (error) {
+        // What a replaced task runs into may be its successor's doing.
+        if (this.isAborted) return;
+        if (mustStop(error) && member.mayRead()) throw error;
+        if (finishing.aborted) return;
+        report.state = 'retrying';
+        logger.warn('will try again', { why: logger.describe(error) });
+      } finally {
+        this.#attempt.abort();
+      }
+      if (Date.now() - startedMs > HEALTHY_MS) this.#failures = 0;
+      member.rewind([partition]);
+      const waitMs = backoffMs(RETRY, this.#failures++, { float: Math.random });
+      await sleep(waitMs, undefined, { signal: finishing }).catch(() => undefined);
+    }
+  }
+
+  /** The attempt has got somewhere. */
+  succeeded(): void {
+    this.#failures = 0;
+    this.report.state = 'running';
+  }
+
+  /** Resolves when records may have arrived, or after a short time. */
+  idle(): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, POLL_MS);
+      this.#wake = (): void => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+  }
+
+  wake(): void {
+    this.#wake?.();
+  }
+
+  finish(): void {
+    this.#finishing.abort();
+    this.wake();
+  }
+
+  abort(): void {
+    this.isAborted = true;
+    this.finish();
+    this.#attempt.abort();
+  }
+}
+
+const mustStop = (error: unknown): boolean =>
+  isFatal(error) || (error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED'));

@@ -1,0 +1,50 @@
+/** The topics that a pipeline needs. */
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
+import type { Admin, TopicConfig } from '@relevo/client';
+import { RelevoError } from '@relevo/client/errors';
+import type { Pipeline } from '../pipeline/pipeline.ts';
+
+export interface TopicRules {
+  readonly bytesMax: number;
+  readonly needsKey: boolean;
+}
+
+/** Small segments, because the newest one is not compacted, and is read at each start. */
+const COMPACTED = { 'cleanup.policy': 'compact', 'segment.bytes': 1024 * 1024 };
+
+export async function prepareTopics(admin: Admin, pipeline: Pipeline): Promise<void> {
+  const { id, direction, deadLetterTopic, logger } = pipeline;
+  await ensureTopic(admin, id + STATUS_SUFFIX, 1, COMPACTED);
+  if (direction === 'source') await ensureTopic(admin, id + POSITIONS_SUFFIX, 1, COMPACTED);
+  if (deadLetterTopic !== undefined) await ensureTopic(admin, deadLetterTopic, 1);
+  // A source may create it later.
+  for (const topic of direction === 'sink' ? pipeline.topics : [])
+    await admin
+      .describeTopic(topic)
+      .catch((why: Error) => logger.warn('waiting for a topic', { why: why.message }));
+}
+
+/** A topic that exists keeps its settings, and needs no right to create it. */
+export async function ensureTopic(
+  admin: Admin,
+  topic: string,
+  partitions: number | undefined,
+  config: TopicConfig = { 'max.message.bytes': BATCH_BYTES_MAX },
+): Promise<TopicRules> {
+  const described = await admin.describeTopic(topic).catch(async (error: unknown) => {
+    if (!(error instanceof RelevoError) || error.code !== 'UNKNOWN_TOPIC_OR_PARTITION') throw error;
+    await admin.createTopic({
+      topic,
+      config,
+      ifNotExists: true,
+      ...(partitions && { partitions }),
+    });
+    return admin.describeTopic(topic);
+  });
+  const settings = new Map(described.config.map(({ name, value }) => [name, value]));
+  return {
+    bytesMax: Math.min(Number(settings.get('max.message.bytes') ?? Infinity), BATCH_BYTES_MAX),
+    needsKey: settings.get('cleanup.policy')?.includes('compact') === true,
+  };
+}

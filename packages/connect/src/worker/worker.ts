@@ -1,0 +1,182 @@
+/** Runs a pipeline as a member of its group, with a task for each partition that the group gives it. */
+import { hostname } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/base/pipeline-status';
+import type { TaskStatus } from '@relevo/base/pipeline-status';
+import type { Producer, Relevo } from '@relevo/client';
+import { memberFactoryOf } from '@relevo/client/processor/member-factory';
+import { deferred, onAbort } from '@relevo/client/waiting';
+import { FatalError } from '../errors.ts';
+import type { Pipeline } from '../pipeline/pipeline.ts';
+import { Committer } from './committer.ts';
+import { SinkTask } from './sink-task.ts';
+import { runSource } from './source-task.ts';
+import { StatusWriter } from './status-writer.ts';
+import { Task } from './task.ts';
+import type { TaskDeps } from './task.ts';
+import { prepareTopics } from './topics.ts';
+
+const TRANSACTION_TIMEOUT_MS = 30_000;
+/** How long a task may take to commit what it has, before its partition goes to another worker. */
+const FINISH_MS = 10_000;
+const STATUS_INTERVAL_MS = 1_000;
+
+export interface RunOptions {
+  /** Commits, hands the work over, and ends the run. */
+  readonly signal?: AbortSignal;
+  /** The name of this machine, for sources that belong to one. Default: its host name. */
+  readonly host?: string;
+  readonly onStatus?: (status: TaskStatus) => void;
+}
+
+export const runsOn = (pipeline: Pipeline, host: string = hostname()): boolean =>
+  pipeline.direction === 'sink' ||
+  (pipeline.connector.host ?? host).toLowerCase() === host.toLowerCase();
+
+/** Resolves after `signal`, or when the source has ended. Rejects with a FatalError if the pipeline stops. Closes the connector. */
+export async function runPipeline(
+  relevo: Relevo,
+  pipeline: Pipeline,
+  options: RunOptions = {},
+): Promise<void> {
+  const producer = relevo.producer({ maxRecordBytes: BATCH_BYTES_MAX, deliveryTimeoutMs: 30_000 });
+  try {
+    if (!runsOn(pipeline, options.host))
+      throw new FatalError(
+        'it belongs to another host; run it there, or name this one with --host',
+      );
+    await prepareTopics(relevo.admin, pipeline);
+    if (options.signal?.aborted !== true)
+      await new Worker(relevo, pipeline, producer, options).run();
+  } catch (error) {
+    throw new FatalError(
+      `the pipeline "${pipeline.id}" has stopped: ${pipeline.logger.describe(error)}`,
+    );
+  } finally {
+    await Promise.allSettled([pipeline.connector.close?.(), producer.close()]);
+  }
+}
+
+class Worker {
+  readonly #relevo: Relevo;
+  readonly #pipeline: Pipeline;
+  readonly #producer: Producer;
+  readonly #signal: AbortSignal | undefined;
+  readonly #deps: TaskDeps;
+  readonly #status: StatusWriter;
+  /** With their ends. */
+  readonly #tasks = new Map<Task, Promise<void>>();
+  readonly #closed = deferred<void>();
+  #failure: { readonly error: unknown } | undefined;
+  #lastEnded: Task | undefined;
+
+  constructor(
+    relevo: Relevo,
+    pipeline: Pipeline,
+    producer: Producer,
+    { signal, onStatus }: RunOptions,
+  ) {
+    this.#relevo = relevo;
+    this.#pipeline = pipeline;
+    this.#producer = producer;
+    this.#signal = signal;
+    this.#status = new StatusWriter(pipeline, producer, onStatus);
+    const member = memberFactoryOf(relevo)({
+      group: pipeline.id + GROUP_SUFFIX,
+      // The oldest member sorts first, so a new one does not interrupt a source.
+      name: `worker-${Date.now()}`,
+      topics: new Map(
+        pipeline.direction === 'sink'
+          ? pipeline.topics.map((topic) => [topic, pipeline.from])
+          : [[pipeline.id + POSITIONS_SUFFIX, 'earliest']],
+      ),
+      transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+      onAssigned: () => this.#startTasks(),
+      onRevoked: () => this.#finishRevoked(),
+      onLost: () => this.#tasks.forEach((_, task) => task.abort()),
+      onData: () => this.#tasks.forEach((_, task) => task.wake()),
+      onClosed: (error) => {
+        if (error !== undefined) this.#fail(error, this.#lastEnded ?? [...this.#tasks.keys()][0]);
+        this.#closed.resolve();
+      },
+    });
+    this.#deps = { member, committer: new Committer(member), logger: pipeline.logger };
+  }
+
+  async run(): Promise<void> {
+    const { member } = this.#deps;
+    const stopListening = onAbort(this.#signal, () => void member.close());
+    const reporting = setInterval(() => {
+      for (const task of this.#tasks.keys())
+        if (member.mayRead() && task.partition.isOpen) this.#status.write(task);
+    }, STATUS_INTERVAL_MS);
+    // A failure closes the member.
+    member.start().catch(() => undefined);
+    await this.#closed.promise;
+    clearInterval(reporting);
+    stopListening();
+    for (const task of this.#tasks.keys()) task.abort();
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  #startTasks(): void {
+    for (const owned of this.#deps.member.assignment()) {
+      const earlier = [...this.#tasks].filter(
+        ([{ partition }]) =>
+          partition.topic === owned.topic && partition.partition === owned.partition,
+      );
+      if (this.#failure !== undefined || earlier.some(([{ partition }]) => partition.isOpen))
+        continue;
+      const task = new Task(owned, this.#deps);
+      this.#tasks.set(
+        task,
+        endOf(earlier).then(() => this.#run(task)),
+      );
+    }
+  }
+
+  async #run(task: Task): Promise<void> {
+    const pipeline = this.#pipeline;
+    try {
+      await task.run(
+        pipeline.direction === 'sink'
+          ? new SinkTask(pipeline, task, this.#producer).attempt
+          : () => runSource(pipeline, task, this.#relevo.admin),
+      );
+      task.report.state = task.finishing.aborted ? 'stopped' : 'done';
+      if (task.report.state === 'done') void this.#deps.member.close();
+      // The status of a lost partition is its next owner's.
+      if (!task.isAborted) this.#status.write(task);
+    } catch (error) {
+      this.#fail(error, task);
+    }
+    this.#tasks.delete(task);
+    this.#lastEnded = task;
+  }
+
+  async #finishRevoked(): Promise<void> {
+    const revoked = [...this.#tasks].filter(([{ partition }]) => !partition.isOpen);
+    for (const [task] of revoked) task.finish();
+    await endOf(revoked);
+    for (const [task] of revoked) task.abort();
+    await this.#deps.committer.settle().catch(() => undefined);
+  }
+
+  #fail(error: unknown, task: Task | undefined): void {
+    const { logger, member } = this.#deps;
+    if (this.#failure === undefined) logger.error('stopped', { why: logger.describe(error) });
+    this.#failure ??= { error };
+    void member.close();
+    if (task === undefined) return;
+    task.report.state = 'failed';
+    this.#status.write(task);
+  }
+}
+
+/** A connector that hangs does not hold up the group. */
+const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
+  Promise.race([
+    Promise.all(tasks.map(([, ended]) => ended)),
+    sleep(FINISH_MS, undefined, { ref: false }),
+  ]);
