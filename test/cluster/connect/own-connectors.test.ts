@@ -180,6 +180,8 @@ test('records that were deleted before a sink had them stop it', async () => {
   await first.stop();
   await stage.write('trimmed', records(5));
   await stage.relevo.admin.deleteRecords({ topic: 'trimmed', partitions: [0], before: 8 });
-  await expect((await stage.start(pipeline)).ended).rejects.toThrow('XXX');
+  await expect((await stage.start(pipeline)).ended).rejects.toThrow(
+    'records that it needs are gone',
+  );
   expect(target).toHaveLength(5);
 });

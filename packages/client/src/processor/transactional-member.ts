@@ -33,6 +33,8 @@ export interface TransactionalMemberOptions {
   /** The topics, and where each starts without a committed offset. */
   readonly topics: ReadonlyMap<string, 'earliest' | 'latest'>;
   readonly transactionTimeoutMs: number;
+  /** If unread records were deleted. Default: a warning, and `earliest`. */
+  readonly onOutOfRange?: 'error' | 'earliest';
   readonly onAssigned: () => void;
   /** Others get the partitions that are not open any more when this has finished. Until then, their positions can be committed. */
   readonly onRevoked: () => Promise<void>;
@@ -79,6 +81,7 @@ export class TransactionalMember {
       assignor: 'range',
       autoCommit: false,
       onTruncation: 'error',
+      onOutOfRange: options.onOutOfRange ?? 'earliest',
     });
     const onFailed = (error: RelevoError): void => void (this.#closing ??= this.#close(error));
     this.#partitions = new PartitionSet({}, { ...settings.reading, ...BUFFERS }, deps, {

@@ -9,6 +9,18 @@ export interface Kind<Made extends Source | Sink> {
 
 export type Kinds<Made extends Source | Sink> = ReadonlyMap<string, () => Promise<Kind<Made>>>;
 
-export const SOURCES: Kinds<Source> = new Map<string, () => Promise<Kind<Source>>>([]);
+export const SOURCES: Kinds<Source> = new Map<string, () => Promise<Kind<Source>>>([
+  ['files', () => import('../connectors/files/source.ts')],
+  ['postgres', () => import('../connectors/postgres/source.ts')],
+  ['mongodb', () => import('../connectors/mongodb/source.ts')],
+]);
 
-export const SINKS: Kinds<Sink> = new Map<string, () => Promise<Kind<Sink>>>([]);
+export const SINKS: Kinds<Sink> = new Map<string, () => Promise<Kind<Sink>>>([
+  ['files', () => import('../connectors/objects/local.ts')],
+  ['s3', () => import('../connectors/objects/s3.ts')],
+  ['hdfs', () => import('../connectors/objects/hdfs.ts')],
+  ['postgres', () => import('../connectors/postgres/sink.ts')],
+  ['mongodb', () => import('../connectors/mongodb/sink.ts')],
+  ['cassandra', () => import('../connectors/cassandra/sink.ts')],
+  ['http', () => import('../connectors/http/sink.ts')],
+]);

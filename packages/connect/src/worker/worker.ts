@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/base/pipeline-status';
 import type { TaskStatus } from '@relevo/base/pipeline-status';
-import type { Producer, Relevo } from '@relevo/client';
+import type { Producer, Relevo, RelevoError } from '@relevo/client';
 import { memberFactoryOf } from '@relevo/client/processor/member-factory';
 import { deferred, onAbort } from '@relevo/client/waiting';
 import { FatalError } from '../errors.ts';
@@ -92,12 +92,14 @@ class Worker {
           : [[pipeline.id + POSITIONS_SUFFIX, 'earliest']],
       ),
       transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+      onOutOfRange: 'error',
       onAssigned: () => this.#startTasks(),
       onRevoked: () => this.#finishRevoked(),
       onLost: () => this.#tasks.forEach((_, task) => task.abort()),
       onData: () => this.#tasks.forEach((_, task) => task.wake()),
       onClosed: (error) => {
-        if (error !== undefined) this.#fail(error, this.#lastEnded ?? [...this.#tasks.keys()][0]);
+        if (error !== undefined)
+          this.#fail(explained(error, pipeline), this.#lastEnded ?? [...this.#tasks.keys()][0]);
         this.#closed.resolve();
       },
     });
@@ -180,3 +182,9 @@ const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
     Promise.all(tasks.map(([, ended]) => ended)),
     sleep(FINISH_MS, undefined, { ref: false }),
   ]);
+
+function explained(error: RelevoError, { id }: Pipeline): Error {
+  if (error.code !== 'OFFSET_OUT_OF_RANGE') return error;
+  const advice = `To go on with the oldest records that are left, run "relevo connect reset" for ${id}`;
+  return new FatalError(`records that it needs are gone (${error.message}). ${advice}`);
+}

@@ -1,0 +1,5 @@
+export const TEMPLATE = '';
+
+export function create(): never {
+  throw new Error('PLACEHOLDER');
+}
