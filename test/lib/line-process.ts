@@ -43,6 +43,10 @@ export class LineProcess {
     });
   }
 
+  get pid(): number | undefined {
+    return this.#child.pid;
+  }
+
   tell(line: string): void {
     this.#child.stdin?.write(`${line}\n`);
   }

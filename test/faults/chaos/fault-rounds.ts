@@ -143,7 +143,7 @@ async function* brokerFaultsOf(
   const { cluster } = context;
   for (;;) {
     const faults = Object.entries(roles).flatMap(([role, find]) =>
-      Object.entries({ kill, freeze }).map(([verb, hit]) => ({
+      Object.entries({ kill: killBroker, freeze }).map(([verb, hit]) => ({
         role,
         find,
         verb,
@@ -160,7 +160,7 @@ async function* brokerFaultsOf(
   }
 }
 
-async function kill(broker: BrokerProcess): Promise<void> {
+export async function killBroker(broker: BrokerProcess): Promise<void> {
   await broker.kill();
   await pause(BROKER_DEAD_MS);
   broker.start();

@@ -67,6 +67,7 @@ export const bars: Bars = {
   ),
   ...never(['stream'], ['crashes', 'stuck', 'missing', 'extra']),
   streamFaultsAtWork: { least: 1 },
+  ...never(['connector'], ['crashes', 'problems']),
   workersSpeedup: { least: 7 },
 };
 

@@ -55,6 +55,10 @@ export class Fleet {
     return this.#exits;
   }
 
+  get running(): readonly Instance[] {
+    return [...this.#running];
+  }
+
   /** Those that are ready and have no fault. */
   get working(): readonly Instance[] {
     return [...this.#running].filter(({ isReady, fault }) => isReady && fault === undefined);

@@ -1,12 +1,12 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --scale] [--client NAME]
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --scale] [--client NAME]
  * [--records N] [--jobs N] [--faults N] [--seed N] [--mib N]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams` and `--scale`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors` and `--scale`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -34,13 +34,14 @@ const { values } = parseArgs({
     transactions: { type: 'boolean', default: false },
     queues: { type: 'boolean', default: false },
     streams: { type: 'boolean', default: false },
+    connectors: { type: 'boolean', default: false },
     seed: { type: 'string', default: '1' },
     scale: { type: 'boolean', default: false },
     mib: { type: 'string', default: '2048' },
     client: { type: 'string' },
     records: { type: 'string' },
     jobs: { type: 'string', default: '100000' },
-    faults: { type: 'string', default: '30' },
+    faults: { type: 'string' },
     /** Missed bars only count as failures if they are about lost records, not about speed. */
     'losses-only': { type: 'boolean', default: false },
   },
@@ -54,6 +55,7 @@ interface Suite {
 
 const COUNT_MAX = 9_999_999;
 const partitions = Number(values.partitions ?? (values.scale ? 100 : 6));
+const faults = countOf('faults', values.faults ?? (values.connectors ? '8' : '30'), COUNT_MAX);
 const kills = Number(values.kills);
 const SCENARIOS: Suite['scenarios'] = {
   leader: (context) => leaderKills(context, { kills, controllerToo: false }),
@@ -102,12 +104,19 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
 
 /** Suites are loaded on demand, because `bench:peers` also runs this program with earlier versions of Relevo. */
 async function chosenSuite(): Promise<Suite> {
-  if (
-    [values.groups, values.transactions, values.queues, values.streams, values.scale].filter(
-      Boolean,
-    ).length > 1
-  ) {
-    refuse('use only one of --groups, --transactions, --queues, --streams and --scale');
+  const suites = ['groups', 'transactions', 'queues', 'streams', 'connectors', 'scale'] as const;
+  if (suites.filter((name) => values[name]).length > 1)
+    refuse(`use only one of --${suites.join(', --')}`);
+  if (values.connectors) {
+    const { connector, SUBJECTS } = await import('./connectors/connectors.ts');
+    const { TRANSACTION_SETTINGS } = await import('./transactions.ts');
+    const records = countOf('records', values.records ?? '100000', COUNT_MAX);
+    const scenarioOf = (name: string) => (context: Context) =>
+      connector(context, { name, records, faults });
+    return {
+      scenarios: Object.fromEntries(SUBJECTS.map((name) => [name, scenarioOf(name)])),
+      settings: TRANSACTION_SETTINGS,
+    };
   }
   if (values.scale) {
     const { scale, SCALE_BARS, scaleSettings } = await import('./scale.ts');
@@ -138,7 +147,7 @@ async function chosenSuite(): Promise<Suite> {
     const options = {
       client,
       records: countOf('records', values.records ?? '100000', COUNT_MAX),
-      faults: countOf('faults', values.faults, COUNT_MAX),
+      faults,
     };
     return {
       scenarios: { transactions: (context) => transactions(context, options) },
@@ -150,7 +159,7 @@ async function chosenSuite(): Promise<Suite> {
     const { TRANSACTION_SETTINGS } = await import('./transactions.ts');
     const options = {
       records: countOf('records', values.records ?? '200000', COUNT_MAX),
-      faults: countOf('faults', values.faults, COUNT_MAX),
+      faults,
       seed: countOf('seed', values.seed, COUNT_MAX),
     };
     return {
@@ -165,7 +174,7 @@ async function chosenSuite(): Promise<Suite> {
     const options = {
       client,
       jobs: countOf('jobs', values.jobs, COUNT_MAX),
-      faults: countOf('faults', values.faults, COUNT_MAX),
+      faults,
     };
     return {
       scenarios: {

@@ -1,0 +1,192 @@
+/**
+ * Two processes of `relevo connect run` carry records through one connector. The records are fed in rounds, with one fault
+ * in the middle of each. A round begins when the pipeline works again, so every fault hits a pipeline at work.
+ */
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TaskStatus } from '@relevo/base/pipeline-status';
+import { serializers } from '@relevo/client';
+import type { Figures } from '../../../lib/figures.ts';
+import { CLI } from '../../../lib/paths.ts';
+import { pause, until } from '../../../lib/wait.ts';
+import { anyOf, killBroker, leaderOf } from '../fault-rounds.ts';
+import { anomalyFigures, prefixed } from '../figures.ts';
+import type { Context } from '../figures.ts';
+import { Fleet } from '../fleet.ts';
+import type { Instance } from '../fleet.ts';
+import { coordinatorRoles } from '../transactions.ts';
+import type { StartSubject, Subject } from './subject.ts';
+
+const NAME = 'chaos';
+const PARTITIONS = 4;
+/** It is there before the workers start, for a first copy. */
+const FIRST_SHARE = 0.3;
+/** Of half a round. */
+const STEPS = 10;
+const STEP_MS = 60;
+const WAIT = { deadlineMs: 240_000, everyMs: 100 };
+
+export const SUBJECTS: readonly string[] = readdirSync(import.meta.dirname).flatMap(
+  (file) => /^(.+)\.subject\.ts$/.exec(file)?.[1] ?? [],
+);
+
+interface Options {
+  readonly name: string;
+  readonly records: number;
+  readonly faults: number;
+}
+
+export async function connector(context: Context, options: Options): Promise<Figures> {
+  const { cluster, relevo, topic, say } = context;
+  const { name, records, faults } = options;
+  const directory = join(cluster.directory, name);
+  mkdirSync(directory);
+  await relevo.admin.createTopic({ topic, partitions: PARTITIONS, config: { 'retention.ms': -1 } });
+  const { start } = (await import(`./${name}.subject.ts`)) as { start: StartSubject };
+  const subject = await start({ relevo, directory, topic, records });
+  const file = join(cluster.directory, 'pipeline.yaml');
+  const topics = 'source' in subject.connector ? { topic } : { topics: topic };
+  writeFileSync(file, JSON.stringify({ name: NAME, ...topics, ...subject.connector }));
+  const fleet = new Fleet({
+    ...{ name: 'worker', size: 0, directory: cluster.directory },
+    command: () => [
+      process.execPath,
+      CLI,
+      'connect',
+      'run',
+      file,
+      '--bootstrap',
+      cluster.bootstrap.join(),
+    ],
+  });
+  try {
+    await new Rounds(context, options, subject, fleet).run();
+    const isDone = async (): Promise<boolean> =>
+      fleet.exits > 0 || (await subject.problems()).length === 0;
+    await until('the last records', isDone, { deadlineMs: 120_000, everyMs: 3_000 }).catch(
+      () => undefined,
+    );
+    // What a woken worker still does must show.
+    await pause(2_000);
+    await fleet.stop();
+    return {
+      ...prefixed('connector', { records, faults, crashes: fleet.exits }),
+      ...anomalyFigures('connector', { problems: await subject.problems() }, say),
+    };
+  } finally {
+    await fleet.stop();
+    await subject.close();
+  }
+}
+
+class Rounds {
+  readonly #context: Context;
+  readonly #options: Options;
+  readonly #subject: Subject;
+  readonly #fleet: Fleet;
+  /** By task. */
+  readonly #statuses = new Map<string, TaskStatus>();
+  #fed = 0;
+
+  constructor(context: Context, options: Options, subject: Subject, fleet: Fleet) {
+    this.#context = context;
+    this.#options = options;
+    this.#subject = subject;
+    this.#fleet = fleet;
+  }
+
+  async run(): Promise<void> {
+    const { cluster, relevo, topic, say } = this.#context;
+    const { records, faults } = this.#options;
+    const [subject, fleet] = [this.#subject, this.#fleet];
+    await this.#feed(records * FIRST_SHARE, 0);
+    fleet.resize(2);
+    const id = await this.#followStatus();
+    const roles = Object.entries({
+      'leader of the topic': () => leaderOf(relevo, topic),
+      ...coordinatorRoles(relevo, `${id}.connect`),
+    });
+    const half = (records - this.#fed) / (2 * faults + 1);
+    const kinds = ['kill', 'broker', 'freeze', ...(subject.crash ? ['crash'] : [])];
+    for (let round = 0; round < faults; round++) {
+      const kind = kinds[round % kinds.length];
+      await this.#untilAtWork(fleet.running);
+      if (round > 0) await this.#feed(half);
+      const victim = await this.#untilAtWork(fleet.running);
+      if (kind === 'kill') {
+        say(
+          `kill ${victim.name}${this.#statuses.get('source')?.progress ? ' in the first copy' : ''}`,
+        );
+        fleet.kill(victim);
+        await Promise.all([victim.process.ended(), this.#feed(half)]);
+        await until('its replacement', () => fleet.running.length === 2);
+      } else if (kind === 'freeze') {
+        say(`freeze ${victim.name} until the other has gone on`);
+        victim.process.signal('SIGSTOP');
+        await this.#feed(half);
+        await this.#untilAtWork(fleet.running.filter((each) => each !== victim));
+        // Long enough for a commit.
+        await pause(1_500);
+        victim.process.signal('SIGCONT');
+      } else if (kind === 'broker') {
+        const [role, find] = anyOf(roles) ?? [];
+        const broker = await until(`the ${role}`, async () => find && cluster.broker(await find()));
+        say(`kill the ${role}, broker ${broker.id}`);
+        await Promise.all([killBroker(broker), this.#feed(half)]);
+        await cluster.ready();
+      } else {
+        say('kill the other system');
+        const back = subject.crash?.();
+        if ('source' in subject.connector) await back;
+        await Promise.all([back, this.#feed(half)]);
+      }
+    }
+    await this.#feed(records - this.#fed);
+  }
+
+  async #feed(count: number, stepMs = STEP_MS): Promise<void> {
+    const start = this.#fed;
+    for (let step = 1; step <= STEPS; step++) {
+      await pause(stepMs);
+      const to = start + Math.floor((count * step) / STEPS);
+      if (to > this.#fed) await this.#subject.feed(this.#fed, to);
+      this.#fed = to;
+    }
+  }
+
+  /** Until all tasks run on these workers. Returns one of them that has a task. */
+  async #untilAtWork(workers: readonly Instance[]): Promise<Instance> {
+    const ownerOf = ({ worker, state }: TaskStatus): Instance | undefined =>
+      workers.find((each) => state === 'running' && worker.endsWith(`/${each.process.pid}`));
+    const find = (): Instance | boolean | undefined => {
+      const statuses = [...this.#statuses.values()];
+      if (this.#fleet.exits > 0) return true;
+      const busy = statuses.filter(({ records }) => records > 0);
+      return statuses.every(ownerOf) && anyOf((busy.length > 0 ? busy : statuses).map(ownerOf));
+    };
+    const found = await until('the pipeline to work', find, {
+      ...WAIT,
+      state: () => [...this.#statuses.values()],
+    });
+    if (found === true) throw new Error('a worker has ended by itself: see its log');
+    return found;
+  }
+
+  /** Returns the pipeline's id, which may have the host in it. */
+  async #followStatus(): Promise<string> {
+    const { relevo } = this.#context;
+    const suffix = '.connect-status';
+    const find = async (): Promise<string | undefined> =>
+      (await relevo.admin.listTopics()).find(({ topic }) => topic.endsWith(suffix))?.topic;
+    const topic = await until('the first worker', find);
+    const consumer = relevo.consumer({
+      topics: [topic],
+      from: 'earliest',
+      value: serializers.json<TaskStatus>(),
+    });
+    void (async () => {
+      for await (const { value } of consumer) if (value) this.#statuses.set(value.task, value);
+    })();
+    return topic.slice(0, -suffix.length);
+  }
+}
