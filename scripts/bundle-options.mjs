@@ -29,3 +29,22 @@ export const BUNDLE_OPTIONS = {
   metafile: true,
   logLevel: 'warning',
 };
+
+/** A plugin for modules that a bundle mentions but never loads. Other bundlers would look for them. */
+export const without = (isLeftOut) => ({
+  name: 'left-out',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^[^./]|^\.\/commands\// }, ({ path }) =>
+      isLeftOut(path) ? { path, namespace: 'left-out' } : undefined,
+    );
+    onLoad({ filter: /./, namespace: 'left-out' }, ({ path }) => ({
+      contents: `throw new Error(${JSON.stringify(`${path} is not part of this package`)});`,
+    }));
+  },
+});
+
+/** The bundles of the command line, and what each leaves out. So a broker has no connectors in memory, and a worker no broker. */
+export const COMMAND_BUNDLES = {
+  'relevo.cjs': (path) => path === '@relevo/connect',
+  'relevo-connect.cjs': (path) => /^\.\/commands\/(?!connect\.)|^@relevo\/server\/main$/.test(path),
+};

@@ -13,7 +13,10 @@ export function libraryWithProtoFiles(path) {
   return home === undefined ? undefined : { home, name };
 }
 
-export const OUTSIDE_THE_PACK = [...NATIVE, ...WITH_PROTO_FILES, '@grpc/proto-loader'];
+/** Runs users' TypeScript. It loads its compiler from its own directory. */
+export const LOADER = 'jiti';
+
+export const OUTSIDE_THE_PACK = [...NATIVE, LOADER, ...WITH_PROTO_FILES, '@grpc/proto-loader'];
 
 /** Loaded by name on demand, for readable output. The bundler does not see these imports. */
 export const LOADED_WHEN_WANTED = ['cli-table3', 'pino-pretty'];

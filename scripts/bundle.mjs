@@ -9,36 +9,40 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { BUNDLE_OPTIONS } from './bundle-options.mjs';
+import { BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
 import { OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES } from './console.mjs';
 import { licencesOf } from './licences.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 const CLI = join(ROOT, 'packages', 'cli');
-const PACK = join(CLI, 'dist', 'relevo.cjs');
 
-const { metafile } = await build({
-  ...BUNDLE_OPTIONS,
-  absWorkingDir: ROOT,
-  entryPoints: [join(CLI, 'dist', 'process.js')],
-  outfile: PACK,
-  external: OUTSIDE_THE_PACK,
-});
-
-// Every command reads the whole file, and ASCII is decoded much faster. esbuild escapes all but
-// regular expressions and licence comments.
 const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
-writeFileSync(PACK, readFileSync(PACK, 'utf8').replaceAll(/[\u0080-\uffff]/g, escaped));
+const bundled = new Set();
+for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
+  const outfile = join(CLI, 'dist', name);
+  const { metafile } = await build({
+    ...BUNDLE_OPTIONS,
+    absWorkingDir: ROOT,
+    entryPoints: [join(CLI, 'dist', 'process.js')],
+    outfile,
+    external: OUTSIDE_THE_PACK,
+    plugins: [...BUNDLE_OPTIONS.plugins, without(isLeftOut)],
+  });
+  // Every command reads the whole file, and ASCII is decoded much faster. esbuild escapes all but
+  // regular expressions and licence comments.
+  writeFileSync(outfile, readFileSync(outfile, 'utf8').replaceAll(/[\u0080-\uffff]/g, escaped));
+  const inputs = Object.keys(metafile.inputs)
+    .filter((path) => path.startsWith('packages/'))
+    .map((path) => [path, statSync(join(ROOT, path)).mtimeMs]);
+  writeFileSync(outfile.replace(/cjs$/, 'inputs.json'), JSON.stringify(inputs));
+  for (const path of Object.keys(metafile.inputs)) bundled.add(path);
+}
 
-const inputs = Object.keys(metafile.inputs)
-  .filter((path) => path.startsWith('packages/'))
-  .map((path) => [path, statSync(join(ROOT, path)).mtimeMs]);
-writeFileSync(join(CLI, 'dist', 'relevo.inputs.json'), JSON.stringify(inputs));
 // For the image.
 writeFileSync(
   join(CLI, 'dist', 'THIRD-PARTY-LICENSES'),
-  licencesOf([...Object.keys(metafile.inputs), ...CONSOLE_LIBRARIES]),
+  licencesOf([...bundled, ...CONSOLE_LIBRARIES]),
 );
 
 const { status } = spawnSync(

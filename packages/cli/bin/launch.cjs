@@ -22,7 +22,10 @@ const { Script } = require('node:vm');
 
 const ROOT = path.join(__dirname, '..', '..', '..');
 const DIST = path.join(__dirname, '..', 'dist');
-const PACK = path.join(DIST, 'relevo.cjs');
+/** `relevo connect` has its own bundle, without a code cache. */
+const IS_CONNECT = process.argv.slice(2).find((word) => !word.startsWith('-')) === 'connect';
+const NAME = IS_CONNECT ? 'relevo-connect' : 'relevo';
+const PACK = path.join(DIST, `${NAME}.cjs`);
 const CODE_CACHE = path.join(DIST, `relevo.${process.version}-${process.arch}.cache`);
 
 /**
@@ -46,7 +49,7 @@ function endAtSignals() {
 
 /** Whether no module has changed since the bundle was made. */
 function isFresh() {
-  const list = path.join(DIST, 'relevo.inputs.json');
+  const list = path.join(DIST, `${NAME}.inputs.json`);
   if (!existsSync(list) || !existsSync(PACK)) return false;
   return JSON.parse(readFileSync(list, 'utf8')).every(([name, mtimeMs]) => {
     const found = statSync(path.join(ROOT, name), { throwIfNoEntry: false });
@@ -94,7 +97,9 @@ function prepareCodeCache() {
 
 if (process.pid === 1) endAtSignals();
 if (process.argv[2] === '--write-code-cache') void writeCodeCache();
-else if (isFresh()) {
+else if (!isFresh()) void import(pathToFileURL(path.join(DIST, 'main.js')).href);
+else if (IS_CONNECT) void require(PACK).main();
+else {
   prepareCodeCache();
   void run(compile()).main();
-} else void import(pathToFileURL(path.join(DIST, 'main.js')).href);
+}

@@ -57,6 +57,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show stream applications and their lag, reset them',
     load: async () => (await import('./commands/streams.ts')).streamsCommand,
   },
+  connect: {
+    summary: 'copy data between topics and files, databases or HTTP',
+    load: async () => (await import('./commands/connect.ts')).connectCommand,
+  },
   verify: {
     summary: 'check receipts against the logs of all replicas',
     load: async () => (await import('./commands/verify.ts')).verifyCommand,

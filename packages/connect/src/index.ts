@@ -7,6 +7,6 @@ export type { Pipeline, PipelineOptions } from './pipeline/pipeline.ts';
 export type { PipelineRecord, Transform } from './pipeline/user-code.ts';
 export { verifyPipeline } from './verify.ts';
 export type { Verdict } from './verify.ts';
-export { runPipeline } from './worker/worker.ts';
+export { runPipeline, runsOn } from './worker/worker.ts';
 export type { RunOptions } from './worker/worker.ts';
 export type { TaskStatus } from '@relevo/base/pipeline-status';

@@ -1,0 +1,81 @@
+/** Loads a pipeline file for a command. */
+import { messageOf } from '@relevo/base/errors';
+import type { LogFields } from '@relevo/base/ports';
+import { printable } from '@relevo/base/printable';
+import type { ClientLogger } from '@relevo/client';
+import type { Pipeline } from '@relevo/connect';
+import type { CommandContext } from '../context.ts';
+import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import type { Output } from '../output.ts';
+import { pathOption } from '../path-option.ts';
+
+export interface FileOptions {
+  readonly pipeline?: string;
+  readonly host?: string;
+}
+
+/** Only the bundle of `relevo connect` has it. Help and completion must work without it. */
+export const library = (): Promise<typeof import('@relevo/connect')> => import('@relevo/connect');
+
+/** For `catch`: the library's messages are complete, and may quote records. */
+export const failing =
+  (exitCode: ExitCode = EXIT.failed) =>
+  (error: unknown): never => {
+    throw new CommandError(printable(messageOf(error)), exitCode);
+  };
+
+export async function pipelinesOf(
+  { host: { env }, out }: CommandContext,
+  file: string,
+  { pipeline: wanted }: FileOptions,
+): Promise<Pipeline[]> {
+  const { loadPipelines } = await library();
+  const options = { environment: env, logger: loggerOf(out) };
+  const all = await loadPipelines(pathOption(file, env), options).catch(
+    failing(EXIT.configuration),
+  );
+  const chosen = all.filter(({ id, name }) => [undefined, id, name].includes(wanted));
+  if (chosen.length > 0) return chosen;
+  throw usageError(
+    `${file} has no pipeline "${wanted}"; use ${all.map(({ id }) => id).join(', ')}`,
+  );
+}
+
+/** Leaves out the sources of other hosts, so that all machines can have the same file. */
+export async function localPipelines(
+  context: CommandContext,
+  file: string,
+  options: FileOptions,
+): Promise<Pipeline[]> {
+  const { runsOn } = await library();
+  const all = await pipelinesOf(context, file, options);
+  const local = all.filter((pipeline) => runsOn(pipeline, options.host));
+  for (const { id, logger } of all.filter((pipeline) => !local.includes(pipeline)))
+    logger.info('left out, because it belongs to another host', { id });
+  if (local.length > 0) return local;
+  throw new CommandError(
+    'no pipeline belongs to this host; run the command there, or name this one with --host',
+    EXIT.configuration,
+  );
+}
+
+function loggerOf(out: Output): ClientLogger {
+  const write =
+    (level: string) =>
+    (event: string, { pipeline, ...fields }: LogFields = {}): void => {
+      const time = new Date().toISOString();
+      const facts = Object.entries(fields).map(([name, value]) => `; ${name}: ${String(value)}`);
+      out.progressDone();
+      out.note(
+        out.json
+          ? JSON.stringify({ ...fields, time, level, pipeline, event })
+          : `${time} ${level} ${String(pipeline)}: ${event}${facts.join('')}`,
+      );
+    };
+  return {
+    debug: () => undefined,
+    info: write('info'),
+    warn: write('warn'),
+    error: write('error'),
+  };
+}

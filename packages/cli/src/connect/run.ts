@@ -1,0 +1,65 @@
+/** `relevo connect run`. If one pipeline stops, the others hand over and the process fails, so that its supervisor notices. */
+import { setMaxListeners } from 'node:events';
+import { onAbort } from '@relevo/client/waiting';
+import type { Pipeline, TaskStatus } from '@relevo/connect';
+import type { CommandContext } from '../context.ts';
+import { LINE_EVERY_MS } from '../moves/following.ts';
+import { progressBar } from '../moves/moves-view.ts';
+import type { Output } from '../output.ts';
+import { count } from '../units.ts';
+import { failing, library, localPipelines, type FileOptions } from './pipelines.ts';
+
+export async function run(
+  context: CommandContext,
+  file: string,
+  options: FileOptions,
+): Promise<void> {
+  const { runPipeline } = await library();
+  const pipelines = await localPipelines(context, file, options);
+  const relevo = await context.connect();
+  const stopping = new AbortController();
+  setMaxListeners(0, stopping.signal);
+  onAbort(context.signal, () => stopping.abort());
+  const show = statusDisplay(context.out);
+  const runs = pipelines.map((pipeline) => {
+    pipeline.logger.info('joining its group; a worker without a task stands by');
+    return runPipeline(relevo, pipeline, {
+      ...(options.host !== undefined && { host: options.host }),
+      signal: stopping.signal,
+      onStatus: (status) => show(pipeline, status),
+    });
+  });
+  try {
+    await Promise.all(runs).catch(failing());
+  } finally {
+    stopping.abort();
+    await Promise.allSettled(runs);
+    context.out.progressDone();
+  }
+}
+
+/** Shows changes of state, and first copies. With --json, it prints each status. */
+function statusDisplay(out: Output): (pipeline: Pipeline, status: TaskStatus) => void {
+  const states = new Map<string, string>();
+  const copies = new Map<string, NonNullable<TaskStatus['progress']>>();
+  let lineMs = -Infinity;
+  return ({ id, logger }, status) => {
+    if (out.json) return out.line(JSON.stringify({ pipeline: id, ...status }));
+    const { task, state, records, progress } = status;
+    if (states.get(`${id}/${task}`) !== state) logger.info(state, { task, records });
+    states.set(`${id}/${task}`, state);
+    if (progress !== undefined && state === 'running') copies.set(id, progress);
+    else if (copies.delete(id)) out.progressDone();
+    if (copies.size === 0) return;
+    const sum = (part: 'done' | 'total'): number =>
+      [...copies.values()].reduce((all, each) => all + each[part], 0);
+    const line = `first copy ${progressText({ done: sum('done'), total: sum('total') })}`;
+    out.progress(line);
+    if (out.progressTerminal || performance.now() - lineMs < LINE_EVERY_MS) return;
+    lineMs = performance.now();
+    out.note(line);
+  };
+}
+
+export const progressText = ({ done, total }: NonNullable<TaskStatus['progress']>): string =>
+  `${progressBar(done / Math.max(total, 1))}  ${count(done)} of about ${count(Math.max(done, total))} rows`;
