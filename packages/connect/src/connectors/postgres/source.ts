@@ -1,5 +1,197 @@
-export const TEMPLATE = '';
+/** PostgreSQL in: a first copy of tables, then their changes; and an outbox. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { onAbort } from '@relevo/client/waiting';
+import { z } from 'zod';
+import type {
+  ConnectorContext,
+  Source,
+  SourceBatch,
+  SourceRecord,
+  SourceVerification,
+} from '../../connector.ts';
+import { FatalError } from '../../errors.ts';
+import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
+import { Capture } from './capture.ts';
+import type { Position } from './capture.ts';
+import { describeTable } from './catalog.ts';
+import type { Table } from './catalog.ts';
+import type { Selection } from './change-reader.ts';
+import { COMPARE_TIMEOUTS, compare } from './compare.ts';
+import { copyTable, estimateRows } from './copy.ts';
+import { envelopeFormat, topicOf } from './envelope.ts';
+import { outboxFormat, requireOutbox } from './outbox.ts';
+import { dropPublication, publish, requirePublishable } from './publication.ts';
+import { replay } from './replay.ts';
+import { CONNECTION, STATE, Session, stateOf } from './session.ts';
+import type { SessionOptions } from './session.ts';
+import { BEGIN_ANEW, describeSlot, requireReplication } from './slot.ts';
 
-export function create(): never {
-  throw new Error('PLACEHOLDER');
+export const TEMPLATE = `# Copies tables, then follows their changes. PostgreSQL needs wal_level = logical.
+name: shop
+source:
+  kind: postgres
+  url: \${POSTGRES_URL} # postgres://USER:PASSWORD@HOST:5432/DATABASE?sslmode=verify-full
+  tables: [public.orders] # goes to the topic shop.public.orders
+  # copy: false # only changes, without the rows that exist
+  # outboxTable: public.outbox # its new rows go to outbox.event.AGGREGATETYPE
+  # outboxPrefix: outbox # the same for pg_logical_emit_message(true, 'outbox', JSON)
+  # slot: relevo_shop # the name of the replication slot and of the publication
+`;
+
+const SETTINGS = z
+  .strictObject({
+    ...CONNECTION,
+    tables: oneOrMore(z.string().min(1)).default([]),
+    copy: flag.default(true),
+    outboxTable: z.string().min(1).optional(),
+    outboxPrefix: z.string().min(1).optional(),
+    slot: z.string().regex(/^[a-z0-9_]{1,63}$/, 'use up to 63 small letters, digits and "_"'),
+  })
+  .refine(
+    ({ tables, outboxTable, outboxPrefix }) => tables[0] ?? outboxTable ?? outboxPrefix,
+    'set tables, outboxTable or outboxPrefix',
+  );
+
+/** How long PostgreSQL may take to notice that a worker has gone. */
+const RELEASE_MS = 2_000;
+
+export function create(
+  settings: Readonly<Record<string, unknown>>,
+  context: ConnectorContext,
+): Source<Position> {
+  const slot = `relevo_${context.name.toLowerCase().replaceAll('-', '_')}`;
+  return new PostgresSource(checked(SETTINGS, { slot, ...settings }), context);
+}
+
+class PostgresSource implements Source<Position> {
+  readonly #settings: z.infer<typeof SETTINGS>;
+  readonly #context: ConnectorContext;
+
+  constructor(settings: z.infer<typeof SETTINGS>, context: ConnectorContext) {
+    this.#settings = settings;
+    this.#context = context;
+  }
+
+  async *read(
+    positions: ReadonlyMap<string, Position>,
+    signal: AbortSignal,
+  ): AsyncIterable<SourceBatch<Position>> {
+    const [session, replication] = [this.#session(), this.#session({ replication: 'database' })];
+    const close = (): void => [session, replication].forEach((each) => each.close());
+    const stopListening = onAbort(signal, close);
+    try {
+      signal.throwIfAborted();
+      const options = { ...this.#settings, ...(await this.#select(session)) };
+      yield* new Capture(positions, options, {
+        session,
+        replication,
+        signal,
+        logger: this.#context.logger,
+      }).run();
+    } finally {
+      stopListening();
+      close();
+    }
+  }
+
+  check(signal: AbortSignal): Promise<string[]> {
+    const { slot: name } = this.#settings;
+    return this.#session().use(signal, async (session) => {
+      const { tables } = await this.#select(session);
+      await this.#session({ replication: 'database' }).use(signal, (each) =>
+        each.query('IDENTIFY_SYSTEM'),
+      );
+      await publish(session, name, tables, 'ROLLBACK');
+      const slot = await describeSlot(session, name);
+      if (slot?.isLost) throw new FatalError(`the slot ${name} was invalidated. ${BEGIN_ANEW}`);
+      const found = [
+        `the slot ${name} ${slot ? `keeps ${slot.retained} of the log` : 'does not exist; the first run creates it'}`,
+      ];
+      for (const table of tables)
+        found.push(
+          `${table.sql}: about ${await estimateRows(session, [table])} rows, key: ${table.key.join(', ') || 'none'}`,
+        );
+      return found;
+    });
+  }
+
+  sample(count: number, signal: AbortSignal): Promise<SourceRecord[]> {
+    return this.#session().use(signal, async (session) => {
+      const { tables, formatOf } = await this.#select(session);
+      const sample: SourceRecord[] = [];
+      for (const table of tables)
+        for await (const records of copyTable(session, table, formatOf(table), {
+          limit: count - sample.length,
+        }))
+          sample.push(...records);
+      return sample;
+    });
+  }
+
+  reset(): Promise<void> {
+    const { slot } = this.#settings;
+    return this.#session().use(undefined, async (session) => {
+      const drop = (): Promise<unknown> =>
+        session.query('SELECT pg_drop_replication_slot($1)', slot);
+      if (await describeSlot(session, slot))
+        await drop().catch((error: unknown) => {
+          if (stateOf(error) !== STATE.objectInUse) throw error;
+          return sleep(RELEASE_MS).then(drop);
+        });
+      await dropPublication(session, slot);
+    });
+  }
+
+  verify(verification: SourceVerification): Promise<void> {
+    const { tables, timeout } = this.#settings;
+    if (tables.length === 0) throw new FatalError('an outbox keeps no rows to compare');
+    // The table is right here, so what it has too much is what the topic lacks.
+    const kinds = {
+      missing: 'extra',
+      extra: 'missing',
+      duplicate: 'missing',
+      different: 'different',
+    } as const;
+    const differs: SourceVerification['differs'] = (kind, what) =>
+      verification.differs(kinds[kind], what);
+    return this.#session({ timeout: timeout * COMPARE_TIMEOUTS }).use(
+      verification.signal,
+      async (session) => {
+        for (const name of tables) {
+          const table = await describeTable(session, name);
+          const edits = replay(table, () => verification.read(topicOf(this.#context.name, table)));
+          await compare(session, table, edits, { ...verification, differs });
+        }
+      },
+    );
+  }
+
+  #session(options: Partial<SessionOptions> = {}): Session {
+    return new Session({ ...this.#settings, ...options }, this.#context);
+  }
+
+  async #select(session: Session): Promise<Selection> {
+    const { outboxTable, outboxPrefix } = this.#settings;
+    const { name: pipeline } = this.#context;
+    await requireReplication(session);
+    const tables: Table[] = [];
+    for (const name of this.#settings.tables.concat(outboxTable ?? [])) {
+      const table = await describeTable(session, name);
+      await requirePublishable(session, table);
+      const twin = tables.find((each) => topicOf(pipeline, each) === topicOf(pipeline, table));
+      if (twin)
+        throw new FatalError(
+          `${twin.sql} and ${table.sql} would have the same topic; remove one, or give it its own pipeline`,
+        );
+      tables.push(table);
+    }
+    const outbox = outboxTable === undefined ? undefined : tables.at(-1);
+    if (outbox) requireOutbox(outbox);
+    return {
+      tables,
+      outboxPrefix,
+      formatOf: (table) =>
+        table.oid === outbox?.oid ? outboxFormat(table) : envelopeFormat(pipeline, table),
+    };
+  }
 }

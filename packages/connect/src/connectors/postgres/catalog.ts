@@ -1,0 +1,100 @@
+/** What PostgreSQL's catalog says about tables and types. */
+import { FatalError } from '../../errors.ts';
+import type { Session } from './session.ts';
+
+/** A domain counts as its base type. */
+export interface ValueType {
+  /** For an array, that of its elements. */
+  readonly typeName: string;
+  readonly isArray: boolean;
+}
+
+export interface Column extends ValueType {
+  readonly name: string;
+  readonly attnum: number;
+  /** In SQL, as declared. */
+  readonly type: string;
+  /** Without a length, to which a cast would silently cut a value. */
+  readonly baseType: string;
+  readonly hasDefault: boolean;
+  /** GENERATED ALWAYS AS IDENTITY: no update may set it. */
+  readonly isFixed: boolean;
+}
+
+export interface Table {
+  readonly oid: number;
+  readonly database: string;
+  readonly schema: string;
+  readonly name: string;
+  /** Schema and name, quoted where SQL needs it. */
+  readonly sql: string;
+  /** For FROM: with its partitions, but without tables that inherit from it. */
+  readonly from: string;
+  /** Without the generated ones. */
+  readonly columns: readonly Column[];
+  readonly generated: readonly string[];
+  /** The columns of the replica identity's index, else of the primary key. */
+  readonly key: readonly string[];
+}
+
+/** Follows domains, and one step from an array to its elements. */
+const typeOf = (oid: string): string => `LATERAL (
+  WITH RECURSIVE steps(type, base, is_array, depth) AS (
+    SELECT ${oid}, ${oid}, false, 0
+    UNION ALL
+    SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END,
+      CASE WHEN typtype = 'd' AND NOT is_array THEN typbasetype ELSE base END, is_array OR typtype <> 'd', depth + 1
+    FROM steps JOIN pg_type ON pg_type.oid = type
+    WHERE typtype = 'd' OR (typinput = 'array_in'::regproc AND typdelim = ',' AND NOT is_array))
+  SELECT format_type(type, NULL) AS "typeName", is_array AS "isArray", format_type(base, -1) AS "baseType"
+  FROM steps ORDER BY depth DESC LIMIT 1) resolved`;
+
+const TABLE = `
+  SELECT c.oid, current_database() AS database, nspname AS schema, relname AS name, sql,
+    CASE relkind WHEN 'p' THEN sql ELSE 'ONLY ' || sql END AS from,
+    (SELECT coalesce(json_agg(a ORDER BY attnum), '[]') FROM (
+      SELECT attnum, attname AS name, format_type(atttypid, atttypmod) AS type, resolved.*,
+        attidentity = 'a' AS "isFixed",
+        atthasdef OR attidentity <> '' OR typdefault IS NOT NULL AS "hasDefault"
+      FROM pg_attribute JOIN pg_type t ON t.oid = atttypid, ${typeOf('atttypid')}
+      WHERE attrelid = c.oid AND attnum > 0 AND attgenerated = '') a) AS columns,
+    ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '') AS generated,
+    ARRAY(SELECT attname::text FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+      WHERE indrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1])
+        AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END ORDER BY attnum) AS key
+  FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, format('%I.%I', nspname, relname) sql
+  WHERE c.oid = to_regclass($1) AND relkind IN ('r', 'p')`;
+
+/** `name` is written as in SQL. */
+export async function describeTable(session: Session, name: string): Promise<Table> {
+  const [table] = await session.query<Table>(TABLE, name);
+  if (table !== undefined) return table;
+  throw new FatalError(
+    `there is no table ${name}; create it, or write its name as in SQL, such as shop."Orders"`,
+  );
+}
+
+export const describeColumns = (
+  session: Session,
+  columns: readonly { readonly name: string; readonly typeOid: number }[],
+): Promise<(ValueType & { name: string })[]> =>
+  session.query(
+    `SELECT name, resolved.* FROM unnest($1::text[], $2::oid[]) WITH ORDINALITY given(name, id, n), ${typeOf('id')} ORDER BY n`,
+    columns.map(({ name }) => name),
+    columns.map(({ typeOid }) => typeOid),
+  );
+
+export async function requireRights(
+  session: Session,
+  table: string,
+  rights: readonly string[],
+): Promise<void> {
+  const { missing, role } = await session.one<{ missing: string | null; role: string }>(
+    `SELECT string_agg(name, ', ') AS missing, quote_ident(current_user) AS role
+     FROM unnest($2::text[]) name WHERE NOT has_table_privilege($1, name)`,
+    table,
+    rights,
+  );
+  if (missing !== null)
+    throw new FatalError(`a right is missing; run: GRANT ${missing} ON ${table} TO ${role}`);
+}

@@ -1,0 +1,102 @@
+/**
+ * Compares a table with what a sequence of edits should have left. The edits go to a temporary table: so the worker's memory
+ * stays level, and both sides have the server's own text for each value.
+ */
+import type { Verification } from '../../connector.ts';
+import type { Column, Table } from './catalog.ts';
+import { keyColumns } from './edits.ts';
+import type { Edit } from './edits.ts';
+import { quoted } from './session.ts';
+import type { Session } from './session.ts';
+
+/** One statement compares the whole table, so it gets this multiple of the timeout. */
+export const COMPARE_TIMEOUTS = 20;
+const FETCH_ROWS = 10_000;
+
+interface Finding {
+  readonly key: string;
+  /** How many rows have the key. */
+  readonly expected: number;
+  readonly actual: number;
+  /** The places of the columns that differ. */
+  readonly differing: readonly number[];
+}
+
+export async function compare(
+  session: Session,
+  table: Table,
+  batches: AsyncIterable<readonly Edit[]>,
+  verification: Verification,
+): Promise<void> {
+  await session.query(
+    'BEGIN; CREATE TEMPORARY TABLE relevo_edits (n bigserial, is_deletion bool, fields jsonb)',
+  );
+  const [given, leftOut] = [new Set<Column>(), new Set<Column>()];
+  for await (const edits of batches) {
+    for (const { texts } of edits)
+      for (const [at, column] of table.columns.entries())
+        (texts[at] === undefined ? leftOut : given).add(column);
+    await session.query(
+      'INSERT INTO relevo_edits (is_deletion, fields) SELECT * FROM unnest($1::bool[], $2::jsonb[])',
+      edits.map(({ isDeletion }) => isDeletion),
+      edits.map(({ texts }) =>
+        JSON.stringify(
+          Object.fromEntries(table.columns.map(({ attnum }, at) => [attnum, texts[at]])),
+        ),
+      ),
+    );
+  }
+  const key = keyColumns(table);
+  const hasKey = key.length > 0 && !key.some((column) => leftOut.has(column));
+  const predictable = table.columns.filter(
+    (column) => !leftOut.has(column) || (given.has(column) && !column.hasDefault),
+  );
+  const names = (hasKey ? key : predictable).map(({ name }) => name).join();
+  await session.query(`ANALYZE relevo_edits; SET LOCAL cursor_tuple_fraction = 1;
+    DECLARE findings CURSOR FOR ${hasKey ? byKeySql(table, key) : byCountSql(table, predictable)}`);
+  for (
+    let findings;
+    (findings = await session.query<Finding>(`FETCH ${FETCH_ROWS} findings`)).length > 0;
+  ) {
+    for (const { key, expected, actual, differing } of findings) {
+      const what = `${table.sql} (${names})=${key}`;
+      if (differing.length > 0)
+        verification.differs(
+          'different',
+          `${what}: ${differing.map((at) => table.columns[at]?.name).join(', ')}`,
+        );
+      else verification.equal(Math.max(0, Math.min(expected, actual)));
+      for (let n = actual; n < expected; n++) verification.differs('missing', what);
+      for (let n = expected; n < actual; n++)
+        verification.differs(expected > 0 ? 'duplicate' : 'extra', what);
+    }
+  }
+  await session.query('ROLLBACK');
+}
+
+const expectedSql = (columns: readonly Column[]): string =>
+  `ROW(${columns.map(({ attnum, type }) => `(e.fields ->> '${attnum}')::${type}`).join()})::text`;
+
+const actualSql = (columns: readonly Column[]): string =>
+  `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
+
+/** For each key, the last value of each column since the last deletion. */
+function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
+  const differing = columns.map(
+    (column, at) => `CASE WHEN t.ctid IS NOT NULL AND e.fields ? '${column.attnum}' THEN
+      CASE WHEN ${expectedSql([column])} <> ${actualSql([column])} THEN ${at} END END`,
+  );
+  return `WITH keyed AS (
+      SELECT n, fields, ${expectedSql(key)} AS key, max(n) FILTER (WHERE is_deletion) OVER (PARTITION BY ${expectedSql(key)}) AS deleted FROM relevo_edits e),
+    e AS (SELECT key, jsonb_object_agg(name, value ORDER BY n) AS fields FROM keyed, jsonb_each(fields) field(name, value)
+      WHERE n > coalesce(deleted, 0) GROUP BY key)
+    SELECT coalesce(e.key, ${actualSql(key)}) AS key, num_nonnulls(e.key) AS expected, num_nonnulls(t.ctid) AS actual,
+      array_remove(ARRAY[${differing.join()}], NULL) AS differing
+    FROM e FULL JOIN ${from} t ON e.key = ${actualSql(key)}`;
+}
+
+/** Without a key, equal rows are counted. */
+const byCountSql = ({ from }: Table, columns: readonly Column[]): string =>
+  `SELECT left(whole, 200) AS key, sum(expected)::int AS expected, sum(actual)::int AS actual, '{}'::int[] AS differing FROM (
+     SELECT ${expectedSql(columns)}, CASE WHEN is_deletion THEN -1 ELSE 1 END, 0 FROM relevo_edits e
+     UNION ALL SELECT ${actualSql(columns)}, 0, 1 FROM ${from} t) sides(whole, expected, actual) GROUP BY whole`;

@@ -1,0 +1,132 @@
+/** Writes many rows with few statements. Values are parameters, and names come from the catalog, never from a record. */
+import { RefusedError } from '../../errors.ts';
+import type { Column, Table } from './catalog.ts';
+import { quoted } from './session.ts';
+import type { Session } from './session.ts';
+import { inputOf } from './types.ts';
+
+export interface Edit {
+  readonly isDeletion: boolean;
+  /** For each column of the table. Undefined: it keeps its value, or gets its default. */
+  readonly texts: readonly (string | null | undefined)[];
+}
+
+export const textsOf = ({ columns }: Table, fields: Record<string, unknown>): Edit['texts'] =>
+  columns.map((column) =>
+    Object.hasOwn(fields, column.name) ? inputOf(fields[column.name], column) : undefined,
+  );
+
+export async function insertAll(
+  session: Session,
+  table: Table,
+  edits: readonly Edit[],
+): Promise<void> {
+  let start = 0;
+  for (const [at, { isDeletion }] of edits.entries()) {
+    if (edits[at + 1]?.isDeletion === isDeletion) continue;
+    await run(session, table, edits.slice(start, at + 1), isDeletion ? deleteSql : insertSql);
+    start = at + 1;
+  }
+}
+
+/** One statement cannot change a row twice, so the edits of each key are merged. */
+export async function upsertAll(
+  session: Session,
+  table: Table,
+  edits: readonly Edit[],
+): Promise<void> {
+  const key = keyColumns(table);
+  // Only the server knows which texts are the same key, such as a UUID in capitals.
+  const { ids } = await session.one<{ ids: number[] }>(
+    `${givenSql(key)} SELECT json_agg(id ORDER BY n) AS ids
+     FROM (SELECT n, rank() OVER (ORDER BY ${list(key, (_, given) => given)}) AS id FROM given) ranked`,
+    ...arraysOf(table, key, edits),
+  );
+  const deletions = new Map<unknown, Edit>();
+  const rows = new Map<unknown, Edit>();
+  for (const [n, edit] of edits.entries()) {
+    const earlier = rows.get(ids[n])?.texts;
+    if (edit.isDeletion) {
+      rows.delete(ids[n]);
+      deletions.set(ids[n], edit);
+    } else
+      rows.set(
+        ids[n],
+        earlier
+          ? {
+              ...edit,
+              texts: edit.texts.map((text, at) => (text === undefined ? earlier[at] : text)),
+            }
+          : edit,
+      );
+  }
+  await run(session, table, deletions.values(), deleteSql);
+  await run(session, table, rows.values(), upsertSql);
+}
+
+export const keyColumns = ({ columns, key }: Table): Column[] =>
+  columns.filter(({ name }) => key.includes(name));
+
+/** One statement for each set of columns. */
+async function run(
+  session: Session,
+  table: Table,
+  edits: Iterable<Edit>,
+  sqlOf: typeof insertSql,
+): Promise<void> {
+  const groups = new Map<string, Edit[]>();
+  for (const edit of edits) {
+    const shape = edit.texts.map((text) => (text === undefined ? '-' : '+')).join('');
+    if (!groups.has(shape)) groups.set(shape, []);
+    groups.get(shape)?.push(edit);
+  }
+  for (const [shape, group] of groups) {
+    const columns = table.columns.filter((_, at) => shape[at] === '+');
+    if (columns.length === 0)
+      throw new RefusedError(`it has no field for a column of ${table.sql}`);
+    await session.query(
+      `${givenSql(columns)} ${sqlOf(table, columns)}`,
+      ...arraysOf(table, columns, group),
+    );
+  }
+}
+
+const arraysOf = (table: Table, columns: readonly Column[], edits: readonly Edit[]): unknown[] =>
+  columns
+    .map((column) => table.columns.indexOf(column))
+    .map((at) => edits.map(({ texts }) => texts[at]));
+
+const list = (columns: readonly Column[], item: (name: string, given: string) => string): string =>
+  columns
+    .map(({ name, attnum, baseType }) => item(quoted(name), `given.c${attnum}::${baseType}`))
+    .join();
+
+const givenSql = (columns: readonly Column[]): string =>
+  `WITH given(${columns.map(({ attnum }) => `c${attnum}`).join()}, n) AS
+   (SELECT * FROM unnest(${columns.map((_, at) => `$${at + 1}::text[]`).join()}) WITH ORDINALITY)`;
+
+const matchSql = (key: readonly Column[]): string =>
+  `(${list(key, (name) => `t.${name}`)}) = (${list(key, (_, given) => given)})`;
+
+const deleteSql = (table: Table): string =>
+  `DELETE FROM ${table.from} t USING given WHERE ${matchSql(keyColumns(table))}`;
+
+const insertSql = (table: Table, columns: readonly Column[]): string =>
+  `INSERT INTO ${table.sql} AS t (${list(columns, (name) => name)}) OVERRIDING SYSTEM VALUE SELECT ${list(columns, (_, given) => given)} FROM given`;
+
+function upsertSql(table: Table, columns: readonly Column[]): string {
+  const key = keyColumns(table);
+  const changed = columns.filter((column) => !key.includes(column) && !column.isFixed);
+  const action =
+    changed.length === 0
+      ? 'NOTHING'
+      : `UPDATE SET ${list(changed, (name) => `${name} = excluded.${name}`)}`;
+  const onConflict = `ON CONFLICT (${list(key, (name) => name)}) DO ${action}`;
+  if (columns.length === table.columns.length) return `${insertSql(table, columns)} ${onConflict}`;
+  // An insert checks constraints before it looks for a conflict, and would fail for the columns that are left out.
+  const found =
+    changed.length === 0
+      ? `SELECT given.n FROM given, ${table.from} t WHERE ${matchSql(key)}`
+      : `UPDATE ${table.from} t SET ${list(changed, (name, given) => `${name} = ${given}`)} FROM given WHERE ${matchSql(key)} RETURNING given.n`;
+  return `, found AS (${found}) ${insertSql(table, columns)} WHERE n NOT IN (SELECT n FROM found) ${onConflict}`;
+}

@@ -1,0 +1,83 @@
+/** The records of one table, in Debezium's envelope. The JSON is put together as text, which keeps all digits and is fast. */
+import { UNAVAILABLE } from '../../changes.ts';
+import type { SourceRecord } from '../../connector.ts';
+import type { Table, ValueType } from './catalog.ts';
+import type { RowChange, Tuple } from './pgoutput.ts';
+import { jsonWriter } from './types.ts';
+
+/** A transaction, or a copy. */
+export interface Origin {
+  readonly atMs: number;
+  /** `null`: a copy. */
+  readonly xid: number | null;
+}
+
+/** A table with the columns that it had at the time of a change. */
+export interface Layout extends Omit<Table, 'columns'> {
+  readonly columns: readonly (ValueType & { readonly name: string })[];
+}
+
+/** Appends the records for a change. */
+export type Format = (
+  change: Omit<RowChange, 'kind' | 'oid'>,
+  origin: Origin,
+  into: SourceRecord[],
+) => void;
+
+export const topicOf = (pipeline: string, { schema, name }: Layout): string =>
+  `${pipeline}.${schema}.${name}`.replace(/[^\w.-]/g, '_');
+
+export function envelopeFormat(pipeline: string, table: Layout): Format {
+  const topic = topicOf(pipeline, table);
+  const rowJson = objectWriter(
+    table,
+    table.columns.map(({ name }) => name),
+  );
+  const keyJson = objectWriter(table, table.key);
+  const keyOf = (row: Tuple | null): string | null =>
+    table.key.length === 0 ? null : keyJson(row);
+  const names = {
+    connector: 'postgresql',
+    name: pipeline,
+    db: table.database,
+    schema: table.schema,
+    table: table.name,
+  };
+  const source = JSON.stringify(names).slice(1, -1);
+  const format: Format = ({ lsn, op, before, after }, origin, into) => {
+    const key = keyOf(after ?? before);
+    if (op === 'u' && before !== null && keyOf(before) !== key) {
+      format({ lsn, op: 'd', before, after: null }, origin, into);
+      return format({ lsn, op: 'c', before: null, after }, origin, into);
+    }
+    const { atMs, xid } = origin;
+    const place = `"ts_ms":${atMs},"snapshot":"${op === 'r'}","txId":${xid},"lsn":${lsn}`;
+    const value = `{"before":${rowJson(before)},"after":${rowJson(after)},"source":{${source},${place}},"op":"${op}","ts_ms":${Date.now()}}`;
+    into.push({ topic, key, value });
+    if (op === 'd' && key !== null) into.push({ topic, key, value: null });
+  };
+  return format;
+}
+
+function objectWriter(
+  { columns }: Layout,
+  names: readonly string[],
+): (row: Tuple | null) => string | null {
+  const fields = [...columns.entries()]
+    .filter(([, { name }]) => names.includes(name))
+    .map(([at, column], n) => ({
+      at,
+      label: `${n === 0 ? '' : ','}${JSON.stringify(column.name)}:`,
+      toJson: jsonWriter(column),
+    }));
+  return (row) => {
+    if (row === null) return null;
+    let json = '{';
+    for (const { at, label, toJson } of fields) {
+      const text = row[at];
+      json +=
+        label + (text === null ? 'null' : text === undefined ? `"${UNAVAILABLE}"` : toJson(text));
+    }
+    return `${json}}`;
+  };
+}

@@ -1,0 +1,91 @@
+/**
+ * A sink's offsets, in a table of the target. Each partition has a row that names its writer. Every transaction begins by
+ * moving the offset in that row, which only works for that writer, and only from the offset that it knows.
+ */
+import { createHash, randomUUID } from 'node:crypto';
+import type { SinkPartition } from '../../connector.ts';
+import { FatalError } from '../../errors.ts';
+import { requireRights } from './catalog.ts';
+import { STATE, evict, stateOf } from './session.ts';
+import type { Session } from './session.ts';
+
+const COLUMNS =
+  'pipeline text, topic_id text, partition int, topic text NOT NULL, next_offset bigint NOT NULL, writer uuid NOT NULL, PRIMARY KEY (pipeline, topic_id, partition)';
+
+export interface Claim {
+  /** The next one that the target needs. */
+  readonly offset: number;
+  /** Commits `work` and the offset together. */
+  advance(session: Session, nextOffset: number, work: () => Promise<void>): Promise<void>;
+}
+
+export class Offsets {
+  readonly #pipeline: string;
+  readonly #table: string;
+
+  constructor({ pipeline, table }: { pipeline: string; table: string }) {
+    this.#pipeline = pipeline;
+    this.#table = table;
+  }
+
+  async prepare(session: Session, end: 'COMMIT' | 'ROLLBACK'): Promise<void> {
+    if (await this.#exists(session))
+      return requireRights(session, this.#table, ['SELECT', 'INSERT', 'UPDATE']);
+    const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
+    // Of two that create it at once, one would fail in spite of IF NOT EXISTS.
+    await session
+      .query(`BEGIN; SELECT pg_advisory_xact_lock(hashtext('relevo_offsets')); ${create}; ${end}`)
+      .catch((error: unknown) => {
+        if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
+        throw new FatalError(
+          `this user may not create the table for offsets; let an administrator run: ${create}`,
+        );
+      });
+  }
+
+  /** From now on, no earlier writer of the partition can commit. */
+  async claim(
+    session: Session,
+    { topic, topicId, partition, offset: first }: SinkPartition,
+  ): Promise<Claim> {
+    const place = [this.#pipeline, topicId, partition];
+    const writer = randomUUID();
+    const label = `relevo ${createHash('sha256').update(place.join()).digest('base64url')}`;
+    await evict(session, label);
+    const row = await session.one<{ next_offset: string }>(
+      `INSERT INTO ${this.#table} (pipeline, topic_id, partition, writer, topic, next_offset) VALUES ($1, $2, $3, $4, $5, $6)
+       ON CONFLICT (pipeline, topic_id, partition) DO UPDATE SET writer = $4 RETURNING next_offset`,
+      ...[...place, writer, topic, first],
+    );
+    let offset = Number(row.next_offset);
+    const advance: Claim['advance'] = async (session, nextOffset, work) => {
+      await session.query(
+        `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL application_name = '${label}'`,
+      );
+      const moved = await session.query(
+        `UPDATE ${this.#table} SET next_offset = $6 WHERE (pipeline, topic_id, partition, writer, next_offset) = ($1, $2, $3, $4, $5) RETURNING 1`,
+        ...[...place, writer, offset, nextOffset],
+      );
+      if (moved.length === 0)
+        throw new Error(
+          'another worker has taken the partition over, or the database has lost commits',
+        );
+      await work();
+      await session.query('COMMIT');
+      offset = nextOffset;
+    };
+    return { offset, advance };
+  }
+
+  async remove(session: Session): Promise<void> {
+    if (!(await this.#exists(session))) return;
+    await requireRights(session, this.#table, ['DELETE']);
+    await session.query(`DELETE FROM ${this.#table} WHERE pipeline = $1`, this.#pipeline);
+  }
+
+  async #exists(session: Session): Promise<boolean> {
+    return (
+      (await session.query('SELECT WHERE to_regclass($1) IS NOT NULL', this.#table)).length > 0
+    );
+  }
+}

@@ -1,0 +1,43 @@
+/** Events that an application writes in its own transaction: as rows with Debezium's outbox columns, or as log messages. */
+import type { SourceRecord } from '../../connector.ts';
+import { FatalError } from '../../errors.ts';
+import { decode, encode, isObject } from '../../values.ts';
+import type { Format, Layout } from './envelope.ts';
+import { bytesOf } from './types.ts';
+
+const REQUIRED = ['aggregatetype', 'aggregateid', 'payload'];
+
+export function requireOutbox({ columns, sql }: Layout): void {
+  if (!REQUIRED.every((name) => columns.some((column) => column.name === name)))
+    throw new FatalError(`the outbox ${sql} needs the columns ${REQUIRED.join(', ')}`);
+}
+
+/** Only new rows are events, so the application may delete them at once. */
+export function outboxFormat({ columns }: Layout): Format {
+  return ({ op, after }, _, into) => {
+    if (after === null || op === 'u') return;
+    const fields = columns.map(({ name, typeName }, at) => {
+      const text = after[at];
+      return [name, text && typeName === 'bytea' ? bytesOf(text) : text] as const;
+    });
+    into.push(eventOf(Object.fromEntries(fields)));
+  };
+}
+
+export const outboxMessage = (content: Uint8Array): SourceRecord => eventOf(decode(content));
+
+function eventOf(event: unknown): SourceRecord {
+  if (!isObject(event) || typeof event['aggregatetype'] !== 'string' || !('payload' in event))
+    return {
+      value: encode(event),
+      error: `an outbox event must be an object with ${REQUIRED.join(', ')}`,
+    };
+  return {
+    topic: `outbox.event.${event['aggregatetype']}`,
+    key: encode(event['aggregateid']),
+    value: encode(event['payload']),
+    headers: ['id', 'type']
+      .filter((name) => name in event)
+      .map((name) => [name, encode(event[name])]),
+  };
+}

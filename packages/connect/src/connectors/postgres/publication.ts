@@ -1,0 +1,88 @@
+/** The publication tells PostgreSQL whose changes to send. It has the slot's name. */
+import { FatalError } from '../../errors.ts';
+import { requireRights } from './catalog.ts';
+import type { Table } from './catalog.ts';
+import { STATE, quoted, stateOf } from './session.ts';
+import type { Session } from './session.ts';
+
+/** Once a table without a replica identity is published, PostgreSQL refuses the application's updates and deletes. */
+export async function requirePublishable(
+  session: Session,
+  { oid, sql, key, generated }: Table,
+): Promise<void> {
+  await requireRights(session, sql, ['SELECT']);
+  const [found] = await session.query<{ problem: string }>(
+    `SELECT format(problem, oid::regclass, current_user) AS problem FROM pg_class, LATERAL (SELECT CASE
+       WHEN oid = $1 AND relispartition THEN '%s is a partition; name the partitioned table instead'
+       WHEN oid = $1 AND row_security_active(oid) THEN 'row security hides rows of %s; run: ALTER ROLE %I BYPASSRLS'
+       WHEN relpersistence <> 'p' THEN '%s is not logged; run: ALTER TABLE %1$s SET LOGGED'
+       WHEN relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL
+         THEN '%s has no replica identity; give it a primary key, or run: ALTER TABLE %1$s REPLICA IDENTITY FULL'
+     END AS problem) found
+     WHERE oid = ANY ($1::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree($1) WHERE isleaf)) AND problem IS NOT NULL`,
+    oid,
+  );
+  if (found !== undefined) throw new FatalError(found.problem);
+  if (key.some((name) => generated.includes(name)))
+    throw new FatalError(
+      `the key of ${sql} has a generated column, which PostgreSQL does not send; choose another key with REPLICA IDENTITY USING INDEX`,
+    );
+}
+
+/** By the name of each table, the id of its entry. That changes if it was left out for a while. Undefined: no publication. */
+export async function entriesOf(
+  session: Session,
+  name: string,
+): Promise<Map<string, number> | undefined> {
+  const rows = await session.query<{ sql: string; entry: number; isWhole: boolean }>(
+    `SELECT relnamespace::regnamespace || '.' || quote_ident(relname) AS sql, r.oid AS entry,
+       pubinsert AND pubupdate AND pubdelete AND pubtruncate AND pubviaroot AND NOT puballtables
+         AND coalesce(to_json(r) ->> 'prqual', to_json(r) ->> 'prattrs') IS NULL AS "isWhole"
+     FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid LEFT JOIN pg_class c ON c.oid = prrelid
+     WHERE pubname = $1`,
+    name,
+  );
+  if (rows.some(({ isWhole }) => !isWhole))
+    throw new FatalError(
+      `the publication ${name} must list its tables, with all rows, columns and kinds of change, and have publish_via_partition_root`,
+    );
+  return rows.length === 0 ? undefined : new Map(rows.map(({ sql, entry }) => [sql, entry]));
+}
+
+/** Creates the publication, or adds the tables that it lacks. */
+export async function publish(
+  session: Session,
+  name: string,
+  tables: readonly Table[],
+  end: 'COMMIT' | 'ROLLBACK',
+): Promise<void> {
+  const entries = await entriesOf(session, name);
+  const added = tables
+    .filter(({ sql }) => !entries?.has(sql))
+    .map(({ from }) => from)
+    .join(', ');
+  if (entries !== undefined && added === '') return;
+  const statement = entries
+    ? `ALTER PUBLICATION ${quoted(name)} ADD TABLE ${added}`
+    : `CREATE PUBLICATION ${quoted(name)}${added && ` FOR TABLE ${added}`} WITH (publish_via_partition_root)`;
+  // Older servers miss the changes of a table that is added while a transaction writes to it.
+  const lock =
+    entries && end === 'COMMIT'
+      ? `SET LOCAL lock_timeout = '1s'; LOCK ${added} IN SHARE MODE;`
+      : '';
+  await session.query(`BEGIN; ${statement}; ${lock} ${end}`).catch((error: unknown) => {
+    if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
+    throw new FatalError(
+      `this user may not publish the tables; let an administrator run: ${statement}`,
+    );
+  });
+}
+
+/** One that an administrator has made stays. */
+export async function dropPublication(session: Session, name: string): Promise<void> {
+  const owned = await session.query(
+    'SELECT FROM pg_publication WHERE pubname = $1 AND pg_get_userbyid(pubowner) = current_user',
+    name,
+  );
+  if (owned.length > 0) await session.query(`DROP PUBLICATION ${quoted(name)}`);
+}

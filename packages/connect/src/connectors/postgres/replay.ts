@@ -1,0 +1,44 @@
+/** What a source's topic says about a table, as edits since its last truncation. */
+import { rowOf } from '../../changes.ts';
+import type { SinkRecord } from '../../connector.ts';
+import { decode, isObject } from '../../values.ts';
+import type { Table } from './catalog.ts';
+import { textsOf } from './edits.ts';
+import type { Edit } from './edits.ts';
+
+export async function* replay(
+  table: Table,
+  read: () => AsyncIterable<readonly SinkRecord[]>,
+): AsyncIterable<Edit[]> {
+  // A truncation is in one partition only; LSNs tell what came before it in the others.
+  let truncatedLsn = -1n;
+  for await (const records of read()) {
+    const keyless = records.filter(({ key }) => key === null);
+    for (const { op, lsn } of changesOf(table, keyless))
+      if (op === 't' && lsn > truncatedLsn) truncatedLsn = lsn;
+  }
+  for await (const records of read()) {
+    const edits: Edit[] = [];
+    for (const { record, lsn, op, before } of changesOf(table, records)) {
+      if (lsn < truncatedLsn || op === 't') continue;
+      const after = rowOf(record);
+      if (isObject(before) && (after === null || table.key.length === 0))
+        edits.push({ isDeletion: true, texts: textsOf(table, before) });
+      if (after !== null) edits.push({ isDeletion: false, texts: textsOf(table, after) });
+    }
+    yield edits;
+  }
+}
+
+/** Several tables may share a topic. */
+function* changesOf(
+  { schema, name }: Table,
+  records: readonly SinkRecord[],
+): Iterable<{ record: SinkRecord; lsn: bigint; op: unknown; before: unknown }> {
+  for (const record of records) {
+    const value = decode(record.value);
+    const { source, op, before } = isObject(value) ? value : {};
+    if (isObject(source) && source['schema'] === schema && source['table'] === name)
+      yield { record, lsn: BigInt(String(source['lsn'])), op, before };
+  }
+}

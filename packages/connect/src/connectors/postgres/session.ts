@@ -1,0 +1,164 @@
+/** One connection to PostgreSQL. It is closed if the server does not answer in time. */
+import type { Buffer } from 'node:buffer';
+import { onAbort } from '@relevo/client/waiting';
+import type { Client, Connection } from 'pg';
+import { z } from 'zod';
+import type { ConnectorContext } from '../../connector.ts';
+import { driver } from '../../drivers.ts';
+import { FatalError } from '../../errors.ts';
+import { duration } from '../../pipeline/settings.ts';
+
+export const CONNECTION: { url: z.ZodType<string>; timeout: z.ZodType<number> } = {
+  url: z.string().regex(/^postgres(ql)?:\/\/./, 'use postgres://USER:PASSWORD@HOST:PORT/DATABASE'),
+  timeout: duration
+    .refine((ms) => ms >= 2_000 && ms <= 86_400_000, 'use 2s to 24h')
+    .default(60_000),
+};
+
+export interface SessionOptions {
+  readonly url: string;
+  readonly timeout: number;
+  /** It then takes the commands of logical replication, but no parameters. */
+  readonly replication?: 'database';
+}
+
+/** The text of a value must not depend on the server's settings. */
+const FORMATS = `SET DateStyle = ISO; SET TimeZone = UTC; SET IntervalStyle = postgres;
+  SET extra_float_digits = 3; SET bytea_output = hex`;
+/** SQLSTATEs for login, rights and missing objects; not for an object that another worker has just created. */
+const NEEDS_USER = /^(0A|28|3D|3F|42(?!710|P07))/;
+/** With this much unread, the server waits. */
+const STREAM_BYTES_MAX = 128 * 1024;
+
+export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+
+export const STATE = {
+  insufficientPrivilege: '42501',
+  undefinedColumn: '42703',
+  invalidColumnReference: '42P10',
+  objectInUse: '55006',
+} as const;
+
+/** The SQLSTATE of an error from the server. Empty for others. */
+export function stateOf(error: unknown): string {
+  if (!(error instanceof Error)) return '';
+  return 'severity' in error && 'code' in error ? String(error.code) : stateOf(error.cause);
+}
+
+export class Session {
+  isClosed = false;
+  readonly #client: Client;
+  readonly #timeoutMs: number;
+  #connected: Promise<unknown> | undefined;
+
+  /** Connects with the first query. */
+  constructor({ url, timeout, replication }: SessionOptions, context: ConnectorContext) {
+    const config = { connectionString: url, fallback_application_name: 'relevo', replication };
+    this.#client = new (driver('pg', context).Client)(config);
+    // Queries get the error too.
+    this.#client.on('error', () => this.close());
+    this.#timeoutMs = timeout;
+  }
+
+  async query<Row extends object>(text: string, ...values: unknown[]): Promise<Row[]> {
+    if (this.isClosed) throw new Error('the connection to PostgreSQL was lost');
+    const client = this.#client;
+    const settings = `${FORMATS}; SET statement_timeout = ${this.#timeoutMs}; SET jit = off`;
+    await (this.#connected ??= this.#answer(client.connect().then(() => client.query(settings))));
+    return (await this.#answer(client.query<Row>(text, values))).rows;
+  }
+
+  /** For a query that always has one row. */
+  async one<Row extends object>(text: string, ...values: unknown[]): Promise<Row> {
+    const [row] = await this.query<Row>(text, ...values);
+    if (row === undefined) throw new Error(`PostgreSQL has no row for: ${text}`);
+    return row;
+  }
+
+  /** The CopyData messages of a command. `decode` must not keep its bytes, because the driver reuses them. */
+  async *stream<Item>(command: string, decode: (bytes: Buffer) => Item): AsyncIterable<Item[]> {
+    await this.query('SET statement_timeout = 0');
+    const { connection } = this.#client;
+    const items: Item[] = [];
+    let [bytes, hasEnded, wake] = [0, false, (): void => undefined];
+    const onData = ({ chunk }: { chunk: Buffer }): void => {
+      try {
+        if (!this.isClosed && items.push(decode(chunk)) === 1) wake();
+      } catch (cause) {
+        this.close(new Error('PostgreSQL has sent a message that is not valid', { cause }));
+      }
+      if ((bytes += chunk.length) > STREAM_BYTES_MAX) connection.stream.pause();
+    };
+    const onEnd = (): void => {
+      hasEnded = true;
+      connection.off('copyData', onData).stream.resume();
+      wake();
+    };
+    connection.on('copyData', onData);
+    const result = this.#client.query(command);
+    result.then(onEnd, onEnd);
+    for (;;) {
+      if (items.length === 0 && !hasEnded)
+        await this.#answer(new Promise<void>((resolve) => (wake = resolve)));
+      if (items.length === 0) break;
+      bytes = 0;
+      connection.stream.resume();
+      yield items.splice(0);
+    }
+    await this.#answer(result);
+  }
+
+  /** Sends a CopyData message. */
+  send(bytes: Buffer): void {
+    // The driver's types lack the method.
+    (
+      this.#client.connection as Connection & { sendCopyFromChunk(bytes: Buffer): void }
+    ).sendCopyFromChunk(bytes);
+  }
+
+  /** Closes it after `work`, or when `signal` is aborted. */
+  async use<Result>(
+    signal: AbortSignal | undefined,
+    work: (session: Session) => Promise<Result>,
+  ): Promise<Result> {
+    const stopListening = onAbort(signal, () => this.close());
+    try {
+      signal?.throwIfAborted();
+      return await work(this);
+    } finally {
+      stopListening();
+      this.close();
+    }
+  }
+
+  /** Running calls fail, and an open transaction is rolled back. */
+  close(error?: Error): void {
+    this.isClosed = true;
+    this.#client.connection.stream.destroy(error);
+  }
+
+  async #answer<Result>(call: Promise<Result>): Promise<Result> {
+    const giveUp = (): void =>
+      this.close(
+        new Error(`PostgreSQL has not answered in ${this.#timeoutMs} ms (the setting "timeout")`),
+      );
+    const timer = setTimeout(giveUp, this.#timeoutMs);
+    try {
+      return await call;
+    } catch (cause) {
+      if (!(cause instanceof Error) || !NEEDS_USER.test(stateOf(cause))) throw cause;
+      throw new FatalError(`PostgreSQL says: ${cause.message}`, { cause });
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
+
+/** Ends this user's connections with the name. Those of a frozen worker would keep their slot and their locks. */
+export async function evict(session: Session, applicationName: string): Promise<void> {
+  await session.query(
+    `SELECT pg_terminate_backend(pid, 1000) FROM pg_stat_activity
+     WHERE application_name = $1 AND usename = session_user AND datname = current_database() AND pid <> pg_backend_pid()`,
+    applicationName,
+  );
+}

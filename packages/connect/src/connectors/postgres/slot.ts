@@ -1,0 +1,73 @@
+/** The replication slot makes PostgreSQL keep its log until Relevo has the changes. */
+import { randomBytes } from 'node:crypto';
+import { FatalError } from '../../errors.ts';
+import { parseLsn } from './pgoutput.ts';
+import { quoted } from './session.ts';
+import type { Session } from './session.ts';
+
+export const BEGIN_ANEW = 'To begin with a new copy, run "relevo connect reset"';
+
+export interface Slot {
+  /** `null` while it is being created. */
+  readonly confirmed: string | null;
+  readonly isLost: boolean;
+  readonly logEnd: string;
+  readonly retained: string;
+}
+
+export async function requireReplication(session: Session): Promise<void> {
+  const { problem } = await session.one<{ problem: string | null }>(
+    `SELECT CASE
+       WHEN current_setting('server_version_num')::int < 140000 THEN 'it needs PostgreSQL 14 or later'
+       WHEN current_setting('wal_level') <> 'logical'
+         THEN 'logical replication is off; restart PostgreSQL after: ALTER SYSTEM SET wal_level = logical'
+       WHEN (rolsuper OR rolreplication OR pg_has_role(to_regrole('rds_replication'), 'MEMBER')) IS NOT TRUE
+         THEN format('a right is missing; run: ALTER ROLE %I REPLICATION', rolname)
+     END AS problem FROM pg_roles WHERE rolname = session_user`,
+  );
+  if (problem !== null) throw new FatalError(problem);
+}
+
+export async function describeSlot(session: Session, name: string): Promise<Slot | undefined> {
+  const [slot] = await session.query<Slot & { isHere: boolean }>(
+    `SELECT confirmed_flush_lsn AS confirmed, wal_status = 'lost' AS "isLost", pg_current_wal_lsn() AS "logEnd",
+       pg_size_pretty(pg_current_wal_lsn() - restart_lsn) AS retained, database = current_database() AS "isHere"
+     FROM pg_replication_slots WHERE slot_name = $1`,
+    name,
+  );
+  if (slot === undefined || slot.isHere) return slot;
+  throw new FatalError(
+    `the slot ${name} belongs to another database; choose another name with "slot"`,
+  );
+}
+
+/** Asked for changes that it no longer has, PostgreSQL would silently begin with later ones. */
+export function requireChangesFrom(lsn: string, name: string, slot: Slot | undefined): void {
+  const lost = (why: string): Error =>
+    new FatalError(`the slot ${name} ${why}, so changes after ${lsn} may be lost. ${BEGIN_ANEW}`);
+  if (!slot?.confirmed) throw lost('is gone');
+  if (slot.isLost) throw lost('was invalidated (see max_slot_wal_keep_size)');
+  if (parseLsn(slot.confirmed) > parseLsn(lsn))
+    throw lost(`was advanced to ${slot.confirmed} by another program`);
+  if (parseLsn(slot.logEnd) < parseLsn(lsn)) throw lost('is in an older copy of the database');
+}
+
+/** Begins a transaction that sees exactly the commits before the returned LSN. With a name, a slot stays there. */
+export async function beginSnapshot(
+  replication: Session,
+  name: string | undefined,
+): Promise<string> {
+  const slot = quoted(name ?? `relevo_copy_${randomBytes(8).toString('hex')}`);
+  await replication.query('BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ');
+  const created = await replication
+    .one<{ consistent_point: string }>(
+      `CREATE_REPLICATION_SLOT ${slot} ${name ? '' : 'TEMPORARY'} LOGICAL pgoutput USE_SNAPSHOT`,
+    )
+    .catch((error: Error) => {
+      error.message +=
+        '; a new slot needs room in max_replication_slots, and waits for open transactions';
+      throw error;
+    });
+  if (name === undefined) await replication.query(`DROP_REPLICATION_SLOT ${slot}`);
+  return created.consistent_point;
+}

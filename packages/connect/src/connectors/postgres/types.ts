@@ -1,0 +1,67 @@
+/** Between PostgreSQL's text of a value and JSON. No value passes through a `number` or a `Date` that would change it. */
+import { Buffer } from 'node:buffer';
+import { RefusedError } from '../../errors.ts';
+import { bufferOf, jsonOf } from '../../values.ts';
+import type { Column, ValueType } from './catalog.ts';
+
+type ToJson = (text: string) => string;
+
+const ARRAY_TOKEN = /[{}]|"([^"\\]*(?:\\.[^"\\]*)*)"|[^{},]+/gs;
+
+export const bytesOf = (bytea: string): Buffer => Buffer.from(bytea.slice('\\x'.length), 'hex');
+
+export function jsonWriter({ typeName, isArray }: ValueType): ToJson {
+  const scalar = scalarWriter(typeName);
+  if (!isArray) return scalar;
+  const token = (text: string, inQuotes: string | undefined): string => {
+    if (inQuotes !== undefined) return scalar(inQuotes.replace(/\\(.)/gs, '$1'));
+    return text === '{' ? '[' : text === '}' ? ']' : text === 'NULL' ? 'null' : scalar(text);
+  };
+  // JSON has no place for bounds, as in [0:1]={1,2}.
+  return (text) => (text.startsWith('{') ? text.replace(ARRAY_TOKEN, token) : JSON.stringify(text));
+}
+
+function scalarWriter(typeName: string): ToJson {
+  switch (typeName) {
+    case 'smallint':
+    case 'integer':
+    case 'bigint':
+      return (text) => text;
+    case 'real':
+    case 'double precision':
+      return (text) => (/[NI]/.test(text) ? `"${text}"` : text === '-0' ? '-0.0' : text);
+    case 'boolean':
+      return (text) => String(text === 't');
+    case 'bytea':
+      return (text) => `"${bytesOf(text).toString('base64')}"`;
+    default:
+      return JSON.stringify;
+  }
+}
+
+/** The text that PostgreSQL reads as this value. Throws a RefusedError. */
+export function inputOf(value: unknown, column: Column): string | null {
+  if (value === null) return null;
+  if (!column.isArray) return scalarInput(value, column);
+  const element = (each: unknown): string => {
+    if (Array.isArray(each)) return `{${each.map(element).join()}}`;
+    return each === null ? 'NULL' : `"${scalarInput(each, column).replace(/["\\]/g, '\\$&')}"`;
+  };
+  return typeof value === 'string' ? value : element(value);
+}
+
+function scalarInput(value: unknown, { name, typeName }: Column): string {
+  if (value instanceof Uint8Array) return `\\x${bufferOf(value).toString('hex')}`;
+  if (typeName === 'bytea') {
+    if (typeof value !== 'string' || value.length % 4 !== 0 || !/^[A-Za-z\d+/]*={0,2}$/.test(value))
+      throw new RefusedError(`"${name}" is of type bytea, and needs base64`);
+    return `\\x${Buffer.from(value, 'base64').toString('hex')}`;
+  }
+  if (typeof value !== 'string') return jsonOf(value);
+  try {
+    if (typeName === 'json' || typeName === 'jsonb') JSON.parse(value);
+    return value;
+  } catch {
+    return JSON.stringify(value);
+  }
+}
