@@ -27,3 +27,95 @@ export interface TaskStatus {
   readonly lastError?: { readonly message: string; readonly atMs: number } | undefined;
   readonly atMs: number;
 }
+
+/** `lost`: its worker has died or hangs, and no other has taken over. A pipeline has the first state that one of its tasks has. */
+const STATES = ['retrying', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
+
+export interface CurrentTask extends Omit<TaskStatus, 'state'> {
+  readonly state: (typeof STATES)[number];
+}
+
+export interface PipelineStatus extends Pick<TaskStatus, 'lag' | 'progress' | 'lastError'> {
+  readonly id: string;
+  /** Such as `postgres-in` or `own-out`. Undefined: no task has reported yet. */
+  readonly kind: string | undefined;
+  /** `waiting`: it has workers, but no task has reported yet. */
+  readonly state: CurrentTask['state'] | 'waiting';
+  readonly workers: number;
+  readonly tasks: readonly CurrentTask[];
+}
+
+interface Group {
+  readonly members: readonly { memberId: string; silentMs: number; isDisconnected: boolean }[];
+  readonly partitions: readonly {
+    topic: string;
+    partition: number;
+    lag?: number | undefined;
+    memberId?: string | undefined;
+  }[];
+}
+
+export const pipelineIds = (topics: readonly string[]): string[] =>
+  topics
+    .filter((topic) => topic.endsWith(STATUS_SUFFIX))
+    .map((topic) => topic.slice(0, -STATUS_SUFFIX.length));
+
+/** `values`: of the status topic, oldest first. The group decides who is alive, so clocks do not matter. */
+export function pipelineStatus(
+  id: string,
+  values: Iterable<string>,
+  { members, partitions }: Group = { members: [], partitions: [] },
+): PipelineStatus {
+  const live = members.filter((each) => !each.isDisconnected && each.silentMs < STATUS_REPEAT_MS);
+  const latest = new Map([...values].flatMap(parseStatus).map((status) => [status.task, status]));
+  const tasks = [...latest.values()].map((status): CurrentTask => {
+    const isSink = status.direction === 'sink';
+    const place = partitions.find(
+      ({ topic, partition }) => !isSink || `${topic}-${partition}` === status.task,
+    );
+    const isOwned = live.some(({ memberId }) => memberId === place?.memberId);
+    const state =
+      !isOwned && ['running', 'retrying'].includes(status.state) ? 'lost' : status.state;
+    if (isSink && place?.lag !== undefined)
+      return { ...status, state, lag: { amount: place.lag, unit: 'records' } };
+    return { ...status, state, lag: isOwned ? status.lag : undefined };
+  });
+  const [first] = tasks.sort((a, b) => a.task.localeCompare(b.task, 'en', { numeric: true }));
+  const lags = tasks.flatMap(({ lag }) => lag ?? []);
+  return {
+    id,
+    kind:
+      first &&
+      `${first.kind.includes('.') ? 'own' : first.kind}-${first.direction === 'sink' ? 'out' : 'in'}`,
+    state:
+      STATES.find((each) => tasks.some(({ state }) => state === each)) ??
+      (live.length > 0 ? 'waiting' : 'stopped'),
+    workers: live.length,
+    lag: lags[0] && { ...lags[0], amount: lags.reduce((sum, { amount }) => sum + amount, 0) },
+    progress: first?.progress,
+    lastError: tasks.flatMap(({ lastError }) => lastError ?? []).sort((a, b) => b.atMs - a.atMs)[0],
+    tasks,
+  };
+}
+
+/** Empty for a record of another program. */
+function parseStatus(json: string): TaskStatus[] {
+  try {
+    const status: TaskStatus = JSON.parse(json);
+    const { kind, task, worker, state, position = '', records, deadLetters, atMs } = status;
+    const {
+      lag = { amount: 0, unit: 'ms' },
+      progress = { done: 0, total: 0 },
+      lastError = { message: '', atMs },
+    } = status;
+    const isValid =
+      STATES.includes(state) &&
+      ['records', 'bytes', 'ms'].includes(lag.unit) &&
+      [kind, task, worker, position, lastError.message].every((each) => typeof each === 'string') &&
+      [records, deadLetters, lag.amount, progress.done, progress.total].every(Number.isFinite) &&
+      [atMs, lastError.atMs].every((ms) => Number.isFinite(ms) && ms < 8e15);
+    return isValid ? [status] : [];
+  } catch {
+    return [];
+  }
+}

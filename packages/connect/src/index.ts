@@ -1,12 +1,17 @@
 /** The public API of the connectors. */
+export { checkPipeline } from './check.ts';
+export type { Checked } from './check.ts';
 export type * from './connector.ts';
 export { FatalError, RefusedError } from './errors.ts';
+export { pipelineTemplate } from './pipeline/kinds.ts';
 export { loadPipelines } from './pipeline/pipeline-file.ts';
 export { createPipeline } from './pipeline/pipeline.ts';
 export type { Pipeline, PipelineOptions } from './pipeline/pipeline.ts';
 export type { PipelineRecord, Transform } from './pipeline/user-code.ts';
+export { resetPipeline } from './reset.ts';
+export { describePipeline } from './status.ts';
 export { verifyPipeline } from './verify.ts';
 export type { Verdict } from './verify.ts';
 export { runPipeline, runsOn } from './worker/worker.ts';
 export type { RunOptions } from './worker/worker.ts';
-export type { TaskStatus } from '@relevo/base/pipeline-status';
+export type { PipelineStatus, TaskStatus } from '@relevo/base/pipeline-status';

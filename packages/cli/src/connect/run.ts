@@ -4,10 +4,9 @@ import { onAbort } from '@relevo/client/waiting';
 import type { Pipeline, TaskStatus } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
 import { LINE_EVERY_MS } from '../moves/following.ts';
-import { progressBar } from '../moves/moves-view.ts';
 import type { Output } from '../output.ts';
-import { count } from '../units.ts';
 import { failing, library, localPipelines, type FileOptions } from './pipelines.ts';
+import { progressText } from './status.ts';
 
 export async function run(
   context: CommandContext,
@@ -60,6 +59,3 @@ function statusDisplay(out: Output): (pipeline: Pipeline, status: TaskStatus) =>
     out.note(line);
   };
 }
-
-export const progressText = ({ done, total }: NonNullable<TaskStatus['progress']>): string =>
-  `${progressBar(done / Math.max(total, 1))}  ${count(done)} of about ${count(Math.max(done, total))} rows`;

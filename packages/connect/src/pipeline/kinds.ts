@@ -1,5 +1,6 @@
 /** The connectors that come with Relevo. Each is loaded when a pipeline names it. */
 import type { ConnectorFactory, Sink, Source } from '../connector.ts';
+import { FatalError } from '../errors.ts';
 
 export interface Kind<Made extends Source | Sink> {
   readonly create: ConnectorFactory<Made>;
@@ -24,3 +25,13 @@ export const SINKS: Kinds<Sink> = new Map<string, () => Promise<Kind<Sink>>>([
   ['cassandra', () => import('../connectors/cassandra/sink.ts')],
   ['http', () => import('../connectors/http/sink.ts')],
 ]);
+
+/** A commented pipeline file for a kind such as `postgres-in` or `s3-out`. Rejects with a FatalError. */
+export async function pipelineTemplate(kind: string): Promise<string> {
+  const all = new Map<string, () => Promise<Kind<Source | Sink>>>();
+  for (const [name, load] of SOURCES) all.set(`${name}-in`, load);
+  for (const [name, load] of SINKS) all.set(`${name}-out`, load);
+  const found = await all.get(kind)?.();
+  if (found !== undefined) return found.TEMPLATE;
+  throw new FatalError(`there is no kind "${kind}"; use ${[...all.keys()].join(', ')}`);
+}

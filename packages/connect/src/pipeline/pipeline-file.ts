@@ -4,6 +4,7 @@ import { dirname, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
 import { LineCounter, parseAllDocuments } from 'yaml';
+import type { Document } from 'yaml';
 import { FatalError } from '../errors.ts';
 import { createPipeline } from './pipeline.ts';
 import type { Pipeline, PipelineOptions } from './pipeline.ts';
@@ -24,11 +25,11 @@ export async function loadPipelines(
       prettyErrors: false,
       merge: true,
     })) {
-      const [error] = document.errors;
+      const [error] = [...document.errors, ...document.warnings];
       const { line } = lineCounter.linePos(error?.pos[0] ?? document.contents?.range[0] ?? 0);
       place = `${path}, ${error ? '' : 'the pipeline at '}line ${line}`;
-      if (error !== undefined) throw error;
-      const content: unknown = document.toJS();
+      if (error !== undefined) throw notYaml(error);
+      const content = contentOf(document);
       if (content === null) continue;
       const pipeline = await createPipeline(content, dirname(resolve(path)), options);
       if (pipelines.some(({ id }) => id === pipeline.id))
@@ -43,3 +44,17 @@ export async function loadPipelines(
   if (pipelines.length > 0) return pipelines;
   throw new FatalError(`${path} has no pipeline; "relevo connect init" writes one`);
 }
+
+function contentOf(document: Document): unknown {
+  try {
+    return document.toJS();
+  } catch (error) {
+    throw notYaml(error);
+  }
+}
+
+/** The parser's messages may end with the text at fault, which may be a password. */
+const notYaml = (error: unknown): Error =>
+  new Error(
+    `${messageOf(error).replace(/(?<! ): .*|\S*!.*/s, '')}. Indent with spaces, and put single quotes around values with special characters`,
+  );

@@ -11,7 +11,8 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 const REFERENCE = /\$(\$?)\{([^}]*)\}/g;
 /** In the name of a setting or of a variable. */
 const SECRET_NAME = /pass|secret|token|authorization|cookie|credential|(api|access|private).?key/i;
-const URL_PASSWORD = /:\/\/[^:/@]*:(.+)@|[?&]password=([^&]+)/;
+const URL_PASSWORD = /:\/\/[^:/@]*:(.+)@/;
+const URL_PARAMETER = /[?&]([^=&]+)=([^&]+)/g;
 
 export class Secrets {
   readonly #environment: Environment;
@@ -28,7 +29,7 @@ export class Secrets {
     if (Array.isArray(value)) return value.map((each) => this.fill(each, name));
     if (isObject(value))
       return Object.fromEntries(
-        Object.entries(value).map(([key, each]) => [key, this.fill(each, key)]),
+        Object.entries(value).map(([key, each]) => [key, this.fill(each, `${name} ${key}`)]),
       );
     if (typeof value !== 'string') return value;
     const text = value.replace(REFERENCE, (whole, escape: string, reference: string) => {
@@ -39,15 +40,18 @@ export class Secrets {
       return found;
     });
     if (SECRET_NAME.test(name)) this.#known.add(text);
-    const [, inUser, inQuery] = URL_PASSWORD.exec(text) ?? [];
-    const password = inUser ?? inQuery;
-    if (password !== undefined) this.#known.add(password).add(unescape(password));
+    const parameters = [...text.matchAll(URL_PARAMETER)].filter(([, key = '']) =>
+      SECRET_NAME.test(key),
+    );
+    for (const secret of [URL_PASSWORD.exec(text)?.[1], ...parameters.map((match) => match[2])])
+      if (secret !== undefined) this.#known.add(secret).add(unescape(secret));
     return text;
   }
 
   readonly redact = (text: string): string =>
     [...this.#known]
       .filter((secret) => secret !== '')
+      .flatMap((secret) => [secret, JSON.stringify(secret).slice(1, -1)])
       .sort((a, b) => b.length - a.length)
       .reduce((rest, secret) => rest.replaceAll(secret, '***'), text);
 

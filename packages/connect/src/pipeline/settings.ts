@@ -20,6 +20,7 @@ function explain(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.code !== 'unrecognized_keys' || !(issue.inst instanceof z.ZodObject)) return undefined;
   const known = Object.keys(issue.inst.shape);
   const unknown = (key: string): string => {
+    if (/[:=]/.test(key)) return `write a colon and a space after "${key.split(/[:=]/)[0]}"`;
     const near = nearest(key, known);
     return `there is no setting "${key}" (${near ? `did you mean "${near}"?` : `use ${known.join(', ')}`})`;
   };

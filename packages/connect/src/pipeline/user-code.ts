@@ -25,7 +25,10 @@ type Data = string | Uint8Array | null;
 export async function loadFunction(reference: string, directory: string): Promise<unknown> {
   const [path = '', name = 'default'] = reference.split(/#(?=[\w$]+$)/);
   const { createJiti } = await import('jiti');
-  const jiti = createJiti(import.meta.url, { fsCache: false });
+  // So these imports also work where only the command is installed, as in the image.
+  const api = await import('../index.ts');
+  const virtualModules = { 'relevo/connect': api, '@relevo/connect': api };
+  const jiti = createJiti(import.meta.url, { fsCache: false, virtualModules });
   const exported = await jiti.import<Record<string, unknown>>(resolve(directory, path));
   if (typeof exported[name] === 'function') return exported[name];
   throw new FatalError(

@@ -1,0 +1,80 @@
+/** `relevo connect status`. */
+import { pipelineIds } from '@relevo/base/pipeline-status';
+import type { PipelineStatus, TaskStatus } from '@relevo/base/pipeline-status';
+import { printable } from '@relevo/base/printable';
+import type { CommandContext } from '../context.ts';
+import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { describeEach } from '../group/overview.ts';
+import { progressBar } from '../moves/moves-view.ts';
+import { table } from '../output.ts';
+import { topicNames } from '../streams/application.ts';
+import type { Style } from '../style.ts';
+import { isoTime } from '../time.ts';
+import { bytesText, count, durationText, plural } from '../units.ts';
+import { library, pipelinesOf } from './pipelines.ts';
+
+export async function status(
+  context: CommandContext,
+  which: string | undefined,
+): Promise<ExitCode> {
+  const { out } = context;
+  const { describePipeline } = await library();
+  const ids = await idsOf(context, which);
+  const relevo = await context.connect();
+  const all = await describeEach(ids, (id) => describePipeline(relevo, id));
+  out.result(
+    all,
+    (shown) =>
+      shown.map((each) => statusText(each, out.style)).join('\n\n') ||
+      'no pipelines yet; one appears when it first runs',
+  );
+  return all.some(isAiling) ? EXIT.failed : EXIT.ok;
+}
+
+async function idsOf(context: CommandContext, which: string | undefined): Promise<string[]> {
+  if (which !== undefined && /[/\\]|\.(ya?ml|json)$/i.test(which))
+    return (await pipelinesOf(context, which, {})).map(({ id }) => id);
+  const all = pipelineIds(await topicNames((await context.connect()).admin));
+  if (which === undefined) return all;
+  const named = all.filter((id) => id === which || id.startsWith(`${which}.`));
+  if (named.length > 0) return named;
+  throw new CommandError(
+    printable(
+      `no pipeline "${which}" has run, or you may not see it; pipelines: ${all.join(', ') || 'none'}`,
+    ),
+  );
+}
+
+const isAiling = ({ state }: PipelineStatus): boolean =>
+  ['retrying', 'failed', 'lost'].includes(state);
+
+function statusText(pipeline: PipelineStatus, style: Style): string {
+  const { id, kind = 'no tasks yet', state, workers, tasks, progress, lastError } = pipeline;
+  const rows = tasks.map((task) => [
+    task.task,
+    task.state,
+    task.worker,
+    task.position ?? '-',
+    lagText(task),
+    task.records,
+    task.deadLetters,
+  ]);
+  return [
+    `${style.bold(id)} (${kind}): ${isAiling(pipeline) ? style.red(state) : state}, ${plural(workers, 'worker')}`,
+    rows.length > 0 &&
+      table(['task', 'state', 'worker', 'position', 'lag', 'records', 'dead letters'], rows, style),
+    progress && `first copy ${progressText(progress)}`,
+    lastError && `last error, at ${isoTime(lastError.atMs)}: ${lastError.message}`,
+  ]
+    .filter(Boolean)
+    .join('\n');
+}
+
+function lagText({ lag }: Pick<TaskStatus, 'lag'>): string {
+  if (lag === undefined) return '-';
+  if (lag.unit === 'records') return plural(lag.amount, 'record');
+  return (lag.unit === 'ms' ? durationText : bytesText)(lag.amount);
+}
+
+export const progressText = ({ done, total }: NonNullable<TaskStatus['progress']>): string =>
+  `${progressBar(done / Math.max(total, 1))}  ${count(done)} of about ${count(Math.max(done, total))} rows`;

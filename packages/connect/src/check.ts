@@ -1,0 +1,173 @@
+/** Tests what a pipeline needs, and sends a few records through its transform. Writes nothing. */
+import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
+import { isTopicName } from '@relevo/base/topic-name';
+import type { Relevo, RightPattern } from '@relevo/client';
+import type { SinkRecord } from './connector.ts';
+import { isFatal } from './errors.ts';
+import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
+import { transformed } from './pipeline/user-code.ts';
+import { bufferOf, textOf } from './values.ts';
+import { readTopic } from './verify.ts';
+import { convertAll } from './worker/sink-task.ts';
+import { completed } from './worker/source-output.ts';
+
+const STEP_MS = 60_000;
+
+export interface Checked {
+  readonly ok: boolean;
+  readonly findings: readonly {
+    readonly level: 'ok' | 'warning' | 'failed';
+    readonly text: string;
+  }[];
+  /** After the transform. Bytes that are not text are `base64:…`. */
+  readonly sample: readonly {
+    readonly topic: string;
+    readonly key: string | null;
+    readonly value: string | null;
+  }[];
+  /** In Relevo. */
+  readonly missingRights?: { readonly user: string; readonly rights: readonly RightPattern[] };
+}
+
+type Data = string | Uint8Array | null;
+
+/** `sample`: how many records to read. Closes the connector. */
+export async function checkPipeline(
+  relevo: Relevo,
+  pipeline: Pipeline,
+  { sample: count = 3 }: { readonly sample?: number } = {},
+): Promise<Checked> {
+  const check = new Check(relevo, pipeline);
+  const isReached = await check.step(async (signal) => {
+    const found = await pipeline.connector.check?.(signal);
+    if (found === undefined) check.note('warning', `${pipeline.kind} has no check of its own`);
+    for (const text of found ?? []) check.note('ok', text);
+    return true;
+  });
+  if (count > 0 && isReached)
+    await check.step((signal) =>
+      pipeline.direction === 'sink'
+        ? check.sampleSink(pipeline, count, signal)
+        : check.sampleSource(pipeline, count, signal),
+    );
+  const missingRights = await check.step(() => check.rights());
+  await check.step(async () => pipeline.connector.close?.());
+  const { findings, sample } = check;
+  const ok = findings.every(({ level }) => level !== 'failed');
+  return { ok, findings, sample, ...(missingRights && { missingRights }) };
+}
+
+class Check {
+  readonly findings: Checked['findings'][number][] = [];
+  readonly sample: Checked['sample'][number][] = [];
+  readonly #relevo: Relevo;
+  readonly #pipeline: Pipeline;
+
+  constructor(relevo: Relevo, pipeline: Pipeline) {
+    this.#relevo = relevo;
+    this.#pipeline = pipeline;
+  }
+
+  note(level: Checked['findings'][number]['level'], what: unknown): undefined {
+    this.findings.push({ level, text: this.#pipeline.logger.describe(what) });
+  }
+
+  step<Result>(run: (signal: AbortSignal) => Promise<Result>): Promise<Result | undefined> {
+    return run(AbortSignal.timeout(STEP_MS)).catch((error: unknown) => this.note('failed', error));
+  }
+
+  async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
+    const { connector, transform } = pipeline;
+    for (const record of (await connector.sample?.(count, signal)) ?? []) {
+      try {
+        const given = completed(pipeline, record, Date.now());
+        const result = transform === undefined ? given : await transformed(transform, given);
+        if (result === undefined) this.note('ok', 'the transform drops a record');
+        else if (isTopicName(result.topic)) this.#show(result);
+        else throw new Error(`${JSON.stringify(result.topic)} is not a topic name`);
+      } catch (error) {
+        this.#refused(error);
+      }
+    }
+  }
+
+  async sampleSink(pipeline: SinkPipeline, count: number, signal: AbortSignal): Promise<void> {
+    const existing = await this.#topics();
+    const records: SinkRecord[] = [];
+    for (const topic of pipeline.topics.filter((each) => existing.has(each)))
+      for await (const batch of readTopic(this.#relevo, topic, signal))
+        if (records.push(...batch.slice(0, count - records.length)) === count) break;
+    const convert = (record: SinkRecord): unknown => {
+      this.#show(record);
+      return pipeline.connector.convert(record);
+    };
+    const watched = { ...pipeline, connector: { ...pipeline.connector, convert } };
+    for (const record of records) {
+      const noted = this.findings.length;
+      const rows = await convertAll(watched, [record], (_, error) => this.#refused(error));
+      if (rows.length === 0 && this.findings.length === noted)
+        this.note('ok', 'the transform drops a record');
+    }
+  }
+
+  /** Where a source chooses its topics, only those of the sample are known. */
+  async rights(): Promise<Checked['missingRights']> {
+    const pipeline = this.#pipeline;
+    const { id, deadLetterTopic } = pipeline;
+    const existing = await this.#topics();
+    const consume = pipeline.direction === 'sink' ? pipeline.topics : [id + POSITIONS_SUFFIX];
+    const outputs =
+      pipeline.direction === 'sink'
+        ? []
+        : [...consume, pipeline.topic, ...this.sample.map(({ topic }) => topic)];
+    const produce = [...new Set([id + STATUS_SUFFIX, deadLetterTopic, ...outputs])].filter(
+      (topic) => topic !== undefined,
+    );
+    for (const topic of consume.filter((each) => !existing.has(each) && !produce.includes(each)))
+      this.note('warning', `the topic "${topic}" does not exist yet, or you may not see it`);
+    const group = id + GROUP_SUFFIX;
+    const { user, mode, rights } = await this.#relevo.admin.security.why({
+      ...{ consume, produce, group, transact: `${group}.*` },
+      rights: produce
+        .filter((name) => !existing.has(name))
+        .map((name) => ({ action: 'create', type: 'topic', name })),
+    });
+    if (mode !== 'enforce') return this.note('ok', 'Relevo answers, and does not enforce rights');
+    if (pipeline.direction === 'source' && pipeline.topic === undefined)
+      this.note('warning', 'of the topics that it writes, only those of the sample were checked');
+    const missing = rights.filter(({ allowed }) => !allowed);
+    if (missing.length === 0)
+      return this.note('ok', `${user} has the rights that it needs in Relevo`);
+    const isDenied = missing.some(({ rule }) => rule !== undefined);
+    this.note(
+      'failed',
+      `${user} lacks rights in Relevo${isDenied ? ', and a rule denies some: see "relevo acl list"' : ''}`,
+    );
+    return {
+      user,
+      rights: missing.map(({ action, type, name, prefixed }) => ({ action, type, name, prefixed })),
+    };
+  }
+
+  async #topics(): Promise<Set<string>> {
+    return new Set((await this.#relevo.admin.listTopics()).map(({ topic }) => topic));
+  }
+
+  #show({ topic, key, value }: { topic: string; key: Data; value: Data }): void {
+    const text = (data: Data): string | null =>
+      data === null
+        ? null
+        : this.#pipeline.logger.describe(
+            textOf(bufferOf(data)) ?? `base64:${bufferOf(data).toString('base64')}`,
+          );
+    this.sample.push({ topic, key: text(key), value: text(value) });
+  }
+
+  #refused(error: unknown): void {
+    const { deadLetterTopic, logger } = this.#pipeline;
+    const why = logger.describe(error);
+    if (deadLetterTopic === undefined || isFatal(error))
+      this.note('failed', `a record would stop the pipeline: ${why}`);
+    else this.note('warning', `a record would go to "${deadLetterTopic}": ${why}`);
+  }
+}

@@ -1,0 +1,36 @@
+/** Deletes the positions of a pipeline, so that it begins anew. What it has copied stays. */
+import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
+import type { Relevo } from '@relevo/client';
+import { FatalError } from './errors.ts';
+import type { Pipeline } from './pipeline/pipeline.ts';
+import { unlessMissing } from './status.ts';
+
+/** Names what it deletes, or would delete without `execute`. Rejects with a FatalError, also while workers run. Closes the connector. */
+export async function resetPipeline(
+  { admin }: Relevo,
+  { id, kind, direction, connector, logger }: Pipeline,
+  { execute = false }: { readonly execute?: boolean } = {},
+): Promise<string[]> {
+  const group = id + GROUP_SUFFIX;
+  const topics = [...(direction === 'source' ? [id + POSITIONS_SUFFIX] : []), id + STATUS_SUFFIX];
+  try {
+    const described = await admin.describeGroup(group).catch(unlessMissing);
+    if (described !== undefined && described.members.length > 0)
+      throw new Error(`stop its workers first; "relevo group describe ${group}" shows them`);
+    if (execute) {
+      // First, because it fails if a worker has just joined.
+      await admin.deleteGroup(group).catch(unlessMissing);
+      await connector.reset?.();
+      for (const topic of topics) await admin.deleteTopic(topic).catch(unlessMissing);
+    }
+    return [
+      `group ${group}`,
+      ...(connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`]),
+      ...topics.map((topic) => `topic ${topic}`),
+    ];
+  } catch (error) {
+    throw new FatalError(`cannot reset "${id}": ${logger.describe(error)}`);
+  } finally {
+    await connector.close?.();
+  }
+}

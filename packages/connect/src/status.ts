@@ -1,0 +1,25 @@
+/** What the cluster knows about a pipeline. */
+import { GROUP_SUFFIX, STATUS_SUFFIX, pipelineStatus } from '@relevo/base/pipeline-status';
+import type { PipelineStatus } from '@relevo/base/pipeline-status';
+import type { Relevo } from '@relevo/client';
+import { RelevoError } from '@relevo/client/errors';
+import { readTopic } from './verify.ts';
+
+/** A pipeline that has never run is `stopped`, without tasks. */
+export async function describePipeline(relevo: Relevo, id: string): Promise<PipelineStatus> {
+  const latest = new Map<string, string>();
+  try {
+    for await (const records of readTopic(relevo, id + STATUS_SUFFIX, AbortSignal.timeout(60_000)))
+      for (const { key, value } of records) latest.set(String(key), String(value));
+  } catch (error) {
+    unlessMissing(error);
+  }
+  const group = await relevo.admin.describeGroup(id + GROUP_SUFFIX).catch(unlessMissing);
+  return pipelineStatus(id, latest.values(), group);
+}
+
+/** Throws `error`, unless it says that a topic or a group does not exist. */
+export function unlessMissing(error: unknown): undefined {
+  const code = error instanceof RelevoError && error.code;
+  if (code !== 'UNKNOWN_TOPIC_OR_PARTITION' && code !== 'GROUP_ID_NOT_FOUND') throw error;
+}

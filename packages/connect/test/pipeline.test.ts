@@ -1,0 +1,88 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { loadPipelines } from '@relevo/connect';
+import { afterAll, expect, test } from 'vitest';
+
+const directory = mkdtempSync(join(tmpdir(), 'relevo-pipeline-'));
+afterAll(() => rmSync(directory, { recursive: true }));
+writeFileSync(join(directory, 'saved'), '\uFEFFhunter2\r\n');
+writeFileSync(
+  join(directory, 'own.cjs'),
+  `exports.source = (settings) => ({ settings, read() {} });
+   exports.careless = (settings) => { throw new Error(JSON.stringify(settings)); };`,
+);
+const HEAD = 'name: shop\nsource:\n  kind: ./own.cjs#source\n';
+const CLEAN = `${HEAD}  table: Größe\n  list:\n    - a\ntopic: orders\n`;
+
+function load(content: string | Buffer, options = {}) {
+  const file = join(directory, 'pipeline.yaml');
+  writeFileSync(file, content);
+  return loadPipelines(file, {
+    environment: { DB_PASSWORD: 'hunter2', ODD: 'a: b\n#${X}' },
+    ...options,
+  });
+}
+
+test.each(
+  Object.entries({
+    'with a byte order mark and CRLF': `\uFEFF${CLEAN.replaceAll('\n', '\r\n')}`,
+    'with CR': CLEAN.replaceAll('\n', '\r'),
+    'as UTF-16': Buffer.from(`\uFEFF${CLEAN}`, 'utf16le'),
+    'with spaces at the ends of lines': CLEAN.replaceAll('\n', ' \t\n\n'),
+    'with empty documents': `# shop\n---\n${CLEAN}---\n# later\n`,
+  }),
+)('a file that was saved %s is the same pipeline', async (_, content) => {
+  expect(await load(content)).toMatchObject([
+    { id: 'shop', topic: 'orders', connector: { settings: { table: 'Größe', list: ['a'] } } },
+  ]);
+});
+
+test.each([
+  ['', 'has no pipeline'],
+  [CLEAN.replaceAll('  ', '\t'), /line 3: Tabs/],
+  [Buffer.from(CLEAN, 'latin1'), 'line 4 is not UTF-8'],
+  [`${HEAD}topik: a`, 'did you mean "topic"'],
+  [`${HEAD}name: other`, /line 4: .*unique/],
+  [`${HEAD}---\n${HEAD}`, /line 5: .*its own name/],
+  [`${HEAD}sink: {}`, 'either "source" or "sink"'],
+  [`${HEAD}topic: \${TOPIC}`, 'TOPIC is not set'],
+  [`${HEAD}transform: ./own.cjs#other`, 'no function as "other"'],
+  ['name: a\nsource: { kind: mysql }', 'use files, postgres, mongodb'],
+])('mistake %# is explained', (content, message) => expect(load(content)).rejects.toThrow(message));
+
+test('variables and files fill values, and cannot change the structure', async () => {
+  const [{ connector }] = await load(
+    HEAD + '  a: ${ODD}\n  b: ${NONE:-x:-y}\n  c: $${ODD}\n  d: ${file:saved}',
+  );
+  expect(connector.settings).toEqual({ a: 'a: b\n#${X}', b: 'x:-y', c: '${ODD}', d: 'hunter2' });
+});
+
+test.each([
+  '  password: hunter2',
+  '  login: ${DB_PASSWORD}',
+  '  login: ${file:saved}',
+  '  url: postgres://me:hunter2@localhost/shop',
+  '  url: https://localhost/?a=1&api_key=hunter2',
+  '  headers: { Authorization: Bearer hunter2 }',
+  '  credentials: { value: hunter2 }',
+  `  password: 'hunter2"'`,
+  ...['*', '!', '!a!', '|', '"', '@', '] '].map((mark) => `  password: ${mark}hunter2`),
+  'password:hunter2: x',
+])('no error shows the secret of %j', async (line) => {
+  const { message } = await load(HEAD.replace('#source', '#careless') + line).catch(
+    (error) => error,
+  );
+  expect(message).toMatch(/\*\*\*|single quotes|a colon and a space/);
+  expect(message).not.toContain('hunter2');
+});
+
+test('logs and the status have no secrets', async () => {
+  const lines = [];
+  const [{ logger }] = await load(`${HEAD}  url: db://me:hunter%32@localhost`, {
+    logger: { warn: (...line) => lines.push(line) },
+  });
+  logger.warn('hunter2', { error: new Error('hunter%32'), nested: { text: 'hunter2' } });
+  expect(lines).toEqual([['***', { pipeline: 'shop', error: '***', nested: '{"text":"***"}' }]]);
+  expect(logger.lastProblem.message).toBe('***; error: ***; nested: {"text":"***"}');
+});
