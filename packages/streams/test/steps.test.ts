@@ -1,17 +1,9 @@
 import { setImmediate } from 'node:timers/promises';
 import { serializers } from '@relevo/client';
-import { hopping, session, streams, testDriver, tumbling, within } from '@relevo/streams';
+import { hopping, session, streams, tumbling, within } from '@relevo/streams';
 import { describe, expect, test } from 'vitest';
+import { drive, numbers, values } from './drive.ts';
 
-const drive = (build, options = {}, driverOptions: object = { seed: 1 }) =>
-  testDriver(() => {
-    const app = streams({ id: 'app', ...options });
-    build(app);
-    return app;
-  }, driverOptions);
-const values = (driver, topic = 'out') => driver.read(topic).map(({ value }) => value);
-const numbers = (length: number, keys = 1) =>
-  Array.from({ length }, (_, value) => ({ key: `k${value % keys}`, value, timestamp: value }));
 const turns = async (count: number) => {
   for (let turn = 0; turn < count; turn++) await setImmediate();
 };
@@ -223,22 +215,12 @@ test.each([
   ],
   [/did you mean "grace"/, () => tumbling('1m', { grase: '1s' })],
   [/every must be a duration/, () => hopping('1m', { every: '2m' })],
-  [/no steps/, () => undefined],
 ])('a mistake is found at the start: %s', (message, build) => {
   expect(() => drive(build, {}, { partitions: { a: 2, b: 3 } })).toThrow(message);
 });
 
-test('a seed finds state in a variable', async () => {
-  const driver = drive((app) => {
-    let sum = 0;
-    app
-      .stream('in')
-      .map((value) => (sum += value))
-      .to('out');
-  });
-  await expect(driver.send('in', numbers(50))).rejects.toThrow(
-    /seed 1, topic "out" got .* state in variables/,
-  );
+test('an application needs steps', () => {
+  expect(() => drive(() => undefined)).toThrow(/no steps/);
 });
 
 test('the graph shows names as text', () => {

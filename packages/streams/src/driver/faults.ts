@@ -27,18 +27,18 @@ export class Faults {
     rebalances: 0,
     lostStateDirectories: 0,
   };
-  readonly #seed: number;
+  readonly seed: number;
   #draws = 0;
   #total = 0;
 
   constructor(seed: number) {
-    this.#seed = seed;
+    this.seed = seed;
   }
 
   /** From 0, below `count`. */
   below(count: number): number {
     return (
-      createHash('sha256').update(`${this.#seed}/${this.#draws++}`).digest().readUInt32BE() % count
+      createHash('sha256').update(`${this.seed}/${this.#draws++}`).digest().readUInt32BE() % count
     );
   }
 

@@ -16,13 +16,14 @@ import { Plan } from '../topology/plan.ts';
 import { checkedTime, jsonOf, keyText } from '../values.ts';
 import { Faults } from './faults.ts';
 import type { FaultCounts } from './faults.ts';
+import { FaultyRun } from './faulty-run.ts';
 import type { LoggedRecord } from './memory-topics.ts';
 import { Simulation } from './simulation.ts';
 
 export interface TestDriverOptions {
   /** Of all input topics, or by topic. Default: 1. */
   readonly partitions?: number | Readonly<Record<string, number>>;
-  /** Also runs the topology with faults, and compares the outputs. */
+  /** Also runs the topology with faults, and compares the outputs and the stores. */
   readonly seed?: number;
   /** Where the clock starts. Default: the year 2100, so that no real timestamp is ahead of it. */
   readonly now?: number | Date;
@@ -58,18 +59,21 @@ export class TestDriver {
   readonly store: OpenStore;
   /** Those of the run with a seed, so far. */
   readonly faults: Readonly<FaultCounts>;
-  readonly #seed: number | undefined;
   readonly #clean: Simulation;
-  readonly #faulty: Simulation | undefined;
+  readonly #faulty: FaultyRun | undefined;
   readonly #calls = new Semaphore(1);
-  /** For each output topic: how many records were compared, and read. */
-  readonly #outputs = new Map<string, { compared: number; read: number }>();
+  /** For each output topic: how many records were read. */
+  readonly #outputs = new Map<string, { read: number }>();
 
   constructor(app: StreamsApp | (() => StreamsApp), options: TestDriverOptions) {
     checkNames('test driver', options, { partitions: true, seed: true, now: true });
     const { partitions = 1, seed, now = Date.UTC(2100, 0) } = options;
     const newPlan = (): Plan => {
       const graph = StreamsApp.graphOf(typeof app === 'function' ? app() : app);
+      const inputs = inputTopicsOf(graph.steps);
+      const unknown = Object.keys(partitions).find((topic) => !inputs.includes(topic));
+      if (unknown !== undefined)
+        throw unknownName('the application does not read', unknown, inputs);
       const countOf = (topic: string): number =>
         wholeWithin(
           'partitions',
@@ -77,18 +81,15 @@ export class TestDriver {
           1,
           PARTITIONS_MAX,
         );
-      return new Plan(graph, (topic) =>
-        inputTopicsOf(graph.steps).includes(topic) ? countOf(topic) : undefined,
-      );
+      return new Plan(graph, (topic) => (inputs.includes(topic) ? countOf(topic) : undefined));
     };
     const faults = new Faults(wholeWithin('seed', seed ?? 0, 0, Number.MAX_SAFE_INTEGER));
     this.faults = faults.counts;
-    this.#seed = seed;
     this.#clean = new Simulation(newPlan, checkedTime('now', now));
-    this.#faulty = seed === undefined ? undefined : new Simulation(newPlan, this.now, faults);
+    this.#faulty = seed === undefined ? undefined : new FaultyRun(this.#clean, newPlan, faults);
     this.store = storesOf(this.#clean.plan.graph, async () => this.#clean);
     for (const [topic, { role }] of this.#clean.plan.topics)
-      if (role === 'output') this.#outputs.set(topic, { compared: 0, read: 0 });
+      if (role === 'output') this.#outputs.set(topic, { read: 0 });
   }
 
   /** The virtual clock, ms since 1970. */
@@ -96,7 +97,7 @@ export class TestDriver {
     return this.#clean.wallMs();
   }
 
-  /** Writes the records, and processes them. Rejects as `app.run` would, or if the run with faults has another output. */
+  /** Writes the records, and processes them. Rejects as `app.run` would, or if the run with faults differs. */
   send(topic: string, records: TestInput | readonly TestInput[]): Promise<void> {
     return this.#calls.run(() => {
       const { steps } = this.#clean.plan.graph;
@@ -106,7 +107,7 @@ export class TestDriver {
       for (const record of [records]
         .flat()
         .map((input) => this.#prepare(topic, input, source.options))) {
-        for (const simulation of [this.#clean, this.#faulty])
+        for (const simulation of [this.#clean, this.#faulty?.simulation])
           simulation?.topic(topic).append(record);
       }
       return this.#run(0);
@@ -166,21 +167,7 @@ export class TestDriver {
 
   async #run(elapsedMs: number): Promise<void> {
     await this.#clean.run(elapsedMs);
-    if (this.#faulty === undefined) return;
-    await this.#faulty.run(elapsedMs);
-    for (const [topic, output] of this.#outputs) {
-      const expected = this.#clean.topic(topic).records.slice(output.compared);
-      const actual = this.#faulty.topic(topic).records.slice(output.compared);
-      const missing = firstNotIn(expected, actual);
-      const extra = firstNotIn(actual, expected);
-      if (missing ?? extra) {
-        throw new Error(
-          `with the faults of seed ${this.#seed}, topic "${topic}" got ${shown(extra)} in place of ${shown(missing)}; ` +
-            'look for state in variables, for changes to the values that a step gets, and for uses of the real clock or of random numbers',
-        );
-      }
-      output.compared += expected.length;
-    }
+    await this.#faulty?.run(elapsedMs);
   }
 }
 
@@ -211,23 +198,4 @@ function parsed(text: string): unknown {
   } catch {
     return text;
   }
-}
-
-const shown = (record: LoggedRecord | undefined): string =>
-  record ? JSON.stringify(outputOf(record)).slice(0, 500) : 'no record';
-
-/** The order is not compared: steps that write to the same topic can overtake each other. */
-function firstNotIn(
-  records: readonly LoggedRecord[],
-  others: readonly LoggedRecord[],
-): LoggedRecord | undefined {
-  const textOf = ({ key, value, timestamp }: LoggedRecord): string =>
-    `${timestamp} ${key?.toString('base64')} ${value?.toString('base64')}`;
-  const counts = new Map<string, number>();
-  for (const text of others.map(textOf)) counts.set(text, (counts.get(text) ?? 0) + 1);
-  return records.find((record) => {
-    const left = counts.get(textOf(record)) ?? 0;
-    counts.set(textOf(record), left - 1);
-    return left === 0;
-  });
 }
