@@ -10,7 +10,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
 const PATIENCE = { timeout: 60_000 };
 const MINUTE = 60_000;
-const START = Date.parse('2024-03-01T10:00:00Z');
+/** Recent, because retention deletes old records. */
+const START = (Math.floor(Date.now() / MINUTE) - 100) * MINUTE;
 
 let cluster: TestCluster;
 let relevo: Relevo;
