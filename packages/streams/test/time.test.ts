@@ -54,6 +54,12 @@ describe.each([1, 2, 3])('with the faults of seed %i', (seed) => {
     expect(driver.read('late')).toHaveLength(1);
   });
 
+  test('a partition keeps its time through restarts', async () => {
+    const driver = testDriver(views(), { partitions: 2, seed });
+    await driver.send('clicks', clicks(0, 2 * MINUTE, ...Array(60).keys()));
+    expect(driver.read('late')).toHaveLength(60);
+  });
+
   test('waiting on an empty topic does not make old records late', async () => {
     const driver = testDriver(views(), { partitions: 2, seed });
     await driver.advance('1h');
