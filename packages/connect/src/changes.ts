@@ -16,7 +16,8 @@ export function rowOf({ value }: SinkRecord): Record<string, unknown> | null {
   if (!isObject(fields['source']) || !('after' in fields) || typeof fields['op'] !== 'string')
     return fields;
   const { op, after } = fields;
-  if (op === 'd') return null;
+  // `deleted`: MongoDB no longer had the document of an update.
+  if (op === 'd' || fields['source']['deleted'] === true) return null;
   if (op === 't')
     throw new RefusedError('the source table was truncated; empty the target by hand');
   // For MongoDB, it is JSON in a string.

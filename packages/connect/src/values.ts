@@ -11,8 +11,8 @@ export const bufferOf = (data: Uint8Array | string): Buffer =>
     ? Buffer.from(data)
     : Buffer.from(data.buffer, data.byteOffset, data.length);
 
-/** What may be a number that `JSON.parse` changes: many digits, an exponent, or a zero at the end of a fraction. */
-const INEXACT = /(?:^|[:,[])\s*-?(?:[\d.]{16}|[\d.]+[eE]|\d+\.\d*0\b)/;
+/** What may be a number that `JSON.parse` changes: many digits, an exponent, a zero at the end of a fraction, or many at its start. */
+const INEXACT = /(?:^|[:,[])\s*-?(?:[\d.]{16}|[\d.]+[eE]|\d+\.\d*0\b|0\.0{6})/;
 
 /** A number that would lose digits becomes a `bigint` if it is whole, else a `LosslessNumber`. Throws a SyntaxError. */
 export function parseJson(text: string): unknown {

@@ -185,6 +185,6 @@ const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
 
 function explained(error: RelevoError, { id }: Pipeline): Error {
   if (error.code !== 'OFFSET_OUT_OF_RANGE') return error;
-  const advice = `To go on with the oldest records that are left, run "relevo connect reset" for ${id}`;
+  const advice = `"relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again`;
   return new FatalError(`records that it needs are gone (${error.message}). ${advice}`);
 }
