@@ -45,7 +45,7 @@ export function postgresStage() {
     connectorOf,
     urlOf: (user) => server.url.replace('postgres@', `${user}@`),
     sql: (text, ...values) => server.query(text, values),
-    async connect() {
+    connect: async () => {
       const client = await server.connect();
       onTestFinished(() => client.end());
       return client;
@@ -64,12 +64,12 @@ export function postgresStage() {
     verify: async (document) => verifyPipeline(stage.relevo, await stage.pipeline(document)),
 
     /** Opens a sink's partition, without a worker. `write` takes values. */
-    async writer(document, partition = 0) {
+    writer: async (document) => {
       const connector = await connectorOf(document);
       const writer = await connector.open({
         topic: 't',
         topicId: 'id',
-        partition,
+        partition: 0,
         offset: 0,
         signal: signalOfTest(),
       });
@@ -82,7 +82,7 @@ export function postgresStage() {
     },
 
     /** Reads a source without a worker, so that the test decides what is committed. It goes on after `earlier`, which stays connected. */
-    async reader(document, earlier?) {
+    reader: async (document, earlier?) => {
       const positions = new Map(earlier?.positions);
       const records = [...(earlier?.records ?? [])];
       const batches = (await connectorOf(document)).read(positions, signalOfTest());

@@ -214,6 +214,10 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
       await sql('INSERT INTO part VALUES (5)');
       expect((await second.upTo(5)).ops()).toEqual(['r1', 'r2', 'r3', 'c4', 'c5']);
       expect(second.records[4].topic).toBe('early.public.late');
+      const withoutLate = await follow(source('early'), second);
+      await sql('INSERT INTO late VALUES (6); INSERT INTO early VALUES (7)');
+      const again = await follow(source('early', { tables: 'late' }), await withoutLate.upTo(7));
+      expect(again.ops().slice(5)).toEqual(['c7', 'r2', 'r5', 'r6']);
     });
 
     test.each([

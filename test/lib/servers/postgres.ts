@@ -95,7 +95,7 @@ export async function startPostgres(
     /** On a new connection. Returns the rows of the last statement. */
     async query(text: string, values: unknown[] = []) {
       const client = await server.connect();
-      const results = await client.query(text, values).finally(() => client.end());
+      const results = await client.query(text, values).finally(() => void client.end());
       return [results].flat().at(-1)?.rows ?? [];
     },
     /** Kills all its processes with SIGKILL, and starts it again. */

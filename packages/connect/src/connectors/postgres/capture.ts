@@ -70,8 +70,13 @@ export class Capture {
 
   async *run(): AsyncIterable<Batch> {
     const { slot: name, tables, timeout } = this.#options;
-    const { session, replication } = this.#deps;
-    yield* this.#claim();
+    const { session, replication, logger } = this.#deps;
+    if (!this.#positions.has(LOG)) yield* this.#claim();
+    for (const table of this.#positions.keys()) {
+      if (table === LOG || tables.some(({ sql }) => sql === table)) continue;
+      logger.warn('a table is no longer read', { table });
+      yield this.#store({ [table]: null });
+    }
     await evict(session, name);
     await replication.query(
       `SET application_name = '${name}'; SET wal_sender_timeout = ${timeout}; SET idle_in_transaction_session_timeout = 0`,
@@ -86,26 +91,17 @@ export class Capture {
     yield* this.#follow();
   }
 
-  /** The commit shows that this worker is not a replaced one, and marks the slot's name as this pipeline's. */
+  /** The position is committed before the slot exists, so a slot without a position is someone else's. */
   async *#claim(): AsyncIterable<Batch> {
-    const { slot, tables } = this.#options;
-    const { session, logger, signal } = this.#deps;
-    const log = this.#positions.get(LOG);
-    if (log === undefined && (await describeSlot(session, slot)))
+    const { slot } = this.#options;
+    const { session, signal } = this.#deps;
+    if (await describeSlot(session, slot))
       throw new FatalError(
         `the slot ${slot} exists, but this pipeline has not created it; choose another name with "slot", or drop it with "relevo connect reset"`,
       );
-    const removed = [...this.#positions.keys()].filter(
-      (name) => name !== LOG && !tables.some(({ sql }) => sql === name),
-    );
-    for (const table of removed) logger.warn('a table is no longer read', { table });
     const claimed = deferred<void>();
     const stopListening = onAbort(signal, () => claimed.resolve());
-    const positions = {
-      ...Object.fromEntries(removed.map((name) => [name, null])),
-      [LOG]: log ?? { lsn: NO_LSN },
-    };
-    yield { ...this.#store(positions), committed: () => claimed.resolve() };
+    yield { ...this.#store({ [LOG]: { lsn: NO_LSN } }), committed: () => claimed.resolve() };
     await claimed.promise.finally(stopListening);
     signal.throwIfAborted();
   }

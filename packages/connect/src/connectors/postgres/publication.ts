@@ -68,9 +68,11 @@ export async function publish(
   // Older servers miss the changes of a table that is added while a transaction writes to it.
   const lock =
     entries && end === 'COMMIT'
-      ? `SET LOCAL lock_timeout = '1s'; LOCK ${added} IN SHARE MODE;`
+      ? `SET LOCAL lock_timeout = '500ms'; LOCK ${added} IN SHARE MODE;`
       : '';
   await session.query(`BEGIN; ${statement}; ${lock} ${end}`).catch((error: unknown) => {
+    if (stateOf(error) === STATE.lockNotAvailable)
+      throw new Error(`the tables are added when no long transaction writes to them: ${added}`);
     if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
     throw new FatalError(
       `this user may not publish the tables; let an administrator run: ${statement}`,

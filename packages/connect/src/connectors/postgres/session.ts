@@ -37,6 +37,7 @@ export const STATE = {
   undefinedColumn: '42703',
   invalidColumnReference: '42P10',
   objectInUse: '55006',
+  lockNotAvailable: '55P03',
 } as const;
 
 /** The SQLSTATE of an error from the server. Empty for others. */
