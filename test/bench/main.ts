@@ -23,6 +23,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['moves', () => import('./moves.ts')],
   ['security', () => import('./security.ts')],
   ['http', () => import('./http.ts')],
+  ['connectors', () => import('./connectors/connectors.ts')],
   ['testing', () => import('./testing.ts')],
 ]);
 
