@@ -1,5 +1,79 @@
-export const TEMPLATE = '';
+/** Cassandra as a sink: its settings, and its client. */
+import { z } from 'zod';
+import { rowOf } from '../../changes.ts';
+import type { ConnectorFactory, Sink } from '../../connector.ts';
+import { driver } from '../../drivers.ts';
+import { checked, duration, flag, oneOrMore } from '../../pipeline/settings.ts';
+import { TLS } from '../tls.ts';
+import type { Change } from './statements.ts';
+import { Table } from './table.ts';
 
-export function create(): never {
-  throw new Error('PLACEHOLDER');
-}
+export const TEMPLATE = `# Upserts rows in a Cassandra table by its primary key. Tombstones delete.
+name: orders-to-cassandra
+topics: [orders]
+sink:
+  kind: cassandra
+  hosts: ['\${CASSANDRA_HOST}'] # HOST or HOST:PORT
+  datacenter: datacenter1
+  keyspace: shop
+  table: orders # it must exist
+  # username: relevo
+  # password: \${CASSANDRA_PASSWORD}
+  # tls: true
+# For rows that Cassandra refuses. Default: stop.
+# onError: { deadLetterTopic: orders-refused }
+`;
+
+const name = z.string().regex(/^\w+$/, 'use letters, digits and "_"');
+const SETTINGS = z
+  .strictObject({
+    hosts: oneOrMore(z.string().regex(/^[\w.:[\]-]+$/, 'use HOST or HOST:PORT, or a list of them')),
+    datacenter: z.string().default('datacenter1'),
+    keyspace: name,
+    table: name,
+    unknownFields: z.enum(['refuse', 'ignore']).default('refuse'),
+    username: z.string().optional(),
+    password: z.string().optional(),
+    consistency: z.enum(['localQuorum', 'quorum', 'eachQuorum', 'all']).default('localQuorum'),
+    timeout: duration.default(30_000),
+    tls: z
+      .union([flag, TLS], 'use true, or { ca, cert, key, servername } with PEM text')
+      .default(false),
+  })
+  .refine(({ username, password }) => !username === !password, 'set both username and password');
+
+/** The driver's own waits grow to ten minutes. */
+const RECONNECT_MS = 1_000;
+
+export const create: ConnectorFactory<Sink<Change>> = (given, context) => {
+  const settings = checked(SETTINGS, given);
+  const { username, password, consistency, timeout, tls } = settings;
+  const { Client, policies, types } = driver('cassandra-driver', context);
+  const client = new Client({
+    contactPoints: settings.hosts,
+    localDataCenter: settings.datacenter,
+    ...(username && password && { credentials: { username, password } }),
+    // By default, the driver accepts any certificate.
+    ...(tls && { sslOptions: { ...(tls !== true && tls), rejectUnauthorized: true } }),
+    socketOptions: { connectTimeout: timeout, readTimeout: timeout },
+    policies: {
+      reconnection: new policies.reconnection.ConstantReconnectionPolicy(RECONNECT_MS),
+      // A repeat needs a new timestamp.
+      retry: new policies.retry.FallthroughRetryPolicy(),
+    },
+    queryOptions: {
+      prepare: true,
+      consistency: types.consistencies[consistency],
+      serialConsistency:
+        types.consistencies[consistency === 'localQuorum' ? 'localSerial' : 'serial'],
+    },
+  });
+  const table = new Table(client, { ...settings, pipeline: context.name });
+  return {
+    convert: (record) => ({ record, row: rowOf(record) }),
+    open: (partition) => table.open(partition).catch(table.explain),
+    check: () => table.check().catch(table.explain),
+    reset: () => table.reset().catch(table.explain),
+    close: () => client.shutdown(),
+  };
+};

@@ -1,5 +1,100 @@
-export const TEMPLATE = '';
+/** Sends records to a URL. A partition has one request under way at a time, which keeps its order. */
+import { createHash } from 'node:crypto';
+import { z } from 'zod';
+import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
+import { checked, count, duration } from '../../pipeline/settings.ts';
+import { bufferOf, decode, jsonOf } from '../../values.ts';
+import { TLS } from '../tls.ts';
+import { Endpoint } from './endpoint.ts';
+import type { Message } from './endpoint.ts';
 
-export function create(): never {
-  throw new Error('PLACEHOLDER');
+export const TEMPLATE = `# Sends each record to a URL: at least once, with an Idempotency-Key.
+name: orders-to-http
+topics: [orders]
+sink:
+  kind: http
+  url: \${HTTP_URL}
+  # headers:
+  #   Authorization: Bearer \${HTTP_TOKEN}
+  # batch: 500 # up to so many records in a request, as a JSON array
+  # timeout: 30s
+# After the status 400, 413, 422 or 431. Default: stop.
+# onError: { deadLetterTopic: orders-refused }
+`;
+
+const SETTINGS = z.strictObject({
+  url: z.url({ protocol: /^https?$/, error: 'use a URL that begins with https:// or http://' }),
+  method: z.enum(['POST', 'PUT', 'PATCH']).default('POST'),
+  headers: z
+    .record(
+      z
+        .string()
+        .regex(/^(?!(content-length|transfer-encoding|idempotency-key)$)[\w!#$%&'*+.^`|~-]+$/i),
+      z.string('put it in quotes').regex(/^[\t -~]*$/, 'use one line of ASCII'),
+      'use "Name: value", without Content-Length, Transfer-Encoding and Idempotency-Key',
+    )
+    .default({}),
+  batch: count.optional(),
+  timeout: duration.default(30_000),
+  tls: TLS.optional(),
+});
+
+export const create: ConnectorFactory<Sink<SinkRecord>> = (given, { name }) => {
+  const { batch, ...settings } = checked(SETTINGS, given);
+  const endpoint = new Endpoint(settings);
+  return {
+    batchRecords: batch ?? 1,
+    convert: (record) => record,
+    open: ({ topicId, partition, signal }) => ({
+      async write(records) {
+        const prefix = `${name}:${topicId}:${partition}:`;
+        if (batch === undefined)
+          for (const record of records) await endpoint.send(single(record, prefix), signal);
+        else if (records.length > 0) await endpoint.send(several(records, prefix), signal);
+      },
+    }),
+    check: async (signal) => [await endpoint.check(signal)],
+    close: () => Promise.resolve(endpoint.close()),
+  };
+};
+
+function single(record: SinkRecord, idPrefix: string): Message {
+  const { topic, partition, offset, timestamp, key, value } = record;
+  return {
+    body: value ?? '',
+    headers: {
+      'idempotency-key': `${idPrefix}${offset}`,
+      'relevo-topic': topic,
+      'relevo-partition': partition,
+      'relevo-offset': offset,
+      'relevo-timestamp': timestamp,
+      ...(key !== null && { 'relevo-key': percentEncoded(key) }),
+      ...(value === null && { 'relevo-tombstone': 'true' }),
+    },
+  };
 }
+
+function several(records: readonly SinkRecord[], idPrefix: string): Message {
+  const items = records.map(({ topic, partition, offset, timestamp, key, value }) => ({
+    id: `${idPrefix}${offset}`,
+    topic,
+    partition,
+    offset,
+    timestamp,
+    ...field('key', key),
+    ...field('value', value),
+  }));
+  // A repeat may be cut elsewhere. With the same key, the receiver would drop the records that it has gained.
+  const hash = createHash('sha256').update(items.map(({ id }) => id).join());
+  return { body: jsonOf(items), headers: { 'idempotency-key': hash.digest('hex') } };
+}
+
+function field(name: string, bytes: Uint8Array | null): Record<string, unknown> {
+  const value = decode(bytes);
+  return { [value instanceof Uint8Array ? `${name}Base64` : name]: value };
+}
+
+const percentEncoded = (bytes: Uint8Array): string =>
+  bufferOf(bytes)
+    .toString('latin1')
+    .replace(/[^\w.~-]/g, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);

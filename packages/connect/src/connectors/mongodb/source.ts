@@ -1,5 +1,61 @@
-export const TEMPLATE = '';
+/** MongoDB as a source. Each call has its own client, because closing that is what interrupts the driver. */
+import { onAbort } from '@relevo/client/waiting';
+import { z } from 'zod';
+import type { ConnectorFactory, Source } from '../../connector.ts';
+import { driver } from '../../drivers.ts';
+import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
+import { Capture } from './capture.ts';
+import type { Position } from './capture.ts';
+import { CONNECTION, Connection, collectionName } from './connection.ts';
 
-export function create(): never {
-  throw new Error('PLACEHOLDER');
+export const TEMPLATE = `# Copies MongoDB collections, and then follows their changes.
+# Each collection gets a topic: NAME.DATABASE.COLLECTION.
+name: mongodb
+source:
+  kind: mongodb
+  url: \${MONGODB_URL} # mongodb://USER:PASSWORD@HOST:27017, a replica set
+  database: shop
+  collections: [orders]
+  # copy: false # only the changes from now on
+  # images: true # each document as it was just before and after its change
+`;
+
+const SETTINGS = z.strictObject({
+  ...CONNECTION,
+  collections: oneOrMore(collectionName),
+  copy: flag.default(true),
+  images: flag.default(false),
+});
+
+export const create: ConnectorFactory<Source<Position>> = (given, context) => {
+  const settings = { ...checked(SETTINGS, given), name: context.name };
+  const mongodb = driver('mongodb', context);
+  async function* connected<Item>(
+    signal: AbortSignal,
+    work: (capture: Capture, reached: string) => AsyncIterable<Item>,
+  ): AsyncIterable<Item> {
+    signal.throwIfAborted();
+    const connection = new Connection(mongodb, settings, 'read');
+    const close = (): Promise<void> => connection.client.close().catch(() => undefined);
+    const stopListening = onAbort(signal, () => void close());
+    try {
+      yield* work(new Capture(connection, settings, signal), await connection.connect());
+    } catch (error) {
+      connection.explain(error);
+    } finally {
+      stopListening();
+      await close();
+    }
+  }
+  return {
+    read: (positions, signal) => connected(signal, (capture) => capture.read(positions)),
+    check: (signal) => all(connected(signal, (capture, reached) => capture.check(reached))),
+    sample: (count, signal) => all(connected(signal, (capture) => capture.sample(count))),
+  };
+};
+
+async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
+  const list: Item[] = [];
+  for await (const item of items) list.push(item);
+  return list;
 }

@@ -1,0 +1,159 @@
+/**
+ * Records as CQL. All that comes from a record is bound as JSON, which Cassandra checks against the column's type. Numbers go
+ * as strings, because it would read them as doubles.
+ */
+import { Buffer } from 'node:buffer';
+import type { metadata } from 'cassandra-driver';
+import { keyOf } from '../../changes.ts';
+import type { SinkRecord } from '../../connector.ts';
+import { RefusedError } from '../../errors.ts';
+import { bufferOf, decode, encode, isObject, jsonOf } from '../../values.ts';
+
+export interface Change {
+  readonly record: SinkRecord;
+  /** `null`: a deletion. */
+  readonly row: Record<string, unknown> | null;
+}
+
+export type Statement = (timestamp: number) => [cql: string, values: unknown[]];
+
+interface Type {
+  readonly code: number;
+  readonly info: unknown;
+}
+
+interface Column {
+  readonly name: string;
+  readonly type: Type;
+}
+
+/** Of the native protocol. */
+const TYPE = {
+  custom: 0,
+  blob: 3,
+  timestamp: 11,
+  date: 17,
+  list: 32,
+  map: 33,
+  set: 34,
+  udt: 48,
+  tuple: 49,
+};
+const HEX = /^\\x((?:[\da-f]{2})*)$/i;
+const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d{1,3})(\d*))?(Z|[+-][\d:]+)?$/;
+/** Cassandra's number for 1970-01-01. */
+const EPOCH_DAY = 2 ** 31;
+
+export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+
+export const insertInto = (table: string): string =>
+  `INSERT INTO ${table} JSON ? DEFAULT UNSET USING TIMESTAMP ?`;
+
+/** `table`: its name in CQL. Throws a RefusedError. */
+export function statementsOf(
+  table: string,
+  { columns, partitionKeys, clusteringKeys }: metadata.TableMetadata,
+  changes: readonly Change[],
+  unknownFields: 'refuse' | 'ignore',
+): Statement[] {
+  const keys: Column[] = [...partitionKeys, ...clusteringKeys];
+  const where = keys.map(({ name }) => `${quoted(name)} = fromJson(?)`).join(' AND ');
+  const [insert, remove] = [
+    insertInto(table),
+    `DELETE FROM ${table} USING TIMESTAMP ? WHERE ${where}`,
+  ];
+  return changes.map(({ record, row }): Statement => {
+    const fields = row && renamed(row, columns);
+    const key = keyValues(record, fields, keys);
+    if (fields === null) {
+      const values = keys.map(({ name, type }, at) => JSON.stringify(valueOf(key[at], type, name)));
+      return (timestamp) => [remove, [timestamp, ...values]];
+    }
+    const whole = { ...fields, ...Object.fromEntries(keys.map(({ name }, at) => [name, key[at]])) };
+    if (unknownFields === 'ignore')
+      for (const name of Object.keys(whole))
+        if (!columns.some((each) => each.name === name)) delete whole[name];
+    const json = JSON.stringify(fieldsOf(whole, columns));
+    return (timestamp) => [insert, [json, timestamp]];
+  });
+}
+
+function keyValues(record: SinkRecord, fields: Change['row'], keys: readonly Column[]): unknown[] {
+  const key = decode(record.key);
+  const names = keys.map(({ name }) => name);
+  if (isObject(key)) return keyOf({ ...record, key: encode(renamed(key, keys)) }, fields, names);
+  // Bytes that happen to be text are not base64.
+  const isBlob = keys.length === 1 && keys[0]?.type.code === TYPE.blob;
+  const base64 = isBlob && record.key && encode(bufferOf(record.key).toString('base64'));
+  return keyOf(base64 ? { ...record, key: base64 } : record, fields, names);
+}
+
+/** CQL has made the column `userid` of an unquoted `userId`. */
+const renamed = (
+  fields: Record<string, unknown>,
+  columns: readonly Column[],
+): Record<string, unknown> =>
+  Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => {
+      const lower = name.toLowerCase();
+      const stays = Object.hasOwn(fields, lower) || columns.some((each) => each.name === name);
+      return [stays ? name : lower, value];
+    }),
+  );
+
+const fieldsOf = (fields: Record<string, unknown>, columns: readonly Column[]): object =>
+  Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => {
+      const column = columns.find((each) => each.name === name);
+      if (column !== undefined) return [`"${name}"`, valueOf(value, column.type, name)];
+      throw new RefusedError(
+        `there is no column ${JSON.stringify(name)}; add it, or drop the field with a transform`,
+      );
+    }),
+  );
+
+function valueOf(value: unknown, { code, info }: Type, name: string): unknown {
+  if (value === null) return null;
+  if (code === TYPE.blob) return `0x${hexOf(value, name)}`;
+  if (value instanceof Uint8Array)
+    throw new RefusedError(`its key is binary, but "${name}" is no blob`);
+  if (code === TYPE.timestamp && typeof value === 'string') return timestampOf(value, name);
+  if (code === TYPE.date && typeof value === 'number') return String(EPOCH_DAY + value);
+  const inner = (item: unknown, at: number): unknown =>
+    valueOf(item, ([info].flat() as Type[])[at] ?? { code: TYPE.custom, info: null }, name);
+  if (Array.isArray(value)) {
+    if (code === TYPE.tuple) return value.map(inner);
+    if (code === TYPE.list || code === TYPE.set) return value.map((item) => inner(item, 0));
+  } else if (isObject(value) && code === TYPE.map) {
+    return Object.fromEntries(
+      Object.entries(value).map(([key, item]) => [String(inner(key, 0)), inner(item, 1)]),
+    );
+  } else if (isObject(value) && code === TYPE.udt) {
+    const { fields } = info as { fields: Column[] };
+    return fieldsOf(renamed(value, fields), fields);
+  }
+  return typeof value === 'string' ? value : jsonOf(value);
+}
+
+function hexOf(value: unknown, name: string): string {
+  if (typeof value === 'string') {
+    const bytes = Buffer.from(value, 'base64');
+    const hex = bytes.toString('base64') === value ? bytes.toString('hex') : HEX.exec(value)?.[1];
+    if (hex !== undefined) return hex;
+  }
+  throw new RefusedError(`"${name}" is a blob; use base64, or \\x and hexadecimal digits`);
+}
+
+/** Without a zone, Cassandra would take that of the node. */
+function timestampOf(text: string, name: string): string {
+  if (/^-?\d+$/.test(text)) return text;
+  const [, day, time, ms = '', finer = '', zone = 'Z'] =
+    TIME.exec(text) ?? TIME.exec(`${text} 00:00:00`) ?? [];
+  if (day === undefined || !new Date(day).toJSON()?.startsWith(day))
+    throw new RefusedError(`"${name}" is a timestamp; use 2026-01-31T12:00:00Z, or ms since 1970`);
+  if (Number(finer) > 0)
+    throw new RefusedError(
+      `"${name}" holds only milliseconds; use a text column, or round the time with a transform`,
+    );
+  return `${day}T${time}.${ms.padEnd(3, '0')}${zone}`;
+}

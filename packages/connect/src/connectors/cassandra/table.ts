@@ -1,0 +1,169 @@
+/** Writes to one table. Rows go side by side, because their timestamps give the order: see `offsets.ts`. */
+import { messageOf } from '@relevo/base/errors';
+import type { Client, metadata } from 'cassandra-driver';
+import type { SinkPartition, SinkWriter } from '../../connector.ts';
+import { FatalError, RefusedError } from '../../errors.ts';
+import { OFFSETS, OFFSETS_COLUMNS, deleteOffsets, openOffset } from './offsets.ts';
+import { insertInto, quoted, statementsOf } from './statements.ts';
+import type { Change, Statement } from './statements.ts';
+
+interface Settings {
+  readonly pipeline: string;
+  readonly keyspace: string;
+  readonly table: string;
+  readonly unknownFields: 'refuse' | 'ignore';
+  readonly username?: string | undefined;
+}
+
+/** Of all partitions together. A connection takes 2,048. */
+const REQUESTS_MAX = 256;
+const COUNTER_TYPE: number = 5;
+const ERROR = { functionFailure: 0x1400, unauthorized: 0x2100, invalid: 0x2200 };
+/** A table that is missing or a disk that is full is "invalid" too, but not the record's fault. */
+const BAD_ROW =
+  /JSON (value|string)|^Key (may not|length)|^Invalid (null|empty)|oversized|too (large|long|big)|longer than/;
+
+export class Table {
+  readonly #client: Client;
+  readonly #settings: Settings;
+  readonly #name: string;
+  readonly #offsets: string;
+  #preparing: Promise<void> | undefined;
+  #writers = 0;
+
+  constructor(client: Client, settings: Settings) {
+    this.#client = client;
+    this.#settings = settings;
+    this.#name = `${quoted(settings.keyspace)}.${quoted(settings.table)}`;
+    this.#offsets = `${quoted(settings.keyspace)}.${OFFSETS}`;
+  }
+
+  async open(partition: SinkPartition): Promise<SinkWriter<Change>> {
+    await (this.#preparing ??= this.#prepare().finally(() => (this.#preparing = undefined)));
+    const stored = await openOffset(
+      this.#client,
+      this.#offsets,
+      this.#settings.pipeline,
+      partition,
+    );
+    const write = async (changes: readonly Change[], nextOffset: number): Promise<void> => {
+      const build = async (): Promise<Statement[]> =>
+        statementsOf(this.#name, await this.#schema(), changes, this.#settings.unknownFields);
+      // A column may have been added a moment ago.
+      const statements = await build().catch(() => this.#refresh().then(build));
+      if (statements.length > 0)
+        await this.#send(statements, await stored.reserve(statements.length), partition.signal);
+      await stored.moveTo(nextOffset);
+    };
+    this.#writers++;
+    return {
+      offset: stored.offset,
+      write: (changes, nextOffset) => write(changes, nextOffset).catch(this.explain),
+      close: () => Promise.resolve(void this.#writers--),
+    };
+  }
+
+  async check(): Promise<string[]> {
+    await this.#refresh();
+    const { partitionKeys, clusteringKeys } = await this.#schema();
+    // Cassandra checks the rights first, and then finds that a row has no key, or that the table exists.
+    const probe = (cql: string, ...values: unknown[]): Promise<unknown> =>
+      this.#client.execute(cql, values).catch((error: unknown) => {
+        if (codeOf(error) !== ERROR.invalid) throw error;
+      });
+    await probe(insertInto(this.#name), '{}', 0);
+    if (await this.#find(OFFSETS))
+      await probe(`INSERT INTO ${this.#offsets} JSON ? IF NOT EXISTS`, '{}');
+    else await probe(`CREATE TABLE IF NOT EXISTS ${this.#name} ${OFFSETS_COLUMNS}`);
+    const key = [...partitionKeys, ...clusteringKeys].map(({ name }) => name).join(', ');
+    return [
+      `may write ${this.#name}, whose key is (${key})`,
+      `may keep its offsets in ${this.#offsets}`,
+    ];
+  }
+
+  async reset(): Promise<void> {
+    await this.#refresh();
+    if (await this.#find(OFFSETS))
+      await deleteOffsets(this.#client, this.#offsets, this.#settings.pipeline);
+  }
+
+  /** Throws a FatalError if only the user can put it right. */
+  readonly explain = (error: unknown): never => {
+    const why = messageOf(error);
+    if (error instanceof RefusedError) throw error;
+    if (/password are incorrect|requires authentication/.test(why))
+      throw new FatalError('Cassandra refuses the login; check "username" and "password"');
+    if (/^(localDataCenter|Datacenter) /.test(why))
+      throw new FatalError(`${why}; set "datacenter"`);
+    // It also says "unauthorized" if too few nodes are up to look the rights up.
+    if (codeOf(error) !== ERROR.unauthorized || !why.includes(' has no ')) throw error;
+    const user = quoted(this.#settings.username ?? '');
+    const statements = [
+      `GRANT MODIFY ON ${this.#name} TO ${user}`,
+      this.#createOffsets,
+      ...['SELECT', 'MODIFY'].map((right) => `GRANT ${right} ON ${this.#offsets} TO ${user}`),
+    ];
+    throw new FatalError(`${why}; run: ${statements.join('; ')}`);
+  };
+
+  get #createOffsets(): string {
+    return `CREATE TABLE IF NOT EXISTS ${this.#offsets} ${OFFSETS_COLUMNS}`;
+  }
+
+  async #send(
+    statements: readonly Statement[],
+    firstTimestamp: number,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const queue = statements.entries();
+    const errors: unknown[] = [];
+    const lane = async (): Promise<void> => {
+      for (const [at, statement] of queue) {
+        if (errors.length > 0 || signal.aborted) return;
+        await this.#client
+          .execute(...statement(firstTimestamp + at))
+          .catch((error: unknown) => errors.push(error));
+      }
+    };
+    await Promise.all(
+      Array.from({ length: Math.ceil(REQUESTS_MAX / Math.max(1, this.#writers)) }, lane),
+    );
+    signal.throwIfAborted();
+    if (errors.length === 0) return;
+    const [code, why] = [codeOf(errors[0]), messageOf(errors[0])];
+    const isRefused =
+      code === ERROR.functionFailure || (code === ERROR.invalid && BAD_ROW.test(why));
+    throw isRefused ? new RefusedError(why) : errors[0];
+  }
+
+  async #prepare(): Promise<void> {
+    await this.#refresh();
+    await this.#schema();
+    if (!(await this.#find(OFFSETS))) await this.#client.execute(this.#createOffsets);
+  }
+
+  async #refresh(): Promise<void> {
+    await this.#client.connect();
+    await this.#client.metadata.refreshKeyspace(this.#settings.keyspace);
+  }
+
+  #find(table: string): Promise<metadata.TableMetadata | null> {
+    return this.#client.metadata.getTable(this.#settings.keyspace, table);
+  }
+
+  async #schema(): Promise<metadata.TableMetadata> {
+    const schema = await this.#find(this.#settings.table);
+    if (!schema)
+      throw new FatalError(
+        `there is no table ${this.#name}; create it, or check the case of "keyspace" and "table"`,
+      );
+    if (schema.columns.some(({ type }) => Number(type.code) === COUNTER_TYPE))
+      throw new FatalError(
+        `${this.#name} has counters, which a repeat would raise twice; write totals to a bigint`,
+      );
+    return schema;
+  }
+}
+
+const codeOf = (error: unknown): unknown => error instanceof Error && 'code' in error && error.code;

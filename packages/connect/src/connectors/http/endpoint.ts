@@ -1,0 +1,128 @@
+/** Requests to one URL, and what their answers mean. Messages name only its origin, because a webhook's path is a secret. */
+import * as http from 'node:http';
+import * as https from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { FatalError, RefusedError } from '../../errors.ts';
+import type { Tls } from '../tls.ts';
+
+export interface Message {
+  readonly headers: http.OutgoingHttpHeaders;
+  readonly body: Uint8Array | string;
+}
+
+interface Settings {
+  readonly url: string;
+  readonly method: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly timeout: number;
+  readonly tls?: Tls | undefined;
+}
+
+interface Answer {
+  readonly status: number;
+  readonly headers: http.IncomingHttpHeaders;
+  readonly text: string;
+}
+
+const REFUSED = new Set([400, 413, 422, 431]);
+const ADVICE = new Map([
+  [401, 'check the credentials in "headers"'],
+  [403, 'check the credentials in "headers", and their rights'],
+  [405, 'check "url" and "method"'],
+  [415, 'set Content-Type in "headers"'],
+]);
+const ANSWER_CHARACTERS_MAX = 64 * 1024;
+const EXCERPT_CHARACTERS = 200;
+const RETRY_AFTER_MS_MAX = 3_600_000;
+/** Longer waits are left to the worker, which can stop or hand over the partition meanwhile. */
+const SLEEP_MS_MAX = 2_000;
+
+export class Endpoint {
+  readonly #settings: Settings;
+  readonly #url: URL;
+  readonly #agent: http.Agent;
+  /** From `Retry-After`. It holds for all partitions. */
+  #notBeforeMs = 0;
+
+  constructor(settings: Settings) {
+    this.#settings = settings;
+    this.#url = new URL(settings.url);
+    const isSecure = this.#url.protocol === 'https:';
+    if (settings.tls && !isSecure) throw new FatalError('tls: it needs a url with https://');
+    const { tls, timeout } = settings;
+    this.#agent = new (isSecure ? https : http).Agent({ keepAlive: true, timeout, ...tls });
+  }
+
+  async send(message: Message, signal: AbortSignal): Promise<void> {
+    for (let waitMs; (waitMs = this.#notBeforeMs - Date.now()) > 0;) {
+      if (waitMs > SLEEP_MS_MAX)
+        throw new Error(`${this.#url.origin} has asked to wait ${Math.ceil(waitMs / 1000)} s more`);
+      await sleep(waitMs, undefined, { signal });
+    }
+    const answer = await this.#request(this.#settings.method, message, signal);
+    if (answer.status < 300) return;
+    const after = answer.headers['retry-after'] ?? '';
+    const waitMs = /^[\d.]+$/.test(after) ? Number(after) * 1000 : Date.parse(after) - Date.now();
+    if (Number.isNaN(waitMs) || answer.status < 400) throw this.#errorOf(answer);
+    const untilMs = Date.now() + Math.min(waitMs, RETRY_AFTER_MS_MAX);
+    this.#notBeforeMs = Math.max(this.#notBeforeMs, untilMs);
+    // Some services report a rate limit with 403.
+    throw answer.status === 403 ? new Error(this.#describe(answer)) : this.#errorOf(answer);
+  }
+
+  /** Many receivers know no HEAD, so most statuses prove nothing. */
+  async check(signal: AbortSignal): Promise<string> {
+    const answer = await this.#request('HEAD', { headers: {}, body: '' }, signal);
+    if ([301, 308, 401].includes(answer.status)) throw this.#errorOf(answer);
+    return `${this.#describe(answer)} to HEAD; no record was sent`;
+  }
+
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  #request(method: string, message: Message, signal: AbortSignal): Promise<Answer> {
+    const { timeout, headers: own } = this.#settings;
+    const headers = { 'content-type': 'application/json', ...own, ...message.headers };
+    signal.throwIfAborted();
+    const request = http.request(this.#url, { method, headers, signal, agent: this.#agent });
+    const timer = setTimeout(
+      () => request.destroy(new Error(`${this.#url.origin} has not answered in ${timeout} ms`)),
+      timeout,
+    );
+    return new Promise<Answer>((resolve, reject) => {
+      request.on('error', reject).on('response', (response) => {
+        let text = '';
+        response.setEncoding('utf8').on('data', (chunk: string) => {
+          text += chunk;
+          if (text.length > ANSWER_CHARACTERS_MAX) response.destroy();
+        });
+        response.on('close', () =>
+          resolve({ status: response.statusCode ?? 500, headers: response.headers, text }),
+        );
+      });
+      request.end(message.body);
+    }).finally(() => clearTimeout(timer));
+  }
+
+  #errorOf(answer: Answer): Error {
+    const what = this.#describe(answer);
+    if (REFUSED.has(answer.status)) return new RefusedError(what);
+    const advice =
+      answer.status < 400
+        ? 'redirects are not followed, so set "url" to the final address'
+        : ADVICE.get(answer.status);
+    return advice === undefined ? new Error(what) : new FatalError(`${what}; ${advice}`);
+  }
+
+  /** An answer may quote the request. */
+  #describe({ status, text }: Answer): string {
+    const { origin, pathname, search } = this.#url;
+    const excerpt = [pathname, search, ...Object.values(this.#settings.headers)]
+      .map((secret) => secret.replace(/^(Bearer|Basic) /i, ''))
+      .filter((secret) => secret.length > 1)
+      .reduce((rest, secret) => rest.replaceAll(secret, '***'), text)
+      .slice(0, EXCERPT_CHARACTERS);
+    return `${origin} answered ${status}${excerpt && ` ${JSON.stringify(excerpt)}`}`;
+  }
+}

@@ -1,0 +1,94 @@
+/** A client for one database, and the errors that only the user can put right. */
+import { messageOf } from '@relevo/base/errors';
+import type { Db, MongoClient } from 'mongodb';
+import { z } from 'zod';
+import { FatalError } from '../../errors.ts';
+import { duration } from '../../pipeline/settings.ts';
+import { TLS } from '../tls.ts';
+import type { Tls } from '../tls.ts';
+
+export type Driver = typeof import('mongodb');
+
+interface Settings {
+  readonly url: string;
+  readonly database: string;
+  readonly timeout: number;
+  readonly tls?: Tls | undefined;
+}
+
+export const CONNECTION: {
+  url: z.ZodString;
+  database: z.ZodString;
+  timeout: z.ZodDefault<z.ZodType<number>>;
+  tls: z.ZodOptional<z.ZodType<Tls>>;
+} = {
+  url: z.string().regex(/^mongodb(\+srv)?:\/\//, 'use mongodb://USER:PASSWORD@HOST:PORT'),
+  database: z
+    .string()
+    .regex(/^[^/\\. "$]{1,63}$/, 'use up to 63 characters, without spaces and /\\."$'),
+  timeout: duration.refine((ms) => ms >= 1_000, 'use at least 1s').default(30_000),
+  tls: TLS.optional(),
+};
+
+export const collectionName: z.ZodType<string> = z
+  .string()
+  .regex(/^(?!system\.)[^$]+$/, 'use the name of a collection, without "$" and "system."');
+
+const UNAUTHORIZED = 13;
+const AUTHENTICATION_FAILED = 18;
+
+/** The server's error code, or 0. */
+export const codeOf = (error: unknown): number =>
+  error instanceof Error && 'code' in error && typeof error.code === 'number' ? error.code : 0;
+
+export class Connection {
+  readonly mongodb: Driver;
+  readonly client: MongoClient;
+  readonly db: Db;
+  readonly #role: string;
+
+  /** `role`: what the user needs on the database. */
+  constructor(
+    mongodb: Driver,
+    { url, database, timeout, tls }: Settings,
+    role: 'read' | 'readWrite',
+  ) {
+    this.mongodb = mongodb;
+    this.#role = role;
+    try {
+      this.client = new mongodb.MongoClient(url, {
+        readPreference: 'primary',
+        writeConcern: { w: 'majority' },
+        connectTimeoutMS: timeout,
+        serverSelectionTimeoutMS: timeout,
+        socketTimeoutMS: timeout,
+        ...(tls && { tls: true, ...tls }),
+      });
+    } catch (error) {
+      throw new FatalError(`url: ${messageOf(error)}`);
+    }
+    this.db = this.client.db(database);
+  }
+
+  /** Returns what it has reached. */
+  async connect(): Promise<string> {
+    await this.client.connect();
+    const { setName, msg } = await this.db.command({ hello: 1 });
+    if (typeof setName === 'string') return `connected to the replica set "${setName}"`;
+    if (msg === 'isdbgrid') return 'connected to a sharded cluster';
+    throw new FatalError(
+      'MongoDB must be a replica set, and one member is enough: start mongod with --replSet rs, and run rs.initiate()',
+    );
+  }
+
+  readonly explain = (error: unknown): never => {
+    if (codeOf(error) === AUTHENTICATION_FAILED)
+      throw new FatalError(
+        'MongoDB refuses the login; check the user, the password and authSource in "url"',
+      );
+    if (codeOf(error) !== UNAUTHORIZED) throw error;
+    // The server's message quotes the whole command.
+    const grant = `db.grantRolesToUser("USER", [{ role: "${this.#role}", db: "${this.db.databaseName}" }])`;
+    throw new FatalError(`"url" has no user with the rights that are needed; run: ${grant}`);
+  };
+}

@@ -1,0 +1,55 @@
+/** What `parseJson` returns, as values for the driver. Objects become Maps, in which no name means anything to it. */
+import { LosslessNumber, compareNumber } from 'lossless-json';
+import { RefusedError } from '../../errors.ts';
+import { isObject, jsonOf } from '../../values.ts';
+import type { Driver } from './connection.ts';
+
+const DEPTH_MAX = 100;
+/** All the names of an object that stands for a BSON type. With any other name, it is data. */
+const WRAPPER =
+  /^\$(oid|date|number(Int|Long|Double|Decimal)|binary|uuid|timestamp|regularExpression|symbol|(min|max)Key|undefined|code(,\$scope)?)$/;
+
+/** Throws if BSON cannot hold the value. */
+export function toBson(mongodb: Driver, json: unknown, isExtended: boolean): unknown {
+  const convert = (value: unknown, depth: number): unknown => {
+    if (depth > DEPTH_MAX) throw new RefusedError(`it has more than ${DEPTH_MAX} levels`);
+    if (typeof value === 'number')
+      return Number.isSafeInteger(value) && (value | 0) !== value ? BigInt(value) : value;
+    if (typeof value === 'bigint')
+      return fits(value, 64) ? value : new mongodb.Decimal128(String(value));
+    if (value instanceof LosslessNumber) {
+      const double = Number(value.value);
+      const isExact =
+        Number.isFinite(double) && compareNumber(double.toExponential(), value.value) === 0;
+      return isExact ? new mongodb.Double(double) : new mongodb.Decimal128(value.value);
+    }
+    if (Array.isArray(value)) return value.map((each) => convert(each, depth + 1));
+    if (!isObject(value)) return value;
+    const names = Object.keys(value);
+    if (names.some((name) => name.includes('\0')))
+      throw new RefusedError('the name of a field has a zero byte');
+    if (isExtended && names.join() === '$binary,$type')
+      return unwrap(mongodb, { $binary: { base64: value['$binary'], subType: value['$type'] } });
+    if (isExtended && WRAPPER.test(names.join())) return unwrap(mongodb, value);
+    return new Map(names.map((name) => [name, convert(value[name], depth + 1)]));
+  };
+  return convert(json, 0);
+}
+
+/** The driver would turn what is out of range into another value. */
+function unwrap({ BSON }: Driver, wrapper: Record<string, unknown>): unknown {
+  const { $date, $numberInt, $numberLong } = wrapper;
+  const value: unknown =
+    typeof $date === 'number'
+      ? new Date($date)
+      : BSON.EJSON.parse(jsonOf(wrapper), { relaxed: false });
+  const digits = $numberInt ?? $numberLong;
+  const isValid =
+    typeof digits === 'string'
+      ? fits(BigInt(digits), $numberInt === undefined ? 64 : 32)
+      : !(value instanceof Date && Number.isNaN(value.getTime()));
+  if (isValid) return value;
+  throw new RefusedError(`a value of ${Object.keys(wrapper).join()} is not valid, or out of range`);
+}
+
+const fits = (value: bigint, bits: number): boolean => BigInt.asIntN(bits, value) === value;
