@@ -95,9 +95,10 @@ test('all types go from one collection to another byte for byte, in the copy and
     'extendedJson: true',
   );
   await stage.start({ ...sink('twin', { collection: 'twin', extendedJson: true }), topics });
+  const last = (await stage.read(topics, 8))[7];
   await until(
     'the last offset',
-    async () => (await all('relevo_offsets')).some(({ offset }) => offset === 8),
+    async () => (await all('relevo_offsets')).some(({ offset }) => offset > last.offset),
     { state: () => stage.lines },
   );
   const bytes = async (name) =>
@@ -190,6 +191,8 @@ test('plain JSON and envelopes are upserted, and operators stay data', async () 
   const envelope = (op, after) => JSON.stringify({ op, after, source: {} });
   const refused = [
     ['{"id":{"$ne":1}}', '{}'],
+    ['{"$ne":null}', null],
+    ['{"a":{"$gt":1},"b":1}', '{}'],
     ['[1]', '{}'],
     ['b', '{"bad":1}'],
     [null, '{}'],
@@ -209,7 +212,6 @@ test('plain JSON and envelopes are upserted, and operators stay data', async () 
     ['{"id":2}', envelope('d', null)],
     [Buffer.of(255), null],
     [Buffer.of(255), '{}'],
-    ['{"$ne":null}', null],
     ...refused,
     [null, '{"_id":"last"}'],
   ];

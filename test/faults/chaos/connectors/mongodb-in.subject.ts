@@ -1,7 +1,6 @@
 /** Each change must be in the topic once and in order, and the topic's final state must be that of the collection. */
 import { readTopic } from '@relevo/connect/verify';
 import { mongodb, startMongodb } from '../../../lib/servers/mongodb.ts';
-import { until } from '../../../lib/wait.ts';
 import { changesOf } from './keyed-changes.ts';
 import type { StartSubject } from './subject.ts';
 
@@ -16,22 +15,17 @@ export const start: StartSubject = async ({ relevo, directory, topic, records })
   const untouched = [...first].map((key) => `${key} untouched`);
   await orders.insertMany([...first, ...untouched].map((_id) => ({ _id, amount: 0n })));
   const read = () => readTopic(relevo, topic, AbortSignal.timeout(120_000));
-  const wanted = new Map();
+  // Changes before the pipeline's start may be only in the copy.
+  const [made, wanted] = [new Map(), new Map()];
+  let hasStarted = false;
   return {
     connector: { source: { kind: 'mongodb', url, database: 'shop', collections: 'orders' } },
     async feed(from, to) {
-      // Changes before the pipeline's start would only be in the copy.
-      if (from === 0)
-        await until(
-          'the first copy to begin',
-          async () => {
-            for await (const batch of read()) if (batch.length > 0) return true;
-            return false;
-          },
-          { everyMs: 500 },
-        );
+      hasStarted ||= (await relevo.admin.listOffsets({ topic })).some(({ offset }) => offset > 0);
       const changes = changesOf(from, to);
-      for (const { key, amount } of changes) append(wanted, key, amount);
+      for (const { key, amount } of changes)
+        for (const histories of hasStarted ? [made, wanted] : [made])
+          append(histories, key, amount);
       // No key is twice among 200 changes, so their order is free.
       while (changes.length > 0) {
         const operations = changes
@@ -61,8 +55,11 @@ export const start: StartSubject = async ({ relevo, directory, topic, records })
               op === 'd' ? null : parse(updateDescription?.updatedFields ?? after).amount,
             );
         }
-      const problems = [...wanted]
-        .filter(([key, history]) => histories.get(key) !== history)
+      const problems = [...made]
+        .filter(([key, history]) => {
+          const found = histories.get(key) ?? '';
+          return !history.endsWith(found) || !found.endsWith(wanted.get(key) ?? '');
+        })
         .map(([key, history]) => `${key} has the changes ${histories.get(key)}, not ${history}`);
       for await (const { _id, amount } of orders.find({}, { useBigInt64: true })) {
         if (state.get(_id) !== amount) problems.push(`${_id} has ${state.get(_id)}, not ${amount}`);

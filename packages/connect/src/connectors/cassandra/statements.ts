@@ -39,6 +39,7 @@ const TYPE = {
   udt: 48,
   tuple: 49,
 };
+const TEXT_TYPES = new Set([1, 10, 13]);
 const HEX = /^\\x((?:[\da-f]{2})*)$/i;
 const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d{1,3})(\d*))?(Z|[+-][\d:]+)?$/;
 /** Cassandra's number for 1970-01-01. */
@@ -117,6 +118,9 @@ function valueOf(value: unknown, { code, info }: Type, name: string): unknown {
   if (code === TYPE.blob) return `0x${hexOf(value, name)}`;
   if (value instanceof Uint8Array)
     throw new RefusedError(`its key is binary, but "${name}" is no blob`);
+  // Cassandra would store a value without bytes.
+  if (value === '' && !TEXT_TYPES.has(code))
+    throw new RefusedError(`"${name}" is empty, but no text; use null`);
   if (code === TYPE.timestamp && typeof value === 'string') return timestampOf(value, name);
   if (code === TYPE.date && typeof value === 'number') return String(EPOCH_DAY + value);
   const inner = (item: unknown, at: number): unknown =>

@@ -90,14 +90,15 @@ export class Table {
 
   /** Throws a FatalError if only the user can put it right. */
   readonly explain = (error: unknown): never => {
-    const why = messageOf(error);
-    if (error instanceof RefusedError) throw error;
+    // The driver puts whole stacks into its messages.
+    const [why = ''] = messageOf(error).split('\n');
+    if (error instanceof RefusedError || error instanceof FatalError) throw error;
     if (/password are incorrect|requires authentication/.test(why))
       throw new FatalError('Cassandra refuses the login; check "username" and "password"');
-    if (/^(localDataCenter|Datacenter) /.test(why))
-      throw new FatalError(`${why}; set "datacenter"`);
+    if (why.includes('localDataCenter')) throw new FatalError(`${why}; set "datacenter"`);
     // It also says "unauthorized" if too few nodes are up to look the rights up.
-    if (codeOf(error) !== ERROR.unauthorized || !why.includes(' has no ')) throw error;
+    if (codeOf(error) !== ERROR.unauthorized || !why.includes(' has no '))
+      throw new Error(why, { cause: error });
     const user = quoted(this.#settings.username ?? '');
     const statements = [
       `GRANT MODIFY ON ${this.#name} TO ${user}`,

@@ -15,6 +15,8 @@ export interface Write {
   readonly operation: AnyBulkWriteOperation;
 }
 
+const DB_REF = /^\$ref,\$id(,\$db)?$/;
+
 export function writeOf(mongodb: Driver, record: SinkRecord, isExtended: boolean): Write {
   const row = rowOf(record);
   const source = isExtended ? undefined : envelopeWith('"mongodb"', record)?.['source'];
@@ -24,7 +26,16 @@ export function writeOf(mongodb: Driver, record: SinkRecord, isExtended: boolean
   if (id === undefined)
     throw new RefusedError('it has neither a key nor "_id"; give it a key with a transform');
   const identity = `${typeof id} ${jsonOf(id)}`;
-  const filter: Document = { _id: { $eq: toBson(mongodb, id, isExtended) } };
+  const $eq = toBson(mongodb, id, isExtended);
+  const names = $eq instanceof Map ? [...$eq.keys()].map(String) : [];
+  if (
+    Array.isArray(id) ||
+    (names.some((name) => name.startsWith('$')) && !DB_REF.test(names.join()))
+  )
+    throw new RefusedError(
+      '"_id" cannot be an array or have a name that begins with "$"; change the key with a transform',
+    );
+  const filter: Document = { _id: { $eq } };
   if (row === null) return { identity, isPartial: false, operation: { deleteOne: { filter } } };
   const after = envelopeWith(UNAVAILABLE, record)?.['after'];
   const isPartial = isObject(after) && Object.values(after).includes(UNAVAILABLE);
