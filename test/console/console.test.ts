@@ -11,7 +11,7 @@ import {
   untilLoaded,
   visit,
 } from './browser.ts';
-import { salesApp } from './shop.ts';
+import { runPipelines, salesApp } from './shop.ts';
 import { startSite, type Site } from './site.ts';
 
 let site: Site, browser: Browser, page: Page, errors: string[];
@@ -212,6 +212,25 @@ test('a topology that is missing, not stored yet or unreadable is explained', as
   errors = errors.filter((error) => !/404 .*\/odd\b/.test(error));
 });
 
+test('pipelines show their first copy, their lag and their last error', async () => {
+  await page.goto('/pipelines');
+  await see(page, 'No pipelines to show');
+  await site.fill('invoices', numbered(5));
+  const stopping = new AbortController();
+  const ended = runPipelines(site, 'invoices', stopping.signal);
+  await see(page, '1,200 of about 5,000 rows');
+  await see(page, /^retrying$/);
+  await visit(page, 'archive');
+  await see(page, /^Last error.*<b>503<\/b>/);
+  await see(page, /^5 records$/);
+  await expectAccessible();
+  stopping.abort();
+  await ended;
+  await see(page, /^stopped$/);
+  // The page may have asked before the group existed.
+  errors = errors.filter((error) => !/404 .*\.connect$/.test(error));
+});
+
 test('markup, scripts and escape codes appear as text', async () => {
   const markup = '<img src=x onerror=alert(1)><script>alert(2)</script>';
   const [nasty, shown] = [`${markup}\x1b[31m\u202e`, `${markup}‹ESC›[31m‹U+202E›`];
@@ -248,6 +267,8 @@ test('the other views are accessible in the dark, and fit a narrow window', asyn
     'Queues',
     'Streams',
     'sales',
+    'Pipelines',
+    'catalogue',
     'Operations',
     'Moves',
     'Settings',

@@ -64,12 +64,14 @@ test('a user who may only read one topic sees it, and causes no refusals', async
     'Groups',
     'Queues',
     'Streams',
+    'Pipelines',
     'orders',
   ]);
   for (const link of [
     'Groups',
     'Queues',
     'Streams',
+    'Pipelines',
     'Topics',
     'orders',
     'Partitions',

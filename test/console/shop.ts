@@ -1,5 +1,6 @@
 /** A cluster with something to see in every view: real logs, and the generated traffic of a shop. */
 import { randomBytes } from 'node:crypto';
+import { createPipeline, runPipeline } from '@relevo/connect';
 import { streams, tumbling } from '@relevo/streams';
 import { realInput } from '../lib/real-input.ts';
 import { pause } from '../lib/wait.ts';
@@ -32,6 +33,21 @@ export function salesApp() {
     .count('by-country')
     .to('orders-per-minute');
   return app;
+}
+
+/** A source in the middle of its first copy, and a sink whose target is down. */
+export function runPipelines({ relevo }: Site, topics: string, signal: AbortSignal) {
+  const quiet = () => undefined;
+  const logger = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+  const documents = [
+    { name: 'catalogue', source: { kind: './shop-connectors.mjs#copying' } },
+    { name: 'archive', topics, sink: { kind: './shop-connectors.mjs#failing' } },
+  ];
+  return Promise.all(
+    documents.map(async (each) =>
+      runPipeline(relevo, await createPipeline(each, import.meta.dirname, { logger }), { signal }),
+    ),
+  );
 }
 
 /** The traffic goes on until the signal aborts. */
@@ -69,6 +85,7 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   Promise.all([
     produce(),
     salesApp().run(relevo),
+    runPipelines(site, 'orders', signal),
     consume('billing', () => undefined),
     consume('analytics', () => pause(20)),
     consume('analytics', () => pause(20)),

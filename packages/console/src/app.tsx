@@ -1,3 +1,4 @@
+import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipeline-status';
 import type { VNode } from 'preact';
 import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
 import { learnBrokers } from './api/brokers.ts';
@@ -14,6 +15,8 @@ import { Group } from './views/groups/group.tsx';
 import { Groups } from './views/groups/groups.tsx';
 import { Login } from './views/login.tsx';
 import { Operations } from './views/operations/operations.tsx';
+import { Pipeline } from './views/pipelines/pipeline.tsx';
+import { Pipelines } from './views/pipelines/pipelines.tsx';
 import { Queue } from './views/queues/queue.tsx';
 import { Queues } from './views/queues/queues.tsx';
 import { Security } from './views/security/security.tsx';
@@ -104,6 +107,15 @@ function View({
       return (
         <Needs right={onGroup('describe', name)}>
           <Application id={name} tab={tab} />
+        </Needs>
+      );
+    case 'pipelines':
+      if (name === undefined) return <Pipelines />;
+      return (
+        <Needs right={onGroup('describe', name + GROUP_SUFFIX)}>
+          <Needs right={onTopic('read', name + STATUS_SUFFIX)}>
+            <Pipeline id={name} />
+          </Needs>
         </Needs>
       );
     case 'operations':

@@ -74,6 +74,7 @@ function Sections(): VNode {
     ['groups', 'Groups', true],
     ['queues', 'Queues', true],
     ['streams', 'Streams', true],
+    ['pipelines', 'Pipelines', true],
     ['operations', 'Operations', useMay(onCluster('describe'), onCluster('describeConfigs')).data],
     ['security', 'Security', useMay(onCluster('describe'), onTopic('read', AUDIT_TOPIC)).data],
   ] as const;

@@ -1,7 +1,7 @@
 import type { Input, Output } from '@relevo/http-api/api';
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { Store, useStore } from '../lib/store.ts';
-import { asError, call, isForbidden, isPassing, pause } from './call.ts';
+import { ApiError, asError, call, isForbidden, isPassing, pause } from './call.ts';
 import { token } from './credentials.ts';
 import type { Name } from './routes.ts';
 
@@ -15,6 +15,9 @@ export interface Query<Data> {
   readonly data?: Data | undefined;
   readonly error?: Error | undefined;
 }
+
+export const isMissing = ({ error }: Query<unknown>): boolean =>
+  error instanceof ApiError && error.status === 404;
 
 /** A view that the user comes back to shows its last answer at once. */
 const answers = new Map<string, unknown>();

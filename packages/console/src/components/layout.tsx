@@ -104,6 +104,8 @@ const TONES: Readonly<Record<string, Tone>> = {
   delayed: 'warning',
   open: 'warning',
   paused: 'warning',
+  retrying: 'warning',
+  lost: 'bad',
   stalled: 'bad',
   failed: 'bad',
   aborted: 'bad',

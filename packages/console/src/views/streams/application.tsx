@@ -7,9 +7,8 @@ import {
 } from '@relevo/base/stream-topology';
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { ApiError } from '../../api/call.ts';
 import { onTopic } from '../../api/rights.ts';
-import { useQuery, type Query } from '../../api/use-query.ts';
+import { isMissing, useQuery } from '../../api/use-query.ts';
 import { Badge, Page, State, Stats, Tabs } from '../../components/layout.tsx';
 import { Empty, Loaded, Needs } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -59,9 +58,6 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
     </Page>
   );
 }
-
-const isMissing = ({ error }: Query<unknown>): boolean =>
-  error instanceof ApiError && error.status === 404;
 
 function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => VNode }): VNode {
   const topic = id + TOPOLOGY_SUFFIX;
