@@ -1,15 +1,12 @@
-/** MirrorMaker 2 copies a topic from Apache Kafka to three brokers. */
+/** The move from Apache Kafka to three brokers that docs/coming-from-kafka.md describes. */
 import { createHash, randomBytes } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
-import { LineProcess } from '../lib/line-process.ts';
 import { freePorts } from '../lib/ports.ts';
-import { until } from '../lib/wait.ts';
 import { JAVA } from './clients.ts';
 import { installed, librariesOf } from './install.ts';
 import type { Command } from './install.ts';
+import { Java, START_MS } from './java.ts';
 import { Program } from './program.ts';
 import type { PlainRecord } from './program.ts';
 import { withCluster } from './suite.ts';
@@ -20,20 +17,18 @@ const CONFIG = {
   'retention.ms': '-1',
   'max.message.bytes': String(LIMIT),
 };
-/** Kafka and MirrorMaker start slowly on a busy machine. */
-const START_MS = 180_000;
 
 const libraries = installed('MirrorMaker', librariesOf('mirror-maker.xml'));
 const client = installed(JAVA.name, JAVA.installation);
 
 withCluster([JAVA], (stage) => {
-  const what = 'MirrorMaker 2 copies a compacted topic with its settings and records of 10 MiB';
+  const what = 'MirrorMaker 2 moves settings, records of 10 MiB, committed transactions and groups';
   test(what, { timeout: 3 * START_MS }, async ({ skip }) => {
     if ('missing' in libraries) return skip(libraries.missing);
     if ('missing' in client) return skip(client.missing);
     const { cluster, relevo } = stage();
     const java = new Java(libraries.command, cluster.directory);
-    const kafka = await startKafka(java, cluster.directory);
+    const kafka = await startKafka(java);
     const roomy: Command = ['env', '_JAVA_OPTIONS=-Xmx512m', ...client.command];
     const [source, target] = [new Program(roomy, kafka), new Program(roomy, cluster.kafka)];
     for (const program of [source, target]) onTestFinished(() => program.kill());
@@ -44,66 +39,66 @@ withCluster([JAVA], (stage) => {
     }));
     for (const record of records) await source.ask('produce', { topic, records: [record] });
 
-    java.start('org.apache.kafka.connect.mirror.MirrorMaker', {
-      clusters: 'kafka,relevo',
-      'kafka.bootstrap.servers': kafka,
-      'relevo.bootstrap.servers': cluster.kafka,
-      'kafka->relevo.enabled': true,
-      'kafka->relevo.topics': topic,
-      'relevo->kafka.emit.heartbeats.enabled': false,
-      'relevo.producer.max.request.size': 2 * LIMIT,
-      'replication.factor': 3,
-      'offset-syncs.topic.location': 'target',
-    });
-    const copy = `kafka.${topic}`;
-    await until(
-      'the copy',
-      async () => (await relevo.admin.listOffsets({ topic: copy, at: 'latest' }))[0]?.offset === 4,
-      { deadlineMs: START_MS, everyMs: 500, state: () => java.errors },
+    const orders = { topic: 'orders' };
+    await source.ask('createTopic', { ...orders, partitions: 1, replicas: 1 });
+    for (const value of ['aborted', 'first']) {
+      await source.ask('beginTransaction', { id: 'shop', ...order(value) });
+      await source.ask('endTransaction', { id: 'shop', commits: value === 'first' });
+    }
+    const next = async (program: Program): Promise<unknown[]> => {
+      await program.ask('join', { ...orders, group: 'billing', protocol: 'eager' });
+      const polled = await java.until('an order', async () => {
+        const answer = await program.ask('poll', { ms: 1000 });
+        return answer.records.length > 0 && answer.records;
+      });
+      await program.ask('poll', { ms: 1 });
+      await program.ask('leave', {});
+      return polled.map(({ value }) => value);
+    };
+    expect(await next(source)).toContain('first');
+
+    const addresses = { 'old-kafka:9092': kafka, 'localhost:9092': cluster.kafka };
+    const mirror = java.start(
+      'org.apache.kafka.connect.mirror.MirrorMaker',
+      java.fromPage('mirror.properties', addresses),
     );
-    expect(await target.ask('getConfig', { topic: copy })).toMatchObject(CONFIG);
-    expect((await relevo.admin.describeTopic(copy)).partitions[0]?.replicas).toHaveLength(3);
-    const read = await target.ask('read', { topic: copy, partition: 0, offset: 0, count: 4 });
+    await java.until(
+      'the copy',
+      async () => (await relevo.admin.listOffsets({ topic }))[0]?.offset === 4,
+    );
+    await source.ask('produce', order('during'));
+    expect(await next(source)).toEqual(['during']);
+    await java.until('the group to have no lag', async () => {
+      const [{ offset, lag }] = (await relevo.admin.describeGroup('billing')).partitions;
+      return offset >= 2 && lag === 0;
+    });
+    mirror.signal('SIGKILL');
+    await target.ask('produce', order('after'));
+    expect(await next(target)).toEqual(['after']);
+    expect((await stage().read('orders', 3)).map(({ value }) => value)).toEqual([
+      'first',
+      'during',
+      'after',
+    ]);
+
+    expect(await target.ask('getConfig', { topic })).toMatchObject(CONFIG);
+    expect((await relevo.admin.describeTopic(topic)).partitions[0]?.replicas).toHaveLength(3);
+    const read = await target.ask('read', { topic, partition: 0, offset: 0, count: 4 });
     expect(read.map(digestOf)).toEqual(records.map(digestOf));
-    expect((await stage().read(copy, 4)).map(digestOf)).toEqual(records.map(digestOf));
+    expect((await stage().read(topic, 4)).map(digestOf)).toEqual(records.map(digestOf));
   });
 });
 
 const digestOf = ({ key, value }: PlainRecord): string =>
   createHash('sha256').update(`${key} ${value}`).digest('hex');
 
-/** Runs classes whose last argument is a file with settings, until the test ends. */
-class Java {
-  /** The end of their logs. */
-  errors = '';
-  readonly #command: Command;
-  readonly #directory: string;
-
-  constructor(command: Command, directory: string) {
-    this.#command = command;
-    this.#directory = directory;
-  }
-
-  start(main: string, settings: Readonly<Record<string, unknown>>, ...args: string[]): LineProcess {
-    const file = join(this.#directory, `${main}.properties`);
-    const lines = Object.entries(settings).map(([name, value]) => `${name}=${String(value)}\n`);
-    writeFileSync(file, lines.join(''));
-    const [program, ...options] = this.#command;
-    const keep = (text: string): void => void (this.errors = (this.errors + text).slice(-5000));
-    const quiet = '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn';
-    const started = new LineProcess(program, [...options, quiet, main, ...args, file], {
-      ...{ onErrors: keep, onLine: keep },
-    });
-    onTestFinished(() => {
-      started.signal('SIGKILL');
-      return started.ended();
-    });
-    return started;
-  }
-}
+const order = (value: string) => ({
+  topic: 'orders',
+  records: [{ partition: 0, key: null, value }],
+});
 
 /** Returns the address of its only broker. */
-async function startKafka(java: Java, directory: string): Promise<string> {
+async function startKafka(java: Java): Promise<string> {
   const [broker = '', controller] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const settings = {
     'process.roles': 'broker,controller',
@@ -111,13 +106,23 @@ async function startKafka(java: Java, directory: string): Promise<string> {
     'controller.quorum.voters': `1@${controller}`,
     listeners: `PLAINTEXT://${broker},CONTROLLER://${controller}`,
     'controller.listener.names': 'CONTROLLER',
-    'log.dirs': join(directory, 'kafka'),
+    'log.dirs': 'kafka',
     'offsets.topic.replication.factor': 1,
+    'offsets.topic.num.partitions': 1,
+    'transaction.state.log.replication.factor': 1,
+    'transaction.state.log.min.isr': 1,
+    'transaction.state.log.num.partitions': 1,
+    'group.initial.rebalance.delay.ms': 0,
   };
+  const file = java.write(
+    'kafka.properties',
+    Object.entries(settings)
+      .map((pair) => pair.join('='))
+      .join('\n'),
+  );
   const format = ['format', '--cluster-id', 'MkU3OEVBNTcwNTJENDM2Qk', '--config'];
-  await java.start('kafka.tools.StorageTool', settings, ...format).ended();
-  java.start('kafka.Kafka', settings);
-  const patience = { deadlineMs: START_MS, everyMs: 200, state: () => java.errors };
-  (await until('Kafka', () => KafkaConnection.open(broker), patience)).close();
+  await java.start('kafka.tools.StorageTool', ...format, file).ended();
+  java.start('kafka.Kafka', file);
+  (await java.until('Kafka', () => KafkaConnection.open(broker))).close();
   return broker;
 }

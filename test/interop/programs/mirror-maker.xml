@@ -1,4 +1,4 @@
-<!-- MirrorMaker 2, and a Kafka broker for it to read. -->
+<!-- MirrorMaker 2, a Kafka broker for it to read, and Kafka Connect with its file connectors. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>relevo</groupId>
@@ -24,6 +24,11 @@
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
       <version>1.7.36</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-file</artifactId>
+      <version>4.3.0</version>
     </dependency>
   </dependencies>
 </project>
