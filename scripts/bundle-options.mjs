@@ -45,6 +45,6 @@ export const without = (isLeftOut) => ({
 
 /** The bundles of the command line, and what each leaves out. So a broker has no connectors in memory, and a worker no broker. */
 export const COMMAND_BUNDLES = {
-  'relevo.cjs': (path) => path === '@relevo/connect',
-  'relevo-connect.cjs': (path) => /^\.\/commands\/(?!connect\.)|^@relevo\/server\/main$/.test(path),
+  relevo: (path) => path === '@relevo/connect',
+  'relevo-connect': (path) => /^\.\/commands\/(?!connect\.)|^@relevo\/server\/main$/.test(path),
 };

@@ -1,8 +1,8 @@
 /**
- * Bundles the build into one file, packages/cli/dist/relevo.cjs, with V8's code cache next to it. A
+ * Bundles the build into packages/cli/dist/relevo.cjs, with V8's code cache next to it. A
  * broker then loads in a quarter of the time (0.12 s instead of 0.5 s of CPU in a test), which
  * helps when three start on two cores. packages/cli/bin/launch.cjs runs the bundle, or the separate
- * modules if the bundle is missing or older than they are.
+ * modules if the bundle is missing or older than they are. `relevo connect` gets a second bundle.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -20,7 +20,7 @@ const CLI = join(ROOT, 'packages', 'cli');
 const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 const bundled = new Set();
 for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
-  const outfile = join(CLI, 'dist', name);
+  const outfile = join(CLI, 'dist', `${name}.cjs`);
   const { metafile } = await build({
     ...BUNDLE_OPTIONS,
     absWorkingDir: ROOT,
@@ -35,7 +35,7 @@ for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
   const inputs = Object.keys(metafile.inputs)
     .filter((path) => path.startsWith('packages/'))
     .map((path) => [path, statSync(join(ROOT, path)).mtimeMs]);
-  writeFileSync(outfile.replace(/cjs$/, 'inputs.json'), JSON.stringify(inputs));
+  writeFileSync(join(CLI, 'dist', `${name}.inputs.json`), JSON.stringify(inputs));
   for (const path of Object.keys(metafile.inputs)) bundled.add(path);
 }
 

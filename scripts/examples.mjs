@@ -7,7 +7,7 @@ import { rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { LOADED_WHEN_WANTED, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
+import { LOADED_WHEN_WANTED, NATIVE, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { copyPackages } from './copy-packages.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -36,7 +36,4 @@ await build({
   },
   logLevel: 'warning',
 });
-copyPackages(
-  OUTSIDE_THE_PACK.filter((name) => !name.includes('grpc')),
-  target,
-);
+copyPackages(NATIVE, target);

@@ -11,7 +11,7 @@ import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { BUNDLE_OPTIONS } from './bundle-options.mjs';
+import { BUNDLE_OPTIONS, COMMAND_BUNDLES } from './bundle-options.mjs';
 import { LOADED_WHEN_WANTED, OUTSIDE_THE_PACK } from './bundle-outside.mjs';
 import { copyConsole } from './console.mjs';
 import { copyPackages } from './copy-packages.mjs';
@@ -31,11 +31,12 @@ mkdirSync(join(launcher, 'dist'), { recursive: true });
 cpSync(join(CLI, 'bin', 'launch.cjs'), join(launcher, 'bin', 'launch.cjs'));
 chmodSync(join(launcher, 'bin', 'launch.cjs'), 0o755);
 const cache = `relevo.${process.version}-${process.arch}.cache`;
-for (const name of ['relevo.cjs', cache]) {
-  cpSync(join(CLI, 'dist', name), join(launcher, 'dist', name));
+cpSync(join(CLI, 'dist', cache), join(launcher, 'dist', cache));
+for (const name of Object.keys(COMMAND_BUNDLES)) {
+  cpSync(join(CLI, 'dist', `${name}.cjs`), join(launcher, 'dist', `${name}.cjs`));
+  // The image has no sources, so the bundle cannot be out of date.
+  writeFileSync(join(launcher, 'dist', `${name}.inputs.json`), '[]');
 }
-// The image has no sources, so the bundle cannot be out of date.
-writeFileSync(join(launcher, 'dist', 'relevo.inputs.json'), '[]');
 copyConsole(join(launcher, 'dist'));
 cpSync(join(CLI, 'dist', 'THIRD-PARTY-LICENSES'), join(target, 'THIRD-PARTY-LICENSES'));
 cpSync(join(ROOT, 'LICENSE'), join(target, 'LICENSE'));

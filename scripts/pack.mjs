@@ -20,8 +20,8 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { buildConsole, npm, prepare } from './bootstrap.mjs';
-import { BUNDLE_OPTIONS } from './bundle-options.mjs';
-import { LOADED_WHEN_WANTED, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
+import { BUNDLE_OPTIONS, COMMAND_BUNDLES, without } from './bundle-options.mjs';
+import { LOADED_WHEN_WANTED, LOADER, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
 import { licencesOf } from './licences.mjs';
 import { entryOf, takingFrom } from './pack-sharing.mjs';
@@ -61,6 +61,13 @@ const PACKAGES = [
     readme: 'README.md',
     uses: ['@relevo/client'],
     native: ['classic-level'],
+  },
+  {
+    name: '@relevo/connect',
+    folder: 'connect',
+    description: 'Connectors for Relevo: files, PostgreSQL, MongoDB, Cassandra, S3, HDFS and HTTP',
+    readme: 'README.md',
+    uses: ['@relevo/client'],
   },
   {
     name: '@relevo/testing',
@@ -122,7 +129,7 @@ async function create(one) {
     exports: { ...exports, './package.json': './package.json' },
     files: one.examples ? [...files, 'examples'] : files,
     dependencies: Object.fromEntries(unique(needed).map((name) => [name, rangeOf(name)])),
-    ...(one.uses && peerFields(one.uses)),
+    ...(one.uses && peerFields(one.uses, home)),
   };
   writeFileSync(join(target, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, 'README.md'), readmeOf(join(home, one.readme)));
@@ -185,10 +192,20 @@ const PROGRAM_FIELDS = {
 };
 
 async function createProgram(one, home, target) {
-  const file = join(target, 'dist', 'relevo.cjs');
-  const found = await bundle(one, { entryPoints: [join(home, 'src', 'process.ts')] }, file);
-  // There are no sources next to it, so the bundle cannot be out of date.
-  writeFileSync(join(target, 'dist', 'relevo.inputs.json'), '[]');
+  const found = { needed: [], bundled: [] };
+  const entry = { entryPoints: [join(home, 'src', 'process.ts')] };
+  for (const [name, isLeftOut] of Object.entries(COMMAND_BUNDLES)) {
+    const { needed, bundled } = await bundle(
+      one,
+      entry,
+      join(target, 'dist', `${name}.cjs`),
+      isLeftOut,
+    );
+    found.needed.push(...needed);
+    found.bundled.push(...bundled);
+    // There are no sources next to it, so the bundle cannot be out of date.
+    writeFileSync(join(target, 'dist', `${name}.inputs.json`), '[]');
+  }
   mkdirSync(join(target, 'bin'));
   cpSync(join(home, 'bin', 'launch.cjs'), join(target, 'bin', 'launch.cjs'));
   chmodSync(join(target, 'bin', 'launch.cjs'), 0o755);
@@ -196,8 +213,8 @@ async function createProgram(one, home, target) {
 }
 
 /** Bundles from the sources, so that the source map has their text. */
-async function bundle(one, entry, outfile) {
-  const { name, uses = [], native = [], leftOut = [], loadedByName = [] } = one;
+async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.includes(path)) {
+  const { name, uses = [], native = [], loadedByName = [] } = one;
   const sharing = usedBy(one).map((library) =>
     takingFrom(library, { user: name, specifier: specifierOf(library, dirname(outfile)) }),
   );
@@ -210,10 +227,10 @@ async function bundle(one, entry, outfile) {
     plugins: [
       ...BUNDLE_OPTIONS.plugins,
       ...sharing,
-      without(leftOut),
+      without(isLeftOut),
       fromLibraries(dirname(outfile)),
     ],
-    external: [...NATIVE, ...native],
+    external: [...NATIVE, ...native, LOADER],
     sourcemap: 'linked',
   });
   const map = JSON.parse(readFileSync(`${outfile}.map`, 'utf8'));
@@ -244,19 +261,6 @@ function specifierOf({ name, folder }, from) {
     '/',
   );
 }
-
-/** Packages that a library could load but never does. Other bundlers would look for them. */
-const without = (names) => ({
-  name: 'left-out',
-  setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^[^./]/ }, ({ path }) =>
-      names.includes(path) ? { path, namespace: 'left-out' } : undefined,
-    );
-    onLoad({ filter: /./, namespace: 'left-out' }, ({ path }) => ({
-      contents: `throw new Error(${JSON.stringify(`${path} is not part of this package`)});`,
-    }));
-  },
-});
 
 /**
  * Changes the code of libraries. Their source maps lead to sources that they do not publish, so the
@@ -291,11 +295,18 @@ function rangeOf(name) {
   return range ?? fail(`add ${name} to the dependencies in package.json`);
 }
 
-/** Marked as optional, or npm would look for a missing one in the registry, where Relevo is not. */
-const peerFields = (names) => ({
-  peerDependencies: Object.fromEntries(names.map((name) => [name, root.version])),
-  peerDependenciesMeta: Object.fromEntries(names.map((name) => [name, { optional: true }])),
-});
+/**
+ * Libraries of Relevo, and drivers. All are optional, or npm would look for a missing one in the registry. The command and
+ * the package from git name no drivers: npm would refuse to install them in a project that has another version of one.
+ */
+function peerFields(names, home) {
+  const peerDependencies = {
+    ...Object.fromEntries(names.map((name) => [name, root.version])),
+    ...JSON.parse(readFileSync(join(home, 'package.json'), 'utf8')).peerDependencies,
+  };
+  const optional = Object.keys(peerDependencies).map((name) => [name, { optional: true }]);
+  return { peerDependencies, peerDependenciesMeta: Object.fromEntries(optional) };
+}
 
 /** The README for users: without the guide to the sources, and without links into the repository. */
 function readmeOf(path) {

@@ -1,7 +1,10 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { loadPipelines } from '@relevo/connect';
+import { loadPipelines, pipelineTemplate } from '@relevo/connect';
+import { SINKS, SOURCES } from '@relevo/connect/pipeline/kinds';
+import { buildSync } from 'esbuild';
 import { afterAll, expect, test } from 'vitest';
 
 const directory = mkdtempSync(join(tmpdir(), 'relevo-pipeline-'));
@@ -85,4 +88,36 @@ test('logs and the status have no secrets', async () => {
   logger.warn('hunter2', { error: new Error('hunter%32'), nested: { text: 'hunter2' } });
   expect(lines).toEqual([['***', { pipeline: 'shop', error: '***', nested: '{"text":"***"}' }]]);
   expect(logger.lastProblem.message).toBe('***; error: ***; nested: {"text":"***"}');
+});
+
+test('a missing driver names the command that installs it, and is then found beside the file', () => {
+  const contents = `import { driver } from '../src/drivers.ts'; console.log(driver('pg', { directory: process.argv[2] }));`;
+  const [outfile, beside] = [join(directory, 'alone.mjs'), join(directory, 'pipelines')];
+  buildSync({
+    stdin: { contents, resolveDir: import.meta.dirname },
+    outfile,
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+  });
+  const run = () =>
+    spawnSync(process.execPath, [outfile, beside], { cwd: directory, env: {}, encoding: 'utf8' });
+  expect(run().stderr).toContain('run: npm install pg@8');
+  mkdirSync(join(beside, 'node_modules'), { recursive: true });
+  writeFileSync(join(beside, 'node_modules', 'pg.js'), 'module.exports = "found"');
+  expect(run().stdout).toBe('found\n');
+});
+
+test.each([
+  ...[...SOURCES.keys()].map((kind) => [kind, 'in']),
+  ...[...SINKS.keys()].map((kind) => [kind, 'out']),
+])('the template of %s-%s loads', async (kind, way) => {
+  const url = `${['postgres', 'mongodb'].includes(kind) ? kind : 'http'}://localhost/shop`;
+  const environment = new Proxy(
+    {},
+    { get: (_, name) => (/UR[LI]|ENDPOINT/.test(String(name)) ? url : 'shop') },
+  );
+  expect(await load(await pipelineTemplate(`${kind}-${way}`), { environment })).toMatchObject([
+    { kind, direction: way === 'in' ? 'source' : 'sink' },
+  ]);
 });

@@ -7,7 +7,7 @@
  * run. --keep keeps the projects.
  */
 import { execFile, spawn, spawnSync } from 'node:child_process';
-import { deepStrictEqual } from 'node:assert';
+import { deepStrictEqual, throws } from 'node:assert';
 import {
   cpSync,
   mkdirSync,
@@ -25,6 +25,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs, promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { transformSync } from 'esbuild';
+import { fileOfPage } from '../../lib/page-files.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { freeStartPort } from '../../lib/ports.ts';
@@ -39,7 +40,15 @@ const CLIENT_MB_MAX = 15;
 const FIRST_MESSAGE_MAX_S = 60;
 const COMMAND_TIMEOUT_MS = 300_000;
 
-const MODULES = ['program.mts', 'cluster.mts', 'streams.mts', 'shop.mts'];
+const MODULES = [
+  'program.mts',
+  'cluster.mts',
+  'streams.mts',
+  'shop.mts',
+  'pipelines.mts',
+  'own.ts',
+  'even.ts',
+];
 const COMMON_JS = ['program.cts', 'streams.cts'];
 /** What users have in tsconfig.json. Without moduleResolution, it follows from module. */
 const TYPE_SETTINGS = [
@@ -81,6 +90,8 @@ async function main(): Promise<void> {
   install(project, ...tarballs);
   const finishStreams = await startStreams(project, broker);
 
+  await runPipelines(project, broker);
+
   readWithoutCodec(slim, broker, 'program.mjs');
   report('a consumer without the library of a codec says what to install');
 
@@ -104,6 +115,7 @@ async function main(): Promise<void> {
   for (const name of [
     '@relevo/client/dist/index.cjs',
     '@relevo/streams/dist/index.cjs',
+    '@relevo/connect/dist/index.cjs',
     'relevo/dist/relevo.cjs',
   ]) {
     checkSourceMap(join(project, 'node_modules', name));
@@ -154,6 +166,7 @@ async function useFromGit(project: string): Promise<void> {
   writeFileSync(join(project, 'cluster.test.mjs'), transformSync(test, { loader: 'ts' }).code);
   run(project, [process.execPath, '--test', 'cluster.test.mjs']);
   report('relevo/client and relevo/testing work');
+  await runPipelines(project, broker);
   checkTypes(project, [ROOT]);
   await finishStreams();
   await stop();
@@ -199,6 +212,31 @@ async function startStreams(project: string, broker: string): Promise<() => Prom
   };
 }
 
+/** The example of docs/connectors.md: the command runs its source, and the library its sink. */
+async function runPipelines(project: string, broker: string): Promise<void> {
+  run(project, `npx relevo connect run own.yaml --pipeline numbers --bootstrap ${broker}`);
+  const child = spawn(process.execPath, ['pipelines.mjs', broker], {
+    cwd: project,
+    stdio: ['ignore', 1, 2],
+  });
+  const cancel = atExit(() => void child.kill('SIGKILL'));
+  const halves = '{"half":1}\n{"half":2}\n{"half":3}\n';
+  await until('the lines', () => readFileSync(join(project, 'halves.txt'), 'utf8') === halves);
+  child.kill('SIGTERM');
+  await until('the pipelines to end with code 0', () => child.exitCode === 0);
+  cancel();
+  const sink = { kind: 'postgres', url: `postgres://${broker}/shop`, table: 'halves' };
+  writeFileSync(
+    join(project, 'table.json'),
+    JSON.stringify({ name: 'table', topics: 'halves', sink }),
+  );
+  throws(
+    () => run(project, `npx relevo connect check table.json --bootstrap ${broker}`),
+    /npm install pg@8/,
+  );
+  report('the connectors run TypeScript, as a command and as a library, and name a missing driver');
+}
+
 function installClientAlone(tarballs: readonly string[]): string {
   const project = emptyProject('client');
   install(project, ...tarballs);
@@ -212,7 +250,7 @@ function installClientAlone(tarballs: readonly string[]): string {
   return project;
 }
 
-/** Contains the programs for both module systems, and the example of docs/streams.md, as TypeScript and as JavaScript. */
+/** Contains the programs for both module systems, and the examples of the manual, as TypeScript and as JavaScript. */
 function emptyProject(name: string, edited = (source: string): string => source): string {
   const project = join(home, name);
   mkdirSync(project);
@@ -229,6 +267,11 @@ function emptyProject(name: string, edited = (source: string): string => source)
   }
   const page = readFileSync(join(ROOT, 'docs', 'streams.md'), 'utf8');
   write('shop.mts', /```ts\n([^]*?)```/.exec(page)?.[1] ?? '');
+  const scoped = (source: string): string => source.replaceAll("'relevo/", "'@relevo/");
+  for (const file of ['own.yaml', 'own.ts', 'even.ts'])
+    writeFileSync(join(project, file), edited(scoped(fileOfPage('connectors.md', file))));
+  const library = fileOfPage('../packages/connect/README.md', 'pipelines.mts');
+  write('pipelines.mts', scoped(library).replace("'localhost:9093'", 'String(process.argv[2])'));
   cpSync(join(PROGRAMS, 'in-jest.cjs'), join(project, 'program.test.cjs'));
   return project;
 }

@@ -8,7 +8,7 @@ import { API, SymbolFlags } from 'typescript/unstable/sync';
 import type { Project, Symbol as TypeSymbol, Type } from 'typescript/unstable/sync';
 import { typeEntries } from './type-entries.ts';
 
-const LIBRARIES = ['client', 'streams', 'testing'];
+const LIBRARIES = ['client', 'streams', 'connect', 'testing'];
 const CLI = '/packages/cli/src/';
 /** Return types that hide the keys. Without them, the compiler infers the keys. */
 const OPAQUE = /\): (?:object|readonly object\[\]|Readonly<Record<string, unknown>>)(?= =>| \{)/g;
