@@ -18,7 +18,7 @@ writeFileSync(
 const HEAD = 'name: shop\nsource:\n  kind: ./own.cjs#source\n';
 const CLEAN = `${HEAD}  table: Größe\n  list:\n    - a\ntopic: orders\n`;
 
-function load(content: string | Buffer, options = {}) {
+function load(content: string | Uint8Array, options = {}) {
   const file = join(directory, 'pipeline.yaml');
   writeFileSync(file, content);
   return loadPipelines(file, {

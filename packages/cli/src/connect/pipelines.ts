@@ -3,6 +3,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { LogFields } from '@relevo/base/ports';
 import { printable } from '@relevo/base/printable';
 import type { ClientLogger } from '@relevo/client';
+import type * as Connect from '@relevo/connect';
 import type { Pipeline } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
@@ -15,7 +16,7 @@ export interface FileOptions {
 }
 
 /** Only the bundle of `relevo connect` has it. Help and completion must work without it. */
-export const library = (): Promise<typeof import('@relevo/connect')> => import('@relevo/connect');
+export const library = (): Promise<typeof Connect> => import('@relevo/connect');
 
 /** For `catch`: the library's messages are complete, and may quote records. */
 export const failing =

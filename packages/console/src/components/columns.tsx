@@ -29,7 +29,7 @@ export class Columns<Row> {
     return { title, value, cell: (row) => format(value(row)), kind: 'number' };
   }
 
-  link(title: 'Topic' | 'Group' | 'Queue' | 'Pipeline', name: (row: Row) => string): Column<Row> {
+  link(title: 'Topic' | 'Group' | 'Queue', name: (row: Row) => string): Column<Row> {
     return this.text(title, name, (row) => (
       <a class="name" href={pathTo(`${title.toLowerCase()}s`, name(row))}>
         {name(row)}

@@ -1,16 +1,26 @@
 import { pipelineIds, type PipelineStatus } from '@relevo/base/pipeline-status';
 import type { ComponentChildren, VNode } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column } from '../../components/columns.tsx';
 import { Page, State } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { plural, time, UNKNOWN } from '../../lib/format.ts';
+import { plural, time } from '../../lib/format.ts';
+import { pathTo } from '../../lib/router.ts';
 import { FirstCopy, lagText, usePipeline } from './status.tsx';
 
 type Show = (status: PipelineStatus) => ComponentChildren;
 
 export function Pipelines(): VNode {
+  const [known, setKnown] = useState(new Map<string, PipelineStatus | undefined>());
+  const fact = (title: string, show: Show): Column<string> => ({
+    title,
+    cell: (id) => {
+      const status = known.get(id);
+      return status && show(status);
+    },
+  });
   return (
     <Page title="Pipelines">
       <Loaded query={useQuery('listTopics', {})}>
@@ -24,7 +34,16 @@ export function Pipelines(): VNode {
               </Empty>
             }
             columns={(column) => [
-              column.link('Pipeline', (id) => id),
+              column.text(
+                'Pipeline',
+                (id) => id,
+                (id) => (
+                  <Name
+                    id={id}
+                    onStatus={(status) => setKnown((all) => new Map(all).set(id, status))}
+                  />
+                ),
+              ),
               fact('Kind', ({ kind }) => kind),
               fact('State', ({ state }) => <State name={state} />),
               { ...fact('Workers', ({ workers }) => workers), kind: 'number' },
@@ -48,13 +67,20 @@ export function Pipelines(): VNode {
   );
 }
 
-/** Only the rows on the screen ask for their status, and the cells of a row share the requests. */
-const fact = (title: string, show: Show): Column<string> => ({
-  title,
-  cell: (id) => <Fact id={id} show={show} />,
-});
-
-function Fact({ id, show }: { id: string; show: Show }): VNode {
+/** Asks for the status of its row. So only the rows on the screen cause requests. */
+function Name({
+  id,
+  onStatus,
+}: {
+  id: string;
+  onStatus: (status: PipelineStatus | undefined) => void;
+}): VNode {
   const { data, error } = usePipeline(id);
-  return <>{(data && !error ? show(data) : undefined) ?? UNKNOWN}</>;
+  const status = error ? undefined : data;
+  useEffect(() => onStatus(status), [id, JSON.stringify(status)]);
+  return (
+    <a class="name" href={pathTo('pipelines', id)}>
+      {id}
+    </a>
+  );
 }
