@@ -1,7 +1,23 @@
 /** The public API of the connectors. */
 export { checkPipeline } from './check.ts';
 export type { Checked } from './check.ts';
-export type * from './connector.ts';
+export type {
+  Connector,
+  ConnectorContext,
+  ConnectorFactory,
+  DeliveredRange,
+  Headers,
+  Sink,
+  SinkPartition,
+  SinkRecord,
+  SinkVerification,
+  SinkWriter,
+  Source,
+  SourceBatch,
+  SourceRecord,
+  SourceVerification,
+  Verification,
+} from './connector.ts';
 export { FatalError, RefusedError } from './errors.ts';
 export { pipelineTemplate } from './pipeline/kinds.ts';
 export { loadPipelines } from './pipeline/pipeline-file.ts';

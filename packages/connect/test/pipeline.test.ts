@@ -45,6 +45,8 @@ test.each([
   ['', 'has no pipeline'],
   [CLEAN.replaceAll('  ', '\t'), /line 3: Tabs/],
   [Buffer.from(CLEAN, 'latin1'), 'line 4 is not UTF-8'],
+  [`${HEAD}topic:\u00a0a`, 'line 4 has a no-break space'],
+  [`${HEAD}topic:`, 'topic: it has no value'],
   [`${HEAD}topik: a`, 'did you mean "topic"'],
   [`${HEAD}name: other`, /line 4: .*unique/],
   [`${HEAD}---\n${HEAD}`, /line 5: .*its own name/],

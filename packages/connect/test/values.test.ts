@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 
 test('a number keeps its value and its scale, wherever it is', () => {
   const numbers = fc.stringMatching(/^-?[1-9]\d{0,24}(\.\d{1,20})?([eE][+-]?\d{1,3})?$/);
-  const odd = ['9007199254740993', '1.10', '1e400', '-0.0'];
+  const odd = ['9007199254740993', '1.10', '1e400', '0.0000001', '-0.0'];
   fc.assert(
     fc.property(numbers, (n) => {
       for (const text of [n, `[${n}]`, `[1,${n}]`, `{"a":${n}}`])

@@ -19,6 +19,11 @@ export async function loadPipelines(
   let place = path;
   try {
     const text = savedText(await readFile(path)).replace(/\r\n?/g, '\n');
+    const pasted = text.split('\n').findIndex((line) => /^[ -]*(\w+: *)?\u00a0/.test(line)) + 1;
+    if (pasted > 0)
+      throw new Error(
+        `line ${pasted} has a no-break space, as text from a web page may; type a plain one`,
+      );
     // Pretty errors quote the line, which may have a password.
     for (const document of parseAllDocuments(text, {
       lineCounter,

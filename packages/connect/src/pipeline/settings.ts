@@ -17,6 +17,7 @@ export function checked<Settings>(schema: z.ZodType<Settings>, given: unknown): 
 
 function explain(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.input === undefined) return 'this setting is required';
+  if (issue.input === null) return 'it has no value; give it one, or remove the line';
   if (issue.code !== 'unrecognized_keys' || !(issue.inst instanceof z.ZodObject)) return undefined;
   const known = Object.keys(issue.inst.shape);
   const unknown = (key: string): string => {
