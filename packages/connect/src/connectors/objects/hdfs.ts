@@ -1,5 +1,206 @@
-export const TEMPLATE = '';
+/** Files in HDFS, through WebHDFS. The name node answers CREATE and OPEN with the address of a data node. */
+import { Buffer } from 'node:buffer';
+import { randomUUID } from 'node:crypto';
+import { posix } from 'node:path';
+import { z } from 'zod';
+import type { ConnectorFactory, Sink } from '../../connector.ts';
+import { FatalError } from '../../errors.ts';
+import { checked, duration, oneOrMore } from '../../pipeline/settings.ts';
+import { decode } from '../../values.ts';
+import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
+import { timed } from './store.ts';
+import type { Bytes, Store, StoredFile } from './store.ts';
 
-export function create(): never {
-  throw new Error('PLACEHOLDER');
+const SETTINGS = z.strictObject({
+  url: oneOrMore(
+    z.url({
+      protocol: /^https?$/,
+      error: "use the name node's HTTP address, such as http://namenode:9870",
+    }),
+  ),
+  path: z.string().regex(/^\/[^:]*$/, 'use an absolute path without ":", such as /data/archive'),
+  user: z.string().min(1).optional(),
+  delegationToken: z.string().min(1).optional(),
+  timeout: duration.default(60_000),
+  ...FILE_SETTINGS,
+});
+
+type Settings = z.infer<typeof SETTINGS>;
+
+const FAILURE = z.object({
+  RemoteException: z.object({ exception: z.string(), message: z.string() }),
+});
+const OUTCOME = z.object({ boolean: z.boolean() });
+const LOCATION = z.object({ Location: z.string() });
+const LISTING = z.object({
+  FileStatuses: z.object({
+    FileStatus: z.array(z.object({ pathSuffix: z.string(), type: z.string(), length: z.number() })),
+  }),
+});
+
+export const TEMPLATE: string = `# Writes topics to HDFS, through WebHDFS. Each record is in exactly one file.
+name: logs-to-hdfs
+topics: [logs]
+sink:
+  kind: hdfs
+  # The name node's HTTP address, or a list of them. Workers must reach the data nodes too.
+  url: \${HDFS_URL:-http://localhost:9870}
+  path: /data/archive
+  user: relevo
+${FILE_TEMPLATE}`;
+
+export const create: ConnectorFactory<Sink> = (given, context) => {
+  const settings = checked(SETTINGS, given);
+  return fileSink(new HdfsStore(settings), settings, context);
+};
+
+class NotFoundError extends Error {}
+
+class HdfsStore implements Store {
+  readonly name: string;
+  readonly #settings: Settings;
+  /** The one that has answered last comes first. */
+  #nameNodes: readonly string[];
+
+  constructor(settings: Settings) {
+    this.name = `${settings.path} in HDFS`;
+    this.#settings = settings;
+    this.#nameNodes = settings.url.map((url) => url.replace(/(\/webhdfs\/v1)?\/*$/, ''));
+  }
+
+  async put(path: string, content: Bytes, signal: AbortSignal): Promise<void> {
+    const query = { op: 'CREATE', noredirect: 'true', createflag: 'create,sync_block' };
+    const { Location } = parsed(LOCATION, await this.#ask('PUT', path, query, signal));
+    await timed(this.#settings.timeout, signal, (signal, progress) => {
+      async function* body(): AsyncIterable<Uint8Array> {
+        for await (const piece of content) {
+          progress();
+          yield piece;
+        }
+      }
+      const headers = { 'content-type': 'application/octet-stream' };
+      // If it may be redirected, `fetch` keeps a copy of the whole body.
+      return this.#fetch(Location, {
+        method: 'PUT',
+        headers,
+        body: body(),
+        duplex: 'half',
+        redirect: 'error',
+        window: null,
+        signal,
+      });
+    });
+  }
+
+  async move(from: string, to: string, signal: AbortSignal): Promise<void> {
+    await this.#ask('PUT', posix.dirname(to), { op: 'MKDIRS' }, signal);
+    const destination = posix.join(this.#settings.path, to);
+    // A rename that fails answers 200 too, and gives no reason.
+    const renamed = parsed(
+      OUTCOME,
+      await this.#ask('PUT', from, { op: 'RENAME', destination }, signal),
+    );
+    if (!renamed.boolean && (await this.#exists(from, signal)))
+      throw new Error(
+        `HDFS does not rename a file to ${destination}; if that exists, move it away`,
+      );
+  }
+
+  async remove(path: string, signal: AbortSignal): Promise<void> {
+    await this.#ask('DELETE', path, { op: 'DELETE' }, signal);
+  }
+
+  async *list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile> {
+    const answer = await this.#ask('GET', folder, { op: 'LISTSTATUS' }, signal).catch(
+      unlessMissing,
+    );
+    for (const { pathSuffix, type, length } of answer
+      ? parsed(LISTING, answer).FileStatuses.FileStatus
+      : []) {
+      const path = posix.join(folder, pathSuffix);
+      if (type === 'DIRECTORY') yield* this.list(path, signal);
+      else yield { path, size: length };
+    }
+  }
+
+  read(path: string, from: number, to: number, signal: AbortSignal): Promise<Uint8Array> {
+    return this.#ask(
+      'GET',
+      path,
+      { op: 'OPEN', offset: `${from}`, length: `${to - from}` },
+      signal,
+    );
+  }
+
+  /** In the nearest folder that exists. Only a real file shows that a data node can be reached. */
+  async check(signal: AbortSignal): Promise<void> {
+    let folder = '.';
+    while (posix.join(this.#settings.path, folder) !== '/' && !(await this.#exists(folder, signal)))
+      folder += '/..';
+    const path = `${folder}/_check-${randomUUID()}.tmp`;
+    await this.put(path, [Buffer.from('check')], signal).finally(() => this.remove(path, signal));
+  }
+
+  async #exists(path: string, signal: AbortSignal): Promise<boolean> {
+    return (
+      (await this.#ask('GET', path, { op: 'GETFILESTATUS' }, signal).catch(unlessMissing)) !==
+      undefined
+    );
+  }
+
+  async #ask(
+    method: string,
+    path: string,
+    query: Record<string, string>,
+    signal: AbortSignal,
+  ): Promise<Uint8Array> {
+    const { path: root, user, delegationToken, timeout } = this.#settings;
+    const login = delegationToken ? { delegation: delegationToken } : user && { 'user.name': user };
+    const encoded = posix.join(root, path).split('/').map(encodeURIComponent).join('/');
+    const search = new URLSearchParams({ ...query, ...login }).toString().replaceAll('+', '%20');
+    let failure: unknown;
+    for (const node of this.#nameNodes) {
+      try {
+        const url = `${node}/webhdfs/v1${encoded}?${search}`;
+        const answer = await timed(timeout, signal, (signal) =>
+          this.#fetch(url, { method, signal }),
+        );
+        this.#nameNodes = [...new Set([node, ...this.#nameNodes])];
+        return answer;
+      } catch (error) {
+        if (error instanceof FatalError || error instanceof NotFoundError) throw error;
+        failure ??= error;
+      }
+    }
+    throw failure;
+  }
+
+  async #fetch(url: string, request: RequestInit): Promise<Uint8Array> {
+    const response = await fetch(url, request);
+    const body = new Uint8Array(await response.arrayBuffer());
+    if (response.ok) return body;
+    const { exception, message = response.statusText } =
+      FAILURE.safeParse(decode(body)).data?.RemoteException ?? {};
+    const problem = `${new URL(url).host} answers ${exception ?? response.status}: ${message.split('\n', 1).join()}`;
+    const { path, user = 'USER' } = this.#settings;
+    if (exception === 'FileNotFoundException') throw new NotFoundError(problem);
+    if (exception === 'AccessControlException')
+      throw new FatalError(
+        `${problem}; set "user", or run: hdfs dfs -mkdir -p '${path}' && hdfs dfs -chown -R ${user} '${path}'`,
+      );
+    if (response.status === 401)
+      throw new FatalError(`${problem}; set "user" or "delegationToken"`);
+    throw new Error(problem);
+  }
+}
+
+function parsed<Answer>(schema: z.ZodType<Answer>, body: Uint8Array): Answer {
+  const { data } = schema.safeParse(decode(body));
+  if (data === undefined)
+    throw new Error('the answer is not one of WebHDFS; is "url" that of a name node?');
+  return data;
+}
+
+function unlessMissing(error: unknown): undefined {
+  if (!(error instanceof NotFoundError)) throw error;
 }

@@ -1,0 +1,58 @@
+/** Bytes of a file, as text in which an index still tells the byte. */
+import { Buffer, isAscii } from 'node:buffer';
+import { markedEncoding } from '@relevo/base/saved-text';
+import { textOf } from '../../values.ts';
+
+export class Chunk {
+  /** One character for each code unit: only ASCII is what it seems. */
+  readonly units: string;
+  readonly unitBytes: number;
+  readonly #bytes: Buffer;
+  readonly #isDecoded: boolean;
+  readonly #decoder: InstanceType<typeof TextDecoder> | undefined;
+
+  constructor(bytes: Buffer, encoding: string) {
+    const isWide = encoding.startsWith('utf-16');
+    const ordered =
+      encoding === 'utf-16be' ? Buffer.from(bytes.subarray(0, bytes.length & ~1)).swap16() : bytes;
+    this.units = ordered.toString(isWide ? 'utf16le' : 'latin1');
+    this.unitBytes = isWide ? 2 : 1;
+    this.#bytes = bytes;
+    this.#isDecoded = isWide || isAscii(bytes);
+    this.#decoder = encoding === 'utf-8' ? undefined : new TextDecoder(encoding);
+  }
+
+  /** As they are in the file. */
+  bytes(from: number, to: number): Uint8Array {
+    const { buffer, byteOffset } = this.#bytes;
+    return new Uint8Array(buffer, byteOffset + from * this.unitBytes, (to - from) * this.unitBytes);
+  }
+
+  /** Undefined: it is not UTF-8. */
+  text(from: number, to: number): string | undefined {
+    if (this.#isDecoded) return this.units.slice(from, to);
+    // Without `stream`, some versions of Node.js take windows-1252 for Latin-1.
+    return (
+      this.#decoder?.decode(this.bytes(from, to), { stream: true }) ?? textOf(this.bytes(from, to))
+    );
+  }
+
+  /** A file that is taken for UTF-8 keeps its bytes, whether or not they are valid. */
+  value(from: number, to: number): Uint8Array | string {
+    return (this.#decoder && this.text(from, to)) ?? this.bytes(from, to);
+  }
+}
+
+/** From the first bytes of a file. Without a byte order mark, UTF-16 shows by the zeros of ASCII characters. */
+export function encodingOf(
+  head: Buffer,
+  given: string | undefined,
+): { encoding: string; markBytes: number } {
+  const marked = markedEncoding(head);
+  if (marked !== undefined) return { encoding: marked, markBytes: marked === 'utf-8' ? 3 : 2 };
+  const zeros = Array.from(head.subarray(0, 4), Math.sign).join('');
+  return {
+    encoding: given ?? { '1010': 'utf-16le', '0101': 'utf-16be' }[zeros] ?? 'utf-8',
+    markBytes: 0,
+  };
+}

@@ -1,0 +1,168 @@
+/** Cuts a chunk into records. What is not complete yet is left, and comes again at the start of the next chunk. */
+import { messageOf } from '@relevo/base/errors';
+import type { SourceRecord } from '../../connector.ts';
+import type { Chunk } from './chunk.ts';
+import { delimiterOf, objectWriter, readRow } from './csv.ts';
+import type { Settings } from './settings.ts';
+
+/** What the earlier chunks of a file have left for the next one. */
+export interface ParserState {
+  /** The line ends so far. */
+  lines: number;
+  /** The last record ended in the middle of a line, and why. */
+  cut?: 'unended' | 'too large' | undefined;
+  delimiter?: string;
+  columns?: readonly string[];
+  headerError?: string | undefined;
+}
+
+/** What the end of the chunk ends too: nothing, an entry of whole lines, or also a line. */
+export type Flush = 'nothing' | 'entry' | 'line';
+
+export class Entries {
+  readonly records: SourceRecord[] = [];
+  /** The units that are used up. */
+  at = 0;
+  /** A line that was taken for complete has gone on. */
+  hasSplitLine = false;
+  readonly #chunk: Chunk;
+  readonly #state: ParserState;
+  readonly #settings: Settings;
+  readonly #key: Buffer;
+  readonly #flush: Flush;
+  #objectOf: ReturnType<typeof objectWriter> | undefined;
+
+  /** Changes `state`. */
+  constructor(chunk: Chunk, state: ParserState, settings: Settings, key: Buffer, flush: Flush) {
+    this.#chunk = chunk;
+    this.#state = state;
+    this.#settings = settings;
+    this.#key = key;
+    this.#flush = flush;
+    for (let before = -1; before < this.at && this.at < chunk.units.length;) {
+      before = this.at;
+      if (state.cut !== undefined || state.lines < settings.skipLines) this.#takeRest();
+      else if (settings.format === 'csv') this.#takeRow();
+      else this.#takeLines();
+    }
+  }
+
+  /** For a chunk of the largest size in which no entry ends. */
+  refuseAll(): void {
+    this.#refuse(this.#chunk.units.length, TOO_LARGE);
+    this.#pass(this.#chunk.units.length);
+    this.#state.cut = 'too large';
+  }
+
+  /** A line to skip, or the rest of one that was cut. */
+  #takeRest(): void {
+    const end = this.#lineEnd(this.at);
+    if (end < 0) return;
+    const { cut } = this.#state;
+    this.#state.cut = undefined;
+    if (cut === 'too large') this.#refuse(end, TOO_LARGE);
+    if (cut === 'unended' && this.#withoutReturn(end) > this.at) {
+      this.hasSplitLine = true;
+      if (this.#settings.format === 'lines')
+        this.#add(this.#chunk.value(this.at, this.#withoutReturn(end)));
+      else this.#refuse(end, 'the line went on after a pause; raise "lineEndTimeout"');
+    }
+    this.#pass(end);
+  }
+
+  #takeLines(): void {
+    const { entryStart, format, keepCarriageReturn } = this.#settings;
+    const end = entryStart === undefined ? this.#lineEnd(this.at) : this.#entryEnd(entryStart);
+    if (end < 0) return;
+    const to = keepCarriageReturn ? end : this.#withoutReturn(end);
+    if (format === 'lines') this.#add(this.#chunk.value(this.at, to));
+    else this.#addJson(to);
+    this.#pass(end);
+  }
+
+  #addJson(end: number): void {
+    const text = this.#chunk.text(this.at, end)?.trim();
+    if (text === '') return;
+    if (text === undefined) return this.#refuse(end, 'it is not UTF-8; set "encoding"');
+    try {
+      JSON.parse(text);
+      this.#add(text);
+    } catch (error) {
+      this.#refuse(end, `it is not JSON (${messageOf(error)})`);
+    }
+  }
+
+  #takeRow(): void {
+    const state = this.#state;
+    const { units } = this.#chunk;
+    const delimiter = this.#settings.delimiter ?? state.delimiter ?? delimiterOf(units, this.at);
+    const { fields, end, error = state.headerError } = readRow(this.#chunk, this.at, delimiter);
+    if (end === units.length && this.#flush !== 'line') return;
+    const columns = this.#settings.columns ?? state.columns;
+    // Excel's way to name the delimiter.
+    const named =
+      state.lines === 0 ? /^"?sep=(.)"?$/i.exec(units.slice(this.at, end))?.[1] : undefined;
+    if (named !== undefined) state.delimiter = named;
+    else if (error !== undefined || fields.some((field) => field.trim() !== '')) {
+      state.delimiter = delimiter;
+      if (columns === undefined) {
+        state.columns = fields.map((name) => name.trim());
+        state.headerError = error && `in the header, ${error}`;
+      }
+      try {
+        if (error !== undefined) this.#refuse(end, error);
+        else if (columns !== undefined)
+          this.#add((this.#objectOf ??= objectWriter(columns))(fields));
+      } catch (misfit) {
+        this.#refuse(end, messageOf(misfit));
+      }
+    }
+    this.#pass(units.startsWith('\r\n', end) ? end + 1 : end);
+  }
+
+  /** -1: it has not ended. */
+  #lineEnd(from: number): number {
+    const { units } = this.#chunk;
+    let end = units.indexOf('\n', from);
+    if (end < 0 && this.#settings.format === 'csv') end = units.indexOf('\r', from);
+    return end < 0 && this.#flush === 'line' ? units.length : end;
+  }
+
+  #entryEnd(entryStart: RegExp): number {
+    const { units } = this.#chunk;
+    let end = this.#lineEnd(this.at);
+    while (end >= 0 && end + 1 < units.length) {
+      const next = this.#lineEnd(end + 1);
+      if (next < 0 && this.#flush === 'nothing') return -1;
+      const to = this.#withoutReturn(next < 0 ? units.length : next);
+      if (entryStart.test(this.#chunk.text(end + 1, to) ?? units.slice(end + 1, to))) return end;
+      end = next;
+    }
+    return this.#flush === 'nothing' ? -1 : end;
+  }
+
+  #withoutReturn(end: number): number {
+    return end > this.at && this.#chunk.units[end - 1] === '\r' ? end - 1 : end;
+  }
+
+  /** Moves behind the line end at `end`. */
+  #pass(end: number): void {
+    const { units } = this.#chunk;
+    for (let at = this.at; (at = units.indexOf('\n', at) + 1) > 0 && at <= end;)
+      this.#state.lines++;
+    if (end === units.length) this.#state.cut = 'unended';
+    else this.#state.lines++;
+    this.at = Math.min(end + 1, units.length);
+  }
+
+  #add(value: Uint8Array | string): void {
+    this.records.push({ key: this.#key, value });
+  }
+
+  #refuse(end: number, why: string): void {
+    const error = `${this.#key.toString()}, line ${this.#state.lines + 1}: ${why}`;
+    this.records.push({ key: this.#key, value: this.#chunk.bytes(this.at, end), error });
+  }
+}
+
+const TOO_LARGE = 'the entry does not end within "maxEntrySize"; raise that, or correct the file';

@@ -1,0 +1,61 @@
+/** Which files there are, and what identifies them. */
+import type { BigIntStats } from 'node:fs';
+import { readdir, stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { glob } from 'tinyglobby';
+import type { Settings } from './settings.ts';
+
+export interface Listed {
+  readonly path: string;
+  /** Unique while the file is open. The device in it may have another number after a reboot. */
+  readonly id: string;
+  readonly inode: string;
+  /** 0: the file system does not tell. */
+  readonly bornMs: number;
+  readonly modifiedMs: number;
+}
+
+/** As in app.log.1, app.log-20260131 and app-2026-01-31.log. */
+const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
+
+export const beforeRotation = (path: string): string => path.replace(ROTATION, '');
+export const idOf = ({ dev, ino }: BigIntStats): string => `${dev}:${ino}`;
+export const createdMs = (file: Listed): number => file.bornMs || file.modifiedMs;
+
+/** Times are coarse. If they are equal, app.log.2 is older than app.log.1. */
+export const oldestFirst = (a: Listed, b: Listed): number =>
+  a.modifiedMs - b.modifiedMs ||
+  a.bornMs - b.bornMs ||
+  b.path.localeCompare(a.path, 'en', { numeric: true });
+
+export async function listMatches({ paths, exclude }: Settings, cwd: string): Promise<Listed[]> {
+  const found = await glob(paths, { cwd, absolute: true, expandDirectories: false });
+  // "orders (1).csv" is a name, although it looks like a glob.
+  const all = [...found, ...paths].map((path) => resolve(cwd, path));
+  return described(all.filter((path) => !exclude.some((pattern) => pattern.test(path))));
+}
+
+export async function listFolder(folder: string): Promise<Listed[]> {
+  const names = await readdir(folder).catch(() => []);
+  return described(names.map((name) => join(folder, name)));
+}
+
+async function described(paths: readonly string[]): Promise<Listed[]> {
+  // Where Node.js cannot ask for the time of birth, it answers with that of the last change.
+  const root = await stat('/');
+  const files: Listed[] = [];
+  for (const path of [...new Set(paths)].sort()) {
+    const stats = await stat(path, { bigint: true }).catch(() => undefined);
+    if (!stats?.isFile()) continue;
+    const hasBirth = root.birthtimeMs !== root.ctimeMs || stats.birthtimeNs !== stats.ctimeNs;
+    const bornMs = hasBirth ? Number(stats.birthtimeMs) : 0;
+    files.push({
+      path,
+      id: idOf(stats),
+      inode: `${stats.ino}`,
+      bornMs,
+      modifiedMs: Number(stats.mtimeMs),
+    });
+  }
+  return files;
+}

@@ -1,0 +1,93 @@
+/** The settings of the file source. */
+import { hostname } from 'node:os';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { z } from 'zod';
+import { count, duration, flag, oneOrMore, size } from '../../pipeline/settings.ts';
+
+export interface Settings {
+  readonly paths: readonly string[];
+  readonly exclude: readonly RegExp[];
+  readonly host: string;
+  readonly follow: boolean;
+  readonly format: 'lines' | 'jsonl' | 'csv';
+  readonly encoding?: string | undefined;
+  readonly skipLines: number;
+  readonly entryStart?: RegExp | undefined;
+  readonly keepCarriageReturn?: boolean | undefined;
+  readonly delimiter?: string | undefined;
+  readonly columns?: readonly string[] | undefined;
+  readonly flushAfter: number;
+  readonly lineEndTimeout: number;
+  readonly maxEntrySize: number;
+}
+
+const ENCODING = /^(utf-8|utf-16[lb]e|windows-125[0-8]|iso-8859-([1-9]|15))$/;
+const NEEDED_FORMATS = {
+  entryStart: 'lines',
+  keepCarriageReturn: 'lines',
+  delimiter: 'csv',
+  columns: 'csv',
+};
+
+const pattern = z.string().transform((text, context) => {
+  try {
+    return new RegExp(text);
+  } catch {
+    context.addIssue("use a regular expression, such as '^\\d{4}-'");
+    return z.NEVER;
+  }
+});
+
+const WILDCARDS: Readonly<Record<string, string>> = {
+  '**/': '(.*/)?',
+  '**': '.*',
+  '*': '[^/]*',
+  '?': '[^/]',
+};
+
+/** Not from the pipeline's folder, so that `*.gz` also holds for files elsewhere. */
+const pathEnd = z
+  .string()
+  .regex(/^(?!\.\.?\/)[^[{]+$/, 'use the end of a path, with *, ** and ?, such as "*.gz"')
+  .transform((text) => {
+    const source = text.replace(/\*\*\/?|\W/g, (part) => WILDCARDS[part] ?? `\\${part}`);
+    return new RegExp(`(^|/)${source}$`);
+  });
+
+export const SETTINGS: z.ZodType<Settings> = z
+  .strictObject({
+    paths: oneOrMore(z.string().min(1)),
+    exclude: oneOrMore(pathEnd).default([]),
+    host: z
+      .string()
+      .regex(/^[\w.-]{1,150}$/, 'use up to 150 letters, digits, ".", "_" and "-"')
+      .prefault(hostname),
+    follow: flag.default(true),
+    format: z.enum(['lines', 'jsonl', 'csv']).default('lines'),
+    encoding: z
+      .string()
+      .toLowerCase()
+      .regex(ENCODING, 'use utf-8, utf-16le, utf-16be, windows-125N or iso-8859-N')
+      .optional(),
+    skipLines: count.or(z.literal(0)).default(0),
+    entryStart: pattern.optional(),
+    keepCarriageReturn: flag.optional(),
+    delimiter: z
+      .string()
+      .regex(/^[^"\r\n\P{ASCII}]$/u, 'use one ASCII character, such as ";" or "\\t"')
+      .optional(),
+    columns: oneOrMore(z.string().min(1)).optional(),
+    flushAfter: duration.default(5_000),
+    lineEndTimeout: duration.optional(),
+    maxEntrySize: size
+      .refine((bytes) => bytes >= 1024 && bytes <= BATCH_BYTES_MAX / 2, 'use 1KiB to 16MiB')
+      .default(4 * 1024 * 1024),
+  })
+  .transform((settings, context) => {
+    for (const [name, format] of Object.entries(NEEDED_FORMATS))
+      if (name in settings && settings.format !== format)
+        context.addIssue(`${name} needs "format: ${format}"`);
+    // A program that buffers its log pauses in the middle of a line. A table is saved at once.
+    const { lineEndTimeout = settings.format === 'csv' ? settings.flushAfter : 300_000 } = settings;
+    return { ...settings, lineEndTimeout };
+  });

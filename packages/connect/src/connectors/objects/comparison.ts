@@ -1,0 +1,154 @@
+/** Reads each partition beside its files. A file is open only between the offsets in its name. */
+import { posix } from 'node:path';
+import { messageOf } from '@relevo/base/errors';
+import type { DeliveredRange, SinkVerification } from '../../connector.ts';
+import { bufferOf } from '../../values.ts';
+import { originOf, parseFileName } from './names.ts';
+import type { FileName } from './names.ts';
+import type { Row } from './spool.ts';
+import type { StoredFile } from './store.ts';
+import type { Target } from './writer.ts';
+
+type Published = StoredFile & FileName;
+
+export async function compare(target: Target, verification: SinkVerification<Row>): Promise<void> {
+  const { ranges, signal } = verification;
+  for (const topic of new Set(ranges.map((range) => range.topic))) {
+    const files: Published[] = [];
+    for await (const file of target.store.list(topic, signal)) {
+      const name = posix.basename(file.path);
+      const parsed = parseFileName(name);
+      if (parsed && name.endsWith(`.${target.format.extension}`))
+        files.push({ ...file, ...parsed });
+      else if (!/^[._]/.test(name)) verification.differs('extra', `the file ${file.path}`);
+    }
+    for (const range of ranges.filter((each) => each.topic === topic)) {
+      const origin = originOf(target.pipeline, range.topicId);
+      const own = files.filter(
+        (file) =>
+          file.origin === origin &&
+          file.partition === range.partition &&
+          file.last >= range.from &&
+          file.first < range.until,
+      );
+      const readers = own
+        .sort((a, b) => b.first - a.first)
+        .map((file) => new Reader(file, range, target, verification));
+      await comparePartition(readers, range, verification);
+    }
+  }
+}
+
+/** `waiting` ends with the first file. */
+async function comparePartition(
+  waiting: Reader[],
+  range: DeliveredRange,
+  verification: SinkVerification<Row>,
+): Promise<void> {
+  const open = new Set<Reader>();
+  for await (const rows of verification.read(range)) {
+    for (const row of rows) {
+      for (let next; (next = waiting.at(-1)) && next.file.first <= row.offset; waiting.pop())
+        open.add(next);
+      const record = `${range.topic}, partition ${range.partition}, offset ${row.offset}`;
+      let copies = 0;
+      for (const reader of open) {
+        if (reader.file.last < row.offset) {
+          await reader.finish();
+          open.delete(reader);
+        } else if (reader.mayHave(row)) {
+          if (!reader.isComparable) copies++;
+          for (const { line, place } of await reader.take(row.offset)) {
+            if (copies++ > 0) verification.differs('duplicate', `${record}, in ${place}`);
+            else if (line.equals(bufferOf(row.line))) verification.equal(1);
+            else verification.differs('different', `${record}, in ${place}`);
+          }
+        }
+      }
+      if (copies === 0) verification.differs('missing', record);
+    }
+  }
+  for (const reader of [...open, ...waiting]) await reader.finish();
+}
+
+interface Line {
+  readonly line: Buffer;
+  readonly place: string;
+  /** NaN: it has none that belongs into this file. */
+  readonly offset: number;
+}
+
+class Reader {
+  readonly file: Published;
+  /** Lines without offsets are matched by counting, which needs all their records. */
+  readonly isComparable: boolean;
+  readonly #range: DeliveredRange;
+  readonly #verification: SinkVerification<Row>;
+  readonly #offsetPattern: RegExp | undefined;
+  readonly #lines: AsyncIterator<Buffer>;
+  #ahead: Line | undefined;
+  #count = 0;
+
+  constructor(
+    file: Published,
+    range: DeliveredRange,
+    { store, format }: Target,
+    verification: SinkVerification<Row>,
+  ) {
+    this.file = file;
+    this.isComparable = format.offsetPattern !== undefined || file.first >= range.from;
+    this.#range = range;
+    this.#verification = verification;
+    this.#offsetPattern = format.offsetPattern;
+    this.#lines = format.decode(file.size, (from, to) =>
+      store.read(file.path, from, to, verification.signal),
+    );
+  }
+
+  mayHave({ offset, folder }: Row): boolean {
+    if (this.#offsetPattern) return (this.#ahead?.offset ?? offset) <= offset;
+    return posix.dirname(this.file.path) === posix.join(this.#range.topic, folder);
+  }
+
+  /** The lines for this offset. Those before them are extra, unless the topic has dropped its start. */
+  async take(offset: number): Promise<Line[]> {
+    const found: Line[] = [];
+    while (
+      this.isComparable &&
+      (this.#ahead ??= await this.#next()) &&
+      !(this.#ahead.offset > offset)
+    ) {
+      const line = this.#ahead;
+      this.#ahead = undefined;
+      if (this.#offsetPattern === undefined && offset < Infinity) return [line];
+      if (line.offset === offset) found.push(line);
+      else if (!(line.offset < this.#range.from)) this.#verification.differs('extra', line.place);
+    }
+    return found;
+  }
+
+  async finish(): Promise<void> {
+    await this.take(Infinity);
+  }
+
+  async #next(): Promise<Line | undefined> {
+    const { path, first, last } = this.file;
+    try {
+      const { done, value: line } = await this.#lines.next();
+      if (done) return undefined;
+      const offset = Number(this.#offsetPattern?.exec(line.toString('latin1', 0, 64))?.[1]);
+      return {
+        line,
+        place: `${path}, row ${++this.#count}`,
+        offset: offset >= first && offset <= last ? offset : NaN,
+      };
+    } catch (error) {
+      this.#verification.signal.throwIfAborted();
+      this.#verification.differs(
+        'different',
+        `the file ${path}, which cannot be read: ${messageOf(error)}`,
+      );
+      return undefined;
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/**
+ * A published file is `TOPIC/FOLDER/PARTITION-FIRST-LAST-ORIGIN-UNIQUE.EXTENSION`, with the offsets of its records. Before,
+ * it is `_staging/ORIGIN-PARTITION/START-UNIQUE~FOLDER~NAME.tmp`, where START-UNIQUE is the id of its checkpoint.
+ */
+import { createHash } from 'node:crypto';
+
+export interface FileName {
+  readonly partition: number;
+  readonly first: number;
+  readonly last: number;
+  readonly origin: string;
+}
+
+/** Tells apart two pipelines, and a topic from an earlier one of its name. */
+export const originOf = (pipeline: string, topicId: string): string =>
+  createHash('sha256').update(`${pipeline} ${topicId}`).digest('hex').slice(0, 12);
+
+export const fileName = ({ partition, first, last, origin }: FileName, unique: string): string =>
+  [partition, ...[first, last].map((offset) => `${offset}`.padStart(12, '0')), origin, unique].join(
+    '-',
+  );
+
+export function parseFileName(name: string): FileName | undefined {
+  const [, partition, first, last, origin] = /^(\d+)-(\d+)-(\d+)-(\w+)-/.exec(name) ?? [];
+  return origin
+    ? { partition: Number(partition), first: Number(first), last: Number(last), origin }
+    : undefined;
+}
+
+export const stagingFolder = (origin: string, partition: number): string =>
+  `_staging/${origin}-${partition}`;
+
+/** `target`: the path below the topic's folder. */
+export const stagedName = (checkpoint: string, target: string): string =>
+  `${checkpoint}~${target.replaceAll('/', '~')}.tmp`;
+
+export function parseStagedName(name: string): {
+  checkpoint: string;
+  start: number;
+  target: string;
+} {
+  const [checkpoint = '', ...parts] = name.replace(/\.tmp$/, '').split('~');
+  return { checkpoint, start: parseInt(checkpoint), target: parts.join('/') };
+}

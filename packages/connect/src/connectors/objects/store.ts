@@ -1,0 +1,64 @@
+/** What the sink needs from a place for files. Paths begin at its root, and have "/" between their parts. */
+import { Buffer } from 'node:buffer';
+import { onAbort } from '@relevo/client/waiting';
+
+export type Bytes = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+
+export interface StoredFile {
+  readonly path: string;
+  readonly size: number;
+}
+
+export interface Store {
+  /** For people. */
+  readonly name: string;
+  /** Creates a file and its folders. It is durable when this resolves. */
+  put(path: string, content: Bytes, signal: AbortSignal): Promise<void>;
+  /** `to` appears whole or not at all. If `from` is gone, another worker has moved it, and nothing happens. */
+  move(from: string, to: string, signal: AbortSignal): Promise<void>;
+  /** The file need not exist. */
+  remove(path: string, signal: AbortSignal): Promise<void>;
+  /** At any depth. The folder need not exist. */
+  list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile>;
+  read(path: string, from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
+  /** Throws if it cannot write. Leaves nothing behind. */
+  check(signal: AbortSignal): Promise<void>;
+  close?(): void;
+}
+
+/** Joins pieces until they have at least `bytesMin`. Only the last result may be smaller. */
+export async function* joined(content: Bytes, bytesMin: number): AsyncIterable<Buffer> {
+  const pieces: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const piece of content) {
+    pieces.push(piece);
+    if ((bytes += piece.length) < bytesMin) continue;
+    bytes = 0;
+    yield Buffer.concat(pieces.splice(0));
+  }
+  if (bytes > 0) yield Buffer.concat(pieces);
+}
+
+/** Aborts `call` with `signal`, or when it has neither ended nor reported progress for `timeoutMs`. */
+export async function timed<Result>(
+  timeoutMs: number,
+  signal: AbortSignal,
+  call: (signal: AbortSignal, progress: () => void) => Promise<Result>,
+): Promise<Result> {
+  signal.throwIfAborted();
+  const own = new AbortController();
+  const timer = setTimeout(
+    () => own.abort(new Error(`no answer within ${timeoutMs} ms`)),
+    timeoutMs,
+  );
+  const stopListening = onAbort(signal, () => own.abort(signal.reason));
+  try {
+    return await call(own.signal, () => void timer.refresh());
+  } catch (error) {
+    own.signal.throwIfAborted();
+    throw error;
+  } finally {
+    clearTimeout(timer);
+    stopListening();
+  }
+}
