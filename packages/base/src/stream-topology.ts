@@ -56,6 +56,8 @@ export interface StoredStore {
   readonly partitions: number;
   /** The application's input topics that it is computed from. */
   readonly sources: readonly string[];
+  /** The same for each side of a join, and whether their keys are used: `orders and payments with new keys`. */
+  readonly origin: string;
 }
 
 /** Undefined: it is something else. Whoever may write to the topic can put anything there. */

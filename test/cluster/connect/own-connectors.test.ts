@@ -185,3 +185,16 @@ test('records that were deleted before a sink had them stop it', async () => {
   );
   expect(target).toHaveLength(5);
 });
+
+test('a topic that is created again is read from its start', async () => {
+  const target = [];
+  const sink = sinkOf(() => ({ write: async (rows) => target.push(...rows) }));
+  for (const count of [2, 4, 6]) {
+    await stage.write('again', records(count));
+    const worker = await stage.start({ name: 'again', topics: 'again', sink });
+    await until('the last row', () => target.includes(count - 1));
+    await worker.stop();
+    expect(target.splice(0)).toEqual(numbers(count));
+    await stage.relevo.admin.deleteTopic('again');
+  }
+});

@@ -69,8 +69,11 @@ export class SinkTask {
 
   readonly attempt = async (signal: AbortSignal): Promise<void> => {
     const owned = this.#task.partition;
-    const { topic, topicId, partition, offset } = owned.progress('').offset;
-    const checkpoint = owned.metadata ?? '';
+    const { topic, topicId, partition, offset: committed } = owned.progress('').offset;
+    // An offset that never expires can outlive its topic, if that is deleted and created again at once.
+    const [, committedId = topicId, stored = ''] =
+      /^(\S{22}) (.*)/s.exec(owned.metadata ?? '') ?? [];
+    const [offset, checkpoint] = committedId === topicId ? [committed, stored] : [0, ''];
     const writer = await this.#pipeline.connector.open({
       topic,
       topicId,
@@ -80,8 +83,8 @@ export class SinkTask {
       signal,
     });
     try {
-      if (writer.offset !== undefined && writer.offset !== offset)
-        this.#task.deps.member.seek(owned, writer.offset);
+      const start = writer.offset ?? offset;
+      if (start !== committed) this.#task.deps.member.seek(owned, start);
       await this.#copy(writer, offset, signal);
     } finally {
       await writer.close?.().catch(() => undefined);
@@ -123,9 +126,10 @@ export class SinkTask {
   }
 
   async #commit(writer: SinkWriter, written: Progress): Promise<void> {
-    const metadata = (await writer.checkpoint?.()) ?? '';
+    const checkpoint = (await writer.checkpoint?.()) ?? '';
+    const metadata = `${written.offset.topicId} ${checkpoint}`;
     await this.#task.deps.committer.commit({ ...written, offset: { ...written.offset, metadata } });
-    await writer.committed?.(metadata);
+    await writer.committed?.(checkpoint);
     for (const offset of this.#deadLetters)
       if (offset < written.offset.offset) this.#deadLetters.delete(offset);
     this.#task.succeeded();

@@ -35,6 +35,11 @@ export class Faults {
     this.seed = seed;
   }
 
+  /** Every run begins with a crash before the commit of its first record, and one after it. */
+  get isOpening(): boolean {
+    return this.#total < 2;
+  }
+
   /** From 0, below `count`. */
   below(count: number): number {
     return (
@@ -44,7 +49,8 @@ export class Faults {
 
   /** The fault at a checkpoint. The first ones have many, so that short tests see some; later ones fewer, as each costs a restore. */
   next(): Fault | undefined {
-    const fault = FAULTS[this.below(FAULTS.length + 1 + (this.#total >> 2))];
+    const fault =
+      FAULTS[this.isOpening ? this.#total : this.below(FAULTS.length + 1 + (this.#total >> 2))];
     if (fault === undefined) return undefined;
     this.#total++;
     this.counts[fault]++;

@@ -145,7 +145,8 @@ export class Simulation implements TaskHost, StoreHost {
 
   /** Runs the task up to its next checkpoint. True: it has done all that it can. */
   async #work(task: Task): Promise<boolean> {
-    let recordsLeft = this.#faults?.below(FAULTY.recordsMax) ?? Infinity;
+    let recordsLeft =
+      this.#faults?.below(this.#faults.isOpening ? 1 : FAULTY.recordsMax) ?? Infinity;
     for (const isLast of [false, true]) {
       if (isLast) this.#tellQuiet(task);
       for (;;) {

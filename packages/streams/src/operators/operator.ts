@@ -49,6 +49,7 @@ export type Field = string | Uint8Array | null;
 export interface TaskContext {
   /** Nothing more of it will be committed. */
   readonly isOver: boolean;
+  readonly settings: { readonly onError: unknown };
   /** Throws if the topic would refuse the record. */
   write(topic: string, key: Field, value: Field, record: Omit<RecordInfo, 'key'>): void;
   repartition(topic: string, event: Event, watermarkMs: number): void;

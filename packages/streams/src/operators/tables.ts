@@ -4,7 +4,7 @@
  */
 import type { Aggregation, Combine } from './aggregation.ts';
 import { result, synchronous, withValue } from './operator.ts';
-import type { CreateOperator, StoreLayout } from './operator.ts';
+import type { CreateOperator, OperatorContext, StoreLayout } from './operator.ts';
 
 export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
 export type RowHandler = (value: unknown, row: { readonly key: string }) => unknown;
@@ -41,7 +41,7 @@ export const mappedTable =
     const rowOf = (key: string, value: unknown): unknown =>
       value === undefined ? undefined : (synchronous(map(value, { key })) ?? undefined);
     return {
-      lookUp: (key) => rowOf(key, context.lookUp(0, key)),
+      lookUp: (key) => unlessFailed(context, rowOf, key, context.lookUp(0, key)),
       onEvent(event) {
         if (context.hasKey(event))
           context.emit(withValue(event, rowOf(event.key, event.value ?? undefined) ?? null));
@@ -61,7 +61,7 @@ export const joinedTables =
       return exists ? (synchronous(join(left, right)) ?? undefined) : undefined;
     };
     return {
-      lookUp: (key) => rowOf(context.lookUp(0, key), context.lookUp(1, key)),
+      lookUp: (key) => unlessFailed(context, rowOf, context.lookUp(0, key), context.lookUp(1, key)),
       onEvent(event, side) {
         if (!context.hasKey(event)) return;
         const own = event.value ?? undefined;
@@ -89,3 +89,18 @@ export const lookupJoin =
         context.emit(withValue(event, synchronous(join(event.value, row))));
     },
   });
+
+/** A row that cannot be computed has met the policy for errors when it changed. If that let it pass, the row is missing. */
+function unlessFailed<First>(
+  { task }: OperatorContext,
+  rowOf: (first: First, second: unknown) => unknown,
+  first: First,
+  second: unknown,
+): unknown {
+  try {
+    return rowOf(first, second);
+  } catch (error) {
+    if (task.settings.onError === 'stop') throw error;
+    return undefined;
+  }
+}

@@ -153,20 +153,27 @@ export class Task {
   #step(): boolean {
     const { state, inputs } = this;
     let oldest: Input | undefined;
+    let oldestMs = Infinity;
     let event: Event | undefined;
     let empty: Input[] | undefined;
     for (const input of inputs) {
       const head = input.peek();
       if (head === 'skipped') return true;
-      if (head === undefined) (empty ??= []).push(input);
-      else if (event === undefined || head.timestamp < event.timestamp) {
-        oldest = input;
-        event = head;
+      if (head === undefined) {
+        (empty ??= []).push(input);
+        continue;
       }
+      // A row from the future would hold back all rows behind it.
+      const isWrong =
+        head.timestamp > state.wallMs && this.#plan.tableTopics.has(input.source.topic);
+      const turnMs = isWrong ? NO_TIME : head.timestamp;
+      if (turnMs >= oldestMs) continue;
+      oldest = input;
+      oldestMs = turnMs;
+      event = head;
     }
     if (oldest === undefined || event === undefined || state.isOver) return false;
-    if (empty !== undefined)
-      for (const input of empty) if (input.mayBring(event.timestamp)) return false;
+    if (empty !== undefined) for (const input of empty) if (input.mayBring(oldestMs)) return false;
     // Events in an asynchronous step must meet the table as it is now.
     if (state.eventsInFlight > 0 && oldest !== this.#lastTaken && this.#isTableInvolved(oldest))
       return false;

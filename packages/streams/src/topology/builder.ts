@@ -288,12 +288,16 @@ class GroupBuilder {
         ? [timeWindows(windows, aggregation), timeWindowsLayout(windows)]
         : [sessions(windows, aggregation), sessionsLayout(windows)];
     return new StreamBuilder(
-      keyed.next(`${aggregation.label}, ${windows.label}`, create, {
-        store,
-        layout,
-        writes: windows.lateTopic,
-        hasTimers: true,
-      }),
+      keyed.next(
+        `${aggregation.label}, ${windows.label}${windows.isFinal ? '' : ', running'}`,
+        create,
+        {
+          store,
+          layout,
+          writes: windows.lateTopic,
+          hasTimers: true,
+        },
+      ),
     );
   }
 }

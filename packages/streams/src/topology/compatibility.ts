@@ -24,13 +24,13 @@ export function conflicts(
 
 function changeConflict(
   old: StoredStore,
-  { name, kind, partitions, sources }: StoredStore,
+  { name, kind, partitions, origin }: StoredStore,
 ): string | undefined {
   const anew = `undo that, or start it empty under a new name, with retired: ['${name}']`;
   if (old.kind !== kind)
     return `the store "${name}" was "${old.kind}", and is now "${kind}": ${anew}`;
-  if (old.sources.join() !== sources.join())
-    return `the store "${name}" was computed from ${old.sources.join(', ')}, and now from ${sources.join(', ')}: ${anew}`;
+  if (old.origin !== origin)
+    return `the store "${name}" was computed from ${old.origin}, and now from ${origin}: ${anew}`;
   if (old.partitions === partitions) return undefined;
   return `the store "${name}" has ${old.partitions} partitions, and its input now has ${partitions}: read the input with { repartition: true }`;
 }

@@ -21,7 +21,11 @@ export class Flow {
   }
 
   rekeyed(label: string, create: CreateOperator): Flow {
-    return new Flow(this.graph, { label, create, inputs: [this.step] }, undefined);
+    return new Flow(
+      this.graph,
+      { label, create, inputs: [this.step], changesKeys: true },
+      undefined,
+    );
   }
 
   /** Adds a step with two inputs. */

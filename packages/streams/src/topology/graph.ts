@@ -21,6 +21,7 @@ export interface Step {
   readonly store?: string;
   /** Undefined: the store cannot be queried. */
   readonly layout?: StoreLayout;
+  readonly changesKeys?: boolean;
   readonly hasTimers?: boolean;
 }
 

@@ -90,6 +90,7 @@ export class Plan {
         changelog,
         partitions: this.stageOf(step).partitions,
         sources,
+        origin: step.inputs.map(originOf).join(' and '),
       };
     });
     const internalTopics = [...this.topics].flatMap(([topic, { role }]) =>
@@ -121,6 +122,12 @@ export class Plan {
       if (kind === 'repartition') this.topics.set(topic, { role: kind, partitions });
     for (const topic of changelogs) this.topics.set(topic, { role: 'changelog', partitions });
   }
+}
+
+function originOf(input: Step): string {
+  const steps = upstreamOf(input);
+  const topics = inputTopicsOf(steps).sort().join(', ');
+  return steps.some(({ changesKeys }) => changesKeys) ? `${topics} with new keys` : topics;
 }
 
 const topicsReadBy = (steps: readonly Step[]): string[] =>
