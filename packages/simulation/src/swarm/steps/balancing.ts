@@ -19,7 +19,7 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
   rebalance: mayFail(async ({ client }) => {
     await client.admin.moves.rebalance({ execute: true, ...CALL });
   }),
-  decommission: (context) => decommission(context, () => Promise.resolve()),
+  decommission: (context) => decommission(context),
   decommissionDead: (context) =>
     decommission(context, async (id) => {
       const { cluster, plan, prng } = context;
@@ -35,14 +35,16 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
 /** The spare takes the broker's place. It may take until the end of the run, so no other step changes the members any more. */
 async function decommission(
   context: StepContext,
-  prepare: (id: number) => Promise<void>,
+  destroy?: (id: number) => Promise<void>,
 ): Promise<'skipped' | void> {
   const { world, cluster, client, plan, claimed, id } = context;
   for (let left = ATTEMPTS; left > 0 && claimed.has('members'); left--)
     await world.sleep(2 * LOOK_MS);
   if (claimed.has('members') || id >= plan.brokers) return 'skipped';
+  // Another node may have been damaged during the wait.
+  if (destroy && cluster.damage.target(id, plan.damagedMax) !== id) return 'skipped';
   claimed.add('members');
-  await prepare(id);
+  await destroy?.(id);
   await addBroker(context);
   const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
   for (let left = ATTEMPTS; left > 0; left--) {
