@@ -2,7 +2,9 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const LOGHUB = fileURLToPath(new URL('../../../shared/data/loghub', import.meta.url));
+export const LOGHUB: string = fileURLToPath(
+  new URL('../../../shared/data/loghub', import.meta.url),
+);
 
 export interface InputFile {
   /** Valid as a topic name. */

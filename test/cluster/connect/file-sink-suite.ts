@@ -87,3 +87,28 @@ export function fileSinkSuite(stage, store: () => FileStore): void {
     expect(filesIn(await store().download(name))).toHaveLength(1);
   });
 }
+
+/** The result of `check`, or its error as text. */
+export async function check(stage, sink): Promise<string> {
+  const { connector } = await stage.pipeline({ name: 'checked', topics: 't', sink });
+  return connector
+    .check(signal)
+    .then(String, String)
+    .finally(() => connector.close());
+}
+
+export function frozenServerTest(stage, server): void {
+  test('a frozen server times out, and the pipeline goes on when it wakes up', async () => {
+    await stage.write('frozen', [{ value: 'a' }]);
+    server().signal('SIGSTOP');
+    const sink = { ...server().sink('frozen'), timeout: '2s', maxAge: 1 };
+    await stage.start({ name: 'frozen', topics: 'frozen', sink });
+    await until('a timeout', () => stage.lines.join().includes('no answer within')).finally(() =>
+      server().signal('SIGCONT'),
+    );
+    await until(
+      'the file',
+      async () => filesIn(await server().download('frozen/frozen')).length === 1,
+    );
+  });
+}

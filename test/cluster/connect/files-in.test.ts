@@ -185,6 +185,7 @@ test.each([
   ['big-endian UTF-16 without a mark', utf16(CSV).swap16(), {}],
   ['semicolons, and no last line end', CSV.replaceAll(',', ';').trim(), {}],
   ['sep=, and empty rows', `sep=:\n\n${CSV.replaceAll(',', ':')}:\n`, {}],
+  ['spaces after commas', CSV.replaceAll(',', ', '), {}],
   ['a title', `Orders\n${CSV}`, { skipLines: 1 }],
   ['no header', CSV.slice(8), { columns: ['id', 'note'] }],
   ['windows-1252', Buffer.from(CSV.replace('€', '\x80'), 'latin1'), { encoding: 'windows-1252' }],

@@ -9,7 +9,7 @@ export interface FileStore {
   download(folder: string): Promise<string>;
   /** SIGKILL, and a new start. */
   crash?(): Promise<void>;
-  stop?(): Promise<void>;
+  kill?(): Promise<unknown>;
 }
 
 export const localStore = (directory: string): FileStore => ({

@@ -21,7 +21,8 @@ export function delimiterOf(units: string, from: number): string {
   );
 }
 
-export function readRow(chunk: Chunk, from: number, delimiter: string): Row {
+/** `isSpaced`: spaces at the start of a field are not part of it. */
+export function readRow(chunk: Chunk, from: number, delimiter: string, isSpaced = false): Row {
   const { units } = chunk;
   const fields: string[] = [];
   let error: string | undefined;
@@ -46,7 +47,7 @@ export function readRow(chunk: Chunk, from: number, delimiter: string): Row {
           .text(open + 1, close)
           ?.replaceAll('""', '"')
           .replace(/\r\n?/g, '\n')
-      : chunk.text(start, end);
+      : chunk.text(isSpaced ? open : start, end);
     if (field === undefined) error = 'it is not UTF-8; set "encoding", for example to windows-1252';
     fields.push(field ?? '');
     if (units[end] !== delimiter) return { fields, end, error };

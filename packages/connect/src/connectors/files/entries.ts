@@ -13,6 +13,8 @@ export interface ParserState {
   cut?: 'unended' | 'too large' | undefined;
   delimiter?: string;
   columns?: readonly string[];
+  /** The header has a space after each delimiter. */
+  isSpaced?: boolean;
   headerError?: string | undefined;
 }
 
@@ -96,7 +98,11 @@ export class Entries {
     const state = this.#state;
     const { units } = this.#chunk;
     const delimiter = this.#settings.delimiter ?? state.delimiter ?? delimiterOf(units, this.at);
-    const { fields, end, error = state.headerError } = readRow(this.#chunk, this.at, delimiter);
+    const {
+      fields,
+      end,
+      error = state.headerError,
+    } = readRow(this.#chunk, this.at, delimiter, state.isSpaced);
     if (end === units.length && this.#flush !== 'line') return;
     const columns = this.#settings.columns ?? state.columns;
     // Excel's way to name the delimiter.
@@ -107,6 +113,7 @@ export class Entries {
       state.delimiter = delimiter;
       if (columns === undefined) {
         state.columns = fields.map((name) => name.trim());
+        state.isSpaced = fields.length > 1 && fields.slice(1).every((name) => name[0] === ' ');
         state.headerError = error && `in the header, ${error}`;
       }
       try {
