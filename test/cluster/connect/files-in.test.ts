@@ -111,6 +111,21 @@ test('a file is read on after any rename, and after its deletion', async () => {
   expect(positions.size).toBe(1);
 });
 
+test('a writer that stays with the renamed file does not hold up the new one', async () => {
+  const { append, rotate, follow } = folder({ entryStart: '.', flushAfter: 100 });
+  append('old\n');
+  const next = await follow();
+  await next();
+  rotate();
+  append('new\n');
+  const values = [];
+  for (let round = 0; round < 10 && !values.includes('new'); round++) {
+    append('old\n', 'app.log.1');
+    values.push(...(await next()));
+  }
+  expect(values).toContain('new');
+});
+
 test('rotations behind a symbolic link are found', async () => {
   const [real, linked] = [folder(), folder()];
   real.append('1\n');

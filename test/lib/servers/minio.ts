@@ -40,7 +40,12 @@ export async function startMinio(directory: string) {
     directory,
     logger: console,
   });
-  const client = new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true });
+  const client = new S3({
+    endpoint,
+    credentials: { ...credentials },
+    region: 'us-east-1',
+    forcePathStyle: true,
+  });
   await until('a bucket', () => client.createBucket({ Bucket }));
   return {
     ...daemon,

@@ -99,7 +99,7 @@ export class FileSet {
     for (const tail of tails) {
       const { path, sequence } = tail.position;
       const records = waiting.has(path) ? undefined : await tail.read(newest.get(path) !== tail);
-      if (!tail.isDrained) waiting.add(path);
+      if (tail.comesFirst) waiting.add(path);
       if (records === undefined) continue;
       this.#changes[sequence] = tail.position;
       yield {

@@ -15,6 +15,7 @@ import type { Settings } from './settings.ts';
 import type { Position } from './tail.ts';
 
 const POLL_MS = 200;
+const SCANS_MAX = 100;
 /** With many files, the pause is this many times as long as the scan, up to the limit. */
 const PAUSE_FACTOR = 5;
 const PAUSE_MS_MAX = 3_000;
@@ -71,7 +72,9 @@ async function* read(
   try {
     for (let isFirst = positions.size === 0; !signal.aborted; isFirst = false) {
       const startedMs = performance.now();
-      if (!(await files.scan())) continue;
+      for (let scans = 1; !(await files.scan()); scans++)
+        if (scans === SCANS_MAX)
+          throw new Error('files are replaced faster than they can be opened');
       if (isFirst && files.size === 0) {
         if (!settings.follow) throw new FatalError(noMatch(settings, context));
         context.logger.warn(noMatch(settings, context), {});

@@ -48,6 +48,8 @@ export class Tail {
   readonly handle: FileHandle;
   readonly #settings: Settings;
   readonly #logger: ClientLogger;
+  /** When it first had no whole entry left after its rotation. */
+  #caughtUpMs: number | undefined;
   /** `fruitless`: with it, this version of the file has given nothing more. */
   #seen: { version: string; sinceMs: number; fruitless?: Flush } | undefined;
 
@@ -63,6 +65,13 @@ export class Tail {
     this.position = position;
     this.#settings = settings;
     this.#logger = logger;
+  }
+
+  /** Whether newer files of its name must wait. A writer that stays with this one does not hold them up for ever. */
+  get comesFirst(): boolean {
+    return (
+      !this.isDrained && Date.now() - (this.#caughtUpMs ?? Infinity) < 2 * this.#settings.flushAfter
+    );
   }
 
   /** The next records, if the position has moved. `isRotated`: a newer file has its name. */
@@ -83,6 +92,7 @@ export class Tail {
       (await this.#readChunk(maxEntrySize, size, flush));
     if (records === undefined) this.#seen.fruitless = flush;
     else this.aliveAtMs = Date.now();
+    if (records === undefined && isRotated) this.#caughtUpMs ??= Date.now();
     this.unreadBytes = Math.max(0, size - (this.position.cursor?.offset ?? 0));
     return records;
   }

@@ -1,7 +1,12 @@
 /** Files in HDFS, through WebHDFS. The name node answers CREATE and OPEN with the address of a data node. */
 import { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
+import * as http from 'node:http';
+import * as https from 'node:https';
 import { posix } from 'node:path';
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { pipeline } from 'node:stream/promises';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
@@ -71,24 +76,21 @@ class HdfsStore implements Store {
   async put(path: string, content: Bytes, signal: AbortSignal): Promise<void> {
     const query = { op: 'CREATE', noredirect: 'true', createflag: 'create,sync_block' };
     const { Location } = parsed(LOCATION, await this.#ask('PUT', path, query, signal));
-    await timed(this.#settings.timeout, signal, (signal, progress) => {
-      async function* body(): AsyncIterable<Uint8Array> {
-        for await (const piece of content) {
-          progress();
-          yield piece;
-        }
-      }
+    // A data node sends "100 Continue" without being asked, which `fetch` takes for an error.
+    const { request } = Location.startsWith('https:') ? https : http;
+    await timed(this.#settings.timeout, signal, async (signal, progress) => {
       const headers = { 'content-type': 'application/octet-stream' };
-      // If it may be redirected, `fetch` keeps a copy of the whole body.
-      return this.#fetch(Location, {
-        method: 'PUT',
-        headers,
-        body: body(),
-        duplex: 'half',
-        redirect: 'error',
-        window: null,
-        signal,
-      });
+      const upload = request(Location, { method: 'PUT', headers, signal });
+      try {
+        const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+          const body = Readable.from(content, { objectMode: false });
+          pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
+          body.on('data', progress);
+        });
+        this.#accept(Location, response.statusCode ?? 0, await buffer(response));
+      } finally {
+        upload.destroy();
+      }
     });
   }
 
@@ -177,19 +179,21 @@ class HdfsStore implements Store {
 
   async #fetch(url: string, request: RequestInit): Promise<Uint8Array> {
     const response = await fetch(url, request);
-    const body = new Uint8Array(await response.arrayBuffer());
-    if (response.ok) return body;
-    const { exception, message = response.statusText } =
+    return this.#accept(url, response.status, new Uint8Array(await response.arrayBuffer()));
+  }
+
+  #accept(url: string, status: number, body: Uint8Array): Uint8Array {
+    if (status === 200 || status === 201) return body;
+    const { exception, message = http.STATUS_CODES[status] ?? '' } =
       FAILURE.safeParse(decode(body)).data?.RemoteException ?? {};
-    const problem = `${new URL(url).host} answers ${exception ?? response.status}: ${message.split('\n', 1).join()}`;
+    const problem = `${new URL(url).host} answers ${exception ?? status}: ${message.split('\n', 1).join()}`;
     const { path, user = 'USER' } = this.#settings;
     if (exception === 'FileNotFoundException') throw new NotFoundError(problem);
     if (exception === 'AccessControlException')
       throw new FatalError(
         `${problem}; set "user", or run: hdfs dfs -mkdir -p '${path}' && hdfs dfs -chown -R ${user} '${path}'`,
       );
-    if (response.status === 401)
-      throw new FatalError(`${problem}; set "user" or "delegationToken"`);
+    if (status === 401) throw new FatalError(`${problem}; set "user" or "delegationToken"`);
     throw new Error(problem);
   }
 }
