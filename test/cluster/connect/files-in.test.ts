@@ -111,6 +111,21 @@ test('a file is read on after any rename, and after its deletion', async () => {
   expect(positions.size).toBe(1);
 });
 
+test('a writer that stays with the renamed file does not hold up the new one', async () => {
+  const { append, rotate, follow } = folder({ entryStart: '.', flushAfter: 100 });
+  append('old\n');
+  const next = await follow();
+  await next();
+  rotate();
+  append('new\n');
+  const values = [];
+  for (let round = 0; round < 10 && !values.includes('new'); round++) {
+    append('old\n', 'app.log.1');
+    values.push(...(await next()));
+  }
+  expect(values).toContain('new');
+});
+
 test('rotations behind a symbolic link are found', async () => {
   const [real, linked] = [folder(), folder()];
   real.append('1\n');
@@ -185,6 +200,7 @@ test.each([
   ['big-endian UTF-16 without a mark', utf16(CSV).swap16(), {}],
   ['semicolons, and no last line end', CSV.replaceAll(',', ';').trim(), {}],
   ['sep=, and empty rows', `sep=:\n\n${CSV.replaceAll(',', ':')}:\n`, {}],
+  ['spaces after commas', CSV.replaceAll(',', ', '), {}],
   ['a title', `Orders\n${CSV}`, { skipLines: 1 }],
   ['no header', CSV.slice(8), { columns: ['id', 'note'] }],
   ['windows-1252', Buffer.from(CSV.replace('€', '\x80'), 'latin1'), { encoding: 'windows-1252' }],
