@@ -36,7 +36,7 @@ export function fileSinkSuite(stage, store: () => FileStore): void {
       connector,
       open: (offset, checkpoint) =>
         connector.open({ topic: 't', topicId: 'id', partition: 0, offset, checkpoint, signal }),
-      async staged(writer, offsets) {
+      staged: async (writer, offsets) => {
         const records = offsets.map((offset) => ({
           offset,
           timestamp: (offset % 2) * 86_400_000,
@@ -45,7 +45,7 @@ export function fileSinkSuite(stage, store: () => FileStore): void {
         await writer.write(records.map(connector.convert), offsets.at(-1) + 1);
         return writer.checkpoint();
       },
-      async state() {
+      state: async () => {
         const copy = await store().download(folder);
         const lines = filesIn(join(copy, 't')).flatMap((file) =>
           readFileSync(file, 'utf8').trim().split('\n'),

@@ -31,21 +31,21 @@ function folder(settings = {}) {
     append: (content, name = 'app.log') => fs.appendFileSync(at(name), content),
     warnings: () => stage.lines.filter((line) => line.includes(root)).join('\n'),
     /** As logrotate does. */
-    rotate() {
+    rotate: () => {
       for (const n of [3, 2, 1])
         if (fs.existsSync(at(`app.log.${n}`)))
           fs.renameSync(at(`app.log.${n}`), at(`app.log.${n + 1}`));
       fs.renameSync(at('app.log'), at('app.log.1'));
     },
     /** What a new worker reads. */
-    async once() {
+    once: async () => {
       const values = [];
       for await (const batch of (await connector(false)).read(positions, signal))
         values.push(...commit(batch));
       return values;
     },
     /** Each call of the result reads until the source is idle, and has given `count` records. */
-    async follow() {
+    follow: async () => {
       const batches = (await connector(true)).read(positions, signal);
       onTestFinished(() => batches.return());
       return async (count = 0) => {

@@ -23,7 +23,7 @@ describe.skipIf('missing' in HDFS)('the HDFS sink', () => {
 
   test('check finds the name node that answers, and says how to get missing rights', async () => {
     const sink = hdfs.sink('rights');
-    const url = [`http://127.0.0.1:${await freePorts(1)}`, sink.url];
+    const url = [`http://127.0.0.1:${(await freePorts(1))[0]}`, sink.url];
     expect(await check(stage, { ...sink, url })).toContain('can write');
     expect(await check(stage, { ...sink, user: 'guest' })).toMatch(/^FatalError.*-chown -R guest/);
   });

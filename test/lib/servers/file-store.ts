@@ -8,8 +8,8 @@ export interface FileStore {
   /** A local directory with all that is below `folder`. */
   download(folder: string): Promise<string>;
   /** SIGKILL, and a new start. */
-  crash?(): Promise<void>;
-  kill?(): Promise<unknown>;
+  readonly crash?: () => Promise<void>;
+  readonly kill?: () => Promise<unknown>;
 }
 
 export const localStore = (directory: string): FileStore => ({

@@ -41,7 +41,11 @@ export const create: ConnectorFactory<Source<Position>> = (given, context) => {
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {
       const files = new FileSet({ ...settings, follow: false }, context, []);
-      await files.scan().finally(() => files.close());
+      try {
+        await files.scan();
+      } finally {
+        await files.close();
+      }
       if (files.size > 0)
         return [`readable files: ${files.size}, with ${files.report().lag?.amount} bytes`];
       if (settings.follow) return [noMatch(settings, context)];

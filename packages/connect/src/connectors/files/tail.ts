@@ -48,8 +48,8 @@ export class Tail {
   readonly handle: FileHandle;
   readonly #settings: Settings;
   readonly #logger: ClientLogger;
-  /** When it first had no whole entry left after its rotation. */
-  #caughtUpMs: number | undefined;
+  /** Since when it is rotated, and always has the start of an entry left. */
+  #heldSinceMs: number | undefined;
   /** `fruitless`: with it, this version of the file has given nothing more. */
   #seen: { version: string; sinceMs: number; fruitless?: Flush } | undefined;
 
@@ -69,9 +69,8 @@ export class Tail {
 
   /** Whether newer files of its name must wait. A writer that stays with this one does not hold them up for ever. */
   get comesFirst(): boolean {
-    return (
-      !this.isDrained && Date.now() - (this.#caughtUpMs ?? Infinity) < 2 * this.#settings.flushAfter
-    );
+    const writtenOnMs = (this.#seen?.sinceMs ?? 0) - (this.#heldSinceMs ?? Infinity);
+    return !this.isDrained && writtenOnMs < this.#settings.flushAfter;
   }
 
   /** The next records, if the position has moved. `isRotated`: a newer file has its name. */
@@ -92,7 +91,8 @@ export class Tail {
       (await this.#readChunk(maxEntrySize, size, flush));
     if (records === undefined) this.#seen.fruitless = flush;
     else this.aliveAtMs = Date.now();
-    if (records === undefined && isRotated) this.#caughtUpMs ??= Date.now();
+    if (this.isDrained) this.#heldSinceMs = undefined;
+    else if (records === undefined && isRotated) this.#heldSinceMs ??= Date.now();
     this.unreadBytes = Math.max(0, size - (this.position.cursor?.offset ?? 0));
     return records;
   }

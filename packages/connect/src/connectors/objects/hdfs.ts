@@ -140,7 +140,11 @@ class HdfsStore implements Store {
     while (posix.join(this.#settings.path, folder) !== '/' && !(await this.#exists(folder, signal)))
       folder += '/..';
     const path = `${folder}/_check-${randomUUID()}.tmp`;
-    await this.put(path, [Buffer.from('check')], signal).finally(() => this.remove(path, signal));
+    try {
+      await this.put(path, [Buffer.from('check')], signal);
+    } finally {
+      await this.remove(path, signal);
+    }
   }
 
   async #exists(path: string, signal: AbortSignal): Promise<boolean> {

@@ -99,7 +99,11 @@ async function withFile<Result>(
   use: (handle: FileHandle) => Promise<Result>,
 ): Promise<Result> {
   const handle = await open(path, flags);
-  return use(handle).finally(() => handle.close());
+  try {
+    return await use(handle);
+  } finally {
+    await handle.close();
+  }
 }
 
 const unlessMissing = (error: NodeJS.ErrnoException): undefined =>
