@@ -270,7 +270,7 @@ test('check says what is missing, and the roles that it names are enough', async
   for (const [role, document] of [
     ['read', source('rights', ann)],
     ['readWrite', sink('rights', ann)],
-  ]) {
+  ] as const) {
     await expect(checkOf(stage, document)).rejects.toThrow(`role: "${role}", db: "shop"`);
     await admin.command({ grantRolesToUser: 'ann', roles: [{ role, db: 'shop' }] });
     expect(await checkOf(stage, document)).toContain('replica set "rs"');

@@ -19,6 +19,6 @@ export const start: StartSubject = async (setting) => {
         found.set(id, BigInt(String(amount)));
       return differences(setting.records, found);
     },
-    close: () => feeder.close().finally(close),
+    close: () => feeder.close().then(close),
   };
 };

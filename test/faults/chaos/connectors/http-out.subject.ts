@@ -33,6 +33,6 @@ export const start: StartSubject = async (setting) => {
         problems.push(`${bodies.size} keys for ${setting.records} records`);
       return problems.concat(differences(setting.records, state));
     },
-    close: () => feeder.close().finally(kill),
+    close: () => feeder.close().then(kill),
   };
 };

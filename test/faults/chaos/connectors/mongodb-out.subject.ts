@@ -20,6 +20,6 @@ export const start: StartSubject = async (setting) => {
         new Map(found.map(({ _id, amount }) => [String(_id), amount])),
       );
     },
-    close: () => feeder.close().finally(close),
+    close: () => feeder.close().then(close),
   };
 };

@@ -2,12 +2,13 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Db, MongoClient } from 'mongodb';
 import { z } from 'zod';
+import type { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { duration } from '../../pipeline/settings.ts';
 import { TLS } from '../tls.ts';
 import type { Tls } from '../tls.ts';
 
-export type Driver = typeof import('mongodb');
+export type Driver = ReturnType<typeof driver<'mongodb'>>;
 
 interface Settings {
   readonly url: string;
