@@ -1,6 +1,7 @@
 /** Each change must be in the topic once and in order, and the topic's final state must be that of the collection. */
+import { dirname } from 'node:path';
 import { readTopic } from '@relevo/connect/verify';
-import { mongodb, startMongodb } from '../../../lib/servers/mongodb.ts';
+import { mongodb, linkDriver, startMongodb } from '../../../lib/servers/mongodb.ts';
 import { changesOf } from './keyed-changes.ts';
 import type { StartSubject } from './subject.ts';
 
@@ -9,6 +10,7 @@ const append = (histories, key, entry) =>
   histories.set(key, `${histories.get(key) ?? ''} ${entry}`);
 
 export const start: StartSubject = async ({ relevo, directory, topic, records }) => {
+  linkDriver(dirname(directory));
   const { url, client, crash, close } = await startMongodb(directory);
   const orders = client.db('shop').collection<{ _id: string; amount: bigint }>('orders');
   const first = new Set(changesOf(0, records).map(({ key }) => key));
