@@ -17,6 +17,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['group-peers', () => import('./group-peers.ts')],
   ['delivery-peers', () => import('./delivery-peers.ts')],
   ['queue-peers', () => import('./queue-peers.ts')],
+  ['streams', () => import('./streams.ts')],
   ['delays', () => import('./delays.ts')],
   ['streams-state', () => import('./streams-state.ts')],
   ['failover', () => import('./failover.ts')],
