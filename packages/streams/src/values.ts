@@ -22,6 +22,7 @@ const REDUCERS = {
 const REVIVERS = { Buffer: ([text]: [string]): Buffer => Buffer.from(text, 'base64') };
 
 export function encode(value: unknown): string {
+  if (value === null || Number.isFinite(value)) return `${value as number | null}`;
   const text = isJson(value, 0) ? JSON.stringify(value) : `!${richText(value)}`;
   if (text.length * 3 > VALUE_BYTES_MAX && Buffer.byteLength(text) > VALUE_BYTES_MAX) {
     throw new RangeError('a value is larger than 8 MiB; keep less for each key');
@@ -30,7 +31,7 @@ export function encode(value: unknown): string {
 }
 
 export const decode = (text: string): unknown =>
-  text[0] === '!' ? parse(text.slice(1), REVIVERS) : JSON.parse(text);
+  text === 'null' ? null : text[0] === '!' ? parse(text.slice(1), REVIVERS) : JSON.parse(text);
 
 /** For outputs. `JSON.stringify` alone would write every set and map as `{}`. */
 export const jsonOf = (value: unknown): string =>

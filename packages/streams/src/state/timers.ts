@@ -11,9 +11,21 @@ import type { Store } from './store.ts';
 const PREFIX = '@';
 const AFTER_ALL = 'A';
 const NAME_AT = 12;
+const RECENT_PREFIXES_MAX = 1024;
 
-export const timerKey = (timeMs: number, name: string): string =>
-  PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0') + name;
+/** Many timers have the same time, and base 36 is slow. */
+const recentPrefixes = new Map<number, string>();
+
+export function timerKey(timeMs: number, name: string): string {
+  let prefix = recentPrefixes.get(timeMs);
+  if (prefix === undefined) {
+    if (recentPrefixes.size === RECENT_PREFIXES_MAX) recentPrefixes.clear();
+    prefix = PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0');
+    recentPrefixes.set(timeMs, prefix);
+  }
+  return prefix + name;
+}
+
 export const timerTime = (key: string): number => parseInt(key.slice(1, NAME_AT), 36);
 export const timerName = (key: string): string => key.slice(NAME_AT);
 

@@ -2,8 +2,8 @@
  * The values of a repartition topic. Each names the task that wrote it, and that task's watermark. Events have their key
  * and headers in the record. Watermarks alone go to all partitions, so that those without events learn of them.
  *
- *   event        [writer, watermark, timestamp - watermark, partition time - watermark, value]
- *   watermark    [writer, watermark, whether the writer has read all its inputs]
+ *   event        writer,watermark,timestamp - watermark,partition time - watermark,=value
+ *   watermark    writer,watermark,1 if the writer has read all its inputs and else 0,
  */
 import type { Event } from '../operators/operator.ts';
 import { decode, encode } from '../values.ts';
@@ -19,31 +19,42 @@ type Message =
   | readonly [writer: number, watermarkMs: number, isCaughtUp: boolean];
 
 const WRITERS_MAX = 100_000;
+const [COMMA, MINUS, ZERO] = [0x2c, 0x2d, 0x30];
 
 export const encodeEvent = (writer: number, watermarkMs: number, event: Event): string =>
-  encode([
-    writer,
-    watermarkMs,
-    event.timestamp - watermarkMs,
-    Math.max(0, event.partitionTimeMs - watermarkMs),
-    event.value,
-  ] satisfies Message);
+  `${writer},${watermarkMs},${event.timestamp - watermarkMs},${Math.max(0, event.partitionTimeMs - watermarkMs)},=${encode(event.value)}`;
 
 export const encodeWatermark = (writer: number, watermarkMs: number, isCaughtUp: boolean): string =>
-  encode([writer, watermarkMs, isCaughtUp] satisfies Message);
+  `${writer},${watermarkMs},${Number(isCaughtUp)},`;
 
 export function decodeMessage(text: string): Message {
-  const message = decode(text);
-  if (isMessage(message)) return message;
-  throw new TypeError(
-    'the application has not written this record; only it may write to its repartition topics',
-  );
+  const cursor = { text, at: 0 };
+  const writer = nextInteger(cursor);
+  const watermarkMs = nextInteger(cursor);
+  const third = nextInteger(cursor);
+  if (writer < 0 || writer >= WRITERS_MAX) throw foreign();
+  if (cursor.at === text.length) return [writer, watermarkMs, third === 1];
+  const partitionTimeDelta = nextInteger(cursor);
+  if (text[cursor.at] !== '=') throw foreign();
+  return [writer, watermarkMs, third, partitionTimeDelta, decode(text.slice(cursor.at + 1))];
 }
 
-const isMessage = (value: unknown): value is Message =>
-  Array.isArray(value) &&
-  (value.length === 3 || value.length === 5) &&
-  Number.isInteger(value[0]) &&
-  value[0] >= 0 &&
-  value[0] < WRITERS_MAX &&
-  Number.isInteger(value[1]);
+/** Also reads the comma after it. */
+function nextInteger(cursor: { readonly text: string; at: number }): number {
+  const { text } = cursor;
+  const isNegative = text.charCodeAt(cursor.at) === MINUS;
+  let at = cursor.at + Number(isNegative);
+  let value = 0;
+  do {
+    const digit = text.charCodeAt(at++) - ZERO;
+    value = value * 10 + digit;
+    if (!(digit >= 0 && digit <= 9 && value <= Number.MAX_SAFE_INTEGER)) throw foreign();
+  } while (text.charCodeAt(at) !== COMMA);
+  cursor.at = at + 1;
+  return isNegative ? -value : value;
+}
+
+const foreign = (): TypeError =>
+  new TypeError(
+    'the application has not written this record; only it may write to its repartition topics',
+  );
