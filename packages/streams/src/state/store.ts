@@ -8,9 +8,10 @@
 import { assert } from '@relevo/base/assert';
 import { decode, encode } from '../values.ts';
 import type { Change, LocalStore } from './local-store.ts';
+import { Snapshot } from './snapshot.ts';
 
 /** Numbers cannot be changed in place, so they need no copy. Undefined: there is no entry. */
-type Encoded = string | number | undefined;
+type Encoded = string | number | Snapshot | undefined;
 
 interface Cell {
   readonly key: string;
@@ -31,7 +32,9 @@ export class Store {
   readonly local: LocalStore;
   readonly #owner: StoreOwner;
   #cells = new Map<string, Cell>();
+  /** Stays after it is applied, because its keys are likely to be used again. */
   #sealed: ReadonlyMap<string, Cell> | undefined;
+  #isApplied = true;
   /** Most writes follow a read of the same key. */
   #last: Cell | undefined;
 
@@ -43,6 +46,7 @@ export class Store {
   /** Returns a copy. The caller knows the type, because only its step writes here. */
   get<Value = unknown>(key: string): Value | undefined {
     const { current } = this.#cell(key);
+    if (typeof current === 'object') return current.value() as Value;
     return (typeof current === 'string' ? decode(current) : current) as Value | undefined;
   }
 
@@ -54,34 +58,36 @@ export class Store {
   set(key: string, value: unknown): void {
     const cell = this.#cell(key);
     const isBare = value === undefined || (typeof value === 'number' && Number.isFinite(value));
-    const next = isBare ? value : encode(value);
+    const next = isBare ? value : (Snapshot.of(value) ?? encode(value));
     this.#owner.grow(sizeOf(next) - (cell.current === cell.before ? 0 : sizeOf(cell.current)));
     cell.current = next;
   }
 
   /** Includes all keys that the local store lacks. */
   *recentKeys(): Generator<string> {
-    for (const cells of [this.#cells, this.#sealed ?? []]) {
+    for (const cells of [this.#cells, (!this.#isApplied && this.#sealed) || []]) {
       for (const [key, { current }] of cells) if (current !== undefined) yield key;
     }
   }
 
   /** The changes since the last call. Call `applied` when they are in the local store. */
   seal(): Change[] {
-    assert(this.#sealed === undefined, 'a task has one checkpoint at a time');
+    assert(this.#isApplied, 'a task has one checkpoint at a time');
     const changes: Change[] = [];
     for (const { key, before, current } of this.#cells.values()) {
-      if (current !== before)
-        changes.push({ key, value: current === undefined ? null : String(current) });
+      if (current === before) continue;
+      const value = textOf(current);
+      if (value !== textOf(before)) changes.push({ key, value });
     }
     this.#sealed = this.#cells;
+    this.#isApplied = false;
     this.#cells = new Map();
     this.#last = undefined;
     return changes;
   }
 
   applied(): void {
-    this.#sealed = undefined;
+    this.#isApplied = true;
   }
 
   #cell(key: string): Cell {
@@ -105,4 +111,7 @@ export class Store {
   }
 }
 
-const sizeOf = (value: Encoded): number => (typeof value === 'string' ? value.length : 0);
+const sizeOf = (value: Encoded): number =>
+  typeof value === 'string' ? value.length : typeof value === 'object' ? value.bytes : 0;
+
+const textOf = (value: Encoded): string | null => value?.toString() ?? null;

@@ -1,0 +1,65 @@
+/**
+ * A private copy of a small JSON value. Copying is several times faster than writing and parsing text, and gives the same result.
+ * So a value that changes with each record becomes text only once for each checkpoint.
+ */
+
+/** Also ends the copying of a cycle. */
+const BYTES_MAX = 2048;
+const ITEM_BYTES = 16;
+
+export class Snapshot {
+  /** About what it takes in memory. */
+  bytes = 0;
+  #value: unknown;
+
+  /** Undefined: the value is large, or not JSON. */
+  static of(value: unknown): Snapshot | undefined {
+    const snapshot = new Snapshot();
+    snapshot.#value = snapshot.#copy(value);
+    return snapshot.#value === undefined ? undefined : snapshot;
+  }
+
+  value(): unknown {
+    this.bytes = 0;
+    return this.#copy(this.#value);
+  }
+
+  toString(): string {
+    return JSON.stringify(this.#value);
+  }
+
+  #copy(value: unknown): unknown {
+    this.bytes += ITEM_BYTES + (typeof value === 'string' ? value.length : 0);
+    if (this.bytes > BYTES_MAX) return undefined;
+    // JSON has no -0.
+    if (typeof value === 'number')
+      return value === 0 ? 0 : Number.isFinite(value) ? value : undefined;
+    if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
+    if (typeof value !== 'object') return undefined;
+    if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
+    return Object.getPrototypeOf(value) === Object.prototype
+      ? this.#copyObject(value as Record<string, unknown>)
+      : undefined;
+  }
+
+  #copyArray(items: readonly unknown[]): unknown[] | undefined {
+    const copy = [...items];
+    for (let index = 0; index < copy.length; index++) {
+      const item = this.#copy(copy[index]);
+      if (item === undefined) return undefined;
+      copy[index] = item;
+    }
+    return copy;
+  }
+
+  #copyObject(fields: Record<string, unknown>): object | undefined {
+    const copy: Record<string, unknown> = {};
+    for (const name in fields) {
+      this.bytes += name.length;
+      const item = this.#copy(fields[name]);
+      if (item === undefined || name === '__proto__') return undefined;
+      copy[name] = item;
+    }
+    return copy;
+  }
+}

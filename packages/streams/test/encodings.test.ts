@@ -1,0 +1,63 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { result } from '../src/operators/operator.ts';
+import { MemoryStorage } from '../src/state/memory-storage.ts';
+import { Store } from '../src/state/store.ts';
+import { decodeMessage, encodeEvent } from '../src/task/repartition-format.ts';
+import { decode, encode } from '../src/values.ts';
+
+const newStore = (): Store =>
+  new Store(new MemoryStorage().open('log', 0), { grow() {}, stop() {} });
+
+test('a store gives what its changelog would give', () => {
+  const odd = fc.constantFrom<unknown>(
+    -0,
+    NaN,
+    undefined,
+    { a: undefined },
+    new Set([1]),
+    new Date(0),
+    1n,
+    'x'.repeat(5000),
+    JSON.parse('{"__proto__":{"a":1}}'),
+  );
+  fc.assert(
+    fc.property(fc.oneof(fc.jsonValue(), odd), (item) => {
+      const store = newStore();
+      const text = encode([item]);
+      store.set('key', [item]);
+      expect(store.get('key')).toEqual(decode(text));
+      expect(store.seal()).toEqual([{ key: 'key', value: text }]);
+    }),
+  );
+});
+
+test('only set changes a store, and an equal value is not written again', () => {
+  const store = newStore();
+  const given = { list: [1] };
+  store.set('key', given);
+  given.list.push(2);
+  store.get<typeof given>('key')?.list.push(3);
+  expect(store.seal()).toEqual([{ key: 'key', value: '{"list":[1]}' }]);
+  store.applied();
+  store.set('key', { list: [1] });
+  expect(store.seal()).toEqual([]);
+});
+
+test('an event keeps its times and its value in a repartition topic', () => {
+  const time = fc.integer({ min: -1, max: 8.64e15 });
+  fc.assert(
+    fc.property(time, time, fc.json(), (watermarkMs, timestamp, json) => {
+      const value: unknown = JSON.parse(json);
+      const text = encodeEvent(7, watermarkMs, result('key', value, timestamp, watermarkMs + 3));
+      expect(decodeMessage(text)).toEqual([7, watermarkMs, timestamp - watermarkMs, 3, value]);
+    }),
+  );
+});
+
+test.each(['', '{"a":1}', '1,2', '1,,3,', '-1,2,1,', '1,2,3,4,5'])(
+  'a repartition topic refuses %j',
+  (text) => {
+    expect(() => decodeMessage(text)).toThrow('has not written this record');
+  },
+);
