@@ -30,9 +30,9 @@ interface Run {
 }
 
 const CASES = {
-  'files-in': { peer: 'Kafka Connect', records: 3_000_000, measure: filesIn },
-  'files-out': { peer: 'Kafka Connect', records: 3_000_000, measure: filesOut },
-  'postgres-in': { peer: 'Debezium', records: 600_000, measure: postgresIn },
+  'files-in': { peer: 'Kafka Connect', records: 2_000_000, measure: filesIn },
+  'files-out': { peer: 'Kafka Connect', records: 2_000_000, measure: filesOut },
+  'postgres-in': { peer: 'Debezium', records: 400_000, measure: postgresIn },
 };
 const TENTH = 'a tenth';
 const CHUNK = 10_000;
