@@ -304,9 +304,12 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
 
     test('a frozen server ends the attempt', async () => {
       await table('silent');
-      const read = await follow(source('silent', { timeout: '2s' }));
+      const read = await follow(
+        source('silent', { timeout: '2s' }),
+        await follow(source('silent')),
+      );
       const [{ pid }] = await sql(
-        `SELECT pid FROM pg_stat_replication WHERE application_name = 'relevo_silent'`,
+        `SELECT active_pid AS pid FROM pg_replication_slots WHERE slot_name = 'relevo_silent'`,
       );
       process.kill(pid, 'SIGSTOP');
       onTestFinished(() => void process.kill(pid, 'SIGCONT'));
