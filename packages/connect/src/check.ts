@@ -105,6 +105,10 @@ class Check {
     for (const record of records) {
       const noted = this.findings.length;
       const rows = await convertAll(watched, [record], (_, error) => this.#refused(error));
+      for (const { row } of rows)
+        await pipeline.connector
+          .checkRow?.(row, signal)
+          .catch((error: unknown) => this.#refused(error));
       if (rows.length === 0 && this.findings.length === noted)
         this.note('ok', 'the transform drops a record');
     }

@@ -81,6 +81,8 @@ export interface Sink<Row = unknown> extends Connector {
   readonly batchRecords?: number;
   /** The record as the target needs it. If this throws, the record follows `onError`. */
   convert(record: SinkRecord): Row;
+  /** For `check`: rejects if the target would refuse the row, as far as it can tell without writing. */
+  checkRow?(row: Row, signal: AbortSignal): Promise<void>;
   open(partition: SinkPartition): SinkWriter<Row> | Promise<SinkWriter<Row>>;
   /** Removes the positions that it keeps in the target. */
   reset?(): Promise<void>;

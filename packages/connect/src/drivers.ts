@@ -1,6 +1,6 @@
 /** The drivers of other systems are optional peer dependencies. */
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { resolve } from 'node:path';
 import type { ConnectorContext } from './connector.ts';
 import { FatalError } from './errors.ts';
 
@@ -18,7 +18,7 @@ export function driver<Name extends keyof Drivers>(
   name: Name,
   { directory }: ConnectorContext,
 ): Drivers[Name] {
-  for (const from of [join(directory, '_'), join(process.cwd(), '_'), import.meta.url]) {
+  for (const from of [resolve(directory, '_'), resolve('_'), import.meta.url]) {
     const load = createRequire(from);
     try {
       load.resolve(name);

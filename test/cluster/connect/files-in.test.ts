@@ -253,3 +253,28 @@ test('check and sample say what there is', async () => {
   await expect(folder({ entryStart: '(' }).once()).rejects.toThrow('entryStart: use a regular');
   await expect(folder({ delimiter: ';' }).once()).rejects.toThrow('needs "format: csv"');
 });
+
+test.each([
+  ['Article;Price, EUR, net\nA;1,50\n', '{"Article":"A","Price, EUR, net":"1,50"}'],
+  ['a;b,c\n1;2,5\n', '{"a":"1","b,c":"2,5"}'],
+  [',a\n0,2\n', '{"column1":"0","a":"2"}'],
+])('CSV with an odd heading: %j', async (content, row) => {
+  const { append, once } = folder({ format: 'csv' });
+  append(content);
+  expect(await once()).toEqual([row]);
+});
+
+test('a file that was rotated and compressed while no worker ran is named', async () => {
+  const { append, rotate, once, warnings, at } = folder();
+  append('old', 'app.log.9.gz');
+  fs.utimesSync(at('app.log.9.gz'), 1, 1);
+  append('1\n');
+  await once();
+  rotate();
+  append('2\n');
+  rotate();
+  fs.renameSync(at('app.log.1'), at('app.log.1.gz'));
+  append('3\n');
+  expect(await once()).toEqual(['3']);
+  expect(warnings().match(/app\.log\.\d\.gz/g)).toEqual(['app.log.1.gz']);
+});

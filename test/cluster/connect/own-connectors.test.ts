@@ -15,6 +15,7 @@ writeFileSync(
      if (record.value.n === 3) throw new Error('no threes');
      return record.value.n % 2 ? null : { ...record, value: { ...record.value, even: true } };
    };
+   export const unwrap = (record: any) => ({ ...record, value: record.value.payload });
    export const forgetful = () => {};`,
 );
 const own = (connector) => ({ kind: './own.ts', make: () => connector });
@@ -98,6 +99,11 @@ test('a transform maps, drops and refuses, and numbers keep their digits', async
     transform: './own.ts#forgetful',
   });
   await expect(forgetful.ended).rejects.toThrow('must return a record');
+  const onError = { deadLetterTopic: 'unwrapped' };
+  await (
+    await stage.start({ ...pipeline, name: 'wrapped', transform: './own.ts#unwrap', onError })
+  ).ended;
+  expect(await counted('unwrapped')).toEqual(numbers(5));
 });
 
 test('only the refused records of a batch become dead letters, once, although the target fails in between', async () => {

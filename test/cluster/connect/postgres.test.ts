@@ -1,3 +1,4 @@
+import { checkPipeline } from '@relevo/connect';
 import { UNAVAILABLE } from '@relevo/connect/changes';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
@@ -341,6 +342,8 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
         'extra public.cut (id)=(1)',
         'missing public.bag (n)=(7)',
       ]);
+      await sql('ALTER TABLE cut RENAME note TO remark');
+      expect(await differences(document)).toContain('different public.cut: no record has "remark"');
     });
   });
 
@@ -383,6 +386,24 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
         'different public.users (id)=(1): n',
         'extra public.users (id)=(10)',
         'missing public.users (id)=(9)',
+      ]);
+    });
+
+    test('check and verify notice fields that do not fit the table', async () => {
+      await sql('CREATE TABLE narrow (id int PRIMARY KEY, email text, n text)');
+      await stage.write('narrow', records(['1', { email: 'a' }], ['2', { n: 'two' }]));
+      const worker = await stage.start(sink('narrow'));
+      await until('the last row', () => holds('SELECT FROM narrow WHERE id = 2'));
+      await worker.stop();
+      await sql('ALTER TABLE narrow DROP email');
+      expect(await differences(sink('narrow'))).toEqual([
+        'different public.narrow has no column "email"',
+      ]);
+      await sql('ALTER TABLE narrow ALTER n TYPE int USING 2');
+      const { findings } = await checkPipeline(stage.relevo, await stage.pipeline(sink('narrow')));
+      expect(findings.filter(({ level }) => level === 'failed').map(({ text }) => text)).toEqual([
+        expect.stringContaining('no column "email"'),
+        expect.stringContaining('"two"'),
       ]);
     });
 

@@ -42,8 +42,6 @@ export function postgresPrograms(): string | undefined {
   return undefined;
 }
 
-export type Postgres = Awaited<ReturnType<typeof startPostgres>>;
-
 /** `settings` are those of postgresql.conf. `files` go to the data directory. */
 export async function startPostgres(
   settings: Record<string, string | number> = {},

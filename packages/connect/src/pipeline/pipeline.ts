@@ -111,6 +111,10 @@ export async function createPipeline(
     };
     if ('source' in settings) {
       const { source, topic, partitions } = settings;
+      if ((topic ?? name) === common.deadLetterTopic)
+        throw new FatalError(
+          'dead letters would mix with its records; choose another deadLetterTopic',
+        );
       const connector = await connectorOf(SOURCES, source, context, ['read']);
       const id = connector.host === undefined ? name : `${name}.${connector.host}`;
       return {

@@ -1,5 +1,6 @@
 /** Fills in `${NAME}`, `${NAME:-default}` and `${file:PATH}`, and keeps secrets out of messages. `$${` stands for `${`. */
 import { readFileSync } from 'node:fs';
+import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import { unescape } from 'node:querystring';
 import { savedText } from '@relevo/base/saved-text';
@@ -45,7 +46,7 @@ export class Secrets {
     );
     for (const secret of [URL_PASSWORD.exec(text)?.[1], ...parameters.map((match) => match[2])])
       if (secret !== undefined) this.#known.add(secret).add(unescape(secret));
-    return text;
+    return /^paths?$/.test(name) ? text.replace(/^~(?=\/)/, homedir) : text;
   }
 
   readonly redact = (text: string): string =>

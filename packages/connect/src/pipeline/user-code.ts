@@ -1,4 +1,5 @@
 /** Functions in the user's own files: connectors and transforms. */
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Headers } from '../connector.ts';
 import { FatalError } from '../errors.ts';
@@ -24,6 +25,8 @@ type Data = string | Uint8Array | null;
 /** `reference` is `./file.ts` for the default export, or `./file.ts#name`. */
 export async function loadFunction(reference: string, directory: string): Promise<unknown> {
   const [path = '', name = 'default'] = reference.split(/#(?=[\w$]+$)/);
+  if (!existsSync(resolve(directory, path)))
+    throw new FatalError(`there is no file ${resolve(directory, path)}`);
   const { createJiti } = await import('jiti');
   // So these imports also work where only the command is installed, as in the image.
   const api = await import('../index.ts');
@@ -45,10 +48,12 @@ export async function transformed(
   const result = await transform(given);
   if (result === null) return undefined;
   // A forgotten `return` must not drop records, nor a forgotten `value` delete rows.
-  if (!isObject(result) || result.value === undefined)
+  if (!isObject(result))
     throw new FatalError(
       'the transform must return a record such as { ...record, value }, or null to drop it',
     );
+  if (result.value === undefined)
+    throw new Error('the transform has returned a record whose value is undefined');
   const record = { ...given, ...result };
   return { ...record, key: encode(record.key), value: encode(record.value) };
 }

@@ -1,7 +1,7 @@
 /** Rows of CSV (RFC 4180) as JSON objects. A quote counts only at the start of a field, so `5" disk` is a value. */
 import type { Chunk } from './chunk.ts';
 
-const DELIMITERS = [',', ';', '\t', '|'];
+const DELIMITERS = [',', '|', ';', '\t'];
 
 export interface Row {
   readonly fields: readonly string[];
@@ -10,14 +10,15 @@ export interface Row {
   readonly error: string | undefined;
 }
 
-/** The most frequent one in the row at `from`. */
+/** The most frequent one in the row at `from`. A comma yields in a tie, and before a space, as in `Article;Price, EUR`. */
 export function delimiterOf(units: string, from: number): string {
   const [row = ''] = units
     .slice(from)
     .replace(/"[^"]*"/g, '')
     .split(/[\r\n]/, 1);
+  const countOf = (each: string): number => row.replaceAll(', ', '').split(each).length - 1;
   return DELIMITERS.reduce((best, each) =>
-    row.split(each).length > row.split(best).length ? each : best,
+    countOf(each) >= Math.max(1, countOf(best)) ? each : best,
   );
 }
 
@@ -74,6 +75,9 @@ export function objectWriter(columns: readonly string[]): (fields: readonly stri
     const members: string[] = [];
     fields.forEach((field, at) => {
       if (names[at]) members.push(names[at] + JSON.stringify(field));
+      // pandas and R leave the first column without a name.
+      else if (at === 0 && field !== '' && !columns.includes('column1'))
+        members.push(`"column1":${JSON.stringify(field)}`);
       else if (field.trim() !== '')
         throw new Error(`field ${at + 1} has no name in the header; ${advice}`);
     });

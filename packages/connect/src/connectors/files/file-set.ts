@@ -67,6 +67,7 @@ export class FileSet {
     const inodes = new Set([...this.#unclaimed.values()].map(({ inode }) => inode));
     const names = this.#namesOf(listing);
     const skipped = new Set<string>();
+    this.#reportCompressed(listing);
     // A rotated file comes before the current one, even if it was written to later.
     const rank = (file: Listed): number => Number(names.get(file) === file.path);
     for (const file of all.sort((a, b) => rank(a) - rank(b) || oldestFirst(a, b))) {
@@ -170,6 +171,22 @@ export class FileSet {
         names.set(file, earlier.path);
     }
     return names;
+  }
+
+  /** Compression keeps the time of the last change. */
+  #reportCompressed({ departed, neighbours }: Listing): void {
+    const left = departed.filter(
+      ({ sequence, missingSinceMs }) =>
+        this.#unclaimed.has(sequence) && missingSinceMs === undefined,
+    );
+    for (const { path, modifiedMs } of neighbours.filter((file) => COMPRESSED.test(file.path))) {
+      const original = beforeRotation(path.replace(COMPRESSED, ''));
+      if (left.some((each) => each.realPath === original && each.createdMs <= modifiedMs))
+        this.#context.logger.warn(
+          'a rotated file was compressed, and may have unread lines; to send them, unpack it into the globs',
+          { path },
+        );
+    }
   }
 
   /** Without `path`, only if it has a position. False: another file has taken its place. */

@@ -22,12 +22,13 @@ interface Finding {
   readonly differing: readonly number[];
 }
 
+/** Returns the columns that no edit has, so that they were not compared. */
 export async function compare(
   session: Session,
   table: Table,
   batches: AsyncIterable<readonly Edit[]>,
   verification: Verification,
-): Promise<void> {
+): Promise<Column[]> {
   await session.query(
     'BEGIN; CREATE TEMPORARY TABLE relevo_edits (n bigserial, is_deletion bool, fields jsonb)',
   );
@@ -72,6 +73,7 @@ export async function compare(
     }
   }
   await session.query('ROLLBACK');
+  return [...leftOut].filter((column) => !given.has(column));
 }
 
 const expectedSql = (columns: readonly Column[]): string =>

@@ -64,6 +64,15 @@ export async function upsertAll(
   await run(session, table, rows.values(), upsertSql);
 }
 
+/** Throws if a value does not fit its type. */
+export const castAll = (session: Session, table: Table, edits: readonly Edit[]): Promise<void> =>
+  run(
+    session,
+    table,
+    edits,
+    (_, columns) => `SELECT ${list(columns, (__, given) => given)} FROM given`,
+  );
+
 export const keyColumns = ({ columns, key }: Table): Column[] =>
   columns.filter(({ name }) => key.includes(name));
 

@@ -17,7 +17,7 @@ export async function requirePublishable(
        WHEN oid = $1 AND row_security_active(oid) THEN 'row security hides rows of %s; run: ALTER ROLE %I BYPASSRLS'
        WHEN relpersistence <> 'p' THEN '%s is not logged; run: ALTER TABLE %1$s SET LOGGED'
        WHEN relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL
-         THEN '%s has no replica identity; give it a primary key, or run: ALTER TABLE %1$s REPLICA IDENTITY FULL'
+         THEN '%s has no replica identity; give it a primary key that is not deferrable, or run: ALTER TABLE %1$s REPLICA IDENTITY FULL'
      END AS problem) found
      WHERE oid = ANY ($1::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree($1) WHERE isleaf)) AND problem IS NOT NULL`,
     oid,

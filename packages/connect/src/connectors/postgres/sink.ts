@@ -15,7 +15,7 @@ import { checked, oneOrMore } from '../../pipeline/settings.ts';
 import { describeTable, requireRights } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { COMPARE_TIMEOUTS, compare } from './compare.ts';
-import { insertAll, keyColumns, textsOf, upsertAll } from './edits.ts';
+import { castAll, insertAll, keyColumns, textsOf, upsertAll } from './edits.ts';
 import type { Edit } from './edits.ts';
 import { Offsets } from './offsets.ts';
 import { Pool } from './pool.ts';
@@ -109,6 +109,10 @@ class PostgresSink implements Sink<Row> {
     });
   }
 
+  checkRow(row: Row, signal: AbortSignal): Promise<void> {
+    return this.#pool.use(signal, (session) => this.#write(session, [row], castAll));
+  }
+
   reset(): Promise<void> {
     return this.#session().use(undefined, (session) => this.#offsets.remove(session));
   }
@@ -122,12 +126,17 @@ class PostgresSink implements Sink<Row> {
       verification.signal,
       async (session) => {
         const table = await this.#describe(session);
-        const editOf = (row: Row): Edit => this.#editOf(table, row);
+        const problems = new Set<string>();
+        const editsOf = (rows: readonly Row[]): Edit[] => {
+          for (const problem of this.#unknownFields(table, rows)) problems.add(problem);
+          return rows.map((row) => this.#editOf(table, row));
+        };
         async function* edits(): AsyncIterable<Edit[]> {
           for (const range of verification.ranges)
-            for await (const rows of verification.read(range)) yield rows.map(editOf);
+            for await (const rows of verification.read(range)) yield editsOf(rows);
         }
         await compare(session, table, edits(), verification);
+        for (const problem of problems) verification.differs('different', problem);
       },
     );
   }
@@ -141,20 +150,27 @@ class PostgresSink implements Sink<Row> {
   }
 
   /** The table is described each time, so that a change of its columns needs no restart. */
-  async #write(session: Session, rows: readonly Row[]): Promise<void> {
+  async #write(
+    session: Session,
+    rows: readonly Row[],
+    apply = this.#settings.mode === 'upsert' ? upsertAll : insertAll,
+  ): Promise<void> {
     if (rows.length === 0) return;
-    const { mode, unknownFields } = this.#settings;
     const table = await this.#describe(session);
-    const known = new Set(table.columns.map(({ name }) => name).concat(table.generated));
-    for (const { fields } of unknownFields === 'refuse' ? rows : []) {
-      const unknown = Object.keys(fields ?? {}).find((name) => !known.has(name));
-      if (unknown !== undefined)
-        throw new RefusedError(
-          `${table.sql} has no column ${JSON.stringify(unknown)}; add it, or set unknownFields: ignore`,
-        );
-    }
-    const edits = rows.map((row) => this.#editOf(table, row));
-    await (mode === 'upsert' ? upsertAll : insertAll)(session, table, edits);
+    for (const problem of this.#unknownFields(table, rows))
+      throw new RefusedError(`${problem}; add it, or set unknownFields: ignore`);
+    await apply(
+      session,
+      table,
+      rows.map((row) => this.#editOf(table, row)),
+    );
+  }
+
+  *#unknownFields({ sql, columns, generated }: Table, rows: readonly Row[]): Iterable<string> {
+    const known = new Set(columns.map(({ name }) => name).concat(generated));
+    for (const { fields } of this.#settings.unknownFields === 'refuse' ? rows : [])
+      for (const name of Object.keys(fields ?? {}))
+        if (!known.has(name)) yield `${sql} has no column ${JSON.stringify(name)}`;
   }
 
   #editOf(table: Table, { record, fields }: Row): Edit {

@@ -160,7 +160,8 @@ class PostgresSource implements Source<Position> {
         for (const name of tables) {
           const table = await describeTable(session, name);
           const edits = replay(table, () => verification.read(topicOf(this.#context.name, table)));
-          await compare(session, table, edits, { ...verification, differs });
+          for (const column of await compare(session, table, edits, { ...verification, differs }))
+            differs('different', `${table.sql}: no record has ${JSON.stringify(column.name)}`);
         }
       },
     );
