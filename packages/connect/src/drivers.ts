@@ -1,14 +1,18 @@
 /** The drivers of other systems are optional peer dependencies. */
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
+import type * as S3 from '@aws-sdk/client-s3';
+import type * as Cassandra from 'cassandra-driver';
+import type * as MongoDb from 'mongodb';
+import type * as Pg from 'pg';
 import type { ConnectorContext } from './connector.ts';
 import { FatalError } from './errors.ts';
 
 interface Drivers {
-  '@aws-sdk/client-s3': typeof import('@aws-sdk/client-s3');
-  'cassandra-driver': typeof import('cassandra-driver');
-  mongodb: typeof import('mongodb');
-  pg: typeof import('pg');
+  '@aws-sdk/client-s3': typeof S3;
+  'cassandra-driver': typeof Cassandra;
+  mongodb: typeof MongoDb;
+  pg: typeof Pg;
 }
 
 const VERSIONS = { '@aws-sdk/client-s3': 3, 'cassandra-driver': 4, mongodb: 7, pg: 8 };
