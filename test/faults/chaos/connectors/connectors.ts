@@ -15,12 +15,11 @@ import type { Context } from '../figures.ts';
 import { Fleet } from '../fleet.ts';
 import type { Instance } from '../fleet.ts';
 import { coordinatorRoles } from '../transactions.ts';
+import { FIRST_SHARE } from './subject.ts';
 import type { StartSubject, Subject } from './subject.ts';
 
 const NAME = 'chaos';
 const PARTITIONS = 4;
-/** It is there before the workers start, for a first copy. */
-const FIRST_SHARE = 0.3;
 /** Of half a round. */
 const STEPS = 10;
 const STEP_MS = 60;

@@ -3,6 +3,7 @@ import { appendFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { readTopic } from '@relevo/connect/verify';
 import { until } from '../../../lib/wait.ts';
+import { FIRST_SHARE } from './subject.ts';
 import type { StartSubject } from './subject.ts';
 
 const LINES_PER_FILE = 1_500;
@@ -20,7 +21,10 @@ export const start: StartSubject = async ({ relevo, directory, topic, records })
     connector: { source: { kind: 'files', paths } },
     async feed(from, to) {
       for (let n = from; n < to; n++) {
-        const [path, rotations] = [paths[n % 2], (n >> 1) / LINES_PER_FILE];
+        const [path, rotations] = [
+          paths[n % 2],
+          ((n - Math.ceil(records * FIRST_SHARE)) >> 1) / LINES_PER_FILE,
+        ];
         // What is rotated away before the pipeline's first commit is not its business.
         if (rotations === 1)
           await until('the first records', async () => (await read()).length > 0);

@@ -1,6 +1,9 @@
 /** One connector under faults. The run starts brokers and workers, feeds the records in steps, and injects faults in between. */
 import type { Relevo } from '@relevo/client';
 
+/** This part of the records is there before the workers start, for a first copy. */
+export const FIRST_SHARE = 0.3;
+
 export interface Setting {
   readonly relevo: Relevo;
   /** An empty one, for servers and files. */
