@@ -23,6 +23,7 @@ const PARTITIONS = 4;
 /** Of half a round. */
 const STEPS = 10;
 const STEP_MS = 60;
+const STALLED_MS = 120_000;
 const WAIT = { deadlineMs: 240_000, everyMs: 100 };
 
 export const SUBJECTS: readonly string[] = readdirSync(import.meta.dirname).flatMap(
@@ -60,11 +61,7 @@ export async function connector(context: Context, options: Options): Promise<Fig
   });
   try {
     await new Rounds(context, options, subject, fleet).run();
-    const isDone = async (): Promise<boolean> =>
-      fleet.exits > 0 || (await subject.problems()).length === 0;
-    await until('the last records', isDone, { deadlineMs: 120_000, everyMs: 3_000 }).catch(
-      () => undefined,
-    );
+    await untilSettled(subject);
     // What a woken worker still does must show.
     await pause(2_000);
     await fleet.stop();
@@ -76,6 +73,17 @@ export async function connector(context: Context, options: Options): Promise<Fig
     await fleet.stop();
     await subject.close();
   }
+}
+
+/** Until there are no problems, or they have stopped changing. A slow target is no wrong one. */
+async function untilSettled(subject: Subject): Promise<void> {
+  let last = { text: '', sinceMs: 0 };
+  const isSettled = async (): Promise<boolean> => {
+    const text = (await subject.problems()).join();
+    if (text !== last.text) last = { text, sinceMs: Date.now() };
+    return text === '' || Date.now() - last.sinceMs > STALLED_MS;
+  };
+  await until('the last records', isSettled, { deadlineMs: 10 * STALLED_MS, everyMs: 5_000 });
 }
 
 class Rounds {
