@@ -1,0 +1,52 @@
+/** The grammar of MQTT's topic names and filters (MQTT 5, sections 4.7 and 4.8). */
+
+export const MQTT_LEVELS_MAX = 256;
+
+export const isMqttName = (text: string): boolean => !/[+#]/.test(text) && fits(text);
+
+export const isMqttFilter = (text: string): boolean =>
+  !/[^/][+#]|\+[^/]|#./s.test(text) && fits(text);
+
+/** `$share/GROUP/filter` has a group. Undefined: it is not valid. */
+export function parseSubscription(
+  text: string,
+): { readonly group: string | undefined; readonly filter: string } | undefined {
+  const [, group, filter = text] = /^\$share\/([^/+#]+)\/(.*)$/s.exec(text) ?? [];
+  const lacksGroup = group === undefined && text.startsWith('$share/');
+  return !lacksGroup && isMqttFilter(filter) ? { group, filter } : undefined;
+}
+
+/** Whether `filter` matches the name `other`, or every name that the filter `other` matches. */
+export function covers(filter: string, other: string): boolean {
+  if (hides(filter, other)) return false;
+  const levels = filter.split('/');
+  const others = other.split('/');
+  for (const [at, level] of levels.entries()) {
+    if (level === '#') return true;
+    const its = others[at];
+    if (its === undefined || its === '#' || (level !== '+' && level !== its)) return false;
+  }
+  return levels.length === others.length;
+}
+
+/** Whether some name matches both filters. */
+export function overlap(one: string, other: string): boolean {
+  if (hides(one, other) || hides(other, one)) return false;
+  const ones = one.split('/');
+  const others = other.split('/');
+  for (let at = 0; at < Math.max(ones.length, others.length); at++) {
+    const pair = [ones[at], others[at]];
+    if (pair.includes('#')) return true;
+    if (pair.includes(undefined) || (pair[0] !== pair[1] && !pair.includes('+'))) return false;
+  }
+  return true;
+}
+
+/** A wildcard in the first level does not match a name that starts with `$`. */
+const hides = (filter: string, other: string): boolean =>
+  other.startsWith('$') && /^[+#]/.test(filter);
+
+const fits = (text: string): boolean =>
+  text !== '' &&
+  !text.includes('\0') &&
+  (text.length < MQTT_LEVELS_MAX || text.split('/').length <= MQTT_LEVELS_MAX);
