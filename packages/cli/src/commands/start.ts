@@ -29,6 +29,7 @@ import {
   reportEnd,
   untilJoined,
 } from '../local-cluster/membership.ts';
+import { MQTT_PORT_DEFAULT, type MqttOptions } from '../local-cluster/mqtt-ports.ts';
 import { BrokerProcess } from '../local-cluster/processes.ts';
 import { table } from '../output.ts';
 import { durationText, plural } from '../units.ts';
@@ -48,7 +49,7 @@ const ADDED_EVERY_MS = 250;
 const TOPICS_SHOWN = 10;
 const INTERNAL_PREFIX = '__';
 
-interface StartOptions {
+interface StartOptions extends MqttOptions {
   readonly brokers?: number;
   readonly data: string;
   readonly port?: number;
@@ -80,6 +81,12 @@ export function startCommand(host: Host): Command {
       '--secure',
       'for a new cluster: TLS, logins and rights; creates a CA and the user admin in DATA/secure',
     )
+    .option('--mqtt', 'serve MQTT clients too, from this start on')
+    .option(
+      '--mqtt-port <p>',
+      `MQTT port of the first broker, and the next ones for the others; implies --mqtt (default: ${MQTT_PORT_DEFAULT})`,
+      integerBetween(1, 65_536 - BROKERS_MAX),
+    )
     .option('--fresh', 'delete all data first')
     .option('--pretty', 'show the log of the brokers in readable form')
     .action(action(host, start));
@@ -91,6 +98,8 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     directory: pathOption(options.data, context.host.env),
     brokers: options.brokers,
     port: options.port,
+    mqtt: options.mqtt,
+    mqttPort: options.mqttPort,
     fresh: options.fresh === true,
     secure: options.secure === true,
   });
@@ -187,7 +196,10 @@ function welcomeText(
   const own = topics.find((each) => !each.topic.startsWith(INTERNAL_PREFIX));
   const topic = own?.topic ?? 'orders';
   const where = relative(process.cwd(), cluster.directory);
-  const names = CLIENT_PROTOCOLS.map(({ name }) => name);
+  const shown = CLIENT_PROTOCOLS.filter(
+    (one) => one.isOptIn !== true || cluster.brokers.some(({ protocols }) => protocols.has(one)),
+  );
+  const names = shown.map(({ name }) => name);
   return [
     `Relevo is running: ${plural(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
       `data in ${where === '' || where.startsWith('..') ? cluster.directory : `./${where}`}`,
@@ -198,7 +210,7 @@ function welcomeText(
         const facts = description.brokers.find((broker) => broker.id === id);
         const role = roleOf(id, description);
         const log = relative('', logFile);
-        const others = CLIENT_PROTOCOLS.map((one) => protocols.get(one) ?? 'none');
+        const others = shown.map((one) => protocols.get(one) ?? 'none');
         return [id, grpc, ...others, http, role, facts?.leaders, facts?.replicas, log];
       }),
     ),
@@ -217,14 +229,14 @@ function welcomeText(
     '',
     ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
     ...consoleLines(cluster, env),
-    ...CLIENT_PROTOCOLS.map((protocol) => protocolLine(cluster, protocol)),
+    ...shown.map((protocol) => protocolLine(cluster, protocol)),
     'Ctrl-C stops the cluster. The data is kept for the next start.',
   ].join('\n');
 }
 
 /** Where clients of a protocol connect, or how to let them. */
 function protocolLine({ brokers, port }: LocalCluster, protocol: ClientProtocol): string {
-  const { name, listenerKey, localPortOffset } = protocol;
+  const { name, listenerKey, localPortOffset = 0 } = protocol;
   const served = brokers.flatMap(({ protocols }) => protocols.get(protocol) ?? []);
   if (served[0] !== undefined) {
     return `${name} clients connect to ${served[0].replace('127.0.0.1:', 'localhost:')}.`;

@@ -1,7 +1,7 @@
 /** Finds out who uses the addresses of a local cluster: nobody, its own brokers, or another program. */
 import { createServer } from 'node:net';
 import { parseHostPort } from '@relevo/base/host-port';
-import { CLIENT_PROTOCOLS } from '@relevo/server/config/client-protocols';
+import { CLIENT_PROTOCOLS, MQTT } from '@relevo/server/config/client-protocols';
 import { CommandError } from '../exit-codes.ts';
 import type { LocalBroker, LocalCluster } from './layout.ts';
 
@@ -41,11 +41,13 @@ export async function refuseTakenAddresses(cluster: LocalCluster, isNew: boolean
   throw new CommandError(
     `the cluster in ${cluster.directory} cannot start, because its ports are not free:` +
       `${lines.join('')}\nStop the programs that use them, or choose other ports with ` +
-      (isNew
-        ? '--port'
-        : only !== undefined
-          ? `${only.listenerKey} in the broker-*.yaml files there`
-          : '--port for a new cluster with its own --data'),
+      (only === MQTT
+        ? '--mqtt-port'
+        : isNew
+          ? '--port'
+          : only !== undefined
+            ? `${only.listenerKey} in the broker-*.yaml files there`
+            : '--port for a new cluster with its own --data'),
   );
 }
 

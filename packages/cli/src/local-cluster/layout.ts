@@ -26,12 +26,14 @@ import {
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { savedText } from '@relevo/base/saved-text';
-import { CLIENT_PROTOCOLS } from '@relevo/server/config/client-protocols';
+import { CLIENT_PROTOCOLS, MQTT } from '@relevo/server/config/client-protocols';
 import type { ClientProtocol } from '@relevo/server/config/client-protocols';
 import { readConfig } from '@relevo/server/config/config-file';
 import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config';
 import { retirementFile } from '@relevo/server/lifecycle/retirement';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { withMqtt, writeMqttListener } from './mqtt-ports.ts';
+import type { MqttOptions } from './mqtt-ports.ts';
 import { makeSecretFile } from './secret-file.ts';
 import { SecureFiles, secureSettings } from './secure-files.ts';
 
@@ -69,7 +71,7 @@ export interface LocalCluster {
   readonly brokers: readonly LocalBroker[];
 }
 
-export interface LayoutOptions {
+export interface LayoutOptions extends MqttOptions {
   readonly directory: string;
   /** Undefined: as in the directory, else the default. More than it has: brokers are added. */
   readonly brokers?: number | undefined;
@@ -113,14 +115,15 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
   const isNew = found === undefined;
   const brokerOf = (id: number): LocalBroker => localBroker(directory, port, id, isNew);
   const present = idsUpTo(lastId).filter((id) => isNew || !existsSync(removedFile(directory, id)));
-  const added = idsToAdd(directory, present, lastId, options.brokers).map(brokerOf);
+  const ids = [...present, ...idsToAdd(directory, present, lastId, options.brokers)];
+  const brokers = withMqtt(ids.map(brokerOf), lastId, options);
+  const added = brokers.slice(present.length);
   if (runBy !== undefined && added.length === 0) {
     throw new CommandError(
       `the cluster in ${directory} is already run by process ${runBy}; stop it first (if that process is ` +
         `not relevo, remove ${pidFile(directory)}), or add brokers with a higher --brokers`,
     );
   }
-  const brokers = [...present.map(brokerOf), ...added];
   const secure = description.secure === true ? new SecureFiles(directory) : undefined;
   return { directory, brokers, clusterId, port, secure, isNew, added, founders, runBy };
 }
@@ -185,7 +188,11 @@ export const markRemoved = ({ directory }: LocalCluster, id: number): void =>
   );
 
 const defaultProtocols = (grpcPort: number): LocalBroker['protocols'] =>
-  new Map(CLIENT_PROTOCOLS.map((one) => [one, `${HOST}:${grpcPort + one.localPortOffset}`]));
+  new Map(
+    CLIENT_PROTOCOLS.flatMap((one) =>
+      one.localPortOffset === undefined ? [] : [[one, `${HOST}:${grpcPort + one.localPortOffset}`]],
+    ),
+  );
 
 function protocolsIn(configFile: string): LocalBroker['protocols'] {
   const config = configIn(configFile);
@@ -273,6 +280,9 @@ export function writeLayout(cluster: PlannedCluster, environment: Environment = 
   for (const broker of runBy === undefined ? brokers : added) {
     if (!existsSync(broker.configFile))
       writeFileSync(broker.configFile, configText(cluster, broker, getsApi(cluster, environment)));
+    const mqtt = broker.protocols.get(MQTT);
+    if (mqtt !== undefined && mqtt !== protocolsIn(broker.configFile).get(MQTT))
+      writeMqttListener(broker.configFile, mqtt);
     keepLogShort(broker.logFile);
   }
   // After their files: a running `relevo start` starts the brokers as soon as it sees this.
@@ -417,7 +427,7 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'listener.http': broker.http,
     ...(hasApi && { 'http.api': true }),
     ...Object.fromEntries(
-      CLIENT_PROTOCOLS.map((one) => [one.listenerKey, broker.protocols.get(one) ?? 'none']),
+      [...broker.protocols].map(([{ listenerKey }, address]) => [listenerKey, address]),
     ),
     'log.dir': `broker-${broker.id}`,
     // A cluster that was created without a secret stays without one.

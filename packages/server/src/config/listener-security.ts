@@ -174,6 +174,12 @@ function loginRules(config: Settings): Rules {
       aclModeOf(config) === 'enforce' && !hasAdmin && config['super.users'] === '',
       'with acl.mode enforce, nobody could grant rights without sasl.admin.password.file and a SASL listener, or super.users',
     ],
+    [
+      hasLogins(config) &&
+        securityOf(config, DEFAULT_LISTENER).login === 'none' &&
+        config['listener.mqtt'].some(({ listener }) => listener === DEFAULT_LISTENER),
+      'listener.mqtt would need no login, although other listeners do: write SASL_SSL://HOST:PORT, or PLAINTEXT://HOST:PORT for anonymous devices',
+    ],
     ...ofTokens.map(
       (key) =>
         [

@@ -209,8 +209,8 @@ export interface NodeConfig
   /** Where HTTP listens, for /metrics, /healthz, /readyz and `http.api`, or `none`. Default: 127.0.0.1:9094. */
   readonly 'listener.http': string;
   /**
-   * One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP or Kafka. Then
-   * `listener.grpc`, `listener.http` and `listener.kafka` are not used. Default: none.
+   * One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP, Kafka or MQTT. Then
+   * `listener.grpc`, `listener.http` and `listener.kafka` are not used, and `listener.mqtt` only turns MQTT on. Default: none.
    */
   readonly 'listener.any': string;
   /**
@@ -471,7 +471,7 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     else mistakes.push(unknownKey(key, CONFIG_KEYS, 'the flags'));
   }
   const parser = 'controller.quorum.bootstrap.servers' in merged ? joinerSchema : schema;
-  const parsed = parser.safeParse({ ...merged, ...sharedAddress(merged['listener.any']) });
+  const parsed = parser.safeParse({ ...merged, ...sharedAddress(merged) });
   if (!parsed.success) mistakes.push(...wrongValues(parsed.error.issues, merged));
   if (mistakes.length === 0 && parsed.success) mistakes.push(...contradictions(parsed.data));
   const config = mistakes.length === 0 && parsed.success ? withDerived(parsed.data) : undefined;
@@ -522,9 +522,14 @@ export function parseSetting(
 }
 
 /** What `listener.any` sets. A wrong value is reported once, as such. */
-function sharedAddress(any: unknown): Readonly<Record<string, unknown>> {
+function sharedAddress(
+  given: Readonly<Record<string, unknown>>,
+): Readonly<Record<string, unknown>> {
+  const any = given['listener.any'];
   if (typeof any !== 'string' || parseHostPort(any) === undefined) return {};
-  const others = CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey);
+  const others = CLIENT_PROTOCOLS.flatMap(({ listenerKey, isOptIn }) =>
+    isOptIn === true && !namedAddresses.safeParse(given[listenerKey]).success ? [] : listenerKey,
+  );
   return Object.fromEntries(['listener.grpc', 'listener.http', ...others].map((key) => [key, any]));
 }
 

@@ -91,7 +91,7 @@ export const SECURITY_FILES = [
 
 export interface SecurityConfig {
   /**
-   * `NAME:PROTOCOL` for the listeners of gRPC and Kafka, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a
+   * `NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a
    * name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry. Default: none.
    */
   readonly 'listener.security.protocol.map': readonly string[];

@@ -10,7 +10,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Where gRPC listens, for clients and other nodes: one address, or a named one for each network that callers come from.',
   'listener.http': 'Where HTTP listens, for /metrics, /healthz, /readyz and `http.api`, or `none`.',
   'listener.any':
-    'One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP or Kafka. Then `listener.grpc`, `listener.http` and `listener.kafka` are not used.',
+    'One port for everything: the first bytes of a connection tell whether it is gRPC, HTTP, Kafka or MQTT. Then `listener.grpc`, `listener.http` and `listener.kafka` are not used, and `listener.mqtt` only turns MQTT on.',
   'advertised.grpc': 'The address that callers of each listener are told to connect to.',
   'inter.broker.listener.name': 'The listener that other nodes connect to.',
   'cluster.listener.names':
@@ -167,8 +167,17 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Connections of the Kafka protocol without a request for this long are closed.',
   'socket.request.max.bytes':
     'The largest request of a producer with the Kafka protocol. Other requests have up to 16 MiB.',
+  'listener.mqtt':
+    'Where MQTT clients connect, with or without WebSocket: one address, several named ones, or `none`. With `listener.any`, an address here turns MQTT on at that port instead.',
+  'mqtt.topics':
+    'The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest goes to the topic `mqtt`. It must be the same on all brokers.',
+  'mqtt.retained.max.bytes': 'The size of all retained MQTT messages together.',
+  'mqtt.session.expiry.max.ms':
+    'The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time.',
+  'mqtt.packet.max.bytes': 'The largest packet that an MQTT client may send.',
+  'mqtt.connect.timeout.ms': 'The time that an MQTT client has to send CONNECT.',
   'listener.security.protocol.map':
-    '`NAME:PROTOCOL` for the listeners of gRPC and Kafka, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry.',
+    '`NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry.',
   'security.transition':
     'For the rolling restarts that secure a running cluster. With `accept` and `prefer`, listeners also serve clients without TLS or a login. With `accept`, this node still connects to other nodes without TLS.',
   'security.stale.metadata.max.ms':

@@ -1,0 +1,64 @@
+/** The MQTT listeners of `relevo start`. They are in the brokers' files, so later starts keep them. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { parseHostPort } from '@relevo/base/host-port';
+import { savedText } from '@relevo/base/saved-text';
+import { MQTT } from '@relevo/server/config/client-protocols';
+import type { ClientProtocol } from '@relevo/server/config/client-protocols';
+import { usageError } from '../exit-codes.ts';
+
+export const MQTT_PORT_DEFAULT = 1883;
+
+export interface MqttOptions {
+  readonly mqtt?: boolean | undefined;
+  /** That of broker 1. It replaces the ports that the brokers have. */
+  readonly mqttPort?: number | undefined;
+}
+
+interface Addresses {
+  readonly id: number;
+  readonly grpc: string;
+  readonly http: string;
+  readonly protocols: ReadonlyMap<ClientProtocol, string>;
+}
+
+/** Brokers after `lastId` are new: they also get a listener if another broker has one. */
+export function withMqtt<Broker extends Addresses>(
+  brokers: readonly Broker[],
+  lastId: number,
+  { mqtt, mqttPort }: MqttOptions,
+): Broker[] {
+  const [keptPort] = brokers.flatMap(({ id, protocols }) => {
+    const at = parseHostPort(protocols.get(MQTT) ?? '');
+    return at === undefined ? [] : at.port - id + 1;
+  });
+  const taken = brokers.flatMap(({ grpc, http, protocols }) => [
+    grpc,
+    http,
+    ...[...protocols].flatMap(([protocol, address]) => (protocol === MQTT ? [] : address)),
+  ]);
+  return brokers.map((broker) => {
+    const own = broker.protocols.get(MQTT);
+    const isWanted = mqtt === true || (broker.id > lastId && keptPort !== undefined);
+    if (mqttPort === undefined && (own !== undefined || !isWanted)) return broker;
+    const port = (mqttPort ?? keptPort ?? MQTT_PORT_DEFAULT) + broker.id - 1;
+    const address = (own ?? broker.grpc).replace(/\d+$/, String(port));
+    if (taken.includes(address)) {
+      throw usageError(
+        `broker ${broker.id} cannot serve MQTT on port ${port}, which the cluster uses already; choose another --mqtt-port`,
+      );
+    }
+    return { ...broker, protocols: new Map([...broker.protocols, [MQTT, address]]) };
+  });
+}
+
+/** Keeps the rest of the file, also the listener's name and further listeners. */
+export function writeMqttListener(configFile: string, address: string): void {
+  const text = savedText(readFileSync(configFile));
+  const first = /^(listener\.mqtt:[\s"'[-]*(?:[\w-]+:\/\/)?)(?:none|[^\s,]+:\d+)/m;
+  writeFileSync(
+    configFile,
+    first.test(text)
+      ? text.replace(first, (_, start: string) => start + address)
+      : `${text.trimEnd()}\nlistener.mqtt: "${address}"\n`,
+  );
+}

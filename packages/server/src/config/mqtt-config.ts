@@ -1,0 +1,78 @@
+/** The settings of MQTT. */
+import { covers, isMqttFilter } from '@relevo/base/mqtt-names';
+import { isTopicName } from '@relevo/base/topic-name';
+import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import { z } from 'zod';
+import { namedAddresses } from './listener-addresses.ts';
+import { GIB, KIB, MIB, integer, list, milliseconds } from './setting-types.ts';
+import type { Fields } from './setting-types.ts';
+
+const DAY_MS = 86_400_000;
+
+export const mqttFields: Fields<MqttConfig> = {
+  'listener.mqtt': z
+    .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddresses], {
+      error: 'must be host:port, for example 127.0.0.1:1883, a list of name://host:port, or none',
+    })
+    .default([]),
+  'mqtt.topics': list(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
+  'mqtt.retained.max.bytes': integer(0, 2 * GIB).default(256 * MIB),
+  'mqtt.session.expiry.max.ms': integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
+  'mqtt.packet.max.bytes': integer(KIB, 64 * MIB).default(MIB),
+  'mqtt.connect.timeout.ms': milliseconds(1000).default(10_000),
+};
+
+export interface MqttConfig {
+  /**
+   * Where MQTT clients connect, with or without WebSocket: one address, several named ones, or `none`. With
+   * `listener.any`, an address here turns MQTT on at that port instead. Default: none.
+   */
+  readonly 'listener.mqtt': readonly ListenerAddress[];
+  /**
+   * The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest
+   * goes to the topic `mqtt`. It must be the same on all brokers. Default: none.
+   */
+  readonly 'mqtt.topics': readonly string[];
+  /** The size of all retained MQTT messages together. Default: 256 MiB. */
+  readonly 'mqtt.retained.max.bytes': number;
+  /** The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time. Default: 30 days. */
+  readonly 'mqtt.session.expiry.max.ms': number;
+  /** The largest packet that an MQTT client may send. Default: 1 MiB. */
+  readonly 'mqtt.packet.max.bytes': number;
+  /** The time that an MQTT client has to send CONNECT. Default: 10,000. */
+  readonly 'mqtt.connect.timeout.ms': number;
+}
+
+export interface MqttRule {
+  readonly filter: string;
+  readonly topic: string;
+}
+
+/** In order, and without a rule for the rest. */
+export const mqttRules = (config: Pick<MqttConfig, 'mqtt.topics'>): readonly MqttRule[] =>
+  config['mqtt.topics'].map((rule) => {
+    const [, filter = rule, topic = ''] = /^(.*)=([^=]*)$/s.exec(rule) ?? [];
+    return { filter: filter.trim(), topic: topic.trim() };
+  });
+
+export function mqttMistakes(config: MqttConfig): string[] {
+  const found = mqttRules(config).flatMap((rule, at, rules) => {
+    const flaw = flawOf(rule, rules.slice(0, at));
+    return flaw === undefined ? [] : `mqtt.topics ("${config['mqtt.topics'][at]}"): ${flaw}`;
+  });
+  const names = config['listener.mqtt'].map(({ listener }) => listener);
+  if (new Set(names).size !== names.length) {
+    found.push('listener.mqtt: duplicate listener name: write name://host:port for each listener');
+  }
+  return found;
+}
+
+function flawOf({ filter, topic }: MqttRule, earlier: readonly MqttRule[]): string | undefined {
+  if (topic === '') return 'write FILTER=TOPIC, for example sensors/#=readings';
+  if (!isMqttFilter(filter) || filter.startsWith('$share/'))
+    return 'the filter is invalid: + must be a whole level, # the last one, and $share is only for subscriptions';
+  if (!isTopicName(topic)) return 'the topic name is invalid: use A-Z a-z 0-9 . _ -';
+  if (topic.startsWith('__')) return 'topic names that start with __ are reserved: choose another';
+  const wider = earlier.find((other) => covers(other.filter, filter));
+  return wider && `it would never be used: put it before the rule for ${wider.filter}`;
+}
