@@ -18,6 +18,7 @@ const FIXED: Readonly<Record<string, string>> = {
   'advertised.http': 'the brokers listen on free ports of 127.0.0.1, see cluster.httpUrls',
   'listener.any': 'each protocol has its own port',
   'listener.kafka': 'the brokers listen on free ports of 127.0.0.1, see cluster.kafkaBootstrap',
+  'listener.mqtt': 'use the option mqtt, and see cluster.mqttUrls',
   'advertised.kafka': 'the brokers listen on free ports of 127.0.0.1, see cluster.kafkaBootstrap',
   'advertised.grpc': 'the brokers listen on free ports of 127.0.0.1, see cluster.bootstrap',
   'inter.broker.listener.name': 'these brokers have one listener',
@@ -52,9 +53,10 @@ export function brokerConfigs(
     ports,
     kafkaPorts,
     httpPorts,
+    mqttPorts,
     founders: count,
   }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
-  { settings, secure }: CheckedOptions,
+  { settings, secure, mqtt }: CheckedOptions,
 ): readonly NodeConfig[] {
   const addresses = ports.map(addressOf);
   const kafkaAddresses = kafkaPorts.map(addressOf);
@@ -91,6 +93,7 @@ export function brokerConfigs(
         'listener.grpc': address,
         'listener.http': httpAddresses[index],
         'listener.kafka': kafkaAddresses[index],
+        'listener.mqtt': mqtt ? mqttPorts.map(addressOf)[index] : 'none',
         // The first voters may have been decommissioned.
         ...(index < count
           ? {

@@ -27,13 +27,17 @@ export interface DataDirectory {
   /** The same for clients of the Kafka protocol. */
   readonly kafkaPorts: readonly number[];
   readonly httpPorts: readonly number[];
+  /** Unused without the option `mqtt`. */
+  readonly mqttPorts: readonly number[];
   /** How many of the brokers the cluster began with. */
   readonly founders: number;
   /** The ids of decommissioned brokers. */
   readonly removed: readonly number[];
   /** Records added or removed brokers, for a later cluster in the same directory. */
   with(
-    change: Partial<Pick<DataDirectory, 'ports' | 'kafkaPorts' | 'httpPorts' | 'removed'>>,
+    change: Partial<
+      Pick<DataDirectory, 'ports' | 'kafkaPorts' | 'httpPorts' | 'mqttPorts' | 'removed'>
+    >,
   ): DataDirectory;
   /** Removes a temporary directory. Called once. */
   release(): Promise<void>;
@@ -46,6 +50,7 @@ export interface DataDirectoryOptions {
   readonly ports: readonly number[];
   readonly kafkaPorts: readonly number[];
   readonly httpPorts: readonly number[];
+  readonly mqttPorts: readonly number[];
   /** Whether to use these ports although an earlier cluster has left others. */
   readonly mustMove: boolean;
 }
@@ -60,7 +65,7 @@ const remove = (path: string): void => rmSync(path, { recursive: true, force: tr
 
 /** Throws if the user's directory cannot be used for this many brokers. */
 export function openDataDirectory(options: DataDirectoryOptions): DataDirectory {
-  const { path, ports, kafkaPorts, httpPorts } = options;
+  const { path, ports, kafkaPorts, httpPorts, mqttPorts } = options;
   if (path !== undefined) return keptDirectory(resolve(path), options);
   const made = mkdtempSync(join(tmpdir(), 'relevo-testing-'));
   if (temporary.size === 0) process.on('exit', removeAll);
@@ -71,6 +76,7 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
     ports,
     kafkaPorts,
     httpPorts,
+    mqttPorts,
     founders: ports.length,
     removed: [],
   };
@@ -110,6 +116,8 @@ interface Description {
   readonly kafkaPorts?: readonly number[];
   /** Missing in directories from before these brokers served HTTP. */
   readonly httpPorts?: readonly number[];
+  /** Missing in directories from before Relevo served MQTT. */
+  readonly mqttPorts?: readonly number[];
   /** These two are missing in directories from before clusters could grow. */
   readonly founders?: number;
   readonly removed?: readonly number[];
@@ -117,7 +125,7 @@ interface Description {
 
 function keptDirectory(
   path: string,
-  { ports, kafkaPorts, httpPorts, mustMove }: DataDirectoryOptions,
+  { ports, kafkaPorts, httpPorts, mqttPorts, mustMove }: DataDirectoryOptions,
 ): DataDirectory {
   const file = join(path, DESCRIPTION);
   const found = existsSync(file) ? readDescription(file) : undefined;
@@ -141,6 +149,7 @@ function keptDirectory(
     ports: kept?.ports ?? ports,
     kafkaPorts: kept?.kafkaPorts ?? kafkaPorts,
     httpPorts: kept?.httpPorts ?? httpPorts,
+    mqttPorts: kept?.mqttPorts ?? mqttPorts,
     founders: found?.founders ?? ports.length,
     removed: found?.removed ?? [],
   };
@@ -155,6 +164,7 @@ function readDescription(file: string): Description {
       const { clusterId, ports } = read;
       const kafkaPorts = 'kafkaPorts' in read ? read.kafkaPorts : undefined;
       const httpPorts = 'httpPorts' in read ? read.httpPorts : undefined;
+      const mqttPorts = 'mqttPorts' in read ? read.mqttPorts : undefined;
       if (typeof clusterId === 'string' && arePorts(ports)) {
         const isComplete = (others: unknown): others is readonly number[] =>
           arePorts(others) && others.length === ports.length;
@@ -168,6 +178,7 @@ function readDescription(file: string): Description {
           removed,
           ...(isComplete(kafkaPorts) && { kafkaPorts }),
           ...(isComplete(httpPorts) && { httpPorts }),
+          ...(isComplete(mqttPorts) && { mqttPorts }),
         };
       }
     }

@@ -16,6 +16,8 @@ export interface ClusterOptions {
    * Default: false.
    */
   readonly secure?: boolean;
+  /** Whether the brokers serve MQTT, at `cluster.mqttUrls`. Default: false. */
+  readonly mqtt?: boolean;
   /** For all brokers. Default: those in the README of this package. */
   readonly settings?: BrokerSettings;
   /**
@@ -39,6 +41,7 @@ export interface ClusterOptions {
 export interface CheckedOptions {
   readonly brokers: number;
   readonly secure: boolean;
+  readonly mqtt: boolean;
   readonly settings: BrokerSettings;
   readonly directory: string | undefined;
   readonly flush: boolean;
@@ -54,6 +57,7 @@ const LOGGER_METHODS = ['debug', 'info', 'warn', 'error', 'child'] as const;
 const NAMES: Readonly<Record<keyof ClusterOptions, true>> = {
   brokers: true,
   secure: true,
+  mqtt: true,
   settings: true,
   directory: true,
   flush: true,
@@ -71,6 +75,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   const {
     brokers = 3,
     secure = false,
+    mqtt = false,
     settings = {},
     directory,
     flush = false,
@@ -82,6 +87,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
     throw wrong('brokers', `a whole number from 1 to ${BROKERS_MAX}`, brokers);
   }
   if (typeof secure !== 'boolean') throw wrong('secure', 'true or false', secure);
+  if (typeof mqtt !== 'boolean') throw wrong('mqtt', 'true or false', mqtt);
   if (!isPlainObject(settings)) {
     throw wrong('settings', "an object such as { 'num.partitions': 6 }", settings);
   }
@@ -98,7 +104,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   if (!isWhole(startTimeoutMs, 1, DAY_MS)) {
     throw wrong('startTimeoutMs', `a whole number from 1 to ${DAY_MS}`, startTimeoutMs);
   }
-  return { brokers, secure, settings, directory, flush, logLevel, logger, startTimeoutMs };
+  return { brokers, secure, mqtt, settings, directory, flush, logLevel, logger, startTimeoutMs };
 }
 
 export const isWhole = (value: unknown, min: number, max: number): boolean =>

@@ -28,11 +28,13 @@ export class RunningCluster implements TestCluster {
   /** By id, with those that were decommissioned. */
   readonly #brokers: Broker[] = [];
   readonly #make: BrokerMaker;
+  readonly #hasMqtt: boolean;
   #data: DataDirectory;
   #security: ClusterSecurity = NO_SECURITY;
   #stopping: Promise<void> | undefined;
 
-  constructor(data: DataDirectory, make: BrokerMaker) {
+  constructor(data: DataDirectory, make: BrokerMaker, hasMqtt: boolean) {
+    this.#hasMqtt = hasMqtt;
     this.#data = data;
     this.#make = make;
   }
@@ -53,6 +55,13 @@ export class RunningCluster implements TestCluster {
 
   get httpUrls(): readonly string[] {
     return this.#brokers.map(({ httpUrl }) => httpUrl);
+  }
+
+  get mqttUrls(): readonly string[] {
+    const scheme = this.caFile === undefined ? 'mqtt' : 'mqtts';
+    return this.#hasMqtt
+      ? this.#data.mqttPorts.map((port) => `${scheme}://${addressOf(port)}`)
+      : [];
   }
 
   get credentials(): TestCluster['credentials'] {
@@ -85,13 +94,14 @@ export class RunningCluster implements TestCluster {
 
   async addBroker(): Promise<number> {
     // The ports of a broker that is down look free.
-    const free = await freePorts(3, [
+    const free = await freePorts(4, [
       ...this.#data.ports,
       ...this.#data.kafkaPorts,
       ...this.#data.httpPorts,
+      ...this.#data.mqttPorts,
     ]);
     this.#checkRuns();
-    const { ports, kafkaPorts, httpPorts } = this.#data;
+    const { ports, kafkaPorts, httpPorts, mqttPorts } = this.#data;
     if (ports.length === BROKERS_MAX) {
       throw new RangeError(
         `a cluster has at most ${BROKERS_MAX} brokers, including decommissioned ones`,
@@ -100,7 +110,8 @@ export class RunningCluster implements TestCluster {
     this.#data = this.#data.with({
       ports: [...ports, ...free.slice(0, 1)],
       kafkaPorts: [...kafkaPorts, ...free.slice(1, 2)],
-      httpPorts: [...httpPorts, ...free.slice(2)],
+      httpPorts: [...httpPorts, ...free.slice(2, 3)],
+      mqttPorts: [...mqttPorts, ...free.slice(3)],
     });
     await this.start();
     return ports.length + 1;

@@ -23,16 +23,17 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   const checked = checkedOptions(options);
   const { brokers, directory } = checked;
   for (let attempt = 1; ; attempt++) {
-    const free = await freePorts(3 * brokers);
+    const free = await freePorts(4 * brokers);
     const ports = {
       ports: free.slice(0, brokers),
       kafkaPorts: free.slice(brokers, 2 * brokers),
-      httpPorts: free.slice(2 * brokers),
+      httpPorts: free.slice(2 * brokers, 3 * brokers),
+      mqttPorts: free.slice(3 * brokers),
     };
     // Before anything is written, so that a wrong setting leaves no trace.
     brokerConfigs({ clusterId: 'unknown', path: '.', ...ports, founders: brokers }, checked);
     const data = openDataDirectory({ path: directory, ...ports, mustMove: attempt > 1 });
-    const cluster = new RunningCluster(data, brokerMaker(checked));
+    const cluster = new RunningCluster(data, brokerMaker(checked), checked.mqtt);
     try {
       if (checked.secure) await cluster.secure();
       await cluster.start();

@@ -22,6 +22,12 @@ export interface TestCluster {
   readonly httpUrls: readonly string[];
 
   /**
+   * Where MQTT clients connect, ordered by id, such as `mqtt://127.0.0.1:20418`; `mqtts` with the option `secure`. The
+   * same ports serve WebSocket. Empty without the option `mqtt`.
+   */
+  readonly mqttUrls: readonly string[];
+
+  /**
    * The CA and the admin's login, as options of both the SDK and KafkaJS:
    * `Relevo.connect({ bootstrap, ...cluster.credentials })`. Empty without the option `secure`.
    */
